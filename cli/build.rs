@@ -11,20 +11,31 @@ const COMMIT_DIGITS: usize = 8;
 fn main() {
     println!("cargo::rerun-if-env-changed={COMMIT_VARIABLE}");
 
-    let named = std::env::var(COMMIT_VARIABLE).ok().filter(|commit| !commit.is_empty());
-    let suffix = named.or_else(checked_out_commit).map(|commit| format!("+{commit:.COMMIT_DIGITS$}"));
-    println!("cargo::rustc-env=CONSIGNER_VERSION={}{}", env!("CARGO_PKG_VERSION"), suffix.unwrap_or_default());
+    let named = std::env::var(COMMIT_VARIABLE)
+        .ok()
+        .filter(|commit| !commit.is_empty());
+    let suffix = named
+        .or_else(checked_out_commit)
+        .map(|commit| format!("+{commit:.COMMIT_DIGITS$}"));
+    println!(
+        "cargo::rustc-env=CONSIGNER_VERSION={}{}",
+        env!("CARGO_PKG_VERSION"),
+        suffix.unwrap_or_default()
+    );
 }
 
 fn checked_out_commit() -> Option<String> {
-    // Otherwise a source archive that is unpacked inside of another repository would get that one's commit.
+    // Otherwise a source archive that is unpacked inside of another repository would get that one's
+    // commit.
     if !Path::new("../.git").exists() {
         return None;
     }
 
     // Cargo builds again each time if a file that it watches is missing.
     let branch = git(&["symbolic-ref", "HEAD"]);
-    let watched = ["HEAD", "logs/HEAD", "packed-refs"].into_iter().chain(branch.as_deref());
+    let watched = ["HEAD", "logs/HEAD", "packed-refs"]
+        .into_iter()
+        .chain(branch.as_deref());
     for file in watched.filter_map(|name| git(&["rev-parse", "--git-path", name])) {
         if Path::new(&file).exists() {
             println!("cargo::rerun-if-changed={file}");
@@ -35,6 +46,10 @@ fn checked_out_commit() -> Option<String> {
 }
 
 fn git(arguments: &[&str]) -> Option<String> {
-    let output = Command::new("git").args(arguments).output().ok().filter(|output| output.status.success())?;
+    let output = Command::new("git")
+        .args(arguments)
+        .output()
+        .ok()
+        .filter(|output| output.status.success())?;
     Some(String::from_utf8(output.stdout).ok()?.trim().to_owned())
 }

@@ -1,8 +1,9 @@
 //! Content negotiation between JSON and bare text.
 //!
-//! As in Web3Signer, `application/json` or `*/*` anywhere in `Accept` means JSON, and anything else, or no header, means
-//! text. Clients depend on it: Teku, Prysm and Vero parse the text; Grandine sends `*/*` and parses JSON. Weights do not
-//! matter, except that `q=0` means "not acceptable" (RFC 9110, 12.4.2).
+//! As in Web3Signer, `application/json` or `*/*` anywhere in `Accept` means JSON, and anything
+//! else, or no header, means text. Clients depend on it: Teku, Prysm and Vero parse the text;
+//! Grandine sends `*/*` and parses JSON. Weights do not matter, except that `q=0` means "not
+//! acceptable" (RFC 9110, 12.4.2).
 
 use http::HeaderMap;
 use http::header::ACCEPT;
@@ -18,23 +19,35 @@ pub(crate) enum Format {
 
 /// The format in which a signature is answered.
 pub(crate) fn signature_format(headers: &HeaderMap) -> Format {
-    if json_preference(headers) == Some(true) { Format::Json } else { Format::Text }
+    if json_preference(headers) == Some(true) {
+        Format::Json
+    } else {
+        Format::Text
+    }
 }
 
-/// Whether the client accepts JSON from an endpoint that offers nothing else. Without the header, it does.
+/// Whether the client accepts JSON from an endpoint that offers nothing else. Without the header,
+/// it does.
 pub(crate) fn takes_json(headers: &HeaderMap) -> bool {
     !headers.contains_key(ACCEPT) || json_preference(headers) == Some(true)
 }
 
-/// Whether the most specific range that covers `application/json` accepts it; `None` if no range covers it.
+/// Whether the most specific range that covers `application/json` accepts it; `None` if no range
+/// covers it.
 fn json_preference(headers: &HeaderMap) -> Option<bool> {
-    let ranges =
-        headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok()).flat_map(|value| value.split(','));
-    ranges.filter_map(covers_json).max_by_key(|(specificity, _)| *specificity).map(|(_, wanted)| wanted)
+    let ranges = headers
+        .get_all(ACCEPT)
+        .iter()
+        .filter_map(|value| value.to_str().ok())
+        .flat_map(|value| value.split(','));
+    ranges
+        .filter_map(covers_json)
+        .max_by_key(|(specificity, _)| *specificity)
+        .map(|(_, wanted)| wanted)
 }
 
-/// How specifically a media range covers `application/json` (a greater number is more specific), and whether it is
-/// wanted.
+/// How specifically a media range covers `application/json` (a greater number is more specific),
+/// and whether it is wanted.
 fn covers_json(range: &str) -> Option<(u8, bool)> {
     let mut parts = range.split(';').map(str::trim);
     let media = parts.next().unwrap_or_default();
@@ -44,9 +57,15 @@ fn covers_json(range: &str) -> Option<(u8, bool)> {
         () if media == "*/*" => 0,
         () => return None,
     };
-    let refused = parts.filter_map(|part| part.split_once('=')).any(|(name, value)| {
-        name.trim().eq_ignore_ascii_case("q") && value.trim().parse::<f32>().is_ok_and(|weight| weight <= 0.0)
-    });
+    let refused = parts
+        .filter_map(|part| part.split_once('='))
+        .any(|(name, value)| {
+            name.trim().eq_ignore_ascii_case("q")
+                && value
+                    .trim()
+                    .parse::<f32>()
+                    .is_ok_and(|weight| weight <= 0.0)
+        });
     Some((specificity, !refused))
 }
 
@@ -55,7 +74,10 @@ mod tests {
     use super::*;
 
     fn accept(values: &[&str]) -> HeaderMap {
-        values.iter().map(|value| (ACCEPT, value.parse().unwrap())).collect()
+        values
+            .iter()
+            .map(|value| (ACCEPT, value.parse().unwrap()))
+            .collect()
     }
 
     #[test]

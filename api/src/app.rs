@@ -34,7 +34,8 @@ pub struct App {
     pub decrypt: Arc<DecryptPool>,
     /// The chain that requests are parsed for.
     pub network: Arc<Network>,
-    /// The identity that `POST /admin/v1/cluster/init` gives the cluster: configured id, network name and root.
+    /// The identity that `POST /admin/v1/cluster/init` gives the cluster: configured id, network
+    /// name and root.
     pub identity: ClusterIdentity,
     /// Which hosts a request may name.
     pub hosts: HostAllowlist,
@@ -44,14 +45,18 @@ pub struct App {
     pub recent_callers: RecentCallers,
     /// What a follower does with a request that only the leader can order.
     pub follower_requests: FollowerRequests,
-    /// Common names of the client certificates that may do everything, `/admin` included, while no policy is applied.
+    /// Common names of the client certificates that may do everything, `/admin` included, while no
+    /// policy is applied.
     pub admins: Vec<String>,
-    /// The client certificates that may sign and list keys on the API port. A policy restricts them further.
+    /// The client certificates that may sign and list keys on the API port. A policy restricts them
+    /// further.
     pub clients: ClientPolicy,
-    /// Whether a certificate counts for administration and key management only if the administrators' own CA issued it
-    /// ([`consigner_net::PeerCertificate::from_admin_ca`]): where one is configured.
+    /// Whether a certificate counts for administration and key management only if the
+    /// administrators' own CA issued it ([`consigner_net::PeerCertificate::from_admin_ca`]): where
+    /// one is configured.
     pub admin_ca_required: bool,
-    /// Whether `/admin/v1` is served on the API port: unless it has a listener of its own ([`crate::admin_router`]).
+    /// Whether `/admin/v1` is served on the API port: unless it has a listener of its own
+    /// ([`crate::admin_router`]).
     pub admin_on_api: bool,
     /// Verifies an issuer's access tokens (JWT); `None` if no issuer is configured.
     pub oauth: Option<Arc<TokenVerifier>>,
@@ -74,8 +79,9 @@ impl App {
     }
 }
 
-/// Whether the process around the cluster is ready to serve, or why not (it is importing keys, it is stopping). Asked
-/// on every `/ready`, `/healthcheck` and `/leader`, so it must not wait for anything.
+/// Whether the process around the cluster is ready to serve, or why not (it is importing keys, it
+/// is stopping). Asked on every `/ready`, `/healthcheck` and `/leader`, so it must not wait for
+/// anything.
 pub type NodeReadiness = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
 
 /// What a follower does with a request that only the leader can order.
@@ -116,12 +122,15 @@ impl ClientPolicy {
         }
     }
 
-    /// Whether a certificate with this common name is allowed, as far as this node's configuration decides it.
+    /// Whether a certificate with this common name is allowed, as far as this node's configuration
+    /// decides it.
     #[must_use]
     pub fn allows(&self, common_name: Option<&str>) -> bool {
         match self {
             Self::AnyAccepted | Self::ByPolicy => true,
-            Self::Named(names) => common_name.is_some_and(|name| names.iter().any(|allowed| allowed == name)),
+            Self::Named(names) => {
+                common_name.is_some_and(|name| names.iter().any(|allowed| allowed == name))
+            }
         }
     }
 }
@@ -132,7 +141,8 @@ const LARGE_PARSES_MAX: usize = 4;
 /// History files in memory at one time: one may have hundreds of MiB.
 const HISTORY_FILES_MAX: usize = 1;
 
-/// Calls that change keys at one time: each may hold 32 MiB of keystores, and all wait for the same decryption pool.
+/// Calls that change keys at one time: each may hold 32 MiB of keystores, and all wait for the same
+/// decryption pool.
 const KEY_CALLS_MAX: usize = 2;
 
 /// The state that the handlers of one listener share.
@@ -151,7 +161,8 @@ pub(crate) struct ListenerState {
     pub(crate) large_parses: Arc<Semaphore>,
     pub(crate) history_files: Arc<Semaphore>,
     pub(crate) key_calls: Arc<Semaphore>,
-    /// One throttle per kind of log line about sign requests, so that a flood of one does not hide another.
+    /// One throttle per kind of log line about sign requests, so that a flood of one does not hide
+    /// another.
     pub(crate) slashing_log: LogThrottle,
     pub(crate) unanswered_log: LogThrottle,
     pub(crate) not_signed_log: LogThrottle,

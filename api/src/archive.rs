@@ -10,37 +10,46 @@ use std::ops::RangeInclusive;
 use std::pin::Pin;
 
 /// The future of a call to the archive.
-pub type ArchiveCall<'a, T> = Pin<Box<dyn Future<Output = Result<T, ArchiveAccessError>> + Send + 'a>>;
+pub type ArchiveCall<'a, T> =
+    Pin<Box<dyn Future<Output = Result<T, ArchiveAccessError>> + Send + 'a>>;
 
 /// Access to a node's database archive.
 pub trait ArchiveAccess: Send + Sync {
     /// The exporter's status. Must not block.
     fn status(&self) -> ExporterStatus;
 
-    /// Reads the records after log index `after` up to and including `upto` from the database: whole entries in log
-    /// order, at most about `rows` changes. The result is incomplete only if that bound was reached.
+    /// Reads the records after log index `after` up to and including `upto` from the database:
+    /// whole entries in log order, at most about `rows` changes. The result is incomplete only if
+    /// that bound was reached.
     ///
     /// Fails if the database is unreachable or holds another archive.
     fn recorded(&self, after: u64, upto: u64, rows: usize) -> ArchiveCall<'_, Vec<Recorded>>;
 
-    /// What the database holds of a validator's blocks in these slots and its attestation for this epoch, signed or
-    /// refused, by any cluster that wrote there.
-    fn of_duty(&self, key: PublicKey, slots: RangeInclusive<Slot>, epoch: Epoch) -> ArchiveCall<'_, Vec<Recorded>>;
+    /// What the database holds of a validator's blocks in these slots and its attestation for this
+    /// epoch, signed or refused, by any cluster that wrote there.
+    fn of_duty(
+        &self,
+        key: PublicKey,
+        slots: RangeInclusive<Slot>,
+        epoch: Epoch,
+    ) -> ArchiveCall<'_, Vec<Recorded>>;
 
-    /// The log index after which the database has every archived row: the end of its last gap, or 0.
+    /// The log index after which the database has every archived row: the end of its last gap, or
+    /// 0.
     fn complete_after(&self) -> ArchiveCall<'_, u64>;
 
-    /// The highest slots and epochs that these validators signed, in any cluster of this chain that ever wrote to the
-    /// database. Unknown validators are left out.
+    /// The highest slots and epochs that these validators signed, in any cluster of this chain that
+    /// ever wrote to the database. Unknown validators are left out.
     ///
     /// Fails if the database is unreachable or holds another chain.
     fn signed_at_most<'a>(&'a self, keys: &'a [PublicKey]) -> ArchiveCall<'a, Vec<HistoryImport>>;
 
-    /// Repairs a database that lost rows, or an outbox with a hole, so that the export can continue; the exporter also
-    /// does this by itself. With `accept_gap`, a gap is written without waiting for members that do not answer.
+    /// Repairs a database that lost rows, or an outbox with a hole, so that the export can
+    /// continue; the exporter also does this by itself. With `accept_gap`, a gap is written without
+    /// waiting for members that do not answer.
     ///
-    /// Fails if this node does not lead, the database is unreachable or has other content, or a member must still
-    /// answer.
+    /// Fails if this node does not lead, the database is unreachable or has other content, or a
+    /// member must still answer.
     fn backfill(&self, accept_gap: bool) -> ArchiveCall<'_, BackfillReport>;
 }
 

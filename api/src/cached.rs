@@ -3,7 +3,8 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Monitors ask every second, some several times, and a walk over 100,000 validators holds up `apply` for a millisecond.
+/// Monitors ask every second, some several times, and a walk over 100,000 validators holds up
+/// `apply` for a millisecond.
 const FRESH: Duration = Duration::from_secs(1);
 
 /// The last value, and when it was computed.

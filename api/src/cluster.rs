@@ -6,33 +6,51 @@ use consigner_rules::{PublicKey, Root};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// How long this node may take to catch up before an answer that must not be stale. Longer than an election.
+/// How long this node may take to catch up before an answer that must not be stale. Longer than an
+/// election.
 pub(crate) const BARRIER_DEADLINE: Duration = Duration::from_secs(3);
 
 /// How long one batch of commands may take, an election included.
 pub(crate) const COMMIT_DEADLINE: Duration = Duration::from_secs(10);
 
-/// How long an acknowledgement waits for every member, and for the lease of one that does not answer.
+/// How long an acknowledgement waits for every member, and for the lease of one that does not
+/// answer.
 const SETTLE_DEADLINE: Duration = Duration::from_secs(30);
 
 /// The answer to calls that need a cluster before there is one.
 pub(crate) const NOT_INITIALISED: &str = "the cluster is not initialised yet";
 
 /// The genesis validators root of the cluster's chain; `fail` picks the status while there is none.
-pub(crate) fn genesis_root(cluster: &Cluster, fail: fn(String) -> ApiError) -> Result<Root, ApiError> {
-    let root = cluster.read(|state| state.identity().map(|identity| identity.genesis_validators_root));
+pub(crate) fn genesis_root(
+    cluster: &Cluster,
+    fail: fn(String) -> ApiError,
+) -> Result<Root, ApiError> {
+    let root = cluster.read(|state| {
+        state
+            .identity()
+            .map(|identity| identity.genesis_validators_root)
+    });
     root.ok_or_else(|| fail(NOT_INITIALISED.to_owned()))
 }
 
 /// Those of `keys` that the cluster holds.
 pub(crate) fn held_keys(cluster: &Cluster, keys: &[PublicKey]) -> BTreeSet<PublicKey> {
-    cluster.read(|state| keys.iter().filter(|key| state.holds(key)).copied().collect())
+    cluster.read(|state| {
+        keys.iter()
+            .filter(|key| state.holds(key))
+            .copied()
+            .collect()
+    })
 }
 
-/// The answer to a failed proposal. It begins with `advice` only if the proposal may have been committed.
+/// The answer to a failed proposal. It begins with `advice` only if the proposal may have been
+/// committed.
 pub(crate) fn commit_failed(advice: &str, error: ProposeError) -> ApiError {
     if matches!(error, ProposeError::Unavailable(_)) {
-        ApiError::Unavailable(format!("{advice}: {}", consigner_base::error::one_line(&error)))
+        ApiError::Unavailable(format!(
+            "{advice}: {}",
+            consigner_base::error::one_line(&error)
+        ))
     } else {
         error.into()
     }
@@ -43,7 +61,8 @@ pub(crate) async fn wait_until_applied(cluster: &Cluster, what: &str) -> Result<
     log_unreached(cluster.settle(SETTLE_DEADLINE).await, what)
 }
 
-/// As [`wait_until_applied`], and until the leases of all other members have run out: then no node acts on older state.
+/// As [`wait_until_applied`], and until the leases of all other members have run out: then no node
+/// acts on older state.
 pub(crate) async fn wait_until_enforced(cluster: &Cluster, what: &str) -> Result<(), String> {
     log_unreached(cluster.settle_strictly(SETTLE_DEADLINE).await, what)
 }
@@ -65,11 +84,32 @@ mod tests {
     fn only_an_unknown_outcome_gets_the_advice_for_one() {
         let answer = |error| {
             let error = commit_failed("may or may not", error);
-            (error.status().as_u16(), error.to_string().contains("may or may not"))
+            (
+                error.status().as_u16(),
+                error.to_string().contains("may or may not"),
+            )
         };
 
-        assert_eq!(answer(Unavailable { reason: "no quorum".to_owned() }.into()), (503, true));
-        assert_eq!(answer(ProposeError::NeedsRules { needed: 5, current: 4, waiting_for: vec![2] }), (503, false));
-        assert_eq!(answer(ProposeError::TooLarge { bytes: 2, limit: 1 }), (400, false));
+        assert_eq!(
+            answer(
+                Unavailable {
+                    reason: "no quorum".to_owned()
+                }
+                .into()
+            ),
+            (503, true)
+        );
+        assert_eq!(
+            answer(ProposeError::NeedsRules {
+                needed: 5,
+                current: 4,
+                waiting_for: vec![2]
+            }),
+            (503, false)
+        );
+        assert_eq!(
+            answer(ProposeError::TooLarge { bytes: 2, limit: 1 }),
+            (400, false)
+        );
     }
 }

@@ -3,8 +3,8 @@
 use crate::admin::cluster::{accept_restart, init, join_tokens, members, status};
 use crate::admin::policy::{apply, check, show, tokens};
 use crate::admin::{
-    archive, audit_anchors, backup, data_keys, history_explain, history_export, history_import, history_recorded,
-    keyholder, keys, keys_idle, reload, resume, rewrap, watermarks,
+    archive, audit_anchors, backup, data_keys, history_explain, history_export, history_import,
+    history_recorded, keyholder, keys, keys_idle, reload, resume, rewrap, watermarks,
 };
 use crate::admission::authorize::Requirement;
 use crate::admission::middleware::Deadline;
@@ -18,16 +18,21 @@ use consigner_rules::policy::{AdminVerb, KeyManagerVerb, Operation};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// For signing and for quick reads. Teku gives up after 5 s and Nimbus after 3 s, but a large body on a slow link may
-/// need longer.
+/// For signing and for quick reads. Teku gives up after 5 s and Nimbus after 3 s, but a large body
+/// on a slow link may need longer.
 const SHORT: Deadline = Deadline::from_secs(10);
 
-/// For changes that an operator waits for: a file of hundreds of MiB must be transferred, or every node must confirm.
+/// For changes that an operator waits for: a file of hundreds of MiB must be transferred, or every
+/// node must confirm.
 const LONG: Deadline = Deadline::from_secs(300);
 
-/// For calls that change keys: hundreds of scrypt keystores take minutes to decrypt. The listener cuts an HTTP/1.1
-/// connection that is silent for 120 s, so there "try again" comes first; what was imported is not decrypted again.
-const KEYS: Deadline = Deadline { http1: Duration::from_secs(110), http2: Duration::from_secs(600) };
+/// For calls that change keys: hundreds of scrypt keystores take minutes to decrypt. The listener
+/// cuts an HTTP/1.1 connection that is silent for 120 s, so there "try again" comes first; what was
+/// imported is not decrypted again.
+const KEYS: Deadline = Deadline {
+    http1: Duration::from_secs(110),
+    http2: Duration::from_secs(600),
+};
 
 const KEYSTORES: &str = "/eth/v1/keystores";
 const REMOTE_KEYS: &str = "/eth/v1/remotekeys";
@@ -42,59 +47,163 @@ pub(crate) struct Endpoint {
     pub(crate) handler: Handler,
 }
 
-const fn endpoint(path: &'static str, needs: Requirement, deadline: Deadline, handler: Handler) -> Endpoint {
-    Endpoint { path, needs, deadline, handler }
+const fn endpoint(
+    path: &'static str,
+    needs: Requirement,
+    deadline: Deadline,
+    handler: Handler,
+) -> Endpoint {
+    Endpoint {
+        path,
+        needs,
+        deadline,
+        handler,
+    }
 }
 
 /// Everything; the API port refuses what it is not configured to offer.
 pub(crate) fn all() -> Vec<Endpoint> {
-    [validator_clients(), key_manager(), administration()].into_iter().flatten().collect()
+    [validator_clients(), key_manager(), administration()]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 pub(crate) fn validator_clients() -> Vec<Endpoint> {
     let list_keys = Requirement::Operation(Operation::ListKeys);
     let commitments = Requirement::Operation(commit_boost::OPERATION);
     vec![
-        endpoint("/api/v1/eth2/sign/{identifier}", Requirement::Signing, SHORT, post(eth2::sign::post)),
-        endpoint("/api/v1/eth2/sign", Requirement::Signing, SHORT, post(eth2::batch::post)),
-        endpoint("/api/v1/eth2/publicKeys", list_keys, SHORT, get(eth2::list::public_keys)),
-        endpoint("/api/v1/eth2/highWatermark", list_keys, SHORT, get(eth2::list::high_watermark)),
-        endpoint("/signer/v1/request_signature", Requirement::Signing, SHORT, post(commit_boost::request_signature)),
-        endpoint("/signer/v1/get_pubkeys", commitments, SHORT, get(commit_boost::get_pubkeys)),
-        endpoint("/signer/v1/generate_proxy_key", commitments, SHORT, post(commit_boost::generate_proxy_key)),
-        endpoint(health::UPCHECK, Requirement::Nothing, SHORT, get(health::upcheck)),
-        endpoint(health::HEALTHCHECK, Requirement::Nothing, SHORT, get(health::healthcheck)),
-        endpoint(health::LEADER, Requirement::Nothing, SHORT, get(health::leader)),
-        endpoint(health::READINESS, Requirement::Nothing, SHORT, get(health::ready)),
+        endpoint(
+            "/api/v1/eth2/sign/{identifier}",
+            Requirement::Signing,
+            SHORT,
+            post(eth2::sign::post),
+        ),
+        endpoint(
+            "/api/v1/eth2/sign",
+            Requirement::Signing,
+            SHORT,
+            post(eth2::batch::post),
+        ),
+        endpoint(
+            "/api/v1/eth2/publicKeys",
+            list_keys,
+            SHORT,
+            get(eth2::list::public_keys),
+        ),
+        endpoint(
+            "/api/v1/eth2/highWatermark",
+            list_keys,
+            SHORT,
+            get(eth2::list::high_watermark),
+        ),
+        endpoint(
+            "/signer/v1/request_signature",
+            Requirement::Signing,
+            SHORT,
+            post(commit_boost::request_signature),
+        ),
+        endpoint(
+            "/signer/v1/get_pubkeys",
+            commitments,
+            SHORT,
+            get(commit_boost::get_pubkeys),
+        ),
+        endpoint(
+            "/signer/v1/generate_proxy_key",
+            commitments,
+            SHORT,
+            post(commit_boost::generate_proxy_key),
+        ),
+        endpoint(
+            health::UPCHECK,
+            Requirement::Nothing,
+            SHORT,
+            get(health::upcheck),
+        ),
+        endpoint(
+            health::HEALTHCHECK,
+            Requirement::Nothing,
+            SHORT,
+            get(health::healthcheck),
+        ),
+        endpoint(
+            health::LEADER,
+            Requirement::Nothing,
+            SHORT,
+            get(health::leader),
+        ),
+        endpoint(
+            health::READINESS,
+            Requirement::Nothing,
+            SHORT,
+            get(health::ready),
+        ),
     ]
 }
 
 pub(crate) fn key_manager() -> Vec<Endpoint> {
-    let manage =
-        |path, verb, handler| endpoint(path, Requirement::Operation(Operation::KeyManager(verb)), KEYS, handler);
+    let manage = |path, verb, handler| {
+        endpoint(
+            path,
+            Requirement::Operation(Operation::KeyManager(verb)),
+            KEYS,
+            handler,
+        )
+    };
     vec![
         manage(KEYSTORES, KeyManagerVerb::List, get(keystores::list)),
         manage(KEYSTORES, KeyManagerVerb::Import, post(keystores::import)),
         manage(KEYSTORES, KeyManagerVerb::Delete, delete(keystores::delete)),
         manage(REMOTE_KEYS, KeyManagerVerb::List, get(remotekeys::list)),
-        manage(REMOTE_KEYS, KeyManagerVerb::Import, post(remotekeys::import)),
-        manage(REMOTE_KEYS, KeyManagerVerb::Delete, delete(remotekeys::delete)),
+        manage(
+            REMOTE_KEYS,
+            KeyManagerVerb::Import,
+            post(remotekeys::import),
+        ),
+        manage(
+            REMOTE_KEYS,
+            KeyManagerVerb::Delete,
+            delete(remotekeys::delete),
+        ),
     ]
 }
 
 pub(crate) fn administration() -> Vec<Endpoint> {
-    [cluster_administration(), keyholder_administration(), content_administration()].into_iter().flatten().collect()
+    [
+        cluster_administration(),
+        keyholder_administration(),
+        content_administration(),
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
 }
 
-const fn admin(path: &'static str, verb: AdminVerb, deadline: Deadline, handler: Handler) -> Endpoint {
-    endpoint(path, Requirement::Operation(Operation::Admin(verb)), deadline, handler)
+const fn admin(
+    path: &'static str,
+    verb: AdminVerb,
+    deadline: Deadline,
+    handler: Handler,
+) -> Endpoint {
+    endpoint(
+        path,
+        Requirement::Operation(Operation::Admin(verb)),
+        deadline,
+        handler,
+    )
 }
 
 /// Reloads, the status, members and backups.
 fn cluster_administration() -> Vec<Endpoint> {
     use AdminVerb::{Cluster, Reload, Status};
     let membership = |path, read: members::Reader| {
-        admin(path, Cluster, LONG, post(move |admin, request| members::change(admin, request, read)))
+        admin(
+            path,
+            Cluster,
+            LONG,
+            post(move |admin, request| members::change(admin, request, read)),
+        )
     };
     vec![
         // Validator clients may ask how the last reload went, as in Web3Signer.
@@ -106,8 +215,18 @@ fn cluster_administration() -> Vec<Endpoint> {
         ),
         admin("/reload", Reload, SHORT, post(reload::post)),
         admin(path::CLUSTER_STATUS, Status, SHORT, get(status::get)),
-        endpoint(path::CLUSTER_OVERVIEW, Requirement::Overview, SHORT, get(status::overview)),
-        endpoint(path::STATUS_PAGE, Requirement::Overview, SHORT, get(page::get)),
+        endpoint(
+            path::CLUSTER_OVERVIEW,
+            Requirement::Overview,
+            SHORT,
+            get(status::overview),
+        ),
+        endpoint(
+            path::STATUS_PAGE,
+            Requirement::Overview,
+            SHORT,
+            get(page::get),
+        ),
         admin(path::CLUSTER_INIT, Cluster, LONG, post(init::post)),
         membership(path::MEMBERS_ADD, members::read_add),
         membership(path::MEMBERS_PROMOTE, members::read_promote),
@@ -124,7 +243,12 @@ fn cluster_administration() -> Vec<Endpoint> {
         ),
         admin(path::JOIN_TOKENS, Cluster, LONG, get(join_tokens::list)),
         admin(path::JOIN_TOKENS, Cluster, LONG, post(join_tokens::create)),
-        admin(path::JOIN_TOKENS_REVOKE, Cluster, LONG, post(join_tokens::revoke)),
+        admin(
+            path::JOIN_TOKENS_REVOKE,
+            Cluster,
+            LONG,
+            post(join_tokens::revoke),
+        ),
         admin(path::BACKUP, Cluster, LONG, get(backup::get)),
         admin(path::RESUME, Cluster, LONG, post(resume::post)),
     ]
@@ -138,37 +262,97 @@ fn keyholder_administration() -> Vec<Endpoint> {
     let verifies = Requirement::AnyOf(&[Admin(Status), Admin(KeysImport), Admin(Cluster)]);
     vec![
         endpoint(path::KEYHOLDER, verifies, SHORT, get(keyholder::get)),
-        endpoint(path::KEYHOLDER_UNLOCK, Requirement::WithoutQuorum(Admin(Cluster)), LONG, post(keyholder::unlock)),
+        endpoint(
+            path::KEYHOLDER_UNLOCK,
+            Requirement::WithoutQuorum(Admin(Cluster)),
+            LONG,
+            post(keyholder::unlock),
+        ),
     ]
 }
 
 /// Histories, keys, the policy, the audit and the archive.
 fn content_administration() -> Vec<Endpoint> {
     use AdminVerb::{
-        Audit, Cluster, HistoryExport, HistoryImport, KeysDelete, KeysImport, KeysList, KeysRewrap, PolicyRead,
-        PolicyWrite, Status, Tokens,
+        Audit, Cluster, HistoryExport, HistoryImport, KeysDelete, KeysImport, KeysList, KeysRewrap,
+        PolicyRead, PolicyWrite, Status, Tokens,
     };
     vec![
-        admin(path::HISTORY_EXPORT, HistoryExport, LONG, get(history_export::get)),
-        admin(path::HISTORY_IMPORT, HistoryImport, LONG, post(history_import::post)),
-        admin(path::HISTORY_RECORDED, HistoryExport, LONG, get(history_recorded::get)),
-        admin(path::HISTORY_EXPLAIN, HistoryExport, LONG, get(history_explain::get)),
-        admin(path::EXPLAIN_PAGE, HistoryExport, LONG, get(history_explain::page)),
+        admin(
+            path::HISTORY_EXPORT,
+            HistoryExport,
+            LONG,
+            get(history_export::get),
+        ),
+        admin(
+            path::HISTORY_IMPORT,
+            HistoryImport,
+            LONG,
+            post(history_import::post),
+        ),
+        admin(
+            path::HISTORY_RECORDED,
+            HistoryExport,
+            LONG,
+            get(history_recorded::get),
+        ),
+        admin(
+            path::HISTORY_EXPLAIN,
+            HistoryExport,
+            LONG,
+            get(history_explain::get),
+        ),
+        admin(
+            path::EXPLAIN_PAGE,
+            HistoryExport,
+            LONG,
+            get(history_explain::page),
+        ),
         admin(path::WATERMARKS, HistoryExport, LONG, get(watermarks::show)),
-        admin(path::WATERMARKS_RAISE, HistoryImport, LONG, post(watermarks::raise::post)),
+        admin(
+            path::WATERMARKS_RAISE,
+            HistoryImport,
+            LONG,
+            post(watermarks::raise::post),
+        ),
         // Needs `Cluster`: these are the only history calls that can allow what was refused before.
-        admin(path::HIGH_WATERMARK, Cluster, LONG, post(watermarks::high::set)),
-        admin(path::HIGH_WATERMARK_CLEAR, Cluster, LONG, post(watermarks::high::clear)),
+        admin(
+            path::HIGH_WATERMARK,
+            Cluster,
+            LONG,
+            post(watermarks::high::set),
+        ),
+        admin(
+            path::HIGH_WATERMARK_CLEAR,
+            Cluster,
+            LONG,
+            post(watermarks::high::clear),
+        ),
         admin(path::KEYS, KeysList, SHORT, get(keys::list)),
         admin(path::KEYS_IDLE, KeysList, SHORT, get(keys_idle::get)),
         admin(path::KEYS_IMPORT, KeysImport, KEYS, post(keys::import)),
-        admin(path::KEYS_DELETE, KeysDelete, KEYS, post(key_delete::delete)),
+        admin(
+            path::KEYS_DELETE,
+            KeysDelete,
+            KEYS,
+            post(key_delete::delete),
+        ),
         admin(path::KEYS_REWRAP, KeysRewrap, KEYS, post(rewrap::post)),
         // Only a rewrap needs this list, and it names master keys.
         admin(path::DATA_KEYS, KeysRewrap, KEYS, get(data_keys::list)),
         admin(path::DATA_KEYS, KeysRewrap, KEYS, post(data_keys::create)),
-        admin(path::DATA_KEYS_REMOVE, KeysRewrap, KEYS, post(data_keys::remove)),
-        admin(path::DATA_KEYS_ERASE, KeysRewrap, KEYS, post(data_keys::erase)),
+        admin(
+            path::DATA_KEYS_REMOVE,
+            KeysRewrap,
+            KEYS,
+            post(data_keys::remove),
+        ),
+        admin(
+            path::DATA_KEYS_ERASE,
+            KeysRewrap,
+            KEYS,
+            post(data_keys::erase),
+        ),
         admin(path::POLICY, PolicyRead, SHORT, get(show::get)),
         admin(path::POLICY_CHECK, PolicyRead, SHORT, post(check::post)),
         admin(path::POLICY_APPLY, PolicyWrite, LONG, post(apply::post)),
@@ -178,7 +362,12 @@ fn content_administration() -> Vec<Endpoint> {
         admin(path::AUDIT_ANCHORS, Audit, SHORT, get(audit_anchors::get)),
         admin(path::ARCHIVE, Status, SHORT, get(archive::show)),
         // Needs `Cluster`: it can declare rows lost for good.
-        admin(path::ARCHIVE_BACKFILL, Cluster, LONG, post(archive::backfill)),
+        admin(
+            path::ARCHIVE_BACKFILL,
+            Cluster,
+            LONG,
+            post(archive::backfill),
+        ),
     ]
 }
 
@@ -190,37 +379,64 @@ mod tests {
 
     #[test]
     fn only_health_is_for_everybody() {
-        let free = all().into_iter().filter(|endpoint| endpoint.needs == Requirement::Nothing);
+        let free = all()
+            .into_iter()
+            .filter(|endpoint| endpoint.needs == Requirement::Nothing);
         let free: BTreeSet<&str> = free.map(|endpoint| endpoint.path).collect();
-        assert_eq!(free, BTreeSet::from(["/healthcheck", "/leader", "/ready", "/upcheck"]));
+        assert_eq!(
+            free,
+            BTreeSet::from(["/healthcheck", "/leader", "/ready", "/upcheck"])
+        );
         assert_eq!(free, BTreeSet::from(health::PATHS));
     }
 
     #[test]
     fn the_openapi_document_has_the_paths_and_permissions_of_the_admin_api() {
-        let document: Value = serde_saphyr::from_str(include_str!("../../docs/reference/admin-api.yaml")).unwrap();
+        let document: Value =
+            serde_saphyr::from_str(include_str!("../../docs/reference/admin-api.yaml")).unwrap();
         let mut documented = BTreeSet::new();
         for (path, operations) in document["paths"].as_object().unwrap() {
             for operation in operations.as_object().unwrap().values() {
                 let names = operation["x-permission"].as_array().unwrap().iter();
-                documented.insert((path.as_str(), names.map(|name| name.as_str().unwrap()).collect::<Vec<_>>()));
+                documented.insert((
+                    path.as_str(),
+                    names.map(|name| name.as_str().unwrap()).collect::<Vec<_>>(),
+                ));
             }
         }
 
         let permissions = |needs: Requirement| {
-            let Requirement::AnyOf(operations) = needs else { return vec![needs.operation().unwrap().name()] };
-            operations.iter().map(|operation| operation.name()).collect()
+            let Requirement::AnyOf(operations) = needs else {
+                return vec![needs.operation().unwrap().name()];
+            };
+            operations
+                .iter()
+                .map(|operation| operation.name())
+                .collect()
         };
-        let served: BTreeSet<_> =
-            administration().iter().map(|endpoint| (endpoint.path, permissions(endpoint.needs))).collect();
+        let served: BTreeSet<_> = administration()
+            .iter()
+            .map(|endpoint| (endpoint.path, permissions(endpoint.needs)))
+            .collect();
 
-        assert_eq!(Vec::from_iter(documented.symmetric_difference(&served)), Vec::<&(&str, Vec<&str>)>::new());
+        assert_eq!(
+            Vec::from_iter(documented.symmetric_difference(&served)),
+            Vec::<&(&str, Vec<&str>)>::new()
+        );
     }
 
     #[test]
     fn every_verb_is_asked_for_by_some_endpoint() {
-        let asked: BTreeSet<Operation> = all().iter().filter_map(|endpoint| endpoint.needs.operation()).collect();
+        let asked: BTreeSet<Operation> = all()
+            .iter()
+            .filter_map(|endpoint| endpoint.needs.operation())
+            .collect();
         let verbs = Operation::all().filter(|operation| !matches!(operation, Operation::Sign(_)));
-        assert_eq!(verbs.chain([commit_boost::OPERATION]).collect::<BTreeSet<_>>(), asked);
+        assert_eq!(
+            verbs
+                .chain([commit_boost::OPERATION])
+                .collect::<BTreeSet<_>>(),
+            asked
+        );
     }
 }

@@ -1,6 +1,7 @@
 //! Every answer that is not 200, and the only place that knows status codes.
 //!
-//! Three kinds never mix: misuse (4xx but 412), refusal (412) and failure (5xx). No error holds a secret.
+//! Three kinds never mix: misuse (4xx but 412), refusal (412) and failure (5xx). No error holds a
+//! secret.
 
 use crate::admission::path::OriginalTarget;
 use crate::audit::line::AuditError;
@@ -12,7 +13,9 @@ use consigner_keys::SignError;
 use consigner_keys::keyholder::{KeyholderError, Refusal};
 use consigner_net::wire::error_body;
 use consigner_net::{BodyError, HostProblem};
-use consigner_raft::{AuthorizeError, InitialiseError, MembershipError, MembershipRefusal, ProposeError, Unavailable};
+use consigner_raft::{
+    AuthorizeError, InitialiseError, MembershipError, MembershipRefusal, ProposeError, Unavailable,
+};
 use consigner_rules::command::Rejection;
 use consigner_rules::interchange::InterchangeError;
 use consigner_rules::{Network, ParseError, PublicKey, Root, Violation};
@@ -51,9 +54,13 @@ pub(crate) enum ApiError {
     NotAcceptable,
     #[error(transparent)]
     Body(#[from] BodyError),
-    /// Slashable; `log_index` is the index of the refusal in the cluster's log, unless the keyholder refused.
+    /// Slashable; `log_index` is the index of the refusal in the cluster's log, unless the
+    /// keyholder refused.
     #[error("{violation}")]
-    Refused { violation: Violation, log_index: Option<u64> },
+    Refused {
+        violation: Violation,
+        log_index: Option<u64>,
+    },
     #[error(
         "the request is for another chain: its genesis_validators_root is {}, this cluster signs for {}",
         Network::describe_root(got),
@@ -68,7 +75,10 @@ pub(crate) enum ApiError {
     OtherKeyholder(String),
     /// A redirect to `target` at the leader.
     #[error("this node does not lead; ask {api_url}")]
-    NotLeader { api_url: String, target: Option<OriginalTarget> },
+    NotLeader {
+        api_url: String,
+        target: Option<OriginalTarget>,
+    },
     /// The state of the cluster does not allow it.
     #[error("{0}")]
     Conflict(String),
@@ -106,9 +116,13 @@ impl ApiError {
     /// The `outcome` label in metrics.
     pub(crate) const fn outcome(&self) -> &'static str {
         match self {
-            Self::Body(BodyError::NoRoom) | Self::Unavailable(_) | Self::NotServing(_) => "unavailable",
+            Self::Body(BodyError::NoRoom) | Self::Unavailable(_) | Self::NotServing(_) => {
+                "unavailable"
+            }
             Self::BadRequest(_) | Self::Body(_) | Self::NotAcceptable => "malformed",
-            Self::Host(_) | Self::Unauthorized(_) | Self::Forbidden(_) | Self::OtherCluster(_) => "forbidden",
+            Self::Host(_) | Self::Unauthorized(_) | Self::Forbidden(_) | Self::OtherCluster(_) => {
+                "forbidden"
+            }
             Self::TooMany { .. } => "too_many",
             Self::NoSuchPath | Self::NotOffered(_) | Self::MethodNotAllowed => "no_such_endpoint",
             Self::UnknownKey(_) => "unknown_key",
@@ -126,7 +140,9 @@ impl ApiError {
 
     pub(crate) fn status(&self) -> StatusCode {
         match self {
-            Self::BadRequest(_) | Self::Host(HostProblem::Missing | HostProblem::Several) => StatusCode::BAD_REQUEST,
+            Self::BadRequest(_) | Self::Host(HostProblem::Missing | HostProblem::Several) => {
+                StatusCode::BAD_REQUEST
+            }
             Self::Host(HostProblem::NotAllowed(_)) | Self::Forbidden(_) => StatusCode::FORBIDDEN,
             Self::Unauthorized(_) => StatusCode::UNAUTHORIZED,
             Self::TooMany { .. } => StatusCode::TOO_MANY_REQUESTS,
@@ -138,7 +154,8 @@ impl ApiError {
             Self::Body(BodyError::Slow(_)) => StatusCode::REQUEST_TIMEOUT,
             Self::Body(BodyError::Broken(_)) => StatusCode::BAD_REQUEST,
             Self::Refused { .. } | Self::OtherChain { .. } => StatusCode::PRECONDITION_FAILED,
-            // Clients turn a POST into a GET on 301, 302 and 303, and remember 308 although leaders change.
+            // Clients turn a POST into a GET on 301, 302 and 303, and remember 308 although leaders
+            // change.
             Self::NotLeader { .. } => StatusCode::TEMPORARY_REDIRECT,
             Self::Conflict(_) => StatusCode::CONFLICT,
             Self::Body(BodyError::NoRoom) | Self::Unavailable(_) | Self::NotServing(_) => {
@@ -148,7 +165,8 @@ impl ApiError {
         }
     }
 
-    /// Notes this answer in the request's span. What did not parse may be quoted, so that reason is left out.
+    /// Notes this answer in the request's span. What did not parse may be quoted, so that reason is
+    /// left out.
     pub(crate) fn describe(&self, record: &mut Record) {
         record.text("consigner.outcome", self.outcome());
         if self.is_our_failure() {
@@ -162,16 +180,21 @@ impl ApiError {
     fn body(&self) -> Value {
         if let Self::Host(problem @ HostProblem::NotAllowed(_)) = self {
             // Tools look for Web3Signer's message.
-            let advice =
-                "add it to api.host-allowlist (or this listener's own), and to the policy's hosts if it has any";
+            let advice = "add it to api.host-allowlist (or this listener's own), and to the policy's hosts if it has any";
             return json!({"message": "Host not authorized.", "error": format!("{problem}: {advice}")});
         }
-        if let Self::NotServing(body) = self { body.clone() } else { json!(self.to_string()) }
+        if let Self::NotServing(body) = self {
+            body.clone()
+        } else {
+            json!(self.to_string())
+        }
     }
 
     /// `None` if the leader's advertised URL is not a valid header value.
     fn location(&self) -> Option<HeaderValue> {
-        let Self::NotLeader { api_url, target } = self else { return None };
+        let Self::NotLeader { api_url, target } = self else {
+            return None;
+        };
         let target = target.as_ref().map_or("/", |target| target.0.as_str());
         HeaderValue::try_from(format!("{}{target}", api_url.trim_end_matches('/'))).ok()
     }
@@ -198,7 +221,8 @@ impl IntoResponse for ApiError {
             headers.insert(LOCATION, location);
         }
         if leaves_body {
-            // The rest of the body is drained only for a while, so no request can follow on this connection.
+            // The rest of the body is drained only for a while, so no request can follow on this
+            // connection.
             headers.insert(CONNECTION, HeaderValue::from_static("close"));
         }
         if let Some(retry_after) = retry_after {
@@ -220,11 +244,20 @@ impl From<ParseError> for ApiError {
 impl From<AuthorizeError> for ApiError {
     fn from(error: AuthorizeError) -> Self {
         match error {
-            AuthorizeError::Refused { violation, log_index } => Self::Refused { violation, log_index: Some(log_index) },
+            AuthorizeError::Refused {
+                violation,
+                log_index,
+            } => Self::Refused {
+                violation,
+                log_index: Some(log_index),
+            },
             AuthorizeError::Denied { reason } => Self::Forbidden(reason),
             AuthorizeError::OtherChain { expected, got } => Self::OtherChain { expected, got },
             AuthorizeError::UnknownKey(key) => Self::UnknownKey(key),
-            AuthorizeError::Redirect { api_url } => Self::NotLeader { api_url, target: None },
+            AuthorizeError::Redirect { api_url } => Self::NotLeader {
+                api_url,
+                target: None,
+            },
             AuthorizeError::Unavailable { reason } => Self::Unavailable(reason),
         }
     }
@@ -276,9 +309,15 @@ impl From<ProposeError> for ApiError {
 
 impl From<Rejection> for ApiError {
     fn from(rejection: Rejection) -> Self {
-        let is_malformed =
-            matches!(rejection, Rejection::PolicyTooLarge { .. } | Rejection::UnknownRole(_) | Rejection::BadToken(_));
-        if is_malformed { Self::BadRequest(rejection.to_string()) } else { Self::Conflict(rejection.to_string()) }
+        let is_malformed = matches!(
+            rejection,
+            Rejection::PolicyTooLarge { .. } | Rejection::UnknownRole(_) | Rejection::BadToken(_)
+        );
+        if is_malformed {
+            Self::BadRequest(rejection.to_string())
+        } else {
+            Self::Conflict(rejection.to_string())
+        }
     }
 }
 
@@ -286,9 +325,9 @@ impl From<MembershipError> for ApiError {
     fn from(error: MembershipError) -> Self {
         let text = one_line(&error);
         match error {
-            MembershipError::Refused(MembershipRefusal::IdZero | MembershipRefusal::TokenLifetime { .. }) => {
-                Self::BadRequest(text)
-            }
+            MembershipError::Refused(
+                MembershipRefusal::IdZero | MembershipRefusal::TokenLifetime { .. },
+            ) => Self::BadRequest(text),
             // Something was done and undone: trying again with the same id would be refused.
             MembershipError::Refused(_) | MembershipError::NotLevel { .. } => Self::Conflict(text),
             MembershipError::NotLeader { .. }
@@ -304,7 +343,9 @@ impl From<InitialiseError> for ApiError {
     fn from(error: InitialiseError) -> Self {
         match error {
             InitialiseError::Members(text) => Self::BadRequest(text),
-            InitialiseError::AlreadyInitialised | InitialiseError::Raft(_) => Self::Conflict(one_line(&error)),
+            InitialiseError::AlreadyInitialised | InitialiseError::Raft(_) => {
+                Self::Conflict(one_line(&error))
+            }
             InitialiseError::Unavailable(text) => Self::Unavailable(text),
         }
     }
@@ -312,8 +353,13 @@ impl From<InitialiseError> for ApiError {
 
 impl From<InterchangeError> for ApiError {
     fn from(error: InterchangeError) -> Self {
-        let InterchangeError::OtherChain { found, expected } = error else { return Self::BadRequest(one_line(&error)) };
-        Self::OtherChain { expected, got: found }
+        let InterchangeError::OtherChain { found, expected } = error else {
+            return Self::BadRequest(one_line(&error));
+        };
+        Self::OtherChain {
+            expected,
+            got: found,
+        }
     }
 }
 

@@ -1,4 +1,5 @@
-//! Parsers of untrusted input, for the fuzz targets in `api/fuzz`. Each returns whether its input parsed.
+//! Parsers of untrusted input, for the fuzz targets in `api/fuzz`. Each returns whether its input
+//! parsed.
 
 use crate::admin::policy::{apply, check, tokens};
 use crate::admin::{cluster, keys};
@@ -16,7 +17,9 @@ const ROOT: Root = Root([0x11; 32]);
 /// If an invalid header is accepted.
 #[must_use]
 pub fn authorization(bytes: &[u8]) -> bool {
-    let values = bytes.split(|byte| *byte == b'\n').filter_map(|line| HeaderValue::from_bytes(line).ok());
+    let values = bytes
+        .split(|byte| *byte == b'\n')
+        .filter_map(|line| HeaderValue::from_bytes(line).ok());
     let headers: HeaderMap = values.map(|value| (AUTHORIZATION, value)).collect();
     match credentials::read(&headers) {
         Ok(Credential::Nothing) => {
@@ -25,9 +28,15 @@ pub fn authorization(bytes: &[u8]) -> bool {
         }
         Ok(Credential::Bearer(text) | Credential::Basic(text)) => {
             assert_eq!(headers.len(), 1, "one of several was chosen");
-            assert!(text.len() <= HEADER_BYTES_MAX && text.chars().all(|c| c.is_ascii_graphic()), "a strange text");
+            assert!(
+                text.len() <= HEADER_BYTES_MAX && text.chars().all(|c| c.is_ascii_graphic()),
+                "a strange text"
+            );
             if let Some(claim) = credentials::token_claim(&text) {
-                assert!(text.starts_with(&format!("cst_{}_", hex::encode(claim.id))), "a token of two texts");
+                assert!(
+                    text.starts_with(&format!("cst_{}_", hex::encode(claim.id))),
+                    "a token of two texts"
+                );
                 assert_eq!(claim.hash, credentials::token_hash(&text));
             }
             true
@@ -39,8 +48,12 @@ pub fn authorization(bytes: &[u8]) -> bool {
 /// The body of `POST /eth/v1/keystores`, with the keystores in it.
 #[must_use]
 pub fn keystores_import(body: &[u8]) -> bool {
-    let Ok((wanted, _)) = parse_import(body, &ROOT) else { return false };
-    wanted.iter().all(|(text, password)| parse_keystore(text, password).is_ok())
+    let Ok((wanted, _)) = parse_import(body, &ROOT) else {
+        return false;
+    };
+    wanted
+        .iter()
+        .all(|(text, password)| parse_keystore(text, password).is_ok())
 }
 
 /// Tries the input as the JSON body of each admin endpoint in turn.

@@ -1,4 +1,5 @@
-//! Answers for load balancers and monitors. Any accepted certificate may ask; nothing here waits for the cluster.
+//! Answers for load balancers and monitors. Any accepted certificate may ask; nothing here waits
+//! for the cluster.
 //!
 //! With `?cluster=ID`, all but `/upcheck` answer 503 on a node of another cluster or instance.
 
@@ -34,7 +35,9 @@ pub(crate) async fn ready(
 ) -> Result<Json<Value>, ApiError> {
     match readiness(&shared, query.as_deref()) {
         Ok(()) => Ok(Json(json!({"ready": true}))),
-        Err(reason) => Err(ApiError::NotServing(json!({"ready": false, "error": reason}))),
+        Err(reason) => Err(ApiError::NotServing(
+            json!({"ready": false, "error": reason}),
+        )),
     }
 }
 
@@ -45,32 +48,57 @@ pub(crate) async fn leader(
 ) -> Result<Json<Value>, ApiError> {
     let node = shared.app.cluster.node_id();
     let (leader, problem) = match shared.app.cluster.leadership() {
-        Leadership::This => (json!({"id": node}), readiness(&shared, query.as_deref()).err()),
+        Leadership::This => (
+            json!({"id": node}),
+            readiness(&shared, query.as_deref()).err(),
+        ),
         Leadership::Other { id, member } => {
             let problem = Some("this node does not lead".to_owned());
-            (json!({"id": id, "name": member.name, "api_url": member.api_url}), problem)
+            (
+                json!({"id": id, "name": member.name, "api_url": member.api_url}),
+                problem,
+            )
         }
         Leadership::Unknown => (Value::Null, Some("no leader is known".to_owned())),
     };
     match problem {
         None => Ok(Json(json!({"node": node, "leader": leader}))),
-        Some(problem) => Err(ApiError::NotServing(json!({"node": node, "leader": leader, "error": problem}))),
+        Some(problem) => Err(ApiError::NotServing(
+            json!({"node": node, "leader": leader, "error": problem}),
+        )),
     }
 }
 
-/// Readiness in the shape and with the ids of Web3Signer, which monitors look for (Vero polls it every second).
+/// Readiness in the shape and with the ids of Web3Signer, which monitors look for (Vero polls it
+/// every second).
 pub(crate) async fn healthcheck(
     State(shared): State<Arc<ListenerState>>,
     RawQuery(query): RawQuery,
 ) -> Result<Json<Value>, ApiError> {
     let app = &shared.app;
-    let protection = app.cluster.ready_to_sign().map_err(|unavailable| unavailable.reason);
+    let protection = app
+        .cluster
+        .ready_to_sign()
+        .map_err(|unavailable| unavailable.reason);
     let node = check_cluster_query(app, query.as_deref()).and_then(|()| (shared.node_ready)());
     let ready = readiness(&shared, query.as_deref());
-    let reload = app.reload.as_ref().map(|reloader| reloader.status()).unwrap_or_default();
+    let reload = app
+        .reload
+        .as_ref()
+        .map(|reloader| reloader.status())
+        .unwrap_or_default();
     let missing = app.key_loader.status().closed_keys() + reload.failures;
-    let mut body = report(&node, &protection, ready.is_ok(), app.keyring.len(), missing, &reload.bulk_loads);
-    let Err(reason) = ready else { return Ok(Json(body)) };
+    let mut body = report(
+        &node,
+        &protection,
+        ready.is_ok(),
+        app.keyring.len(),
+        missing,
+        &reload.bulk_loads,
+    );
+    let Err(reason) = ready else {
+        return Ok(Json(body));
+    };
     body["error"] = json!(reason);
     Err(ApiError::NotServing(body))
 }
@@ -86,7 +114,10 @@ pub fn record_gauges(app: &App) {
 
     // A gauge cannot be removed, and the date of a client that has left must not raise an alert.
     let recent = app.recent_callers.list();
-    let first_expiry = recent.iter().filter_map(|recent| recent.caller.peer.certificate.as_ref()?.expiry()).min();
+    let first_expiry = recent
+        .iter()
+        .filter_map(|recent| recent.caller.peer.certificate.as_ref()?.expiry())
+        .min();
     gauge!("consigner_tls_certificate_expiry_seconds", "door" => "api", "what" => "client")
         .set(first_expiry.map_or(f64::NAN, |seconds| seconds as f64));
 }
@@ -98,14 +129,23 @@ fn readiness(shared: &ListenerState, query: Option<&str>) -> Result<(), String> 
 
 /// What `/ready` says, on every listener.
 ///
-/// One key that cannot be unsealed fails alike on all nodes and must not take them out of service; no key at all does.
+/// One key that cannot be unsealed fails alike on all nodes and must not take them out of service;
+/// no key at all does.
 pub fn check_ready(app: &App, node_ready: &NodeReadiness) -> Result<(), String> {
     node_ready()?;
-    app.cluster.ready_to_sign().map_err(|unavailable| unavailable.reason)?;
+    app.cluster
+        .ready_to_sign()
+        .map_err(|unavailable| unavailable.reason)?;
     let known = app.cluster.read(consigner_rules::State::key_count);
     if known > 0 && app.keyring.is_empty() {
-        let why = app.key_loader.status().trouble().unwrap_or_else(|| "they are being opened".to_owned());
-        return Err(format!("none of the {known} keys is open on this node: {why}"));
+        let why = app
+            .key_loader
+            .status()
+            .trouble()
+            .unwrap_or_else(|| "they are being opened".to_owned());
+        return Err(format!(
+            "none of the {known} keys is open on this node: {why}"
+        ));
     }
     Ok(())
 }
@@ -119,10 +159,14 @@ fn report(
     missing: usize,
     bulk: &[BulkLoad],
 ) -> Value {
-    // Keys that are missing while others serve are reported as errors, but do not take the node out of service.
+    // Keys that are missing while others serve are reported as errors, but do not take the node out
+    // of service.
     let keys = word(held > 0 || missing == 0);
     let mut loads = vec![loading("config-files-loading", keys, held, missing)];
-    loads.extend(bulk.iter().map(|load| loading(load.id, word(load.errors == 0), load.loaded, load.errors)));
+    loads.extend(
+        bulk.iter()
+            .map(|load| loading(load.id, word(load.errors == 0), load.loaded, load.errors)),
+    );
     json!({
         "status": word(is_up),
         "checks": [
@@ -156,19 +200,37 @@ mod tests {
     #[test]
     fn has_the_shape_that_monitors_read() {
         let body = report(&Ok(()), &Ok(()), true, 4, 0, &[]);
-        assert_eq!((&body["status"], &body["outcome"]), (&json!("UP"), &json!("UP")));
-        assert_eq!(body["checks"][0], json!({"id": "default-check", "status": "UP"}));
-        assert_eq!(body["checks"][1], json!({"id": "slashing-protection-db-health-check", "status": "UP"}));
+        assert_eq!(
+            (&body["status"], &body["outcome"]),
+            (&json!("UP"), &json!("UP"))
+        );
+        assert_eq!(
+            body["checks"][0],
+            json!({"id": "default-check", "status": "UP"})
+        );
+        assert_eq!(
+            body["checks"][1],
+            json!({"id": "slashing-protection-db-health-check", "status": "UP"})
+        );
         assert_eq!(body["checks"][2]["id"], "keys-check");
-        let loading =
-            json!({"id": "config-files-loading", "status": "UP", "data": {"keys-loaded": 4, "error-count": 0}});
+        let loading = json!({"id": "config-files-loading", "status": "UP", "data": {"keys-loaded": 4, "error-count": 0}});
         assert_eq!(body["checks"][2]["checks"][0], loading);
     }
 
     #[test]
     fn says_what_is_down() {
-        let body = report(&Err("stopping".to_owned()), &Err("no quorum".to_owned()), false, 0, 4, &[]);
-        assert_eq!((&body["status"], &body["outcome"]), (&json!("DOWN"), &json!("DOWN")));
+        let body = report(
+            &Err("stopping".to_owned()),
+            &Err("no quorum".to_owned()),
+            false,
+            0,
+            4,
+            &[],
+        );
+        assert_eq!(
+            (&body["status"], &body["outcome"]),
+            (&json!("DOWN"), &json!("DOWN"))
+        );
         let node = json!({"id": "default-check", "status": "DOWN", "data": {"reason": "stopping"}});
         assert_eq!(body["checks"][0], node);
         assert_eq!(body["checks"][1]["data"]["reason"], "no quorum");

@@ -14,8 +14,8 @@ use consigner_rules::interchange::{Interchange, for_other_signers};
 use consigner_rules::{HistoryImport, PublicKey, Root, State};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Histories proposed at one time: about 250 bytes each, so a batch stays far below the bound of an entry and lets
-/// intents to sign pass between two batches.
+/// Histories proposed at one time: about 250 bytes each, so a batch stays far below the bound of an
+/// entry and lets intents to sign pass between two batches.
 const BATCH: usize = 200;
 
 /// Refuses histories that end far ahead of the clock and would raise a watermark.
@@ -26,9 +26,13 @@ pub(crate) fn check_future<'h>(
     let floor = &app.key_floor;
     // The keys of a development cluster may sign any epoch.
     let clock = floor.clock.as_deref().filter(|_| !floor.is_development);
-    let begun_s = clock.and_then(|clock| clock.genesis_time()).unwrap_or_default();
+    let begun_s = clock
+        .and_then(|clock| clock.genesis_time())
+        .unwrap_or_default();
     app.cluster.read(|state| {
-        let rising = histories.into_iter().filter(|history| rises(state, history));
+        let rising = histories
+            .into_iter()
+            .filter(|history| rises(state, history));
         check_ahead(&app.network, begun_s, now_ms(), rising)
     })
 }
@@ -45,9 +49,12 @@ pub(crate) fn future_warning(app: &App, history: &HistoryImport) -> Option<Strin
     ))
 }
 
-/// Answers 409 if this node may lack records: a signer that took a partial export for complete would sign again.
+/// Answers 409 if this node may lack records: a signer that took a partial export for complete
+/// would sign again.
 pub(crate) fn check_records_complete(cluster: &Cluster) -> Result<(), ApiError> {
-    cluster.lacks_records().map_or(Ok(()), |why| Err(ApiError::Conflict(why.to_owned())))
+    cluster
+        .lacks_records()
+        .map_or(Ok(()), |why| Err(ApiError::Conflict(why.to_owned())))
 }
 
 /// The minimal interchange, in the form that other signers accept.
@@ -55,7 +62,8 @@ pub(crate) fn interchange(root: Root, histories: Vec<HistoryImport>) -> String {
     Interchange::minimal(root, histories.into_iter().map(for_other_signers)).to_json()
 }
 
-/// The validators for which a file contradicts what this cluster signed last. Call it before the file is merged.
+/// The validators for which a file contradicts what this cluster signed last. Call it before the
+/// file is merged.
 pub(crate) fn contradicted(cluster: &Cluster, file: &Interchange) -> BTreeSet<PublicKey> {
     let mut keys = BTreeSet::new();
     for (key, records) in file.validators() {
@@ -74,7 +82,9 @@ pub(crate) fn contradicted(cluster: &Cluster, file: &Interchange) -> BTreeSet<Pu
 
 /// Whether a history ends later than what is known of its validator.
 pub(crate) fn rises(state: &State, history: &HistoryImport) -> bool {
-    let Some(validator) = state.validator(&history.public_key) else { return true };
+    let Some(validator) = state.validator(&history.public_key) else {
+        return true;
+    };
     let known = &validator.history;
     let block = history.block.map(|block| block.slot);
     let source = history.attestation.map(|votes| votes.max_source_epoch);
@@ -87,7 +97,8 @@ pub(crate) fn rises(state: &State, history: &HistoryImport) -> bool {
 /// Whether anything rose, or why nothing is known to have been merged.
 pub(crate) type Merged = Result<bool, String>;
 
-/// Whether each history raised anything, or why it was not merged. Fails as a whole only while nothing was merged.
+/// Whether each history raised anything, or why it was not merged. Fails as a whole only while
+/// nothing was merged.
 ///
 /// The caller has just rechecked the authorization; that is repeated before each further batch.
 pub(crate) async fn merge(
@@ -102,15 +113,29 @@ pub(crate) async fn merge(
             stopped = admin.recheck_locally().err().map(|why| why.to_string());
         }
         if stopped.is_none() {
-            let proposals = batch.iter().cloned().map(proposal::import_history).collect();
-            match admin.app.cluster.commit_all(proposals, COMMIT_DEADLINE).await {
+            let proposals = batch
+                .iter()
+                .cloned()
+                .map(proposal::import_history)
+                .collect();
+            match admin
+                .app
+                .cluster
+                .commit_all(proposals, COMMIT_DEADLINE)
+                .await
+            {
                 Ok(answers) => {
-                    let merged = answers.into_iter().map(|logged| logged.answer.map_err(|why| why.to_string()));
+                    let merged = answers
+                        .into_iter()
+                        .map(|logged| logged.answer.map_err(|why| why.to_string()));
                     results.extend(keys.clone().zip(merged));
                 }
                 Err(why) if results.is_empty() => return Err(why),
                 Err(why) => {
-                    stopped = Some(format!("not known to be merged, import the file again: {}", one_line(&why)))
+                    stopped = Some(format!(
+                        "not known to be merged, import the file again: {}",
+                        one_line(&why)
+                    ))
                 }
             }
         }
@@ -122,9 +147,23 @@ pub(crate) async fn merge(
 }
 
 /// The audit outcome and summary of a merge. Each status is `changed`, "unchanged" or "error".
-pub(crate) fn tally<'a>(changed: &str, statuses: impl Iterator<Item = &'a str> + Clone) -> (Outcome, String) {
+pub(crate) fn tally<'a>(
+    changed: &str,
+    statuses: impl Iterator<Item = &'a str> + Clone,
+) -> (Outcome, String) {
     let count = |wanted: &str| statuses.clone().filter(|status| *status == wanted).count();
     let failed = count("error");
-    let outcome = if failed > 0 { Outcome::Failed } else { Outcome::Done };
-    (outcome, format!("{changed} {}, unchanged {}, failed {failed}", count(changed), count("unchanged")))
+    let outcome = if failed > 0 {
+        Outcome::Failed
+    } else {
+        Outcome::Done
+    };
+    (
+        outcome,
+        format!(
+            "{changed} {}, unchanged {}, failed {failed}",
+            count(changed),
+            count("unchanged")
+        ),
+    )
 }

@@ -1,4 +1,5 @@
-//! Validators that have not attested lately, judged by the replicated slashing records: every node gives the same answer.
+//! Validators that have not attested lately, judged by the replicated slashing records: every node
+//! gives the same answer.
 
 use crate::app::App;
 use crate::cached::Cached;
@@ -9,7 +10,8 @@ use consigner_rules::{Epoch, Network, PublicKey, State};
 use metrics::{describe_gauge, gauge};
 use std::time::Instant;
 
-/// Whole epochs without an attestation after which a validator is idle, unless the caller says otherwise.
+/// Whole epochs without an attestation after which a validator is idle, unless the caller says
+/// otherwise.
 pub(crate) const IDLE_EPOCHS: u64 = 3;
 
 /// Floors and clients with a fast clock leave records up to this many epochs ahead.
@@ -33,30 +35,51 @@ struct IdleWindow {
 
 impl IdleWindow {
     fn new(state: &State, clock: Option<&Network>, epochs: u64) -> Self {
-        let signed_here = || marks(state).filter_map(|(_, mark)| mark.filter(|mark| mark.newest.is_some()));
+        let signed_here =
+            || marks(state).filter_map(|(_, mark)| mark.filter(|mark| mark.newest.is_some()));
         let by_clock = clock.and_then(|clock| clock.epoch_at_time(now_ms()));
         let present = by_clock.or_else(|| signed_here().map(|mark| mark.max_target).max());
         // If nothing was signed here either, no imported record counts as being in the future.
-        let present = present.or_else(|| marks(state).filter_map(|(_, mark)| Some(mark?.max_target)).max());
-        Self { present: present.unwrap_or(0), epochs }
+        let present = present.or_else(|| {
+            marks(state)
+                .filter_map(|(_, mark)| Some(mark?.max_target))
+                .max()
+        });
+        Self {
+            present: present.unwrap_or(0),
+            epochs,
+        }
     }
 
     /// `None`: it is not idle.
     fn judge(self, mark: Option<AttestationMark>) -> Option<IdleReason> {
-        let Some(mark) = mark else { return Some(IdleReason::Never) };
+        let Some(mark) = mark else {
+            return Some(IdleReason::Never);
+        };
         if mark.max_target > self.present.saturating_add(EPOCHS_EARLY_MAX) {
             return Some(IdleReason::Ahead);
         }
-        let reason = if mark.newest.is_some() { IdleReason::Stopped } else { IdleReason::Imported };
+        let reason = if mark.newest.is_some() {
+            IdleReason::Stopped
+        } else {
+            IdleReason::Imported
+        };
         (self.present.saturating_sub(mark.max_target) > self.epochs).then_some(reason)
     }
 }
 
-/// The attestation record of every key that the cluster holds. Deleted keys are not expected to sign.
+/// The attestation record of every key that the cluster holds. Deleted keys are not expected to
+/// sign.
 fn marks(state: &State) -> impl Iterator<Item = (PublicKey, Option<AttestationMark>)> {
-    let held = state.validators().filter(|(_, validator)| validator.key.is_some());
-    // An import or a restore starts the count anew. An outage must not hide the validators that had stopped.
-    let restored = state.timeline().floor().filter(|floor| floor.cause == FloorCause::Resume);
+    let held = state
+        .validators()
+        .filter(|(_, validator)| validator.key.is_some());
+    // An import or a restore starts the count anew. An outage must not hide the validators that had
+    // stopped.
+    let restored = state
+        .timeline()
+        .floor()
+        .filter(|floor| floor.cause == FloorCause::Resume);
     held.map(move |(pubkey, validator)| {
         let mut history = validator.history;
         for floor in validator.floor.into_iter().chain(restored) {
@@ -68,7 +91,10 @@ fn marks(state: &State) -> impl Iterator<Item = (PublicKey, Option<AttestationMa
 
 /// `None` for an epoch that is too far away to have one.
 fn start_date(clock: &Network, epoch: Epoch) -> Option<String> {
-    clock.epoch_start_ms(epoch).filter(|ms| *ms < u64::MAX).map(format_ms)
+    clock
+        .epoch_start_ms(epoch)
+        .filter(|ms| *ms < u64::MAX)
+        .map(format_ms)
 }
 
 fn entry(
@@ -78,53 +104,95 @@ fn entry(
     reason: IdleReason,
 ) -> IdleValidator {
     let last_epoch = mark.map(|mark| mark.max_target);
-    let last_time = clock.zip(last_epoch).and_then(|(clock, epoch)| start_date(clock, epoch));
-    IdleValidator { pubkey, reason, last_epoch, last_time }
+    let last_time = clock
+        .zip(last_epoch)
+        .and_then(|(clock, epoch)| start_date(clock, epoch));
+    IdleValidator {
+        pubkey,
+        reason,
+        last_epoch,
+        last_time,
+    }
 }
 
 /// Counts all validators, and names the first idle ones that the filter `reached` keeps.
-pub(crate) fn summary(app: &App, reached: impl FnOnce(Vec<PublicKey>) -> Vec<PublicKey>) -> Validators {
+pub(crate) fn summary(
+    app: &App,
+    reached: impl FnOnce(Vec<PublicKey>) -> Vec<PublicKey>,
+) -> Validators {
     let clock = app.key_floor.clock.as_deref();
-    let (window, marks) =
-        app.cluster.read(|state| (IdleWindow::new(state, clock, IDLE_EPOCHS), marks(state).collect::<Vec<_>>()));
-    let mut counted = Validators { total: marks.len() as u64, idle_epochs: IDLE_EPOCHS, ..Validators::default() };
+    let (window, marks) = app.cluster.read(|state| {
+        (
+            IdleWindow::new(state, clock, IDLE_EPOCHS),
+            marks(state).collect::<Vec<_>>(),
+        )
+    });
+    let mut counted = Validators {
+        total: marks.len() as u64,
+        idle_epochs: IDLE_EPOCHS,
+        ..Validators::default()
+    };
     let mut stopped = Vec::new();
     let mut others = Vec::new();
     for (pubkey, mark) in &marks {
         let (count, list) = match window.judge(*mark) {
-            None if mark.is_some_and(|mark| mark.newest.is_some()) => (&mut counted.attesting, None),
+            None if mark.is_some_and(|mark| mark.newest.is_some()) => {
+                (&mut counted.attesting, None)
+            }
             None => (&mut counted.unused, None),
             Some(IdleReason::Stopped) => (&mut counted.stopped, Some(&mut stopped)),
             Some(IdleReason::Ahead) => (&mut counted.ahead, Some(&mut stopped)),
-            Some(IdleReason::Never | IdleReason::Imported) => (&mut counted.unused, Some(&mut others)),
+            Some(IdleReason::Never | IdleReason::Imported) => {
+                (&mut counted.unused, Some(&mut others))
+            }
         };
         *count += 1;
         if let Some(list) = list {
             list.push(*pubkey);
         }
     }
-    let named = reached([stopped, others].concat()).into_iter().take(SUMMARY_MAX).filter_map(|pubkey| {
-        let (_, mark) = marks[marks.binary_search_by_key(&pubkey, |(pubkey, _)| *pubkey).ok()?];
-        Some(entry(clock, pubkey, mark, window.judge(mark)?))
-    });
-    Validators { idle: named.collect(), ..counted }
+    let named = reached([stopped, others].concat())
+        .into_iter()
+        .take(SUMMARY_MAX)
+        .filter_map(|pubkey| {
+            let (_, mark) = marks[marks
+                .binary_search_by_key(&pubkey, |(pubkey, _)| *pubkey)
+                .ok()?];
+            Some(entry(clock, pubkey, mark, window.judge(mark)?))
+        });
+    Validators {
+        idle: named.collect(),
+        ..counted
+    }
 }
 
 /// Reports on the keys that the filter `reached` keeps.
-pub(crate) fn report(app: &App, epochs: u64, reached: impl FnOnce(Vec<PublicKey>) -> Vec<PublicKey>) -> IdleReport {
+pub(crate) fn report(
+    app: &App,
+    epochs: u64,
+    reached: impl FnOnce(Vec<PublicKey>) -> Vec<PublicKey>,
+) -> IdleReport {
     let clock = app.key_floor.clock.as_deref();
-    let (window, marks) =
-        app.cluster.read(|state| (IdleWindow::new(state, clock, epochs), marks(state).collect::<Vec<_>>()));
+    let (window, marks) = app.cluster.read(|state| {
+        (
+            IdleWindow::new(state, clock, epochs),
+            marks(state).collect::<Vec<_>>(),
+        )
+    });
     let reached = reached(marks.iter().map(|(pubkey, _)| *pubkey).collect());
     let mut data = Vec::new();
     let mut waiting = Vec::new();
     for pubkey in &reached {
-        let Ok(found) = marks.binary_search_by_key(pubkey, |(pubkey, _)| *pubkey) else { continue };
+        let Ok(found) = marks.binary_search_by_key(pubkey, |(pubkey, _)| *pubkey) else {
+            continue;
+        };
         let mark = marks[found].1;
         let entry = |reason| entry(clock, *pubkey, mark, reason);
         match window.judge(mark) {
             Some(reason) => data.push(entry(reason)),
-            None if mark.is_some_and(|mark| mark.newest.is_none()) => waiting.push(entry(IdleReason::Imported)),
+            None if mark.is_some_and(|mark| mark.newest.is_none()) => {
+                waiting.push(entry(IdleReason::Imported))
+            }
             None => {}
         }
     }
@@ -143,25 +211,39 @@ pub(crate) fn report(app: &App, epochs: u64, reached: impl FnOnce(Vec<PublicKey>
 pub struct IdleGauges(Cached<String>);
 
 impl IdleGauges {
-    /// Sets the count, and returns the named series in Prometheus' text format. They bypass the recorder, which never
-    /// forgets a series. Call before each scrape.
+    /// Sets the count, and returns the named series in Prometheus' text format. They bypass the
+    /// recorder, which never forgets a series. Call before each scrape.
     pub fn record(&self, app: &App) -> String {
         self.0.get(Instant::now(), || Self::measure(app))
     }
 
     fn measure(app: &App) -> String {
         let clock = app.key_floor.clock.as_deref();
-        let (count, named) = app.cluster.read(|state| census(IdleWindow::new(state, clock, IDLE_EPOCHS), marks(state)));
-        describe_gauge!(IDLE_COUNT, "Validators without an attestation for the last 3 epochs");
+        let (count, named) = app
+            .cluster
+            .read(|state| census(IdleWindow::new(state, clock, IDLE_EPOCHS), marks(state)));
+        describe_gauge!(
+            IDLE_COUNT,
+            "Validators without an attestation for the last 3 epochs"
+        );
         gauge!(IDLE_COUNT).set(count);
-        let head =
-            format!("# HELP {IDLE_NAMED} 1 for each of up to {NAMED_MAX} idle validators\n# TYPE {IDLE_NAMED} gauge\n");
-        let series: String = named.iter().map(|pubkey| format!("{IDLE_NAMED}{{pubkey=\"{pubkey}\"}} 1\n")).collect();
-        if named.is_empty() { series } else { head + &series }
+        let head = format!(
+            "# HELP {IDLE_NAMED} 1 for each of up to {NAMED_MAX} idle validators\n# TYPE {IDLE_NAMED} gauge\n"
+        );
+        let series: String = named
+            .iter()
+            .map(|pubkey| format!("{IDLE_NAMED}{{pubkey=\"{pubkey}\"}} 1\n"))
+            .collect();
+        if named.is_empty() {
+            series
+        } else {
+            head + &series
+        }
     }
 }
 
-/// The number of idle validators, and those to name: keys that wait for activation must not crowd out stopped ones.
+/// The number of idle validators, and those to name: keys that wait for activation must not crowd
+/// out stopped ones.
 fn census(
     window: IdleWindow,
     marks: impl Iterator<Item = (PublicKey, Option<AttestationMark>)>,
@@ -180,7 +262,10 @@ fn census(
             named.push(pubkey);
         }
     }
-    (count, stopped.into_iter().chain(others).take(NAMED_MAX).collect())
+    (
+        count,
+        stopped.into_iter().chain(others).take(NAMED_MAX).collect(),
+    )
 }
 
 #[cfg(test)]
@@ -190,15 +275,29 @@ mod tests {
     use consigner_rules::Root;
     use consigner_rules::slashing::NewestAttestation;
 
-    const WINDOW: IdleWindow = IdleWindow { present: 100, epochs: IDLE_EPOCHS };
+    const WINDOW: IdleWindow = IdleWindow {
+        present: 100,
+        epochs: IDLE_EPOCHS,
+    };
 
     fn imported(target: Epoch) -> Option<AttestationMark> {
-        Some(AttestationMark { max_source: 0, max_target: target, newest: None })
+        Some(AttestationMark {
+            max_source: 0,
+            max_target: target,
+            newest: None,
+        })
     }
 
     fn signed(target: Epoch) -> Option<AttestationMark> {
-        let newest = Some(NewestAttestation { source: 0, root: Root([1; 32]) });
-        Some(AttestationMark { max_source: 0, max_target: target, newest })
+        let newest = Some(NewestAttestation {
+            source: 0,
+            root: Root([1; 32]),
+        });
+        Some(AttestationMark {
+            max_source: 0,
+            max_target: target,
+            newest,
+        })
     }
 
     #[test]
@@ -220,15 +319,24 @@ mod tests {
     #[test]
     fn all_are_counted_and_those_that_stopped_are_named_first() {
         let never = (0..200).map(|key| (PublicKey([key; 48]), None));
-        let others = [(PublicKey([200; 48]), signed(100)), (PublicKey([201; 48]), signed(5))];
+        let others = [
+            (PublicKey([200; 48]), signed(100)),
+            (PublicKey([201; 48]), signed(5)),
+        ];
         let (count, named) = census(WINDOW, never.chain(others));
-        assert_eq!((count, named.len(), named[0]), (201, NAMED_MAX, PublicKey([201; 48])));
+        assert_eq!(
+            (count, named.len(), named[0]),
+            (201, NAMED_MAX, PublicKey([201; 48]))
+        );
     }
 
     #[test]
     fn an_epoch_has_a_date_unless_it_is_absurd() {
         let mainnet = Network::by_name("mainnet").unwrap();
-        assert_eq!(start_date(&mainnet, 1).as_deref(), Some("2020-12-01T12:06:47Z"));
+        assert_eq!(
+            start_date(&mainnet, 1).as_deref(),
+            Some("2020-12-01T12:06:47Z")
+        );
         assert_eq!(start_date(&mainnet, u64::MAX), None);
     }
 }

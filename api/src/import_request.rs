@@ -1,4 +1,5 @@
-//! Key imports through the admin and key manager APIs: decides which keys are accepted, and reports a result for each.
+//! Key imports through the admin and key manager APIs: decides which keys are accepted, and reports
+//! a result for each.
 //!
 //! Histories are merged before any key is enabled.
 
@@ -66,7 +67,12 @@ enum Status {
 
 impl KeyResult {
     pub(crate) const fn error(pubkey: Option<PublicKey>, why: String) -> Self {
-        Self { pubkey, status: Status::Error, message: Some(why), log_index: None }
+        Self {
+            pubkey,
+            status: Status::Error,
+            message: Some(why),
+            log_index: None,
+        }
     }
 
     pub(crate) fn is_error(&self) -> bool {
@@ -95,16 +101,34 @@ pub(crate) struct Protection {
 
 impl Protection {
     /// Answers 400 for a text that is not EIP-3076, or is for another chain.
-    pub(crate) fn parse(text: Option<&str>, accepted: BTreeSet<PublicKey>, root: &Root) -> Result<Self, ApiError> {
+    pub(crate) fn parse(
+        text: Option<&str>,
+        accepted: BTreeSet<PublicKey>,
+        root: &Root,
+    ) -> Result<Self, ApiError> {
         // Scripts send an empty text where they have no history.
         let text = text.filter(|text| !text.trim().is_empty());
-        let Some(text) = text else { return Ok(Self { accepted, ..Self::default() }) };
-        let refuse = |why: InterchangeError| ApiError::BadRequest(format!("slashing_protection: {}", one_line(&why)));
+        let Some(text) = text else {
+            return Ok(Self {
+                accepted,
+                ..Self::default()
+            });
+        };
+        let refuse = |why: InterchangeError| {
+            ApiError::BadRequest(format!("slashing_protection: {}", one_line(&why)))
+        };
         let file = Interchange::parse(text.as_bytes()).map_err(refuse)?;
         file.check_genesis(root).map_err(refuse)?;
-        let two_signers = file.report().into_iter().filter(|report| report.two_signers);
+        let two_signers = file
+            .report()
+            .into_iter()
+            .filter(|report| report.two_signers);
         Ok(Self {
-            histories: file.reduce().into_iter().map(|history| (history.public_key, history)).collect(),
+            histories: file
+                .reduce()
+                .into_iter()
+                .map(|history| (history.public_key, history))
+                .collect(),
             file: Some(file),
             two_signers: two_signers.map(|report| report.public_key).collect(),
             accepted,
@@ -114,17 +138,30 @@ impl Protection {
 
     /// For a caller that can name the justified epoch, and is asked for it where a floor needs it.
     pub(crate) fn with_justified(self, justified: Option<Epoch>) -> Self {
-        Self { justified, lacks_justified: justified.is_none(), ..self }
+        Self {
+            justified,
+            lacks_justified: justified.is_none(),
+            ..self
+        }
     }
 
-    /// Adds the keys whose history contradicts the cluster's own record to those that ran on two signers.
+    /// Adds the keys whose history contradicts the cluster's own record to those that ran on two
+    /// signers.
     pub(crate) fn compared_with(mut self, cluster: &Cluster) -> Self {
-        self.two_signers.extend(self.file.iter().flat_map(|file| contradicted(cluster, file)));
+        self.two_signers.extend(
+            self.file
+                .iter()
+                .flat_map(|file| contradicted(cluster, file)),
+        );
         self
     }
 
     /// Those of `keys` that the caller may not import, or that may be signing elsewhere.
-    pub(crate) fn objections(&self, admin: &Admin, keys: &[PublicKey]) -> Result<Objections, ApiError> {
+    pub(crate) fn objections(
+        &self,
+        admin: &Admin,
+        keys: &[PublicKey],
+    ) -> Result<Objections, ApiError> {
         let floor = &admin.app.key_floor;
         floor.check_justified(self.justified)?;
 
@@ -145,14 +182,17 @@ impl Protection {
                     Some(reach.denial(state, key))
                 }
             };
-            keys.iter().filter_map(|key| Some((*key, objection(key)?))).collect()
+            keys.iter()
+                .filter_map(|key| Some((*key, objection(key)?)))
+                .collect()
         }))
     }
 
-    /// Splits those of `keys` whose history is newer than the cluster's into the ones to merge and the refused ones.
+    /// Splits those of `keys` whose history is newer than the cluster's into the ones to merge and
+    /// the refused ones.
     ///
-    /// The right to import a key includes its history. But for a key that is held already, a history could stop it from
-    /// signing, so that needs the right to import histories.
+    /// The right to import a key includes its history. But for a key that is held already, a
+    /// history could stop it from signing, so that needs the right to import histories.
     pub(crate) fn mergeable(
         &self,
         admin: &Admin,
@@ -166,20 +206,29 @@ impl Protection {
                 continue;
             }
             if let Err(why) = check_future(&admin.app, [history]) {
-                let advice = "if that is meant, merge it first: consigner history import --allow-future";
+                let advice =
+                    "if that is meant, merge it first: consigner history import --allow-future";
                 not_merged.insert(history.public_key, format!("{why}; {advice}"));
             } else {
                 rising.insert(history.public_key);
             }
         }
 
-        let (held, new): (Vec<_>, Vec<_>) = cluster.read(|state| rising.into_iter().partition(|key| state.holds(key)));
+        let (held, new): (Vec<_>, Vec<_>) =
+            cluster.read(|state| rising.into_iter().partition(|key| state.holds(key)));
         let mut permitted = admin.key_access()?.among(new);
-        let history_import = KeyAccess::new(admin.authorizer(), policy::Operation::Admin(AdminVerb::HistoryImport));
+        let history_import = KeyAccess::new(
+            admin.authorizer(),
+            policy::Operation::Admin(AdminVerb::HistoryImport),
+        );
         permitted.extend(history_import.among(held.clone()));
         let why = "it is held already, and signs on without what it has signed elsewhere: merging that needs the right \
                    admin.history-import";
-        not_merged.extend(held.into_iter().filter(|key| !permitted.contains(key)).map(|key| (key, why.to_owned())));
+        not_merged.extend(
+            held.into_iter()
+                .filter(|key| !permitted.contains(key))
+                .map(|key| (key, why.to_owned())),
+        );
         Ok((permitted, not_merged))
     }
 
@@ -188,23 +237,32 @@ impl Protection {
             return None;
         }
         let is_up_to_date = |known: &Validator| match self.histories.get(key) {
-            Some(history) => known.history.is_covered_by(history) && floor.too_old(history, now_ms()).is_none(),
+            Some(history) => {
+                known.history.is_covered_by(history) && floor.too_old(history, now_ms()).is_none()
+            }
             // It never signed, so the file exported by its deletion could not name it.
             None => self.file.is_some() && state.covered(known) == History::default(),
         };
-        if state.validator(key).is_some_and(|known| known.deletions > 0 && !is_up_to_date(known)) {
+        if state
+            .validator(key)
+            .is_some_and(|known| known.deletions > 0 && !is_up_to_date(known))
+        {
             return Some(
                 "it was deleted here and may sign elsewhere by now: import it with what it has signed since \
                  (slashing_protection); if no other signer has it, name it in \"accept\" (--accept)"
                     .to_owned(),
             );
         }
-        self.second_signer(key).map(|warning| format!("{warning}, then name the key in \"accept\" (--accept)"))
+        self.second_signer(key)
+            .map(|warning| format!("{warning}, then name the key in \"accept\" (--accept)"))
     }
 
     fn second_signer(&self, key: &PublicKey) -> Option<String> {
         let is_proved = self.two_signers.contains(key) && !self.accepted.contains(key);
-        is_proved.then(|| "its slashing protection proves that two signers ran with it: stop the other one".to_owned())
+        is_proved.then(|| {
+            "its slashing protection proves that two signers ran with it: stop the other one"
+                .to_owned()
+        })
     }
 }
 
@@ -219,19 +277,38 @@ pub(crate) struct ImportRequest {
 
 impl ImportRequest {
     /// A key that is deleted after this call stays deleted, however long the import takes.
-    pub(crate) async fn begin(admin: Admin, protection: Protection, source: &'static str) -> Result<Self, ApiError> {
+    pub(crate) async fn begin(
+        admin: Admin,
+        protection: Protection,
+        source: &'static str,
+    ) -> Result<Self, ApiError> {
         admin.recheck_authorization().await?;
         let deletions = Deletions::seen(&admin.app.cluster);
         let protection = protection.compared_with(&admin.app.cluster);
-        Ok(Self { admin, protection, deletions, source })
+        Ok(Self {
+            admin,
+            protection,
+            deletions,
+            source,
+        })
     }
 
-    /// Imports the keys without an objection; one result per item, in order. The caller has just rechecked the
-    /// authorization.
+    /// Imports the keys without an objection; one result per item, in order. The caller has just
+    /// rechecked the authorization.
     pub(crate) async fn import(&self, items: Vec<Item>) -> Result<Vec<KeyResult>, ApiError> {
         let app = &self.admin.app;
-        let origin = ImportOrigin { audit: &app.audit, actor: &self.admin.actor, reason: self.source };
-        let held = items.iter().filter_map(|item| if let Item::Held(key) = item { Some(key) } else { None });
+        let origin = ImportOrigin {
+            audit: &app.audit,
+            actor: &self.admin.actor,
+            reason: self.source,
+        };
+        let held = items.iter().filter_map(|item| {
+            if let Item::Held(key) = item {
+                Some(key)
+            } else {
+                None
+            }
+        });
         origin.record_intents(held).await?;
         let keys: Vec<PublicKey> = items.iter().filter_map(Item::public_key).collect();
         let not_merged = self.merge_histories(&keys).await?;
@@ -245,13 +322,19 @@ impl ImportRequest {
             let objection = why_not_merged.or_else(|| objections.get(&key?));
             decided.push(match (item, objection) {
                 (Item::Unreadable(_, why), _) => {
-                    let also = why_not_merged.map(|why| format!("; what it has signed was not merged: {why}"));
+                    let also = why_not_merged
+                        .map(|why| format!("; what it has signed was not merged: {why}"));
                     Some(KeyResult::error(None, why + &also.unwrap_or_default()))
                 }
                 (_, Some(why)) => Some(KeyResult::error(key, why.clone())),
                 (Item::Held(public_key), None) => {
                     let status = ImportStatus::Duplicate;
-                    Some(self.result(ImportResult { public_key, status, log_index: None, note: None }))
+                    Some(self.result(ImportResult {
+                        public_key,
+                        status,
+                        log_index: None,
+                        note: None,
+                    }))
                 }
                 (Item::Secret(public_key, secret), None) => {
                     let history = self.protection.histories.get(&public_key).cloned();
@@ -265,50 +348,93 @@ impl ImportRequest {
                 }
             });
         }
-        let imported =
-            import_keys(&app.cluster, &app.key_loader, &app.key_floor, &self.deletions, Some(&origin), candidates);
-        let mut imported = imported.await?.into_iter().map(|result| self.result(result));
+        let imported = import_keys(
+            &app.cluster,
+            &app.key_loader,
+            &app.key_floor,
+            &self.deletions,
+            Some(&origin),
+            candidates,
+        );
+        let mut imported = imported
+            .await?
+            .into_iter()
+            .map(|result| self.result(result));
         let missing = || KeyResult::error(None, "no outcome".to_owned());
-        let results = decided.into_iter().map(|result| result.or_else(|| imported.next()).unwrap_or_else(missing));
+        let results = decided
+            .into_iter()
+            .map(|result| result.or_else(|| imported.next()).unwrap_or_else(missing));
         self.record(results.collect()).await
     }
 
     /// Reports and records every item as failed, importing none.
-    pub(crate) async fn refuse(&self, items: Vec<Item>, error: &ApiError) -> Result<Vec<KeyResult>, ApiError> {
+    pub(crate) async fn refuse(
+        &self,
+        items: Vec<Item>,
+        error: &ApiError,
+    ) -> Result<Vec<KeyResult>, ApiError> {
         let result = |item| match item {
             Item::Unreadable(_, why) => KeyResult::error(None, why),
-            Item::Held(key) | Item::Secret(key, _) => KeyResult::error(Some(key), error.to_string()),
+            Item::Held(key) | Item::Secret(key, _) => {
+                KeyResult::error(Some(key), error.to_string())
+            }
         };
         self.record(items.into_iter().map(result).collect()).await
     }
 
-    /// Merges the histories of `keys`, even of those that did not decrypt: a retry without the file must not import
-    /// them without a history. Returns the keys whose history was not merged.
+    /// Merges the histories of `keys`, even of those that did not decrypt: a retry without the file
+    /// must not import them without a history. Returns the keys whose history was not merged.
     async fn merge_histories(&self, keys: &[PublicKey]) -> Result<Objections, ApiError> {
-        let Self { admin, protection, .. } = self;
+        let Self {
+            admin, protection, ..
+        } = self;
         let (permitted, mut not_merged) = protection.mergeable(admin, keys)?;
         if permitted.is_empty() {
             return Ok(not_merged);
         }
         let intent = format!("{} validators, with their keys", permitted.len());
-        let histories = permitted.iter().filter_map(|key| protection.histories.get(key)).cloned().collect();
+        let histories = permitted
+            .iter()
+            .filter_map(|key| protection.histories.get(key))
+            .cloned()
+            .collect();
         let merged = admin.audited(Operation::HistoryImport, intent, |admin| async move {
             Ok(Audited::done(merge(&admin, histories).await?))
         });
-        not_merged.extend(merged.await?.into_iter().filter_map(|(key, merged)| Some((key, merged.err()?))));
+        not_merged.extend(
+            merged
+                .await?
+                .into_iter()
+                .filter_map(|(key, merged)| Some((key, merged.err()?))),
+        );
         Ok(not_merged)
     }
 
     fn result(&self, result: ImportResult) -> KeyResult {
-        let ImportResult { public_key, status, log_index, note } = result;
-        let is_missing = self.protection.file.is_some() && !self.protection.histories.contains_key(&public_key);
-        let no_record = is_missing.then(|| "the slashing protection has no record of it".to_owned());
+        let ImportResult {
+            public_key,
+            status,
+            log_index,
+            note,
+        } = result;
+        let is_missing =
+            self.protection.file.is_some() && !self.protection.histories.contains_key(&public_key);
+        let no_record =
+            is_missing.then(|| "the slashing protection has no record of it".to_owned());
         let (status, message) = match status {
             ImportStatus::Imported => (Status::Imported, note.or(no_record)),
-            ImportStatus::Duplicate => (Status::Duplicate, self.protection.second_signer(&public_key)),
+            ImportStatus::Duplicate => (
+                Status::Duplicate,
+                self.protection.second_signer(&public_key),
+            ),
             ImportStatus::Failed(why) => (Status::Error, Some(why)),
         };
-        KeyResult { pubkey: Some(public_key), status, message, log_index }
+        KeyResult {
+            pubkey: Some(public_key),
+            status,
+            message,
+            log_index,
+        }
     }
 
     /// Records the outcome of each key in the audit.
@@ -317,20 +443,31 @@ impl ImportRequest {
             let (outcome, reason) = match result.status {
                 Status::Imported => (Outcome::Done, "imported"),
                 Status::Duplicate => (Outcome::Unchanged, "held already"),
-                Status::Error => (Outcome::Failed, result.message.as_deref().unwrap_or_default()),
+                Status::Error => (
+                    Outcome::Failed,
+                    result.message.as_deref().unwrap_or_default(),
+                ),
             };
             let event = self.admin.event(Operation::KeyImport, outcome, reason);
-            Event { key: result.pubkey.as_ref(), log_index: result.log_index, ..event }
+            Event {
+                key: result.pubkey.as_ref(),
+                log_index: result.log_index,
+                ..event
+            }
         });
         self.admin.app.audit.record_outcomes(events).await?;
         Ok(results)
     }
 
-    /// Waits until every member in contact holds the keys, so that the next request may go to any of them. A member whose
-    /// sealer is down does not hold up the others; the results say which keys this node could not unseal.
+    /// Waits until every member in contact holds the keys, so that the next request may go to any
+    /// of them. A member whose sealer is down does not hold up the others; the results say which
+    /// keys this node could not unseal.
     pub(crate) async fn acknowledge(&self, results: &mut [KeyResult]) -> Result<(), ApiError> {
         let app = &self.admin.app;
-        let count = results.iter().filter(|result| result.status != Status::Error).count();
+        let count = results
+            .iter()
+            .filter(|result| result.status != Status::Error)
+            .count();
         if count == 0 {
             return Ok(());
         }
@@ -340,10 +477,17 @@ impl ImportRequest {
                  call: {why}"
             ))
         })?;
-        let Some(trouble) = app.key_loader.status().trouble() else { return Ok(()) };
-        for result in results.iter_mut().filter(|result| result.status != Status::Error) {
+        let Some(trouble) = app.key_loader.status().trouble() else {
+            return Ok(());
+        };
+        for result in results
+            .iter_mut()
+            .filter(|result| result.status != Status::Error)
+        {
             if result.pubkey.is_some_and(|key| !app.keyring.contains(&key)) {
-                result.message = Some(format!("the cluster holds it, but this node has not opened it: {trouble}"));
+                result.message = Some(format!(
+                    "the cluster holds it, but this node has not opened it: {trouble}"
+                ));
             }
         }
         Ok(())

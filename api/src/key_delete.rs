@@ -1,7 +1,7 @@
 //! Disables keys on all nodes, and only then exports what they signed.
 //!
-//! There is no answer before every node has stopped signing with the keys (invariant S6): the call fails instead, and
-//! is repeated. History is kept for ever, so a second call returns it again.
+//! There is no answer before every node has stopped signing with the keys (invariant S6): the call
+//! fails instead, and is repeated. History is kept for ever, so a second call returns it again.
 
 use crate::admission::{Admin, BodyLimits, read_body};
 use crate::audit::{Event, Operation, Outcome};
@@ -59,30 +59,64 @@ async fn delete_all(admin: &Admin, keys: Vec<PublicKey>) -> Result<Deletion, Api
     // Keys imported before this call must count as held, even if that was through another node.
     admin.app.barrier().await?;
     let root = genesis_root(cluster, ApiError::Unavailable)?;
-    let unique: Vec<PublicKey> = keys.iter().copied().collect::<BTreeSet<_>>().into_iter().collect();
-    let begun = admin.event(Operation::KeyDelete, Outcome::Begun, "to be disabled on all nodes");
-    audit.record_intents(unique.iter().map(|key| begun.about(Some(key)))).await?;
+    let unique: Vec<PublicKey> = keys
+        .iter()
+        .copied()
+        .collect::<BTreeSet<_>>()
+        .into_iter()
+        .collect();
+    let begun = admin.event(
+        Operation::KeyDelete,
+        Outcome::Begun,
+        "to be disabled on all nodes",
+    );
+    audit
+        .record_intents(unique.iter().map(|key| begun.about(Some(key))))
+        .await?;
     let (disabled, histories) = match disable_and_export(cluster, &unique).await {
         Ok(done) => done,
         Err(error) => {
-            let failed = Event { outcome: Outcome::Failed, reason: &error.to_string(), ..begun };
-            audit.record_outcomes(unique.iter().map(|key| failed.about(Some(key)))).await?;
+            let failed = Event {
+                outcome: Outcome::Failed,
+                reason: &error.to_string(),
+                ..begun
+            };
+            audit
+                .record_outcomes(unique.iter().map(|key| failed.about(Some(key))))
+                .await?;
             return Err(error);
         }
     };
     let outcomes = disabled.iter().map(|(key, (status, log_index))| {
         let (outcome, reason) = status.for_audit();
-        Event { outcome, reason, key: Some(key), log_index: Some(*log_index), ..begun }
+        Event {
+            outcome,
+            reason,
+            key: Some(key),
+            log_index: Some(*log_index),
+            ..begun
+        }
     });
     audit.record_outcomes(outcomes).await?;
-    let has_signed = |history: &&HistoryImport| history.block.is_some() || history.attestation.is_some();
-    let signed = histories.iter().filter(has_signed).map(|history| history.public_key).collect();
+    let has_signed =
+        |history: &&HistoryImport| history.block.is_some() || history.attestation.is_some();
+    let signed = histories
+        .iter()
+        .filter(has_signed)
+        .map(|history| history.public_key)
+        .collect();
     let data = statuses(&keys, &disabled, &signed);
     let slashing_protection = compute(move || interchange(root, histories)).await?;
-    Ok(Deletion { data, slashing_protection })
+    Ok(Deletion {
+        data,
+        slashing_protection,
+    })
 }
 
-async fn disable_and_export(cluster: &Cluster, keys: &[PublicKey]) -> Result<(Disabled, Vec<HistoryImport>), ApiError> {
+async fn disable_and_export(
+    cluster: &Cluster,
+    keys: &[PublicKey],
+) -> Result<(Disabled, Vec<HistoryImport>), ApiError> {
     let disabled = disable(cluster, keys).await?;
     if !keys.is_empty() {
         wait_until_enforced(cluster, "deletion").await.map_err(|why| {
@@ -92,15 +126,19 @@ async fn disable_and_export(cluster: &Cluster, keys: &[PublicKey]) -> Result<(Di
             ))
         })?;
     }
-    // Checked before histories are read: missing records may arrive a moment later, but none go missing.
+    // Checked before histories are read: missing records may arrive a moment later, but none go
+    // missing.
     if let Some(why) = cluster.lacks_records() {
         return Err(ApiError::Conflict(format!(
             "the keys are disabled on all nodes, but what they have signed is not known: {why}; then repeat the call, and let \
              nobody sign with them before"
         )));
     }
-    // "Slashing protection data must only be returned for keys .. for which a `deleted` or `not_active` status is returned."
-    let exported = disabled.iter().filter(|(_, (status, _))| matches!(status, Status::Deleted | Status::NotActive));
+    // "Slashing protection data must only be returned for keys .. for which a `deleted` or
+    // `not_active` status is returned."
+    let exported = disabled
+        .iter()
+        .filter(|(_, (status, _))| matches!(status, Status::Deleted | Status::NotActive));
     let exported = exported.map(|(key, _)| *key).collect();
     let histories = cluster.read(|state| state.histories_of(&exported).collect());
     Ok((disabled, histories))
@@ -112,13 +150,24 @@ async fn disable(cluster: &Cluster, keys: &[PublicKey]) -> Result<Disabled, ApiE
     let deletions = Deletions::seen(cluster);
     let mut disabled = Disabled::new();
     for batch in keys.chunks(BATCH) {
-        let proposals = batch.iter().map(|key| proposal::delete_key(*key, deletions.of(key))).collect();
-        let answers = cluster.commit_all(proposals, COMMIT_DEADLINE).await.map_err(|why| {
-            let why = one_line(&why);
-            ApiError::Unavailable(format!("whether all keys are disabled is not known, repeat the call: {why}"))
-        })?;
+        let proposals = batch
+            .iter()
+            .map(|key| proposal::delete_key(*key, deletions.of(key)))
+            .collect();
+        let answers = cluster
+            .commit_all(proposals, COMMIT_DEADLINE)
+            .await
+            .map_err(|why| {
+                let why = one_line(&why);
+                ApiError::Unavailable(format!(
+                    "whether all keys are disabled is not known, repeat the call: {why}"
+                ))
+            })?;
         for (key, logged) in batch.iter().zip(answers) {
-            disabled.insert(*key, (Status::of(logged.answer, held.contains(key)), logged.index));
+            disabled.insert(
+                *key,
+                (Status::of(logged.answer, held.contains(key)), logged.index),
+            );
         }
     }
     Ok(disabled)
@@ -131,21 +180,25 @@ fn statuses(keys: &[PublicKey], disabled: &Disabled, signed: &BTreeSet<PublicKey
         Some((status, _)) if seen.insert(*key) || *status != Status::Deleted => status.clone(),
         Some(_) if signed.contains(key) => Status::NotActive,
         Some(_) => Status::NotFound,
-        None => Status::Error { message: "no outcome".to_owned() },
+        None => Status::Error {
+            message: "no outcome".to_owned(),
+        },
     };
     keys.iter().map(status).collect()
 }
 
 impl Status {
-    /// A batch is proposed again if its answer is lost, and then finds nothing to delete. So what counts is whether the
-    /// key was held before the call.
+    /// A batch is proposed again if its answer is lost, and then finds nothing to delete. So what
+    /// counts is whether the key was held before the call.
     fn of(answer: Result<KeyDeletion, Rejection>, was_held: bool) -> Self {
         match answer {
             Ok(_) if was_held => Self::Deleted,
             Ok(KeyDeletion::Deleted) => Self::Deleted,
             Ok(KeyDeletion::NotActive) => Self::NotActive,
             Ok(KeyDeletion::NotFound) => Self::NotFound,
-            Err(rejection) => Self::Error { message: rejection.to_string() },
+            Err(rejection) => Self::Error {
+                message: rejection.to_string(),
+            },
         }
     }
 
@@ -175,19 +228,49 @@ mod tests {
             (KeyDeletion::NotActive, false, Status::NotActive),
             (KeyDeletion::NotFound, false, Status::NotFound),
         ] {
-            assert_eq!(Status::of(Ok(found), was_held), status, "{found:?} {was_held}");
+            assert_eq!(
+                Status::of(Ok(found), was_held),
+                status,
+                "{found:?} {was_held}"
+            );
         }
-        let rejected = serde_json::to_value(Status::of(Err(Rejection::NotInitialised), true)).unwrap();
-        assert_eq!(rejected, serde_json::json!({"status": "error", "message": "the cluster is not initialised yet"}));
+        let rejected =
+            serde_json::to_value(Status::of(Err(Rejection::NotInitialised), true)).unwrap();
+        assert_eq!(
+            rejected,
+            serde_json::json!({"status": "error", "message": "the cluster is not initialised yet"})
+        );
     }
 
     #[test]
     fn the_second_mention_of_a_key_finds_it_gone() {
         let other = PublicKey([2; 48]);
-        let disabled = Disabled::from([(KEY, (Status::Deleted, 1)), (other, (Status::NotActive, 1))]);
-        let answer =
-            |signed: &[PublicKey]| statuses(&[KEY, other, KEY, other], &disabled, &signed.iter().copied().collect());
-        assert_eq!(answer(&[KEY, other]), [Status::Deleted, Status::NotActive, Status::NotActive, Status::NotActive]);
-        assert_eq!(answer(&[other]), [Status::Deleted, Status::NotActive, Status::NotFound, Status::NotActive]);
+        let disabled =
+            Disabled::from([(KEY, (Status::Deleted, 1)), (other, (Status::NotActive, 1))]);
+        let answer = |signed: &[PublicKey]| {
+            statuses(
+                &[KEY, other, KEY, other],
+                &disabled,
+                &signed.iter().copied().collect(),
+            )
+        };
+        assert_eq!(
+            answer(&[KEY, other]),
+            [
+                Status::Deleted,
+                Status::NotActive,
+                Status::NotActive,
+                Status::NotActive
+            ]
+        );
+        assert_eq!(
+            answer(&[other]),
+            [
+                Status::Deleted,
+                Status::NotActive,
+                Status::NotFound,
+                Status::NotActive
+            ]
+        );
     }
 }

@@ -23,15 +23,16 @@ const ARCHIVE_DEADLINE: Duration = Duration::from_secs(5);
 /// How many recent log entries are searched for the newest time: not all of them leave a record.
 const LAST_ENTRIES: u64 = 32;
 
-/// Epochs after which a history may be incomplete, about an hour on mainnet. A validator votes in every epoch, and
-/// exporting a history, stopping the signer and moving the keys takes less.
+/// Epochs after which a history may be incomplete, about an hour on mainnet. A validator votes in
+/// every epoch, and exporting a history, stopping the signer and moving the keys takes less.
 const AGE_MAX: u64 = 10;
 
-/// Epochs after which votes no longer tell whether the chain is justifying: five weeks on mainnet, by when the
-/// inactivity leak has ended any stall.
+/// Epochs after which votes no longer tell whether the chain is justifying: five weeks on mainnet,
+/// by when the inactivity leak has ended any stall.
 const STALL_MAX: u64 = 8_192;
 
-/// Stands in for the history of keys that the cluster does not hold and that arrive without one, or with an old one.
+/// Stands in for the history of keys that the cluster does not hold and that arrive without one, or
+/// with an old one.
 pub struct KeyFloor {
     /// Gives the current epoch; `None` if the genesis time is unknown.
     pub clock: Option<Arc<Network>>,
@@ -76,7 +77,8 @@ pub(crate) struct Start {
 }
 
 impl KeyFloor {
-    /// Finds a floor for each key that comes without a recent history, and adds what the archive knows to that history.
+    /// Finds a floor for each key that comes without a recent history, and adds what the archive
+    /// knows to that history.
     ///
     /// A key that is held gets none, or each repeated import would silence it for an epoch.
     pub(crate) async fn begin(
@@ -89,11 +91,18 @@ impl KeyFloor {
         // Another node may have imported it since the call began.
         let held_now = held_keys(cluster, &names);
         let now_ms = now_ms().max(agreed_ms(cluster).await);
-        let cluster_floor = cluster.read(|state| state.timeline().floor()).map(|floor| floor.marks);
+        let cluster_floor = cluster
+            .read(|state| state.timeline().floor())
+            .map(|floor| floor.marks);
 
         // Why each key's history may be incomplete.
         let mut doubts = BTreeMap::new();
-        for ImportCandidate { public_key, history, .. } in batch.iter() {
+        for ImportCandidate {
+            public_key,
+            history,
+            ..
+        } in batch.iter()
+        {
             let doubt = match history {
                 _ if held.contains(public_key) || held_now.contains(public_key) => continue,
                 // It may have signed since that was merged.
@@ -101,7 +110,8 @@ impl KeyFloor {
                     "no newer history came with it".to_owned()
                 }
                 None => "without a history".to_owned(),
-                // Our own exports raise deleted keys to the floor too, however long they have been signing elsewhere.
+                // Our own exports raise deleted keys to the floor too, however long they have been
+                // signing elsewhere.
                 Some(history) if cluster_floor.is_some_and(|floor| ends_at(history, floor)) => {
                     "its history is only this cluster's floor".to_owned()
                 }
@@ -118,12 +128,21 @@ impl KeyFloor {
 
         let archived = self.archived(&Vec::from_iter(doubts.keys().copied())).await;
         let by_clock = self.by_clock(now_ms);
-        let keeps_floors_apart = matches!(by_clock, Ok(Some(_))) && cluster.supports_rules(RULES_WITH_TIMELINE).await;
+        let keeps_floors_apart =
+            matches!(by_clock, Ok(Some(_))) && cluster.supports_rules(RULES_WITH_TIMELINE).await;
         let highest_vote = cluster.read(|state| self.highest_vote(state));
 
         let mut starts = BTreeMap::new();
-        for ImportCandidate { public_key, history, justified, .. } in batch {
-            let Some(doubt) = doubts.get(public_key) else { continue };
+        for ImportCandidate {
+            public_key,
+            history,
+            justified,
+            ..
+        } in batch
+        {
+            let Some(doubt) = doubts.get(public_key) else {
+                continue;
+            };
             let mut floor = by_clock.ok().flatten();
             if let Some((floor, justified)) = floor.as_mut().zip(*justified) {
                 floor.source = justified;
@@ -133,8 +152,17 @@ impl KeyFloor {
                 None => self.needs_justified(highest_vote, history.as_ref()),
             };
 
-            let known = combined(archived.iter().filter(|one| one.public_key == *public_key).chain(&*history));
-            let covered = combined(known.iter().chain(&floor.map(|floor| floor.as_import(*public_key))));
+            let known = combined(
+                archived
+                    .iter()
+                    .filter(|one| one.public_key == *public_key)
+                    .chain(&*history),
+            );
+            let covered = combined(
+                known
+                    .iter()
+                    .chain(&floor.map(|floor| floor.as_import(*public_key))),
+            );
             let first_duty = match &covered {
                 Some(covered) => first_duty(covered),
                 None if by_clock.is_err() => NO_GENESIS_TIME.to_owned(),
@@ -144,11 +172,21 @@ impl KeyFloor {
 
             *history = if keeps_floors_apart { known } else { covered };
             let note = format!("{doubt}: {first_duty}{hint}");
-            starts.insert(*public_key, Start { floor: floor.filter(|_| keeps_floors_apart), note });
+            starts.insert(
+                *public_key,
+                Start {
+                    floor: floor.filter(|_| keeps_floors_apart),
+                    note,
+                },
+            );
         }
 
         if let Some(first) = starts.values().next() {
-            tracing::warn!(keys = starts.len(), first = first.note, "keys came without a history");
+            tracing::warn!(
+                keys = starts.len(),
+                first = first.note,
+                "keys came without a history"
+            );
         }
         starts
     }
@@ -158,26 +196,38 @@ impl KeyFloor {
         state.highest_vote(self.by_clock(now_ms()).ok()??.target)
     }
 
-    /// Whether a new key with this history gets a floor although the records show a chain that is not justifying.
+    /// Whether a new key with this history gets a floor although the records show a chain that is
+    /// not justifying.
     pub(crate) fn needs_justified(
         &self,
         highest_vote: Option<(Epoch, Epoch)>,
         history: Option<&HistoryImport>,
     ) -> bool {
         let now_ms = now_ms();
-        let Ok(Some(floor)) = self.by_clock(now_ms) else { return false };
+        let Ok(Some(floor)) = self.by_clock(now_ms) else {
+            return false;
+        };
 
-        let own =
-            history.and_then(|history| history.attestation).map(|vote| (vote.max_source_epoch, vote.max_target_epoch));
-        let recent =
-            own.into_iter().chain(highest_vote).filter(|(source, _)| floor.target.saturating_sub(*source) < STALL_MAX);
-        history.is_none_or(|history| self.too_old(history, now_ms).is_some()) && stalled_at(recent).is_some()
+        let own = history
+            .and_then(|history| history.attestation)
+            .map(|vote| (vote.max_source_epoch, vote.max_target_epoch));
+        let recent = own
+            .into_iter()
+            .chain(highest_vote)
+            .filter(|(source, _)| floor.target.saturating_sub(*source) < STALL_MAX);
+        history.is_none_or(|history| self.too_old(history, now_ms).is_some())
+            && stalled_at(recent).is_some()
     }
 
     /// Refuses a justified epoch that has not begun.
     pub(crate) fn check_justified(&self, justified: Option<Epoch>) -> Result<(), ApiError> {
-        let current = self.clock.as_deref().and_then(|clock| clock.epoch_at_time(now_ms()));
-        let Some((justified, current)) = justified.zip(current).filter(|(justified, current)| justified > current)
+        let current = self
+            .clock
+            .as_deref()
+            .and_then(|clock| clock.epoch_at_time(now_ms()));
+        let Some((justified, current)) = justified
+            .zip(current)
+            .filter(|(justified, current)| justified > current)
         else {
             return Ok(());
         };
@@ -190,7 +240,9 @@ impl KeyFloor {
     /// How many epochs ago a history ended, if that is long enough for it to be incomplete.
     pub(crate) fn too_old(&self, history: &HistoryImport, now_ms: u64) -> Option<u64> {
         let clock = self.clock.as_deref().filter(|_| !self.is_development)?;
-        let age = clock.epoch_at_time(now_ms)?.saturating_sub(newest_epoch(clock, history)?);
+        let age = clock
+            .epoch_at_time(now_ms)?
+            .saturating_sub(newest_epoch(clock, history)?);
         Some(age).filter(|age| *age > AGE_MAX)
     }
 
@@ -203,19 +255,28 @@ impl KeyFloor {
         let genesis_s = clock.genesis_time().ok_or(NoGenesisTime)?;
         let covering = Floor::covering(clock.clock().ok_or(NoGenesisTime)?, now_ms);
         // The other signer may have had no ceiling, so blocks wait for the next epoch too.
-        let floor = Floor { slot: floor_before(clock, covering.target.saturating_add(1)).slot, ..covering };
+        let floor = Floor {
+            slot: floor_before(clock, covering.target.saturating_add(1)).slot,
+            ..covering
+        };
         Ok((now_ms / 1000 >= genesis_s).then_some(floor))
     }
 
     /// Signing does not depend on the database: without an answer the clock has to do.
     async fn archived(&self, keys: &[PublicKey]) -> Vec<HistoryImport> {
-        let Some(archive) = &self.archive else { return Vec::new() };
+        let Some(archive) = &self.archive else {
+            return Vec::new();
+        };
         let why = match tokio::time::timeout(ARCHIVE_DEADLINE, archive.signed_at_most(keys)).await {
             Ok(Ok(known)) => return known,
             Ok(Err(fault)) => one_line(&fault),
             Err(_) => format!("no answer within {ARCHIVE_DEADLINE:?}"),
         };
-        tracing::warn!(keys = keys.len(), why, "keys without a history are imported without what the archive knows");
+        tracing::warn!(
+            keys = keys.len(),
+            why,
+            "keys without a history are imported without what the archive knows"
+        );
         Vec::new()
     }
 }
@@ -224,8 +285,7 @@ impl KeyFloor {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct NoGenesisTime;
 
-const NO_GENESIS_TIME: &str =
-    "signs at once, for the genesis time of the network is not known; set genesis-time in the configuration";
+const NO_GENESIS_TIME: &str = "signs at once, for the genesis time of the network is not known; set genesis-time in the configuration";
 
 const NOT_JUSTIFYING: &str = ", but attests only once the chain justifies again, or after `consigner cluster resume \
                               --justified-epoch EPOCH`";
@@ -242,12 +302,17 @@ fn combined<'h>(histories: impl Iterator<Item = &'h HistoryImport>) -> Option<Hi
 
 fn ends_at(history: &HistoryImport, floor: Floor) -> bool {
     history.block.is_some_and(|block| block.slot == floor.slot)
-        && history.attestation.is_some_and(|vote| vote.max_target_epoch == floor.target)
+        && history
+            .attestation
+            .is_some_and(|vote| vote.max_target_epoch == floor.target)
 }
 
 fn first_duty(history: &HistoryImport) -> String {
     match (&history.attestation, &history.block) {
-        (Some(last), _) => format!("signs from epoch {} on", last.max_target_epoch.saturating_add(1)),
+        (Some(last), _) => format!(
+            "signs from epoch {} on",
+            last.max_target_epoch.saturating_add(1)
+        ),
         (None, Some(last)) => format!("signs blocks from slot {} on", last.slot.saturating_add(1)),
         (None, None) => "signs at once".to_owned(),
     }
@@ -256,12 +321,25 @@ fn first_duty(history: &HistoryImport) -> String {
 /// The newest timestamp in the last log entries, or 0: this node's clock may be behind the others'.
 async fn agreed_ms(cluster: &Cluster) -> u64 {
     // Unlike the entries, this forgets a wrong time when the operator corrects it.
-    if let Some(newest_ms) = cluster.read(|state| state.timeline().rules().and(state.timeline().newest_ms())) {
+    if let Some(newest_ms) =
+        cluster.read(|state| state.timeline().rules().and(state.timeline().newest_ms()))
+    {
         return newest_ms;
     }
 
     let cluster = cluster.clone();
-    let entries = move || cluster.recorded_after(cluster.applied_index().saturating_sub(LAST_ENTRIES), usize::MAX);
+    let entries = move || {
+        cluster.recorded_after(
+            cluster.applied_index().saturating_sub(LAST_ENTRIES),
+            usize::MAX,
+        )
+    };
     let entries = tokio::task::spawn_blocking(entries).await;
-    entries.into_iter().flatten().flatten().map(|entry| entry.proposed_at_ms).max().unwrap_or(0)
+    entries
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.proposed_at_ms)
+        .max()
+        .unwrap_or(0)
 }

@@ -12,8 +12,8 @@ use consigner_rules::command::{Rejection, SealedKey, proposal};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Keys sealed and proposed at one time: about 400 bytes each with their history, so a batch stays far below the bound
-/// of an entry and lets intents to sign pass between two batches.
+/// Keys sealed and proposed at one time: about 400 bytes each with their history, so a batch stays
+/// far below the bound of an entry and lets intents to sign pass between two batches.
 pub(crate) const BATCH: usize = 200;
 
 /// The result of importing one secret.
@@ -53,14 +53,27 @@ pub struct ImportOrigin<'a> {
 
 impl ImportOrigin<'_> {
     /// Records that these keys are about to be proposed.
-    pub(crate) fn record_intents<'k>(&self, names: impl Iterator<Item = &'k PublicKey>) -> DurableWrite {
-        let Self { audit, actor, reason } = *self;
-        let begun = audit::Event::new(actor, audit::Operation::KeyImport, audit::Outcome::Begun, reason);
+    pub(crate) fn record_intents<'k>(
+        &self,
+        names: impl Iterator<Item = &'k PublicKey>,
+    ) -> DurableWrite {
+        let Self {
+            audit,
+            actor,
+            reason,
+        } = *self;
+        let begun = audit::Event::new(
+            actor,
+            audit::Operation::KeyImport,
+            audit::Outcome::Begun,
+            reason,
+        );
         audit.record_intents(names.map(|name| begun.about(Some(name))))
     }
 }
 
-/// A snapshot of how often each key has been deleted. The default knows of no deletion, so it brings no key back.
+/// A snapshot of how often each key has been deleted. The default knows of no deletion, so it
+/// brings no key back.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Deletions(BTreeMap<PublicKey, u64>);
 
@@ -69,7 +82,9 @@ impl Deletions {
     #[must_use]
     pub fn seen(cluster: &Cluster) -> Self {
         cluster.read(|state| {
-            let all = state.validators().map(|(name, known)| (*name, known.deletions));
+            let all = state
+                .validators()
+                .map(|(name, known)| (*name, known.deletions));
             Self(all.filter(|(_, deletions)| *deletions > 0).collect())
         })
     }
@@ -79,14 +94,14 @@ impl Deletions {
     }
 }
 
-/// Imports keys, each with the history that belongs to it; one result per key, in order. A key that was deleted more
-/// often than `deletions` says stays deleted.
+/// Imports keys, each with the history that belongs to it; one result per key, in order. A key that
+/// was deleted more often than `deletions` says stays deleted.
 ///
-/// Keys are sealed under a data key that every member can open; if need be, one is made. The results speak of
-/// the replicated state: nodes may still be opening the keys.
+/// Keys are sealed under a data key that every member can open; if need be, one is made. The
+/// results speak of the replicated state: nodes may still be opening the keys.
 ///
-/// Each key is recorded durably in the audit before it is proposed; only development keys have no `origin`. The caller
-/// records the outcomes ([`Auditor::record_outcomes`]).
+/// Each key is recorded durably in the audit before it is proposed; only development keys have no
+/// `origin`. The caller records the outcomes ([`Auditor::record_outcomes`]).
 ///
 /// Fails if the audit cannot be written; keys of earlier batches may be imported by then.
 pub async fn import_keys(
@@ -97,9 +112,18 @@ pub async fn import_keys(
     origin: Option<&ImportOrigin<'_>>,
     candidates: Vec<ImportCandidate>,
 ) -> Result<Vec<ImportResult>, AuditError> {
-    let names: Vec<PublicKey> = candidates.iter().map(|candidate| candidate.public_key).collect();
-    let all_failed = |why: String| Ok(names.iter().map(|name| failed(*name, why.clone())).collect());
-    // What was acknowledged before this call must count as held, also if it was imported through another node.
+    let names: Vec<PublicKey> = candidates
+        .iter()
+        .map(|candidate| candidate.public_key)
+        .collect();
+    let all_failed = |why: String| {
+        Ok(names
+            .iter()
+            .map(|name| failed(*name, why.clone()))
+            .collect())
+    };
+    // What was acknowledged before this call must count as held, also if it was imported through
+    // another node.
     if let Err(why) = cluster.barrier(BARRIER_DEADLINE).await {
         return all_failed(why.to_string());
     }
@@ -117,11 +141,17 @@ pub async fn import_keys(
     while candidates.peek().is_some() {
         let mut batch: Vec<ImportCandidate> = candidates.by_ref().take(BATCH).collect();
         if let Some(why) = &stopped {
-            results.extend(batch.iter().map(|candidate| failed(candidate.public_key, why.clone())));
+            results.extend(
+                batch
+                    .iter()
+                    .map(|candidate| failed(candidate.public_key, why.clone())),
+            );
             continue;
         }
         if let Some(origin) = origin {
-            origin.record_intents(batch.iter().map(|candidate| &candidate.public_key)).await?;
+            origin
+                .record_intents(batch.iter().map(|candidate| &candidate.public_key))
+                .await?;
         }
         let starts = floor.begin(cluster, &held, &mut batch).await;
         let batch = Arc::new(batch);
@@ -131,25 +161,41 @@ pub async fn import_keys(
             match renewed_data_key(cluster, key_loader).await {
                 Ok(current) => {
                     data_key = current;
-                    answers = attempt(cluster, key_loader, data_key, deletions, &batch, &starts).await;
+                    answers =
+                        attempt(cluster, key_loader, data_key, deletions, &batch, &starts).await;
                 }
                 Err(why) => tracing::warn!(error = why, "no other data key for an import"),
             }
         }
-        stopped = answers
-            .iter()
-            .find_map(|answer| if let KeyAttempt::Unknown(why) = answer { Some(why.clone()) } else { None });
+        stopped = answers.iter().find_map(|answer| {
+            if let KeyAttempt::Unknown(why) = answer {
+                Some(why.clone())
+            } else {
+                None
+            }
+        });
         results.extend(batch.iter().zip(answers).map(|(candidate, answer)| {
             let public_key = candidate.public_key;
-            let log_index = if let KeyAttempt::Committed(logged) = &answer { Some(logged.index) } else { None };
+            let log_index = if let KeyAttempt::Committed(logged) = &answer {
+                Some(logged.index)
+            } else {
+                None
+            };
             let status = answer.status(held.contains(&public_key));
             if !matches!(status, ImportStatus::Failed(_)) {
                 // So that a second copy of a secret is a duplicate.
                 held.insert(public_key);
             }
-            let note =
-                starts.get(&public_key).filter(|_| status == ImportStatus::Imported).map(|start| start.note.clone());
-            ImportResult { public_key, status, log_index, note }
+            let note = starts
+                .get(&public_key)
+                .filter(|_| status == ImportStatus::Imported)
+                .map(|start| start.note.clone());
+            ImportResult {
+                public_key,
+                status,
+                log_index,
+                note,
+            }
         }));
     }
     Ok(results)
@@ -169,19 +215,23 @@ enum KeyAttempt {
 }
 
 impl KeyAttempt {
-    /// A batch is proposed again if its answer is lost, and is then full of duplicates of itself. So what counts is
-    /// whether the key was held before the call.
+    /// A batch is proposed again if its answer is lost, and is then full of duplicates of itself.
+    /// So what counts is whether the key was held before the call.
     fn status(self, was_held: bool) -> ImportStatus {
         match self {
             Self::Committed(Logged { answer: Ok(()), .. }) if was_held => ImportStatus::Duplicate,
             Self::Committed(Logged { answer: Ok(()), .. }) => ImportStatus::Imported,
-            Self::Committed(Logged { answer: Err(rejection), .. }) => ImportStatus::Failed(rejection.to_string()),
+            Self::Committed(Logged {
+                answer: Err(rejection),
+                ..
+            }) => ImportStatus::Failed(rejection.to_string()),
             Self::NotSealed { why, .. } | Self::Unknown(why) => ImportStatus::Failed(why),
         }
     }
 }
 
-/// Whether the data key of a batch was removed from the state, before some key was sealed under it or after.
+/// Whether the data key of a batch was removed from the state, before some key was sealed under it
+/// or after.
 fn is_removed(answers: &[KeyAttempt]) -> bool {
     answers.iter().any(|answer| match answer {
         KeyAttempt::Committed(logged) => logged.answer == Err(Rejection::UnknownDataKey),
@@ -202,14 +252,40 @@ async fn attempt(
     let sealed = seal_all(key_loader, data_key, batch).await;
     let import = |(candidate, sealed): (&ImportCandidate, &SealedKey)| {
         let floor = starts.get(&sealed.public_key).and_then(|start| start.floor);
-        proposal::import_key(sealed.clone(), candidate.history.clone(), floor, deletions.of(&sealed.public_key))
+        proposal::import_key(
+            sealed.clone(),
+            candidate.history.clone(),
+            floor,
+            deletions.of(&sealed.public_key),
+        )
     };
-    let sound = batch.iter().zip(&sealed).filter_map(|(candidate, sealed)| Some((candidate, sealed.as_ref().ok()?)));
-    let committed = cluster.commit_all(sound.map(import).collect(), COMMIT_DEADLINE).await;
-    let why = committed.as_ref().err().map(|why| one_line(why)).unwrap_or_default();
-    let unknown = || KeyAttempt::Unknown(format!("not known to be imported, import it again: {why}"));
-    let mut answers = committed.unwrap_or_default().into_iter().map(KeyAttempt::Committed);
-    sealed.into_iter().map(|sealed| sealed.err().or_else(|| answers.next()).unwrap_or_else(unknown)).collect()
+    let sound = batch
+        .iter()
+        .zip(&sealed)
+        .filter_map(|(candidate, sealed)| Some((candidate, sealed.as_ref().ok()?)));
+    let committed = cluster
+        .commit_all(sound.map(import).collect(), COMMIT_DEADLINE)
+        .await;
+    let why = committed
+        .as_ref()
+        .err()
+        .map(|why| one_line(why))
+        .unwrap_or_default();
+    let unknown =
+        || KeyAttempt::Unknown(format!("not known to be imported, import it again: {why}"));
+    let mut answers = committed
+        .unwrap_or_default()
+        .into_iter()
+        .map(KeyAttempt::Committed);
+    sealed
+        .into_iter()
+        .map(|sealed| {
+            sealed
+                .err()
+                .or_else(|| answers.next())
+                .unwrap_or_else(unknown)
+        })
+        .collect()
 }
 
 async fn seal_all(
@@ -222,23 +298,44 @@ async fn seal_all(
     let sealing = tokio::task::spawn_blocking(move || {
         let refused = |why: KeyLoaderError| {
             let is_closed = matches!(why, KeyLoaderError::NotOpen { .. });
-            KeyAttempt::NotSealed { why: one_line(&why), is_closed }
+            KeyAttempt::NotSealed {
+                why: one_line(&why),
+                is_closed,
+            }
         };
         let seal = |candidate: &ImportCandidate| match &candidate.secret {
             ImportSecret::Plain(secret) => key_loader.seal(&data_key, secret),
-            ImportSecret::Encrypted(parcel) => key_loader.seal_parcel(&data_key, candidate.public_key, parcel.clone()),
+            ImportSecret::Encrypted(parcel) => {
+                key_loader.seal_parcel(&data_key, candidate.public_key, parcel.clone())
+            }
         };
-        secrets.iter().map(|candidate| seal(candidate).map_err(refused)).collect()
+        secrets
+            .iter()
+            .map(|candidate| seal(candidate).map_err(refused))
+            .collect()
     });
     sealing.await.unwrap_or_else(|panic| {
         tracing::error!(error = %panic, "sealing keys panicked");
         let why = "it could not be sealed; the log has the reason";
-        batch.iter().map(|_| Err(KeyAttempt::NotSealed { why: why.to_owned(), is_closed: false })).collect()
+        batch
+            .iter()
+            .map(|_| {
+                Err(KeyAttempt::NotSealed {
+                    why: why.to_owned(),
+                    is_closed: false,
+                })
+            })
+            .collect()
     })
 }
 
 const fn failed(public_key: PublicKey, why: String) -> ImportResult {
-    ImportResult { public_key, status: ImportStatus::Failed(why), log_index: None, note: None }
+    ImportResult {
+        public_key,
+        status: ImportStatus::Failed(why),
+        log_index: None,
+        note: None,
+    }
 }
 
 #[cfg(test)]
@@ -248,7 +345,10 @@ mod tests {
     #[test]
     fn a_removed_data_key_is_noticed_wherever_it_shows() {
         let logged = |answer| KeyAttempt::Committed(Logged { index: 7, answer });
-        let not_sealed = |is_closed| KeyAttempt::NotSealed { why: String::new(), is_closed };
+        let not_sealed = |is_closed| KeyAttempt::NotSealed {
+            why: String::new(),
+            is_closed,
+        };
         for (answer, is_gone) in [
             (logged(Err(Rejection::UnknownDataKey)), true),
             (not_sealed(true), true),
@@ -262,9 +362,13 @@ mod tests {
 
     #[test]
     fn what_counts_is_whether_the_key_was_held_before_the_call() {
-        let status = |answer, was_held| KeyAttempt::Committed(Logged { index: 7, answer }).status(was_held);
+        let status =
+            |answer, was_held| KeyAttempt::Committed(Logged { index: 7, answer }).status(was_held);
         assert_eq!(status(Ok(()), false), ImportStatus::Imported);
         assert_eq!(status(Ok(()), true), ImportStatus::Duplicate);
-        assert!(matches!(status(Err(Rejection::UnknownDataKey), true), ImportStatus::Failed(_)));
+        assert!(matches!(
+            status(Err(Rejection::UnknownDataKey), true),
+            ImportStatus::Failed(_)
+        ));
     }
 }

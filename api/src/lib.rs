@@ -1,10 +1,12 @@
 //! Translates HTTP to the handful of calls of the cluster, and back.
 //!
-//! A request passes `admission` (host, path, credentials, permission, rate) and reaches the handler that `endpoints`
-//! names, in `eth2`, `health`, `keymanager` or `admin`; `page` shows the `overview`. Changes are recorded in the `audit`;
-//! `error` has every status code but 200. `wire` holds the admin API's messages, and `client` calls it.
+//! A request passes `admission` (host, path, credentials, permission, rate) and reaches the handler
+//! that `endpoints` names, in `eth2`, `health`, `keymanager` or `admin`; `page` shows the
+//! `overview`. Changes are recorded in the `audit`; `error` has every status code but 200. `wire`
+//! holds the admin API's messages, and `client` calls it.
 //!
-//! Requests must carry the [`consigner_net::Peer`] in their extensions. No error text holds a secret.
+//! Requests must carry the [`consigner_net::Peer`] in their extensions. No error text holds a
+//! secret.
 
 mod accept;
 mod admin;

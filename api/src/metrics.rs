@@ -4,7 +4,10 @@
 
 use crate::error::{ApiError, Exhausted};
 use consigner_rules::{ParseError, SigningType, Violation};
-use metrics::{Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
+use metrics::{
+    Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge,
+    histogram,
+};
 use std::time::Duration;
 
 const SIGNING_DURATION: &str = "signing_bls_signing_duration";
@@ -60,26 +63,60 @@ const REASONS: [&str; 12] = [
 pub fn describe() {
     start_at_zero();
     describe_gauge!(READY, "1 while this node can serve, as /ready says");
-    describe_histogram!(SIGNING_DURATION, Unit::Seconds, "Time of a whole sign request, agreement included");
-    describe_histogram!(AGREEMENT_DURATION, Unit::Seconds, "Time until the cluster agreed on a block or attestation");
-    describe_counter!(MISSING_IDENTIFIER, "Sign requests for a key that the cluster does not have");
+    describe_histogram!(
+        SIGNING_DURATION,
+        Unit::Seconds,
+        "Time of a whole sign request, agreement included"
+    );
+    describe_histogram!(
+        AGREEMENT_DURATION,
+        Unit::Seconds,
+        "Time until the cluster agreed on a block or attestation"
+    );
+    describe_counter!(
+        MISSING_IDENTIFIER,
+        "Sign requests for a key that the cluster does not have"
+    );
     describe_gauge!(SIGNERS_LOADED, "Keys that this node holds unsealed");
     describe_counter!(MALFORMED, "Sign requests answered 400, 408 or 413");
-    describe_counter!(PERMITTED, "Signatures that left this node, of slashable and other types");
+    describe_counter!(
+        PERMITTED,
+        "Signatures that left this node, of slashable and other types"
+    );
     describe_counter!(PREVENTED, "Sign requests refused by slashing protection");
     describe_counter!(SIGN_REQUESTS, "Sign requests by type and outcome");
-    describe_histogram!(SIGN_DURATION, Unit::Seconds, "Time from the request head to the answer, by type");
+    describe_histogram!(
+        SIGN_DURATION,
+        Unit::Seconds,
+        "Time from the request head to the answer, by type"
+    );
     describe_counter!(REFUSALS, "Sign requests refused for ever, by reason");
-    describe_counter!(UNKNOWN_FORK, "Sign requests answered 400 for a fork version that the network does not have");
-    describe_counter!(SHED, "Requests answered 503 at once because a limit was reached, by limit");
+    describe_counter!(
+        UNKNOWN_FORK,
+        "Sign requests answered 400 for a fork version that the network does not have"
+    );
+    describe_counter!(
+        SHED,
+        "Requests answered 503 at once because a limit was reached, by limit"
+    );
     describe_counter!(LIMITED, "Requests answered 429, by what was used up");
-    describe_counter!(AUDITED, "Changes, decisions and refused attempts told to the audit, by operation and outcome");
-    describe_counter!(AUDIT_NOT_KEPT, "Lines about changes that are not known to be on the audit's disk");
+    describe_counter!(
+        AUDITED,
+        "Changes, decisions and refused attempts told to the audit, by operation and outcome"
+    );
+    describe_counter!(
+        AUDIT_NOT_KEPT,
+        "Lines about changes that are not known to be on the audit's disk"
+    );
 }
 
 /// An alert on an increase misses the first event of a series that begins at 1.
 fn start_at_zero() {
-    for name in SigningType::ALL.iter().map(|signing_type| signing_type.name()).chain(["unknown"]) {
+    for name in SigningType::ALL
+        .iter()
+        .map(|signing_type| signing_type.name())
+        .chain(["unknown"])
+    {
         for outcome in OUTCOMES {
             counter!(SIGN_REQUESTS, "type" => name, "outcome" => outcome).increment(0);
         }
@@ -87,11 +124,22 @@ fn start_at_zero() {
     for reason in REASONS {
         counter!(REFUSALS, "reason" => reason).increment(0);
     }
-    for name in [MISSING_IDENTIFIER, MALFORMED, PERMITTED, PREVENTED, UNKNOWN_FORK, AUDIT_NOT_KEPT] {
+    for name in [
+        MISSING_IDENTIFIER,
+        MALFORMED,
+        PERMITTED,
+        PREVENTED,
+        UNKNOWN_FORK,
+        AUDIT_NOT_KEPT,
+    ] {
         counter!(name).increment(0);
     }
     // Registering a summary is enough for it to be exported.
-    let _summaries = [histogram!(SIGNING_DURATION), block_agreements(), attestation_agreements()];
+    let _summaries = [
+        histogram!(SIGNING_DURATION),
+        block_agreements(),
+        attestation_agreements(),
+    ];
 }
 
 /// This node has handed out a backup.
@@ -162,7 +210,11 @@ pub(crate) fn sign_not_admitted(error: &ApiError) {
 }
 
 /// A sign request was answered. `signing_type` is known once its body was parsed.
-pub(crate) fn sign_answered(signing_type: Option<SigningType>, error: Option<&ApiError>, took: Duration) {
+pub(crate) fn sign_answered(
+    signing_type: Option<SigningType>,
+    error: Option<&ApiError>,
+    took: Duration,
+) {
     let name = signing_type.map_or("unknown", SigningType::name);
     let outcome = error.map_or("signed", ApiError::outcome);
     counter!(SIGN_REQUESTS, "type" => name, "outcome" => outcome).increment(1);

@@ -1,19 +1,26 @@
-//! Moves long computations off the async threads, and changes of the cluster off the request that asked for them.
+//! Moves long computations off the async threads, and changes of the cluster off the request that
+//! asked for them.
 
 use crate::error::ApiError;
 use tokio::task::JoinError;
 
 /// Runs `work` on a blocking thread. A panic is logged and answered with 500.
-pub(crate) async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, ApiError> {
-    tokio::task::spawn_blocking(work).await.map_err(|panic| internal(&panic))
+pub(crate) async fn compute<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, ApiError> {
+    tokio::task::spawn_blocking(work)
+        .await
+        .map_err(|panic| internal(&panic))
 }
 
-/// Runs `work` to completion even if the request is dropped, so that the audit learns the outcome of what was begun. To
-/// stay bounded, `work` must own the permits of its request.
+/// Runs `work` to completion even if the request is dropped, so that the audit learns the outcome
+/// of what was begun. To stay bounded, `work` must own the permits of its request.
 pub(crate) async fn run_to_completion<T: Send + 'static>(
     work: impl Future<Output = Result<T, ApiError>> + Send + 'static,
 ) -> Result<T, ApiError> {
-    tokio::spawn(work).await.unwrap_or_else(|panic| Err(internal(&panic)))
+    tokio::spawn(work)
+        .await
+        .unwrap_or_else(|panic| Err(internal(&panic)))
 }
 
 fn internal(panic: &JoinError) -> ApiError {

@@ -34,7 +34,8 @@ pub struct ReloadStatus {
     pub state: ReloadState,
     /// When it started, while it runs; else when it ended. `None` before the first.
     pub last_operation: Option<SystemTime>,
-    /// The error, after [`ReloadState::CompletedWithErrors`] and [`ReloadState::Failed`]. Holds no secret.
+    /// The error, after [`ReloadState::CompletedWithErrors`] and [`ReloadState::Failed`]. Holds no
+    /// secret.
     pub last_error: Option<String>,
     /// How many sources and keys the last finished reload could not import.
     pub failures: usize,

@@ -6,7 +6,9 @@ use crate::admission::middleware::{self, Admission};
 use crate::app::{App, ListenerState, NodeReadiness};
 use crate::endpoints::{self, Endpoint};
 use crate::error::ApiError;
-use crate::keymanager::auth::{KeyManagerAuth, KeyManagerListener, KeyManagerPolicy, KeyManagerProof};
+use crate::keymanager::auth::{
+    KeyManagerAuth, KeyManagerListener, KeyManagerPolicy, KeyManagerProof,
+};
 use crate::page;
 use crate::wire::path::TO_STATUS_PAGE;
 use axum::Router;
@@ -20,53 +22,77 @@ use http::{HeaderValue, StatusCode};
 use std::sync::Arc;
 use tower::Layer as _;
 
-/// The whole HTTP surface, to be served by a listener of `net`, which puts the [`consigner_net::Peer`] into the
-/// extensions of every request. Without it, every endpoint that needs to know the caller answers 403.
+/// The whole HTTP surface, to be served by a listener of `net`, which puts the
+/// [`consigner_net::Peer`] into the extensions of every request. Without it, every endpoint that
+/// needs to know the caller answers 403.
 pub fn router(app: Arc<App>) -> Router {
     router_with_readiness(app, Arc::new(|| Ok(())))
 }
 
-/// [`router`] for a process that is not always ready when its cluster is: while `node_ready` says why not, `/ready`,
-/// `/healthcheck` and `/leader` answer 503 with its reason.
+/// [`router`] for a process that is not always ready when its cluster is: while `node_ready` says
+/// why not, `/ready`, `/healthcheck` and `/leader` answer 503 with its reason.
 pub fn router_with_readiness(app: Arc<App>, node_ready: NodeReadiness) -> Router {
     let hosts = app.hosts.clone();
     let keymanager = app
         .keymanager
         .clone()
-        .map(|KeyManagerPolicy { token, rate }| KeyManagerAuth::new(KeyManagerProof::AdminCertificate { token }, rate));
-    let shared = ListenerState { node_ready, keymanager, ..ListenerState::new(app, ListenerKind::Api) };
+        .map(|KeyManagerPolicy { token, rate }| {
+            KeyManagerAuth::new(KeyManagerProof::AdminCertificate { token }, rate)
+        });
+    let shared = ListenerState {
+        node_ready,
+        keymanager,
+        ..ListenerState::new(app, ListenerKind::Api)
+    };
     assemble(shared, hosts, endpoints::all())
 }
 
-/// The key manager API alone, for a dedicated listener with its own limits. Independent of [`App::keymanager`], which
-/// configures the API port.
+/// The key manager API alone, for a dedicated listener with its own limits. Independent of
+/// [`App::keymanager`], which configures the API port.
 pub fn keymanager_router(app: Arc<App>, options: KeyManagerListener) -> Router {
     let KeyManagerListener { hosts, proof, rate } = options;
-    let listener = ListenerKind::KeyManager { certificate: proof.requires_certificate() };
-    let shared =
-        ListenerState { keymanager: Some(KeyManagerAuth::new(proof, rate)), ..ListenerState::new(app, listener) };
+    let listener = ListenerKind::KeyManager {
+        certificate: proof.requires_certificate(),
+    };
+    let shared = ListenerState {
+        keymanager: Some(KeyManagerAuth::new(proof, rate)),
+        ..ListenerState::new(app, listener)
+    };
     assemble(shared, hosts, endpoints::key_manager())
 }
 
-/// `/admin/v1` and `/reload` alone, to be served by a listener of their own; with [`App::admin_on_api`] unset. Where the
-/// client certificate is optional, a token or an access token may do without one.
+/// `/admin/v1` and `/reload` alone, to be served by a listener of their own; with
+/// [`App::admin_on_api`] unset. Where the client certificate is optional, a token or an access
+/// token may do without one.
 pub fn admin_router(app: Arc<App>, hosts: HostAllowlist, client_auth: ClientAuth) -> Router {
-    let listener = ListenerKind::Admin { certificate: client_auth == ClientAuth::Required };
-    assemble(ListenerState::new(app, listener), hosts, endpoints::administration())
+    let listener = ListenerKind::Admin {
+        certificate: client_auth == ClientAuth::Required,
+    };
+    assemble(
+        ListenerState::new(app, listener),
+        hosts,
+        endpoints::administration(),
+    )
 }
 
-/// The endpoints of validator clients for callers with a cluster token (`Bearer`, or `Basic` with the token as
-/// password), for a listener whose client certificate is optional. Health endpoints require credentials too, since the
-/// handshake checks none.
+/// The endpoints of validator clients for callers with a cluster token (`Bearer`, or `Basic` with
+/// the token as password), for a listener whose client certificate is optional. Health endpoints
+/// require credentials too, since the handshake checks none.
 pub fn token_router(app: Arc<App>, hosts: HostAllowlist, node_ready: NodeReadiness) -> Router {
-    let shared = ListenerState { node_ready, ..ListenerState::new(app, ListenerKind::Token) };
+    let shared = ListenerState {
+        node_ready,
+        ..ListenerState::new(app, ListenerKind::Token)
+    };
     assemble(shared, hosts, endpoints::validator_clients()).layer(map_response(offering_basic))
 }
 
 /// Some clients send the password in a URL only when they are asked for it.
 async fn offering_basic(mut response: Response) -> Response {
     if response.status() == StatusCode::UNAUTHORIZED {
-        response.headers_mut().append(WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"consigner\""));
+        response.headers_mut().append(
+            WWW_AUTHENTICATE,
+            HeaderValue::from_static("Basic realm=\"consigner\""),
+        );
     }
     response
 }
@@ -74,11 +100,23 @@ async fn offering_basic(mut response: Response) -> Response {
 fn assemble(shared: ListenerState, hosts: HostAllowlist, endpoints: Vec<Endpoint>) -> Router {
     let shared = Arc::new(shared);
     let mut routes = Router::new();
-    for Endpoint { path, needs, deadline, mut handler } in endpoints {
+    for Endpoint {
+        path,
+        needs,
+        deadline,
+        mut handler,
+    } in endpoints
+    {
         if needs == Requirement::Nothing {
-            handler = handler.route_layer(from_fn_with_state(Arc::clone(&shared), middleware::health_check));
+            handler = handler.route_layer(from_fn_with_state(
+                Arc::clone(&shared),
+                middleware::health_check,
+            ));
         }
-        routes = routes.route(path, handler.route_layer(from_fn_with_state((needs, deadline), middleware::enter)));
+        routes = routes.route(
+            path,
+            handler.route_layer(from_fn_with_state((needs, deadline), middleware::enter)),
+        );
     }
     let has_page = match shared.listener {
         ListenerKind::Api => shared.app.admin_on_api,
@@ -88,16 +126,23 @@ fn assemble(shared: ListenerState, hosts: HostAllowlist, endpoints: Vec<Endpoint
     for path in TO_STATUS_PAGE.into_iter().filter(|_| has_page) {
         routes = routes.route(path, any(page::lead_there));
     }
-    let admission = Admission::new(shared.listener, hosts, shared.app.audit.clone(), Some(Arc::clone(&shared)));
+    let admission = Admission::new(
+        shared.listener,
+        hosts,
+        shared.app.audit.clone(),
+        Some(Arc::clone(&shared)),
+    );
     admitted(admission, routes.with_state(shared))
 }
 
-/// Adds the answers to unknown paths and methods, and puts the admission steps in front. They run outside the router,
-/// since the path must be normalised before a route is chosen.
+/// Adds the answers to unknown paths and methods, and puts the admission steps in front. They run
+/// outside the router, since the path must be normalised before a route is chosen.
 fn admitted(admission: Admission, routes: Router) -> Router {
-    let routes =
-        routes.fallback(async || ApiError::NoSuchPath).method_not_allowed_fallback(async || ApiError::MethodNotAllowed);
-    Router::new().fallback_service(from_fn_with_state(Arc::new(admission), middleware::admit).layer(routes))
+    let routes = routes
+        .fallback(async || ApiError::NoSuchPath)
+        .method_not_allowed_fallback(async || ApiError::MethodNotAllowed);
+    Router::new()
+        .fallback_service(from_fn_with_state(Arc::new(admission), middleware::admit).layer(routes))
 }
 
 #[cfg(test)]

@@ -5,7 +5,8 @@ use consigner_base::text::{self, Text};
 use serde::de::DeserializeOwned;
 use serde_json::error::Category;
 
-/// Parses a body. The error says where and what was expected, and repeats nothing of the body: it may hold passwords.
+/// Parses a body. The error says where and what was expected, and repeats nothing of the body: it
+/// may hold passwords.
 pub(crate) fn parse<T: DeserializeOwned>(body: &[u8], shape: &str) -> Result<T, ApiError> {
     let decoded = decode(body)?;
     serde_json::from_slice(decoded.as_ref().map_or(body, |text| text.as_bytes())).map_err(|error| {
@@ -13,23 +14,30 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &[u8], shape: &str) -> Result<T, 
         let column = error.column();
         let text = error.to_string();
         // These two messages quote only the program's own field names.
-        let named = ["missing field", "duplicate field"].into_iter().any(|known| text.starts_with(known));
+        let named = ["missing field", "duplicate field"]
+            .into_iter()
+            .any(|known| text.starts_with(known));
         let why = match error.classify() {
             Category::Data if named => text,
             Category::Data => format!("another type than expected at line {line} column {column}"),
             Category::Syntax => format!("not JSON at line {line} column {column}"),
-            Category::Eof | Category::Io => format!("the JSON ends too early, at line {line} column {column}"),
+            Category::Eof | Category::Io => {
+                format!("the JSON ends too early, at line {line} column {column}")
+            }
         };
         ApiError::BadRequest(format!("the body is not {shape}: {why}"))
     })
 }
 
-/// Decodes a body that is a file as an editor saved it. `None` if it starts as plain JSON does, which saves the copy.
+/// Decodes a body that is a file as an editor saved it. `None` if it starts as plain JSON does,
+/// which saves the copy.
 pub(crate) fn decode(body: &[u8]) -> Result<Option<Text>, ApiError> {
     if matches!(body.trim_ascii_start(), [b'{', 1..=0xff, ..]) {
         return Ok(None);
     }
-    text::decode(body).map(Some).map_err(|why| ApiError::BadRequest(format!("the body is not JSON: {why}")))
+    text::decode(body)
+        .map(Some)
+        .map_err(|why| ApiError::BadRequest(format!("the body is not JSON: {why}")))
 }
 
 #[cfg(test)]
@@ -47,20 +55,37 @@ mod tests {
     fn an_error_repeats_nothing_of_the_body() {
         let secret = "correct horse battery staple";
         for (body, why) in [
-            (format!("{{\"passwords\":\"{secret}\"}}"), "another type than expected at line 1 column"),
-            (format!("{{\"passwords\":[\"{secret}\", 7]}}"), "another type"),
-            (format!("{{\"passwords\":[\"{secret}\"], \"passwords\":[]}}"), "duplicate field `passwords`"),
+            (
+                format!("{{\"passwords\":\"{secret}\"}}"),
+                "another type than expected at line 1 column",
+            ),
+            (
+                format!("{{\"passwords\":[\"{secret}\", 7]}}"),
+                "another type",
+            ),
+            (
+                format!("{{\"passwords\":[\"{secret}\"], \"passwords\":[]}}"),
+                "duplicate field `passwords`",
+            ),
             (format!("{{\"{secret}\":1}}"), "missing field `passwords`"),
             (format!("{{\"passwords\":[\"{secret}\""), "ends too early"),
-            (format!("{{\"passwords\":[{secret}]}}"), "not JSON at line 1"),
+            (
+                format!("{{\"passwords\":[{secret}]}}"),
+                "not JSON at line 1",
+            ),
             (format!("\"{secret}\""), "another type"),
             ("\u{feff}{}".to_owned(), "missing field `passwords`"),
             (format!("PK\x03\x04\0{secret}"), "zip archive: unpack it"),
         ] {
-            let Err(error) = parse::<Login>(body.as_bytes(), "{..}") else { panic!("{body} was understood") };
+            let Err(error) = parse::<Login>(body.as_bytes(), "{..}") else {
+                panic!("{body} was understood")
+            };
             let text = error.to_string();
             assert!(text.contains(why), "{why}: {text}");
-            assert!(!text.contains("horse") && !format!("{error:?}").contains("horse"), "{text}");
+            assert!(
+                !text.contains("horse") && !format!("{error:?}").contains("horse"),
+                "{text}"
+            );
         }
         let login = parse::<Login>(b"{\"passwords\":[\"a\\u0062\"]}", "{..}").unwrap();
         assert_eq!(login.passwords[0].expose(), "ab");

@@ -1,7 +1,12 @@
-//! A client cannot fill a disk with log lines, and suppressed lines are counted. A separate binary, because the log is
-//! captured per process.
+//! A client cannot fill a disk with log lines, and suppressed lines are counted. A separate binary,
+//! because the log is captured per process.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "tests"
+)]
 
 mod support;
 
@@ -40,10 +45,18 @@ fn lines(written: &str, further: &str) -> (usize, usize) {
     // In the log `count=7 ..`, in the audit `reason="7 further lines: .."`.
     let number = |text: &str| text.split(' ').next()?.parse::<usize>().ok();
     let told = |line: &str| {
-        line.split_once("count=").or_else(|| line.split_once("reason=\"")).and_then(|(_, text)| number(text))
+        line.split_once("count=")
+            .or_else(|| line.split_once("reason=\""))
+            .and_then(|(_, text)| number(text))
     };
     let single = log.lines().filter(|line| line.contains(written)).count();
-    (single, log.lines().filter(|line| line.contains(further)).filter_map(told).sum())
+    (
+        single,
+        log.lines()
+            .filter(|line| line.contains(further))
+            .filter_map(told)
+            .sum(),
+    )
 }
 
 async fn all_told(written: &str, further: &str, expected: usize) {
@@ -51,16 +64,24 @@ async fn all_told(written: &str, further: &str, expected: usize) {
     loop {
         let (single, told) = lines(written, further);
         if single + told == expected {
-            assert!(single > 0 && told > 0, "{single} {written:?}, {told} not written");
+            assert!(
+                single > 0 && told > 0,
+                "{single} {written:?}, {told} not written"
+            );
             return;
         }
-        deadline.pause(format!("{single} + {told} of {expected} {written:?}")).await;
+        deadline
+            .pause(format!("{single} + {told} of {expected} {written:?}"))
+            .await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn refusals_write_few_lines_and_count_the_rest() {
-    tracing_subscriber::fmt().with_ansi(false).with_writer(|| Writer).init();
+    tracing_subscriber::fmt()
+        .with_ansi(false)
+        .with_writer(|| Writer)
+        .init();
     let (network, root) = mainnet();
     let secret = interop_secret(0);
     let path = sign_path(&secret.public_key());
@@ -74,18 +95,44 @@ async fn refusals_write_few_lines_and_count_the_rest() {
         assert_eq!(vote(8).of(&node).await.status, 412);
         assert_eq!(post(&path, "{}").of(&node).await.status, 400);
         assert_eq!(get("/admin/v1/cluster/status").of(&node).await.status, 403);
-        assert_eq!(get("/upcheck").header(HOST, "evil.example").of(&node).await.status, 403);
+        assert_eq!(
+            get("/upcheck")
+                .header(HOST, "evil.example")
+                .of(&node)
+                .await
+                .status,
+            403
+        );
     };
-    // Concurrently: in sequence on a slow disk, requests might stay below the rate limit of the log.
+    // Concurrently: in sequence on a slow disk, requests might stay below the rate limit of the
+    // log.
     for _ in 0..FLOOD / AT_ONCE {
         join_all((0..AT_ONCE).map(|_| one())).await;
     }
     drop(guard);
-    all_told("refused to sign", "requests refused by slashing protection", FLOOD).await;
+    all_told(
+        "refused to sign",
+        "requests refused by slashing protection",
+        FLOOD,
+    )
+    .await;
     all_told("not signed key=", "requests not signed", FLOOD).await;
-    all_told("operation=\"host\"", "further lines: requests to a foreign host", FLOOD).await;
-    all_told("operation=\"admin_access\"", "further lines: denied calls", FLOOD).await;
+    all_told(
+        "operation=\"host\"",
+        "further lines: requests to a foreign host",
+        FLOOD,
+    )
+    .await;
+    all_told(
+        "operation=\"admin_access\"",
+        "further lines: denied calls",
+        FLOOD,
+    )
+    .await;
     let counted = format!("eth2_slashingprotection_prevented_signings_total {FLOOD}");
     let text = exported.render();
-    assert!(text.lines().any(|line| line == counted), "every refusal is counted:\n{text}");
+    assert!(
+        text.lines().any(|line| line == counted),
+        "every refusal is counted:\n{text}"
+    );
 }

@@ -14,7 +14,11 @@ impl Backoff {
     /// Starts at `first` and doubles up to `longest`.
     #[must_use]
     pub const fn new(first: Duration, longest: Duration) -> Self {
-        Self { first, longest, failures: 0 }
+        Self {
+            first,
+            longest,
+            failures: 0,
+        }
     }
 
     /// The pause after one more failure.
@@ -26,7 +30,9 @@ impl Backoff {
     /// The pause after `failures` consecutive failures, for callers that keep their own count.
     #[must_use]
     pub fn pause_after(&self, failures: u32) -> Duration {
-        self.first.saturating_mul(2_u32.saturating_pow(failures.saturating_sub(1))).min(self.longest)
+        self.first
+            .saturating_mul(2_u32.saturating_pow(failures.saturating_sub(1)))
+            .min(self.longest)
     }
 
     /// Starts over after a success.
@@ -35,7 +41,8 @@ impl Backoff {
     }
 }
 
-/// Between half of `pause` and all of it, so that callers that failed together do not retry together.
+/// Between half of `pause` and all of it, so that callers that failed together do not retry
+/// together.
 #[must_use]
 pub fn jitter(pause: Duration) -> Duration {
     pause.mul_f64(0.5 + fastrand::f64() / 2.0)
@@ -58,8 +65,13 @@ mod tests {
     #[test]
     fn jitter_takes_away_at_most_half() {
         fastrand::seed(1);
-        let pauses: Vec<u128> = (0..200).map(|_| jitter(Duration::from_secs(1)).as_millis()).collect();
-        assert!(pauses.iter().all(|pause| (500..=1000).contains(pause)), "{pauses:?}");
+        let pauses: Vec<u128> = (0..200)
+            .map(|_| jitter(Duration::from_secs(1)).as_millis())
+            .collect();
+        assert!(
+            pauses.iter().all(|pause| (500..=1000).contains(pause)),
+            "{pauses:?}"
+        );
         assert!(pauses.iter().any(|pause| *pause < 600) && pauses.iter().any(|pause| *pause > 900));
     }
 }

@@ -1,7 +1,8 @@
 //! Opens TCP connections by name, so that one dead name server or one dead address stops nothing.
 //!
-//! Every connection looks its name up again, which finds a host that has moved. If that is slow or fails, it uses the
-//! addresses that the name had before. A lookup has its own thread and outlives callers that give up.
+//! Every connection looks its name up again, which finds a host that has moved. If that is slow or
+//! fails, it uses the addresses that the name had before. A lookup has its own thread and outlives
+//! callers that give up.
 
 mod deadline;
 
@@ -21,7 +22,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 /// How long a lookup may run before the remembered addresses are used.
 const LOOKUP_HEAD_START: Duration = Duration::from_millis(50);
 
-/// For a name without remembered addresses. The resolver waits 5 s for each dead name server, and knows up to three.
+/// For a name without remembered addresses. The resolver waits 5 s for each dead name server, and
+/// knows up to three.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How long an address is tried alone before the next one joins (RFC 8305, section 5).
@@ -40,7 +42,8 @@ pub async fn resolve(host_port: &str) -> io::Result<Vec<SocketAddr>> {
     }
 }
 
-/// Waits for the first lookup of a name. Call this before a deadline starts: afterwards [`tcp`] needs no name server.
+/// Waits for the first lookup of a name. Call this before a deadline starts: afterwards [`tcp`]
+/// needs no name server.
 ///
 /// The error is of the kind `NotFound` only if the name is known not to exist.
 pub async fn prepare(host_port: &str) -> io::Result<()> {
@@ -118,7 +121,10 @@ impl Name {
     }
 
     fn new(query: impl Fn() -> io::Result<Vec<SocketAddr>> + Send + Sync + 'static) -> Arc<Self> {
-        Arc::new(Self { query: Box::new(query), state: Mutex::default() })
+        Arc::new(Self {
+            query: Box::new(query),
+            state: Mutex::default(),
+        })
     }
 
     async fn connect<S, F>(self: &Arc<Self>, connect: impl Fn(SocketAddr) -> F) -> io::Result<S>
@@ -166,15 +172,30 @@ impl Name {
 
         let (sender, receiver) = oneshot::channel();
         let name = Arc::clone(self);
-        std::thread::Builder::new().name("lookup".to_owned()).spawn(move || {
-            let result = (name.query)();
-            let mut state = name.lock();
-            state.running = None;
-            sender.send(result.map(|addresses| state.addresses = addresses).map_err(|error| error.to_string()))
-        })?;
+        std::thread::Builder::new()
+            .name("lookup".to_owned())
+            .spawn(move || {
+                let result = (name.query)();
+                let mut state = name.lock();
+                state.running = None;
+                sender.send(
+                    result
+                        .map(|addresses| state.addresses = addresses)
+                        .map_err(|error| error.to_string()),
+                )
+            })?;
 
-        let done = receiver.map(|result| result.unwrap_or_else(|error| Err(error.to_string()))).boxed().shared();
-        Ok(state.running.insert(Lookup { started: Instant::now(), done }).clone())
+        let done = receiver
+            .map(|result| result.unwrap_or_else(|error| Err(error.to_string())))
+            .boxed()
+            .shared();
+        Ok(state
+            .running
+            .insert(Lookup {
+                started: Instant::now(),
+                done,
+            })
+            .clone())
     }
 
     fn addresses(&self) -> Vec<SocketAddr> {
@@ -189,16 +210,30 @@ impl Name {
     }
 }
 
-/// The standard library passes on only the resolver's text. These are the texts of glibc, musl and macOS.
+/// The standard library passes on only the resolver's text. These are the texts of glibc, musl and
+/// macOS.
 fn lookup_error(why: &str) -> io::Error {
-    let is_definite =
-        ["not known", "No address", "does not resolve", "no usable address"].iter().any(|text| why.contains(text));
-    let kind = if is_definite { io::ErrorKind::NotFound } else { io::ErrorKind::Other };
+    let is_definite = [
+        "not known",
+        "No address",
+        "does not resolve",
+        "no usable address",
+    ]
+    .iter()
+    .any(|text| why.contains(text));
+    let kind = if is_definite {
+        io::ErrorKind::NotFound
+    } else {
+        io::ErrorKind::Other
+    };
     io::Error::new(kind, format!("the name does not resolve: {why}"))
 }
 
 /// Starts the next attempt whenever one fails or is slow, and returns the first that succeeds.
-async fn race<S, F>(addresses: &[SocketAddr], connect: &impl Fn(SocketAddr) -> F) -> io::Result<(SocketAddr, S)>
+async fn race<S, F>(
+    addresses: &[SocketAddr],
+    connect: &impl Fn(SocketAddr) -> F,
+) -> io::Result<(SocketAddr, S)>
 where
     F: Future<Output = io::Result<S>>,
 {
@@ -213,8 +248,11 @@ where
 
         match timeout(ATTEMPT_DELAY, attempts.next()).await {
             Ok(Some(Ok(connected))) => return Ok(connected),
-            // A refusal shows that the process is gone, which says more than an unreachable network.
-            Ok(Some(Err(error))) if failure.kind() != io::ErrorKind::ConnectionRefused => failure = error,
+            // A refusal shows that the process is gone, which says more than an unreachable
+            // network.
+            Ok(Some(Err(error))) if failure.kind() != io::ErrorKind::ConnectionRefused => {
+                failure = error
+            }
             Ok(Some(Err(_))) | Err(_) => {}
             Ok(None) => return Err(failure),
         }

@@ -20,7 +20,8 @@ pub fn one_line(error: &dyn StdError) -> String {
 
 /// An error that callers only display, with its causes. `?` converts any error into it.
 ///
-/// It does not implement [`std::error::Error`], because that conversion would then overlap with `From<T> for T`.
+/// It does not implement [`std::error::Error`], because that conversion would then overlap with
+/// `From<T> for T`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Error(String);
 
@@ -87,14 +88,25 @@ mod tests {
 
     #[test]
     fn causes_follow_once() {
-        assert_eq!(one_line(&Outer("outer", std::io::Error::other("inner"))), "outer: inner");
-        assert_eq!(one_line(&Outer("outer (inner)", std::io::Error::other("inner"))), "outer (inner)");
+        assert_eq!(
+            one_line(&Outer("outer", std::io::Error::other("inner"))),
+            "outer: inner"
+        );
+        assert_eq!(
+            one_line(&Outer("outer (inner)", std::io::Error::other("inner"))),
+            "outer (inner)"
+        );
     }
 
     #[test]
     fn context_goes_before_the_causes() {
-        let failed = Err::<(), _>(Outer("outer", std::io::Error::other("inner"))).context("first").context("second");
-        assert_eq!(failed.unwrap_err().to_string(), "second: first: outer: inner");
+        let failed = Err::<(), _>(Outer("outer", std::io::Error::other("inner")))
+            .context("first")
+            .context("second");
+        assert_eq!(
+            failed.unwrap_err().to_string(),
+            "second: first: outer: inner"
+        );
         assert_eq!(None::<()>.context("missing"), Err(Error::new("missing")));
     }
 }

@@ -1,4 +1,5 @@
-//! Size-limited reads into zeroized memory, since any file may hold a secret and any path may be a device.
+//! Size-limited reads into zeroized memory, since any file may hold a secret and any path may be a
+//! device.
 
 use std::fs::File;
 use std::io::{self, Read};
@@ -11,7 +12,8 @@ const STREAM_BYTES: u64 = 8 << 10;
 /// Reads a whole file. Pipes work too, such as `<(pass show ..)`.
 ///
 /// # Errors
-/// An I/O error, or [`io::ErrorKind::FileTooLarge`] past `bytes_max`. Errors do not include the path.
+/// An I/O error, or [`io::ErrorKind::FileTooLarge`] past `bytes_max`. Errors do not include the
+/// path.
 pub fn read(path: &Path, bytes_max: u64) -> io::Result<Zeroizing<Vec<u8>>> {
     read_open(&File::open(path)?, bytes_max)
 }
@@ -45,7 +47,10 @@ fn fill(mut reader: impl Read, expected: u64, bytes_max: u64) -> io::Result<Zero
         let mut larger = Zeroizing::new(Vec::with_capacity(room));
         larger.extend_from_slice(&bytes);
         bytes = larger;
-        reader.by_ref().take((room - bytes.len()) as u64).read_to_end(&mut bytes)?;
+        reader
+            .by_ref()
+            .take((room - bytes.len()) as u64)
+            .read_to_end(&mut bytes)?;
         if bytes.len() < room {
             return Ok(bytes);
         }
@@ -58,9 +63,14 @@ fn fill(mut reader: impl Read, expected: u64, bytes_max: u64) -> io::Result<Zero
 
 fn too_large(bytes_max: u64) -> io::Error {
     let units = [(30, "GiB"), (20, "MiB"), (10, "KiB")];
-    let (shift, unit) =
-        units.into_iter().find(|(shift, _)| bytes_max.trailing_zeros() >= *shift).unwrap_or((0, "bytes"));
-    io::Error::new(io::ErrorKind::FileTooLarge, format!("larger than {} {unit}", bytes_max >> shift))
+    let (shift, unit) = units
+        .into_iter()
+        .find(|(shift, _)| bytes_max.trailing_zeros() >= *shift)
+        .unwrap_or((0, "bytes"));
+    io::Error::new(
+        io::ErrorKind::FileTooLarge,
+        format!("larger than {} {unit}", bytes_max >> shift),
+    )
 }
 
 #[cfg(test)]
@@ -71,10 +81,19 @@ mod tests {
     fn a_stream_is_read_up_to_the_limit_and_refused_past_it() {
         let content: Vec<u8> = (0..=255).cycle().take(100 << 10).collect();
         for length in [0, 1, 8 << 10, (8 << 10) + 1, 100 << 10] {
-            assert_eq!(*read_stream(&content[..length], 100 << 10).unwrap(), content[..length]);
+            assert_eq!(
+                *read_stream(&content[..length], 100 << 10).unwrap(),
+                content[..length]
+            );
         }
-        assert_eq!(read_stream(&content[..], 99 << 10).unwrap_err().to_string(), "larger than 99 KiB");
-        assert_eq!(read_stream(&content[..11], 10).unwrap_err().to_string(), "larger than 10 bytes");
+        assert_eq!(
+            read_stream(&content[..], 99 << 10).unwrap_err().to_string(),
+            "larger than 99 KiB"
+        );
+        assert_eq!(
+            read_stream(&content[..11], 10).unwrap_err().to_string(),
+            "larger than 10 bytes"
+        );
     }
 
     #[test]
@@ -83,7 +102,10 @@ mod tests {
         std::fs::write(&file, "12345").unwrap();
         assert_eq!(*read(file.path(), 5).unwrap(), b"12345");
         for path in [file.path(), Path::new("/dev/zero")] {
-            assert_eq!(read(path, 4).unwrap_err().kind(), io::ErrorKind::FileTooLarge);
+            assert_eq!(
+                read(path, 4).unwrap_err().kind(),
+                io::ErrorKind::FileTooLarge
+            );
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Recognizes the binary files that people supply in place of text, so that an error can say what to do with them.
+//! Recognizes the binary files that people supply in place of text, so that an error can say what
+//! to do with them.
 
 /// A binary file format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -32,8 +33,10 @@ impl BinaryFormat {
     /// The format of a file that starts with these bytes, if it is a known one.
     #[must_use]
     pub fn detect(head: &[u8]) -> Option<Self> {
-        SIGNATURES
-            .iter()
-            .find_map(|(offset, signature, format)| head.get(*offset..)?.starts_with(signature).then_some(*format))
+        SIGNATURES.iter().find_map(|(offset, signature, format)| {
+            head.get(*offset..)?
+                .starts_with(signature)
+                .then_some(*format)
+        })
     }
 }

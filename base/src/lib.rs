@@ -1,4 +1,5 @@
-//! Utilities shared by all crates: reading user-supplied files, connecting by name, time, retries, errors, output and spans.
+//! Utilities shared by all crates: reading user-supplied files, connecting by name, time, retries,
+//! errors, output and spans.
 
 pub mod backoff;
 pub mod dial;

@@ -1,6 +1,7 @@
 //! Lines and tables on stdout.
 //!
-//! A reader that closed its end (`consigner dev | head -1`) must not end the command, so write errors are dropped.
+//! A reader that closed its end (`consigner dev | head -1`) must not end the command, so write
+//! errors are dropped.
 
 use std::io::Write as _;
 
@@ -22,10 +23,15 @@ pub fn table(head: &[&str], rows: &[Vec<String>]) -> String {
         }
     }
     let format_row = |cells: &mut dyn Iterator<Item = &str>| {
-        let padded = cells.zip(&widths).map(|(cell, width)| format!("{cell:width$}"));
+        let padded = cells
+            .zip(&widths)
+            .map(|(cell, width)| format!("{cell:width$}"));
         padded.collect::<Vec<_>>().join("  ").trim_end().to_owned()
     };
     let mut lines = vec![format_row(&mut head.iter().copied())];
-    lines.extend(rows.iter().map(|row| format_row(&mut row.iter().map(String::as_str))));
+    lines.extend(
+        rows.iter()
+            .map(|row| format_row(&mut row.iter().map(String::as_str))),
+    );
     lines.join("\n")
 }

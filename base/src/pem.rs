@@ -1,5 +1,5 @@
-//! Reads certificates, private keys and revocation lists from PEM. Nothing is silently skipped, and errors give the
-//! line.
+//! Reads certificates, private keys and revocation lists from PEM. Nothing is silently skipped, and
+//! errors give the line.
 
 mod der;
 mod public_key;
@@ -70,20 +70,29 @@ pub enum PemError {
 }
 
 fn from_line(line: usize) -> String {
-    if line > 1 { format!("; the binary part begins in line {line}") } else { String::new() }
+    if line > 1 {
+        format!("; the binary part begins in line {line}")
+    } else {
+        String::new()
+    }
 }
 
-/// Reads the certificates of a chain or CA bundle, in order. Fails if there is none, or if one would be skipped.
+/// Reads the certificates of a chain or CA bundle, in order. Fails if there is none, or if one
+/// would be skipped.
 pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, PemError> {
     certificates_in(path, &read(path)?)
 }
 
 /// Like [`certificates`], for bytes already read; `path` is used in errors.
-pub fn certificates_in(path: &Path, bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, PemError> {
+pub fn certificates_in(
+    path: &Path,
+    bytes: &[u8],
+) -> Result<Vec<CertificateDer<'static>>, PemError> {
     all(path, bytes, CERTIFICATES, "certificate")
 }
 
-/// The certificates of a file in the strict form of RFC 7468. OpenSSL rejects some files that this module reads.
+/// The certificates of a file in the strict form of RFC 7468. OpenSSL rejects some files that this
+/// module reads.
 pub fn normalize_certificates(path: &Path, bytes: &[u8]) -> Result<String, PemError> {
     let mut text = String::new();
     for certificate in certificates_in(path, bytes)? {
@@ -99,26 +108,39 @@ pub fn normalize_certificates(path: &Path, bytes: &[u8]) -> Result<String, PemEr
 }
 
 /// Reads the revocation lists of a file. Fails if there is none, or if one would be skipped.
-pub fn revocation_lists(path: &Path) -> Result<Vec<CertificateRevocationListDer<'static>>, PemError> {
+pub fn revocation_lists(
+    path: &Path,
+) -> Result<Vec<CertificateRevocationListDer<'static>>, PemError> {
     revocation_lists_in(path, &read(path)?)
 }
 
 /// Like [`revocation_lists`], for bytes already read; `path` is used in errors.
-pub fn revocation_lists_in(path: &Path, bytes: &[u8]) -> Result<Vec<CertificateRevocationListDer<'static>>, PemError> {
+pub fn revocation_lists_in(
+    path: &Path,
+    bytes: &[u8],
+) -> Result<Vec<CertificateRevocationListDer<'static>>, PemError> {
     all(path, bytes, LISTS, "revocation list")
 }
 
-/// Reads the first private key of a file: unencrypted PKCS#8, PKCS#1 or SEC1. No other copy stays in memory. rustls
-/// wipes this one when it takes it; other callers wrap it in [`Zeroizing`].
+/// Reads the first private key of a file: unencrypted PKCS#8, PKCS#1 or SEC1. No other copy stays
+/// in memory. rustls wipes this one when it takes it; other callers wrap it in [`Zeroizing`].
 pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, PemError> {
     private_key_in(path, &read(path)?)
 }
 
-/// Like [`private_key`], for bytes already read or a string from another file; `path` is used in errors.
+/// Like [`private_key`], for bytes already read or a string from another file; `path` is used in
+/// errors.
 pub fn private_key_in(path: &Path, bytes: &[u8]) -> Result<PrivateKeyDer<'static>, PemError> {
     let sections = Sections::scan(bytes, KEYS);
-    let Some(section) = sections.found.iter().find(|section| KEYS.contains(&section.label.as_str())) else {
-        let is_encrypted = sections.found.iter().any(|section| section.label == "ENCRYPTED PRIVATE KEY");
+    let Some(section) = sections
+        .found
+        .iter()
+        .find(|section| KEYS.contains(&section.label.as_str()))
+    else {
+        let is_encrypted = sections
+            .found
+            .iter()
+            .any(|section| section.label == "ENCRYPTED PRIVATE KEY");
         return Err(match sections.fault {
             _ if is_encrypted => PemError::Encrypted { path: path.into() },
             Some(fault) => malformed(path, fault),
@@ -138,10 +160,18 @@ pub fn private_key_in(path: &Path, bytes: &[u8]) -> Result<PrivateKeyDer<'static
 }
 
 fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, PemError> {
-    file::read(path, FILE_BYTES_MAX).map_err(|source| PemError::Read { path: path.into(), source })
+    file::read(path, FILE_BYTES_MAX).map_err(|source| PemError::Read {
+        path: path.into(),
+        source,
+    })
 }
 
-fn all<T: From<Vec<u8>>>(path: &Path, bytes: &[u8], labels: &[&str], what: &'static str) -> Result<Vec<T>, PemError> {
+fn all<T: From<Vec<u8>>>(
+    path: &Path,
+    bytes: &[u8],
+    labels: &[&str],
+    what: &'static str,
+) -> Result<Vec<T>, PemError> {
     if let Some(at) = der::find_signed(bytes) {
         return Err(binary(path, bytes, at));
     }
@@ -155,16 +185,29 @@ fn all<T: From<Vec<u8>>>(path: &Path, bytes: &[u8], labels: &[&str], what: &'sta
             return Err(malformed(path, Fault::new(section.line, IS_PKCS7)));
         }
         if labels.contains(&section.label.as_str()) {
-            items.push(content(section).map_err(|fault| malformed(path, fault))?.into());
+            items.push(
+                content(section)
+                    .map_err(|fault| malformed(path, fault))?
+                    .into(),
+            );
         }
     }
-    if items.is_empty() { Err(missing(path, bytes, &sections, what)) } else { Ok(items) }
+    if items.is_empty() {
+        Err(missing(path, bytes, &sections, what))
+    } else {
+        Ok(items)
+    }
 }
 
 /// Decodes the single DER item of a section.
 fn content(section: &Section) -> Result<Vec<u8>, Fault> {
     let fault = |reason: &str| Fault::new(section.line, reason);
-    let damaged = || fault(&format!("the section of {} is damaged: copy it again from its source", section.label));
+    let damaged = || {
+        fault(&format!(
+            "the section of {} is damaged: copy it again from its source",
+            section.label
+        ))
+    };
     let bytes = section.decode().ok_or_else(damaged)?;
     let (item, rest) = der::sequence(&bytes).ok_or_else(damaged)?;
     // Windows puts PKCS#7 under the label of a certificate.
@@ -184,7 +227,11 @@ fn content(section: &Section) -> Result<Vec<u8>, Fault> {
 }
 
 fn malformed(path: &Path, Fault { line, reason }: Fault) -> PemError {
-    PemError::Malformed { path: path.into(), line, reason }
+    PemError::Malformed {
+        path: path.into(),
+        line,
+        reason,
+    }
 }
 
 fn missing(path: &Path, bytes: &[u8], sections: &Sections, what: &'static str) -> PemError {
@@ -193,7 +240,11 @@ fn missing(path: &Path, bytes: &[u8], sections: &Sections, what: &'static str) -
         return binary(path, bytes, 0);
     }
     let holds = sections.found.first().map(|section| section.label.clone());
-    PemError::Missing { path: path.into(), what, holds }
+    PemError::Missing {
+        path: path.into(),
+        what,
+        holds,
+    }
 }
 
 fn binary(path: &Path, bytes: &[u8], at: usize) -> PemError {
@@ -202,7 +253,11 @@ fn binary(path: &Path, bytes: &[u8], at: usize) -> PemError {
         Some(([0x02, 0x01, 0x03, ..], _)) => (0, "it is PKCS#12: openssl pkcs12 -nodes"),
         _ => (at, "openssl x509, pkey or crl with -inform DER"),
     };
-    PemError::Der { path: path.into(), line: bytes[..at].split(|byte| *byte == b'\n').count(), how }
+    PemError::Der {
+        path: path.into(),
+        line: bytes[..at].split(|byte| *byte == b'\n').count(),
+        how,
+    }
 }
 
 #[cfg(test)]

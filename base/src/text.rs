@@ -1,4 +1,5 @@
-//! Text as editors save it: UTF-8 with or without a byte-order mark, or UTF-16 as Notepad and PowerShell write it.
+//! Text as editors save it: UTF-8 with or without a byte-order mark, or UTF-16 as Notepad and
+//! PowerShell write it.
 
 use crate::format::BinaryFormat;
 use std::fmt;
@@ -25,7 +26,11 @@ impl fmt::Display for NotText {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.format {
             Some(format) => format.fmt(formatter),
-            None => write!(formatter, "line {} is not UTF-8 or UTF-16 text: save the file as UTF-8", self.line),
+            None => write!(
+                formatter,
+                "line {} is not UTF-8 or UTF-16 text: save the file as UTF-8",
+                self.line
+            ),
         }
     }
 }
@@ -49,16 +54,26 @@ pub fn read_open(file: &File, bytes_max: u64) -> io::Result<Text> {
     Ok(decode(&crate::file::read_open(file, bytes_max)?)?)
 }
 
-/// Decodes UTF-8 or UTF-16, keeping line endings. Other encodings fail, since the code page cannot be detected.
+/// Decodes UTF-8 or UTF-16, keeping line endings. Other encodings fail, since the code page cannot
+/// be detected.
 pub fn decode(bytes: &[u8]) -> Result<Text, NotText> {
-    decode_unicode(bytes).map_err(|error| NotText { format: BinaryFormat::detect(bytes), ..error })
+    decode_unicode(bytes).map_err(|error| NotText {
+        format: BinaryFormat::detect(bytes),
+        ..error
+    })
 }
 
-/// The ASCII characters of UTF-8 or UTF-16 text that may be damaged or cut off: enough to search it for field names.
+/// The ASCII characters of UTF-8 or UTF-16 text that may be damaged or cut off: enough to search it
+/// for field names.
 #[must_use]
 pub fn ascii_of(bytes: &[u8]) -> Text {
     let mut text = Zeroizing::new(String::with_capacity(bytes.len()));
-    text.extend(bytes.iter().filter(|byte| matches!(byte, 1..=0x7f)).map(|byte| char::from(*byte)));
+    text.extend(
+        bytes
+            .iter()
+            .filter(|byte| matches!(byte, 1..=0x7f))
+            .map(|byte| char::from(*byte)),
+    );
     text
 }
 
@@ -80,7 +95,8 @@ fn decode_unicode(bytes: &[u8]) -> Result<Text, NotText> {
 }
 
 fn from_utf8(bytes: &[u8]) -> Result<Text, NotText> {
-    let text = std::str::from_utf8(bytes).map_err(|error| not_text(&bytes[..error.valid_up_to()]))?;
+    let text =
+        std::str::from_utf8(bytes).map_err(|error| not_text(&bytes[..error.valid_up_to()]))?;
     Ok(Zeroizing::new(text.to_owned()))
 }
 
@@ -92,11 +108,18 @@ fn from_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Text, NotText> {
         let character = character.map_err(|_| not_text(text.as_bytes()))?;
         text.push(character);
     }
-    if odd.is_empty() { Ok(text) } else { Err(not_text(text.as_bytes())) }
+    if odd.is_empty() {
+        Ok(text)
+    } else {
+        Err(not_text(text.as_bytes()))
+    }
 }
 
 fn not_text(before: &[u8]) -> NotText {
-    NotText { line: before.split(|byte| *byte == b'\n').count(), format: None }
+    NotText {
+        line: before.split(|byte| *byte == b'\n').count(),
+        format: None,
+    }
 }
 
 #[cfg(test)]
@@ -113,8 +136,11 @@ mod tests {
     fn every_encoding_gives_the_same_text() {
         for marks in ["", "\u{feff}", "\u{feff}\u{feff}"] {
             let saved = format!("{marks}{SAMPLE}");
-            for bytes in [saved.clone().into_bytes(), utf16(&saved, u16::to_le_bytes), utf16(&saved, u16::to_be_bytes)]
-            {
+            for bytes in [
+                saved.clone().into_bytes(),
+                utf16(&saved, u16::to_le_bytes),
+                utf16(&saved, u16::to_be_bytes),
+            ] {
                 assert_eq!(*decode(&bytes).unwrap(), SAMPLE, "{bytes:?}");
             }
         }
@@ -130,7 +156,10 @@ mod tests {
             (&tar, "it is a tar archive: unpack"),
             (b"SQLite format 3\0", "it is a database (SQLite): export"),
         ] {
-            assert!(decode(bytes).unwrap_err().to_string().starts_with(start), "{start}");
+            assert!(
+                decode(bytes).unwrap_err().to_string().starts_with(start),
+                "{start}"
+            );
         }
     }
 
@@ -138,10 +167,22 @@ mod tests {
     fn other_bytes_are_refused_with_their_line() {
         let mut cut = utf16("\u{feff}one\ntwo\nthree", u16::to_le_bytes);
         cut.pop();
-        let utf32: Vec<u8> = "\u{feff}one".chars().flat_map(|character| u32::from(character).to_le_bytes()).collect();
+        let utf32: Vec<u8> = "\u{feff}one"
+            .chars()
+            .flat_map(|character| u32::from(character).to_le_bytes())
+            .collect();
         let half_a_pair = [0xff, 0xfe, b'\n', 0, 0x3d, 0xd8];
-        for (bytes, line) in [(&b"one\nZo\xeb\n"[..], 2), (&cut, 3), (&utf32, 1), (&half_a_pair, 2)] {
-            assert_eq!(decode(bytes), Err(NotText { line, format: None }), "{bytes:?}");
+        for (bytes, line) in [
+            (&b"one\nZo\xeb\n"[..], 2),
+            (&cut, 3),
+            (&utf32, 1),
+            (&half_a_pair, 2),
+        ] {
+            assert_eq!(
+                decode(bytes),
+                Err(NotText { line, format: None }),
+                "{bytes:?}"
+            );
         }
     }
 }

@@ -29,14 +29,16 @@ pub fn unix_ms(time: SystemTime) -> u64 {
 
 /// The time until the wall clock next shows a multiple of `interval`; at most `interval`.
 ///
-/// Periodic tasks that sleep this long wake together. On an idle machine, waking costs more than their work.
+/// Periodic tasks that sleep this long wake together. On an idle machine, waking costs more than
+/// their work.
 #[must_use]
 pub fn until_next_multiple(interval: Duration) -> Duration {
     to_next_multiple(since_1970(), interval)
 }
 
-/// The timer of a periodic task. It ticks at once, and then when the wall clock shows a multiple of its period, so that
-/// all such tasks wake together. Ticks are at least half a period apart, also after a late one.
+/// The timer of a periodic task. It ticks at once, and then when the wall clock shows a multiple of
+/// its period, so that all such tasks wake together. Ticks are at least half a period apart, also
+/// after a late one.
 #[derive(Debug)]
 pub struct Ticker {
     period: Duration,
@@ -47,7 +49,10 @@ impl Ticker {
     /// A ticker whose first tick is due.
     #[must_use]
     pub fn new(period: Duration) -> Self {
-        Self { period, next: Instant::now() }
+        Self {
+            period,
+            next: Instant::now(),
+        }
     }
 
     /// Waits for the next tick. Cancelling the wait loses no tick.
@@ -58,7 +63,9 @@ impl Ticker {
 }
 
 fn since_1970() -> Duration {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default()
 }
 
 fn to_next_tick(time: Duration, period: Duration) -> Duration {
@@ -67,7 +74,10 @@ fn to_next_tick(time: Duration, period: Duration) -> Duration {
 }
 
 fn to_next_multiple(time: Duration, interval: Duration) -> Duration {
-    let past_nanos = time.as_nanos().checked_rem(interval.as_nanos()).unwrap_or(0);
+    let past_nanos = time
+        .as_nanos()
+        .checked_rem(interval.as_nanos())
+        .unwrap_or(0);
     interval.saturating_sub(Duration::from_nanos_u128(past_nanos))
 }
 
@@ -83,7 +93,8 @@ pub fn format_ms(unix_ms: u64) -> String {
     format!("{}Z", date_and_time(unix_ms))
 }
 
-/// [`format()`] for seconds since 1970, unsigned or signed (as in certificates). Earlier times show as 1970.
+/// [`format()`] for seconds since 1970, unsigned or signed (as in certificates). Earlier times show
+/// as 1970.
 #[must_use]
 pub fn format_secs(unix_secs: impl TryInto<u64>) -> String {
     format_ms(unix_secs.try_into().unwrap_or(0).saturating_mul(1000))
@@ -100,14 +111,22 @@ fn date_and_time(unix_ms: u64) -> String {
     let time = OffsetDateTime::from_unix_timestamp(seconds).unwrap_or(OffsetDateTime::UNIX_EPOCH);
     let (year, month, day) = time.to_calendar_date();
     let (hour, minute, second) = time.to_hms();
-    format!("{year:04}-{:02}-{day:02}T{hour:02}:{minute:02}:{second:02}", u8::from(month))
+    format!(
+        "{year:04}-{:02}-{day:02}T{hour:02}:{minute:02}:{second:02}",
+        u8::from(month)
+    )
 }
 
-/// Parses an RFC 3339 time to milliseconds since 1970. Seconds are optional, and a date alone means midnight UTC.
+/// Parses an RFC 3339 time to milliseconds since 1970. Seconds are optional, and a date alone means
+/// midnight UTC.
 #[must_use]
 pub fn parse(text: &str) -> Option<u64> {
     let (date, rest) = text.split_at_checked(10)?;
-    let clock = if rest.is_empty() { "00:00Z" } else { rest.strip_prefix(['T', 't', ' '])? };
+    let clock = if rest.is_empty() {
+        "00:00Z"
+    } else {
+        rest.strip_prefix(['T', 't', ' '])?
+    };
     let (minutes, rest) = clock.split_at_checked(5)?;
     let seconds = if rest.starts_with(':') { "" } else { ":00" };
     let time = OffsetDateTime::parse(&format!("{date}T{minutes}{seconds}{rest}"), &Rfc3339).ok()?;
@@ -140,13 +159,18 @@ mod tests {
         let interval = Duration::from_millis(150);
         let wait = |micros| to_next_multiple(Duration::from_micros(micros), interval).as_micros();
 
-        assert_eq!([wait(300_000), wait(300_001), wait(449_999)], [150_000, 149_999, 1]);
+        assert_eq!(
+            [wait(300_000), wait(300_001), wait(449_999)],
+            [150_000, 149_999, 1]
+        );
     }
 
     #[test]
     fn a_late_tick_returns_to_the_multiples_without_hurrying() {
         let period = Duration::from_millis(500);
-        let next_tick = |millis| u128::from(millis) + to_next_tick(Duration::from_millis(millis), period).as_millis();
+        let next_tick = |millis| {
+            u128::from(millis) + to_next_tick(Duration::from_millis(millis), period).as_millis()
+        };
 
         assert_eq!([1_000, 1_001, 1_249].map(next_tick), [1_500; 3]);
         assert_eq!([1_250, 1_499].map(next_tick), [2_000; 2]);
@@ -154,12 +178,28 @@ mod tests {
 
     #[test]
     fn a_time_may_be_short_but_not_ambiguous() {
-        for midnight in ["2026-01-01", "2026-01-01T00:00Z", "2026-01-01 00:00:00+00:00", "2026-01-01t02:00+02:00"] {
+        for midnight in [
+            "2026-01-01",
+            "2026-01-01T00:00Z",
+            "2026-01-01 00:00:00+00:00",
+            "2026-01-01t02:00+02:00",
+        ] {
             assert_eq!(parse(midnight), Some(1_767_225_600_000), "{midnight}");
         }
         assert_eq!(parse("2026-01-01T00:00:00.5z"), Some(1_767_225_600_500));
-        let no_dates = ["", "2026", "2026-13-01", "2025-02-29", "1969-12-31", "1h", "é"];
-        for wrong in no_dates.into_iter().chain(["2026-01-01T24:00:00Z", "2026-01-01T00:00:00"]) {
+        let no_dates = [
+            "",
+            "2026",
+            "2026-13-01",
+            "2025-02-29",
+            "1969-12-31",
+            "1h",
+            "é",
+        ];
+        for wrong in no_dates
+            .into_iter()
+            .chain(["2026-01-01T24:00:00Z", "2026-01-01T00:00:00"])
+        {
             assert_eq!(parse(wrong), None, "{wrong}");
         }
     }

@@ -44,14 +44,16 @@ pub fn under_test() -> Result<PathBuf, BinaryError> {
 /// Links the debug build into `dir`, under the name that makes it support one more rules version.
 pub fn next_release(dir: &Path) -> std::io::Result<PathBuf> {
     let profile = profile_dir().map_err(std::io::Error::other)?;
-    let debug_build = existing(profile.with_file_name("debug").join("consigner")).map_err(std::io::Error::other)?;
+    let debug_build = existing(profile.with_file_name("debug").join("consigner"))
+        .map_err(std::io::Error::other)?;
 
     let link = dir.join("consigner-next-rules");
     std::os::unix::fs::symlink(debug_build, &link)?;
     Ok(link)
 }
 
-/// The absolute path of a binary. A link is not followed, because [`next_release`] depends on its name.
+/// The absolute path of a binary. A link is not followed, because [`next_release`] depends on its
+/// name.
 pub fn absolute(path: PathBuf) -> Result<PathBuf, BinaryError> {
     existing(std::path::absolute(&path).unwrap_or(path))
 }
@@ -61,14 +63,24 @@ fn named() -> Option<PathBuf> {
 }
 
 fn existing(path: PathBuf) -> Result<PathBuf, BinaryError> {
-    if path.is_file() { Ok(path) } else { Err(BinaryError::Missing(path)) }
+    if path.is_file() {
+        Ok(path)
+    } else {
+        Err(BinaryError::Missing(path))
+    }
 }
 
 /// `target/<profile>`, from `target/<profile>/consigner-chaos` or `target/<profile>/deps/<test>`.
 fn profile_dir() -> Result<PathBuf, BinaryError> {
     let own = std::env::current_exe().map_err(BinaryError::OwnPath)?;
-    let dir = own.parent().ok_or_else(|| BinaryError::Place(own.clone()))?;
+    let dir = own
+        .parent()
+        .ok_or_else(|| BinaryError::Place(own.clone()))?;
     let is_deps = dir.file_name().is_some_and(|name| name == "deps");
-    let dir = if is_deps { dir.parent().unwrap_or(dir) } else { dir };
+    let dir = if is_deps {
+        dir.parent().unwrap_or(dir)
+    } else {
+        dir
+    };
     Ok(Path::to_path_buf(dir))
 }

@@ -34,7 +34,10 @@ impl Cli {
     /// Commands for the development cluster in `dir`.
     #[must_use]
     pub fn new(binary: &Path, dir: &Path) -> Self {
-        Self { binary: binary.to_owned(), access: vec!["--dir".into(), dir.into()] }
+        Self {
+            binary: binary.to_owned(),
+            access: vec!["--dir".into(), dir.into()],
+        }
     }
 
     /// Commands for the cluster that these nodes belong to, with an operator's certificate.
@@ -45,7 +48,10 @@ impl Cli {
         for (flag, file) in [("--ca", ca), ("--cert", cert), ("--key", key)] {
             access.extend([flag.into(), file.into()]);
         }
-        Self { binary: binary.to_owned(), access }
+        Self {
+            binary: binary.to_owned(),
+            access,
+        }
     }
 
     /// Runs `consigner ARGUMENTS`, followed by the cluster's flags and `more`.
@@ -64,7 +70,10 @@ impl Cli {
 }
 
 async fn ended(mut command: Command) -> std::io::Result<CommandOutput> {
-    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
     let output = tokio::time::timeout(DEADLINE, command.output()).await??;
     Ok(CommandOutput {
         code: output.status.code(),

@@ -32,7 +32,9 @@ impl HostLoad {
             loop {
                 let due = Instant::now() + TICK;
                 tokio::time::sleep(TICK).await;
-                seen.lock().unwrap_or_else(PoisonError::into_inner).push((due, due.elapsed()));
+                seen.lock()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .push((due, due.elapsed()));
             }
         });
         Self { delays, task }
@@ -58,7 +60,11 @@ impl HostLoad {
             let from = clock.now().saturating_sub(due.elapsed());
             from..from + *late
         };
-        delays.iter().filter(|(_, late)| *late > STALL).map(stall).collect()
+        delays
+            .iter()
+            .filter(|(_, late)| *late > STALL)
+            .map(stall)
+            .collect()
     }
 }
 

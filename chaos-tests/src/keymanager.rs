@@ -1,4 +1,5 @@
-//! A client of the key manager API that records imports and deletions in the [`History`](crate::oracle::History).
+//! A client of the key manager API that records imports and deletions in the
+//! [`History`](crate::oracle::History).
 //!
 //! Statuses are not trusted; [`crate::invariants::s6`] checks them. Only imports that get 503 and
 //! [`KeyManager::delete_until_acknowledged`] retry.
@@ -100,10 +101,12 @@ struct Status {
 }
 
 impl Status {
-    /// The key manager API reports a missing quorum with 503 before it turns to the keys, and for each key afterwards.
+    /// The key manager API reports a missing quorum with 503 before it turns to the keys, and for
+    /// each key afterwards.
     fn is_undecided(&self) -> bool {
         let message = self.message.as_deref().unwrap_or_default();
-        self.status == "error" && (message.contains("no quorum") || message.contains("import it again"))
+        self.status == "error"
+            && (message.contains("no quorum") || message.contains("import it again"))
     }
 }
 
@@ -111,8 +114,14 @@ impl LockedKey {
     /// Makes a keystore that is cheap to decrypt.
     pub fn new(secret: &SecretKey, password: &str) -> Result<Self, KeystoreError> {
         let kdf = Kdf::Pbkdf2 { c: ROUNDS };
-        let keystore = Keystore::encrypt(secret, &Password::new(password), "m/12381/3600/0/0/0", kdf)?.to_json();
-        Ok(Self { validator: secret.public_key(), keystore, password: password.to_owned() })
+        let keystore =
+            Keystore::encrypt(secret, &Password::new(password), "m/12381/3600/0/0/0", kdf)?
+                .to_json();
+        Ok(Self {
+            validator: secret.public_key(),
+            keystore,
+            password: password.to_owned(),
+        })
     }
 }
 
@@ -123,7 +132,8 @@ impl KeyManager {
         Self { recorder }
     }
 
-    /// Imports keystores, with a history if given, and returns the status of each. Retries while the cluster answers
+    /// Imports keystores, with a history if given, and returns the status of each. Retries while
+    /// the cluster answers
     /// 503. After an error the keys may still have been imported.
     pub async fn import(
         &self,
@@ -132,8 +142,12 @@ impl KeyManager {
         interchange: Option<&str>,
     ) -> Result<Vec<String>, KeyManagerError> {
         let history = self.recorder.history();
-        let marks = interchange.and_then(|text| observation::marks(text.as_bytes()).ok()).unwrap_or_default();
-        let begin = |key: &LockedKey| history.importing(node, key.validator, marks.get(&key.validator).copied());
+        let marks = interchange
+            .and_then(|text| observation::marks(text.as_bytes()).ok())
+            .unwrap_or_default();
+        let begin = |key: &LockedKey| {
+            history.importing(node, key.validator, marks.get(&key.validator).copied())
+        };
         let places: Vec<usize> = keys.iter().map(begin).collect();
         let mut body = json!({
             "keystores": keys.iter().map(|key| key.keystore.as_str()).collect::<Vec<_>>(),
@@ -145,7 +159,8 @@ impl KeyManager {
         let until = Instant::now() + PROMISE_DEADLINE;
         let body = body.to_string();
         let mut is_again = false;
-        // Without a quorum the keys may or may not be imported. The retries count as one import in the history.
+        // Without a quorum the keys may or may not be imported. The retries count as one import in
+        // the history.
         let answer = loop {
             let response = self.call(node, Method::POST, body.clone()).await;
             let answer: Result<Statuses, _> = response.and_then(|response| read(&response));
@@ -171,13 +186,23 @@ impl KeyManager {
     /// Deletes keys, without retrying. After an error the keys may still have been deleted.
     pub async fn delete(&self, node: u64, keys: &[PublicKey]) -> Result<Deleted, KeyManagerError> {
         let history = self.recorder.history();
-        let places: Vec<usize> = keys.iter().map(|key| history.deleting(node, *key)).collect();
-        let response = self.call(node, Method::DELETE, json!({"pubkeys": keys}).to_string()).await?;
+        let places: Vec<usize> = keys
+            .iter()
+            .map(|key| history.deleting(node, *key))
+            .collect();
+        let response = self
+            .call(node, Method::DELETE, json!({"pubkeys": keys}).to_string())
+            .await?;
         let at = history.acknowledged().await;
         let answer: Statuses = read(&response)?;
         let statuses: Vec<String> = answer.data.into_iter().map(|entry| entry.status).collect();
-        let unreadable = |why: String| KeyManagerError::Answer { why, body: text(&response) };
-        let interchange = answer.slashing_protection.ok_or_else(|| unreadable("no slashing_protection".to_owned()))?;
+        let unreadable = |why: String| KeyManagerError::Answer {
+            why,
+            body: text(&response),
+        };
+        let interchange = answer
+            .slashing_protection
+            .ok_or_else(|| unreadable("no slashing_protection".to_owned()))?;
         let all = observation::marks(interchange.as_bytes()).map_err(unreadable)?;
         for ((key, place), status) in keys.iter().zip(places).zip(&statuses) {
             if matches!(status.as_str(), "deleted" | "not_active") {
@@ -185,29 +210,55 @@ impl KeyManager {
                 history.deleted(place, DeletionAck { at, marks });
             }
         }
-        Ok(Deleted { statuses, interchange })
+        Ok(Deleted {
+            statuses,
+            interchange,
+        })
     }
 
     /// Retries a deletion until it is acknowledged for all keys, or times out.
-    pub async fn delete_until_acknowledged(&self, node: u64, keys: &[PublicKey]) -> Result<Deleted, KeyManagerError> {
+    pub async fn delete_until_acknowledged(
+        &self,
+        node: u64,
+        keys: &[PublicKey],
+    ) -> Result<Deleted, KeyManagerError> {
         let until = Instant::now() + PROMISE_DEADLINE;
         loop {
             let outcome = self.delete(node, keys).await;
             match &outcome {
                 Ok(deleted) if deleted.is_promise() => return outcome,
                 Ok(_) | Err(_) if Instant::now() < until => tokio::time::sleep(AGAIN).await,
-                Ok(deleted) => return Err(KeyManagerError::NoPromise { last: format!("{deleted:?}") }),
-                Err(error) => return Err(KeyManagerError::NoPromise { last: error.to_string() }),
+                Ok(deleted) => {
+                    return Err(KeyManagerError::NoPromise {
+                        last: format!("{deleted:?}"),
+                    });
+                }
+                Err(error) => {
+                    return Err(KeyManagerError::NoPromise {
+                        last: error.to_string(),
+                    });
+                }
             }
         }
     }
 
-    async fn call(&self, node: u64, method: Method, body: String) -> Result<Response, KeyManagerError> {
-        let response = self.recorder.operate(node, method, KEYSTORES, Bytes::from(body), CALL_DEADLINE).await?;
+    async fn call(
+        &self,
+        node: u64,
+        method: Method,
+        body: String,
+    ) -> Result<Response, KeyManagerError> {
+        let response = self
+            .recorder
+            .operate(node, method, KEYSTORES, Bytes::from(body), CALL_DEADLINE)
+            .await?;
         if response.status == 200 {
             return Ok(response);
         }
-        Err(KeyManagerError::Status { status: response.status.as_u16(), body: text(&response) })
+        Err(KeyManagerError::Status {
+            status: response.status.as_u16(),
+            body: text(&response),
+        })
     }
 }
 
@@ -215,7 +266,9 @@ impl Deleted {
     /// Whether the deletion was acknowledged for all keys.
     #[must_use]
     pub fn is_promise(&self) -> bool {
-        self.statuses.iter().all(|status| matches!(status.as_str(), "deleted" | "not_active"))
+        self.statuses
+            .iter()
+            .all(|status| matches!(status.as_str(), "deleted" | "not_active"))
     }
 }
 
@@ -226,8 +279,10 @@ impl std::fmt::Debug for LockedKey {
 }
 
 fn read<T: serde::de::DeserializeOwned>(response: &Response) -> Result<T, KeyManagerError> {
-    let unreadable =
-        |error: serde_json::Error| KeyManagerError::Answer { why: error.to_string(), body: text(response) };
+    let unreadable = |error: serde_json::Error| KeyManagerError::Answer {
+        why: error.to_string(),
+        body: text(response),
+    };
     serde_json::from_slice(&response.body).map_err(unreadable)
 }
 
@@ -244,7 +299,9 @@ mod tests {
     fn a_locked_key_opens_with_its_password() {
         let secret = interop_secret(0);
         let locked = LockedKey::new(&secret, "correct horse").unwrap();
-        let opened = Keystore::parse(locked.keystore.as_bytes()).unwrap().decrypt(&Password::new("correct horse"));
+        let opened = Keystore::parse(locked.keystore.as_bytes())
+            .unwrap()
+            .decrypt(&Password::new("correct horse"));
         assert_eq!(opened.unwrap().public_key(), locked.validator);
         assert!(!format!("{locked:?}").contains("horse"));
     }

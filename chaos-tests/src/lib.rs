@@ -6,8 +6,8 @@
 //!                                                          <-- oracle  signatures, exports, states  -> invariants
 //! ```
 //!
-//! The checks do not trust the cluster's own account of what it did, and this crate does not depend on `api`, `raft`,
-//! `storage` or `node`.
+//! The checks do not trust the cluster's own account of what it did, and this crate does not depend
+//! on `api`, `raft`, `storage` or `node`.
 
 pub mod archive;
 pub mod binary;

@@ -1,8 +1,12 @@
 //! `consigner-chaos`: starts a development cluster, injects faults and checks it from outside.
 //!
-//! Exit codes: 0 all invariants held; 1 one was violated or a client got an unexpected answer (such as 302 for 307),
-//! and the evidence is printed; 2 usage error, or the run could not take place.
-#![expect(clippy::print_stdout, clippy::print_stderr, reason = "a command prints")]
+//! Exit codes: 0 all invariants held; 1 one was violated or a client got an unexpected answer (such
+//! as 302 for 307), and the evidence is printed; 2 usage error, or the run could not take place.
+#![expect(
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "a command prints"
+)]
 
 use clap::{Parser, ValueEnum as _};
 use consigner_base::error::one_line;
@@ -20,7 +24,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Injects faults into a three-node cluster under conflicting requests, and checks the invariants from outside
+/// Injects faults into a three-node cluster under conflicting requests, and checks the invariants
+/// from outside
 #[derive(Debug, Parser)]
 #[command(version, after_help = EXAMPLES)]
 struct Args {
@@ -53,11 +58,14 @@ struct Args {
 enum Measure {
     /// Measures how long signing pauses when leaders are killed, stopped or frozen
     Failover(Failover),
-    /// Injects faults into the archive's Postgres, and checks that every decision is archived exactly once
+    /// Injects faults into the archive's Postgres, and checks that every decision is archived
+    /// exactly once
     Archive(Archive),
-    /// Cuts links, breaks machines and changes members in network namespaces, as a seed combines them (needs root)
+    /// Cuts links, breaks machines and changes members in network namespaces, as a seed combines
+    /// them (needs root)
     Partition(Partition),
-    /// Runs Lodestar on a chain of its own with all keys in a cluster, plays faults, and counts the duties (needs root)
+    /// Runs Lodestar on a chain of its own with all keys in a cluster, plays faults, and counts the
+    /// duties (needs root)
     Devnet(Devnet),
 }
 
@@ -102,7 +110,12 @@ struct Partition {
     #[arg(long, value_name = "N")]
     nodes: Option<u64>,
     /// Play these instead of random faults: `+` combines them, `,` repairs the cluster in between
-    #[arg(long, value_name = "FAULT+FAULT,..", value_delimiter = ',', conflicts_with = "minutes")]
+    #[arg(
+        long,
+        value_name = "FAULT+FAULT,..",
+        value_delimiter = ',',
+        conflicts_with = "minutes"
+    )]
     faults: Vec<Episode>,
     /// Give each node a keyholder process
     #[arg(long)]
@@ -119,8 +132,16 @@ struct Partition {
 }
 
 fn fault_list() -> String {
-    let kinds = Kind::value_variants().iter().filter_map(Kind::to_possible_value);
-    let lines = kinds.map(|kind| format!("\n  {:16}{}", kind.get_name(), kind.get_help().cloned().unwrap_or_default()));
+    let kinds = Kind::value_variants()
+        .iter()
+        .filter_map(Kind::to_possible_value);
+    let lines = kinds.map(|kind| {
+        format!(
+            "\n  {:16}{}",
+            kind.get_name(),
+            kind.get_help().cloned().unwrap_or_default()
+        )
+    });
     lines.fold("Faults:".to_owned(), |list, line| list + &line)
 }
 
@@ -234,18 +255,37 @@ async fn reported(mut args: Args, json: bool) -> Result<ExitCode, Box<dyn std::e
             let report = measured(failover).await?;
             Ok(print(&text(&report, json), report.is_good()))
         }
-        Some(Measure::Archive(args)) => archived(args, json).await.map(|(text, is_good)| print(&text, is_good)),
+        Some(Measure::Archive(args)) => archived(args, json)
+            .await
+            .map(|(text, is_good)| print(&text, is_good)),
         Some(Measure::Partition(own)) => {
             // These mean the same before the subcommand as after it.
             let seed = own.seed.or(args.seed);
             let html = own.html.or(args.html);
             let binary = own.binary.or(args.binary);
-            partitioned(Partition { seed, html, binary, ..own }, json).await
+            partitioned(
+                Partition {
+                    seed,
+                    html,
+                    binary,
+                    ..own
+                },
+                json,
+            )
+            .await
         }
         Some(Measure::Devnet(own)) => {
             let html = own.html.or(args.html);
             let binary = own.binary.or(args.binary);
-            run_devnet(Devnet { html, binary, ..own }, json).await
+            run_devnet(
+                Devnet {
+                    html,
+                    binary,
+                    ..own
+                },
+                json,
+            )
+            .await
         }
         None => with_page(args.html.take(), json, run(args)).await,
     }
@@ -288,11 +328,19 @@ async fn with_page(
     json: bool,
     run: impl Future<Output = Result<impl Page, Box<dyn std::error::Error>>>,
 ) -> Result<ExitCode, Box<dyn std::error::Error>> {
-    let unwritable =
-        |page: &Path, error| format!("{} cannot be written ({error}); name another with --html", page.display());
+    let unwritable = |page: &Path, error| {
+        format!(
+            "{} cannot be written ({error}); name another with --html",
+            page.display()
+        )
+    };
     if let Some(page) = &page {
         let is_new = !page.exists();
-        File::options().create(true).append(true).open(page).map_err(|error| unwritable(page, error))?;
+        File::options()
+            .create(true)
+            .append(true)
+            .open(page)
+            .map_err(|error| unwritable(page, error))?;
         if is_new {
             std::fs::remove_file(page)?;
         }
@@ -307,11 +355,31 @@ async fn with_page(
 }
 
 async fn partitioned(args: Partition, json: bool) -> Result<ExitCode, Box<dyn std::error::Error>> {
-    let Partition { seed, minutes, nodes, faults, keyholder, html, binary, inside } = args;
+    let Partition {
+        seed,
+        minutes,
+        nodes,
+        faults,
+        keyholder,
+        html,
+        binary,
+        inside,
+    } = args;
     let seed = seed_or_random(seed)?;
     let binary = binary::absolute(binary.map_or_else(binary::beside, Ok)?)?;
-    let nodes = nodes.unwrap_or(if faults.is_empty() && seed % 2 == 0 { 3 } else { 5 });
-    let options = partition::Options { seed, nodes, minutes, faults, uses_keyholder: keyholder, binary };
+    let nodes = nodes.unwrap_or(if faults.is_empty() && seed % 2 == 0 {
+        3
+    } else {
+        5
+    });
+    let options = partition::Options {
+        seed,
+        nodes,
+        minutes,
+        faults,
+        uses_keyholder: keyholder,
+        binary,
+    };
     options.check()?;
     let Some(dir) = inside else {
         partition::check_host(&options).await?;
@@ -319,13 +387,18 @@ async fn partitioned(args: Partition, json: bool) -> Result<ExitCode, Box<dyn st
     };
     eprintln!("again: {}", options.command());
     let page = html.unwrap_or_else(|| format!("chaos-{seed}.html").into());
-    with_page(Some(page), json, async { Ok(partition::run(&options, &dir).await?) }).await
+    with_page(Some(page), json, async {
+        Ok(partition::run(&options, &dir).await?)
+    })
+    .await
 }
 
 async fn run_devnet(args: Devnet, json: bool) -> Result<ExitCode, Box<dyn std::error::Error>> {
     let binary = binary::absolute(args.binary.map_or_else(binary::beside, Ok)?)?;
     let options = devnet::Options {
-        upgrade_from: args.upgrade_from.map_or_else(|| Ok(binary.clone()), binary::absolute)?,
+        upgrade_from: args
+            .upgrade_from
+            .map_or_else(|| Ok(binary.clone()), binary::absolute)?,
         binary,
         faults: args.faults,
         minutes: args.minutes.unwrap_or(0),
@@ -340,11 +413,16 @@ async fn run_devnet(args: Devnet, json: bool) -> Result<ExitCode, Box<dyn std::e
     };
     eprintln!("again: {}", options.command());
     let page = args.html.unwrap_or_else(|| "devnet.html".into());
-    with_page(Some(page), json, async { Ok(devnet::run(&options, &dir).await?) }).await
+    with_page(Some(page), json, async {
+        Ok(devnet::run(&options, &dir).await?)
+    })
+    .await
 }
 
 async fn repeat_in_namespaces() -> std::io::Result<ExitCode> {
-    let code = namespaces::enter().await?.and_then(|code| u8::try_from(code).ok());
+    let code = namespaces::enter()
+        .await?
+        .and_then(|code| u8::try_from(code).ok());
     Ok(ExitCode::from(code.unwrap_or(COULD_NOT).min(COULD_NOT)))
 }
 
@@ -353,7 +431,11 @@ fn seed_or_random(seed: Option<u64>) -> Result<u64, getrandom::Error> {
 }
 
 fn text<R: serde::Serialize + std::fmt::Display>(report: &R, json: bool) -> String {
-    if json { serde_json::to_string_pretty(report).unwrap_or_default() } else { report.to_string() }
+    if json {
+        serde_json::to_string_pretty(report).unwrap_or_default()
+    } else {
+        report.to_string()
+    }
 }
 
 /// A run without Postgres proves nothing, so it counts as a failure.
@@ -361,14 +443,30 @@ async fn archived(args: Archive, json: bool) -> Result<(String, bool), Box<dyn s
     let binary = args.binary.map_or_else(binary::beside, Ok)?;
     let _turn = Turn::wait().await?;
     if args.throughput {
-        let Archive { rounds, slots, validators, way, .. } = args;
-        let options =
-            ThroughputOptions { binary, rounds, slots, validators, way: way.unwrap_or(ConnectionMode::Direct) };
-        let report = throughput::measure(&options).await?.ok_or("there is no Postgres")?;
+        let Archive {
+            rounds,
+            slots,
+            validators,
+            way,
+            ..
+        } = args;
+        let options = ThroughputOptions {
+            binary,
+            rounds,
+            slots,
+            validators,
+            way: way.unwrap_or(ConnectionMode::Direct),
+        };
+        let report = throughput::measure(&options)
+            .await?
+            .ok_or("there is no Postgres")?;
         return Ok((text(&report, json), true));
     }
     let seed = seed_or_random(args.seed)?;
-    let ways = args.way.map_or_else(|| vec![ConnectionMode::Direct, ConnectionMode::Pgbouncer], |way| vec![way]);
+    let ways = args.way.map_or_else(
+        || vec![ConnectionMode::Direct, ConnectionMode::Pgbouncer],
+        |way| vec![way],
+    );
     let mut reports = Vec::new();
     let mut is_good = true;
     for way in &ways {
@@ -384,27 +482,54 @@ async fn archived(args: Archive, json: bool) -> Result<(String, bool), Box<dyn s
             pause: Duration::from_millis(args.pause),
         };
         eprintln!("again: {}", options.command());
-        let report = archive::run(&options).await?.ok_or("a server is missing; install postgresql and pgbouncer")?;
+        let report = archive::run(&options)
+            .await?
+            .ok_or("a server is missing; install postgresql and pgbouncer")?;
         is_good &= report.is_good();
         reports.push(text(&report, json));
     }
-    let all = if json { format!("[{}]", reports.join(",")) } else { reports.join("\n\n") };
+    let all = if json {
+        format!("[{}]", reports.join(","))
+    } else {
+        reports.join("\n\n")
+    };
     Ok((all, is_good))
 }
 
 async fn measured(args: Failover) -> Result<FailoverReport, Box<dyn std::error::Error>> {
-    let Failover { nodes, kills, terms, stops, freeze, validators, config_overlay, binary } = args;
+    let Failover {
+        nodes,
+        kills,
+        terms,
+        stops,
+        freeze,
+        validators,
+        config_overlay,
+        binary,
+    } = args;
     let binary = binary.map_or_else(binary::beside, Ok)?;
     let overlay = config_overlay.map(std::fs::read_to_string).transpose()?;
     let freeze = Duration::from_millis(freeze);
-    let options = FailoverOptions { binary, nodes, kills, terms, stops, freeze, validators, overlay };
+    let options = FailoverOptions {
+        binary,
+        nodes,
+        kills,
+        terms,
+        stops,
+        freeze,
+        validators,
+        overlay,
+    };
     let _turn = Turn::wait().await?;
     Ok(failover::run(&options).await?)
 }
 
-/// Waits for SIGINT or SIGTERM. If no handler can be installed, never returns, and the signal kills the process.
+/// Waits for SIGINT or SIGTERM. If no handler can be installed, never returns, and the signal kills
+/// the process.
 async fn interrupted() {
-    let Ok(mut terminate) = signal(SignalKind::terminate()) else { return std::future::pending().await };
+    let Ok(mut terminate) = signal(SignalKind::terminate()) else {
+        return std::future::pending().await;
+    };
     tokio::select! {
         _ = tokio::signal::ctrl_c() => {}
         _ = terminate.recv() => {}
@@ -414,8 +539,19 @@ async fn interrupted() {
 async fn run(args: Args) -> Result<Report, Box<dyn std::error::Error>> {
     let seed = seed_or_random(args.seed)?;
     let binary = args.binary.map_or_else(binary::beside, Ok)?;
-    let Args { scenario, validators, rate, .. } = args;
-    let options = Options { seed, scenario, binary, validators, rounds_per_second: rate };
+    let Args {
+        scenario,
+        validators,
+        rate,
+        ..
+    } = args;
+    let options = Options {
+        seed,
+        scenario,
+        binary,
+        validators,
+        rounds_per_second: rate,
+    };
     eprintln!("again: {}", options.command());
     let _turn = Turn::wait().await?;
     Ok(scenario::run(&options).await?)

@@ -1,8 +1,10 @@
 //! A seeded, non-cryptographic random number generator.
 //!
-//! A seed reproduces the requests, their order and the faults, but not how the processes interleave.
+//! A seed reproduces the requests, their order and the faults, but not how the processes
+//! interleave.
 
-/// `SplitMix64` (Steele, Lea, Flood 2014): eight lines, full period, good enough to choose among messages.
+/// `SplitMix64` (Steele, Lea, Flood 2014): eight lines, full period, good enough to choose among
+/// messages.
 #[derive(Debug, Clone)]
 pub struct Rng(u64);
 
@@ -33,7 +35,10 @@ impl Rng {
     }
 
     /// An index into something of this length.
-    #[expect(clippy::cast_possible_truncation, reason = "the result is below a usize")]
+    #[expect(
+        clippy::cast_possible_truncation,
+        reason = "the result is below a usize"
+    )]
     pub const fn index(&mut self, length: usize) -> usize {
         self.below(length as u64) as usize
     }

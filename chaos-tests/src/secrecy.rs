@@ -1,7 +1,8 @@
 //! Searches files and texts for leaked secrets (S7). A finding names the secret and never shows it.
 //!
-//! The forms searched: raw bytes in either order; hexadecimal in either case; base64 at every alignment, in either
-//! alphabet; the decimal lists of Rust's `Debug`; `MessagePack` arrays. Compressed or encrypted data is not inspected.
+//! The forms searched: raw bytes in either order; hexadecimal in either case; base64 at every
+//! alignment, in either alphabet; the decimal lists of Rust's `Debug`; `MessagePack` arrays.
+//! Compressed or encrypted data is not inspected.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
@@ -47,32 +48,51 @@ impl Needles {
         let reversed: Vec<u8> = secret.iter().rev().copied().collect();
         for (order, bytes) in [("", secret), (" reversed", &reversed)] {
             self.add(format!("{name}{order}, raw"), bytes);
-            self.add(format!("{name}{order}, hexadecimal"), hex::encode(bytes).as_bytes());
-            self.add(format!("{name}{order}, HEXADECIMAL"), hex::encode_upper(bytes).as_bytes());
+            self.add(
+                format!("{name}{order}, hexadecimal"),
+                hex::encode(bytes).as_bytes(),
+            );
+            self.add(
+                format!("{name}{order}, HEXADECIMAL"),
+                hex::encode_upper(bytes).as_bytes(),
+            );
             self.add_base64(&format!("{name}{order}"), bytes);
             for separator in [", ", ","] {
                 let list: Vec<String> = bytes.iter().map(u8::to_string).collect();
-                self.add(format!("{name}{order}, decimal list"), list.join(separator).as_bytes());
+                self.add(
+                    format!("{name}{order}, decimal list"),
+                    list.join(separator).as_bytes(),
+                );
             }
             self.add(format!("{name}{order}, MessagePack"), &message_pack(bytes));
         }
     }
 
-    /// Adds a key that is searched for in memory, by halves: an allocator overwrites the start of a freed block.
+    /// Adds a key that is searched for in memory, by halves: an allocator overwrites the start of a
+    /// freed block.
     pub fn add_halves(&mut self, name: &str, secret: &[u8; 32]) {
-        secret.chunks(16).for_each(|half| self.add_bytes(name, half));
+        secret
+            .chunks(16)
+            .for_each(|half| self.add_bytes(name, half));
     }
 
-    /// Adds a text secret: a password, a token, a mnemonic. Panics if it is short enough to match by accident.
+    /// Adds a text secret: a password, a token, a mnemonic. Panics if it is short enough to match
+    /// by accident.
     pub fn add_text(&mut self, name: &str, secret: &str) {
         self.add(format!("{name}, text"), secret.as_bytes());
-        self.add(format!("{name}, hexadecimal"), hex::encode(secret).as_bytes());
+        self.add(
+            format!("{name}, hexadecimal"),
+            hex::encode(secret).as_bytes(),
+        );
         self.add_base64(name, secret.as_bytes());
-        self.add(format!("{name}, MessagePack"), &message_pack(secret.as_bytes()));
+        self.add(
+            format!("{name}, MessagePack"),
+            &message_pack(secret.as_bytes()),
+        );
     }
 
-    /// Within longer data a secret may start at any of three offsets of a group. Characters that depend on neighbouring
-    /// bytes are cut.
+    /// Within longer data a secret may start at any of three offsets of a group. Characters that
+    /// depend on neighbouring bytes are cut.
     fn add_base64(&mut self, name: &str, bytes: &[u8]) {
         for engine in [&STANDARD_NO_PAD, &URL_SAFE_NO_PAD] {
             for offset in 0..3_usize {
@@ -81,23 +101,34 @@ impl Needles {
                 let text = engine.encode(&shifted);
                 let whole = shifted.len() / 3 * 4;
                 let begin = if offset == 0 { 0 } else { 4 };
-                self.add(format!("{name}, base64"), text.as_bytes().get(begin..whole).unwrap_or_default());
+                self.add(
+                    format!("{name}, base64"),
+                    text.as_bytes().get(begin..whole).unwrap_or_default(),
+                );
             }
         }
     }
 
     fn add(&mut self, name: String, bytes: &[u8]) {
-        assert!(bytes.len() >= BYTES_MIN, "{name} is too short to be searched for");
+        assert!(
+            bytes.len() >= BYTES_MIN,
+            "{name} is too short to be searched for"
+        );
         if self.needles.iter().any(|needle| needle.bytes == bytes) {
             return;
         }
         if self.beginnings.is_empty() {
             self.beginnings = vec![Vec::new(); 1 << 16];
         }
-        if let Some(beginning) = beginning(bytes).and_then(|beginning| self.beginnings.get_mut(beginning)) {
+        if let Some(beginning) =
+            beginning(bytes).and_then(|beginning| self.beginnings.get_mut(beginning))
+        {
             beginning.push(self.needles.len());
         }
-        self.needles.push(Needle { name, bytes: bytes.to_vec() });
+        self.needles.push(Needle {
+            name,
+            bytes: bytes.to_vec(),
+        });
     }
 
     /// How many forms are searched for.
@@ -124,9 +155,16 @@ impl Needles {
                 continue;
             }
             let candidates = beginning(rest).and_then(|beginning| self.beginnings.get(beginning));
-            for needle in candidates.into_iter().flatten().filter_map(|index| self.needles.get(*index)) {
+            for needle in candidates
+                .into_iter()
+                .flatten()
+                .filter_map(|index| self.needles.get(*index))
+            {
                 if rest.starts_with(&needle.bytes) {
-                    found.insert(Finding { what: needle.name.clone(), place: place.to_owned() });
+                    found.insert(Finding {
+                        what: needle.name.clone(),
+                        place: place.to_owned(),
+                    });
                 }
             }
             position += 1;
@@ -134,8 +172,8 @@ impl Needles {
         found
     }
 
-    /// Finds the secrets in the files below a directory, except those that `may_hold` exempts. Links are not followed,
-    /// and files that vanish are skipped.
+    /// Finds the secrets in the files below a directory, except those that `may_hold` exempts.
+    /// Links are not followed, and files that vanish are skipped.
     pub fn find_below(&self, dir: &Path, may_hold: &dyn Fn(&Path) -> bool) -> io::Result<Searched> {
         let mut searched = Searched::default();
         let mut dirs = vec![dir.to_owned()];
@@ -168,13 +206,16 @@ pub struct Searched {
 impl Searched {
     fn add(&mut self, needles: &Needles, file: &Path) -> io::Result<()> {
         let content = match std::fs::metadata(file) {
-            Ok(known) if known.len() > FILE_BYTES_MAX => return Err(io::ErrorKind::FileTooLarge.into()),
+            Ok(known) if known.len() > FILE_BYTES_MAX => {
+                return Err(io::ErrorKind::FileTooLarge.into());
+            }
             Ok(_) => std::fs::read(file),
             Err(error) => Err(error),
         };
         match content {
             Ok(content) => {
-                self.found.extend(needles.find(&file.display().to_string(), &content));
+                self.found
+                    .extend(needles.find(&file.display().to_string(), &content));
                 self.bytes += content.len() as u64;
                 self.files.push(file.to_owned());
                 Ok(())
@@ -193,7 +234,16 @@ fn beginning(bytes: &[u8]) -> Option<usize> {
 /// The items of an array of numbers: small ones as they are, others after a marker.
 fn message_pack(bytes: &[u8]) -> Vec<u8> {
     const U8: u8 = 0xcc;
-    bytes.iter().flat_map(|byte| if *byte < 0x80 { vec![*byte] } else { vec![U8, *byte] }).collect()
+    bytes
+        .iter()
+        .flat_map(|byte| {
+            if *byte < 0x80 {
+                vec![*byte]
+            } else {
+                vec![U8, *byte]
+            }
+        })
+        .collect()
 }
 
 #[cfg(test)]
@@ -201,8 +251,8 @@ mod tests {
     use super::*;
 
     const SECRET: [u8; 32] = [
-        7, 0xfe, 130, 4, 91, 200, 0, 33, 0x7f, 0x80, 5, 6, 250, 77, 1, 9, 17, 0xfe, 130, 4, 91, 201, 0, 33, 0x7f, 0x81,
-        5, 6, 250, 77, 1, 10,
+        7, 0xfe, 130, 4, 91, 200, 0, 33, 0x7f, 0x80, 5, 6, 250, 77, 1, 9, 17, 0xfe, 130, 4, 91,
+        201, 0, 33, 0x7f, 0x81, 5, 6, 250, 77, 1, 10,
     ];
 
     fn needles() -> Needles {
@@ -220,8 +270,12 @@ mod tests {
             hex::encode(SECRET).into(),
             hex::encode_upper(SECRET).into(),
             STANDARD_NO_PAD.encode(SECRET).into(),
-            STANDARD_NO_PAD.encode([&[1_u8][..], &SECRET, &[2]].concat()).into(),
-            URL_SAFE_NO_PAD.encode([&[1_u8, 2][..], &SECRET].concat()).into(),
+            STANDARD_NO_PAD
+                .encode([&[1_u8][..], &SECRET, &[2]].concat())
+                .into(),
+            URL_SAFE_NO_PAD
+                .encode([&[1_u8, 2][..], &SECRET].concat())
+                .into(),
             format!("{SECRET:?}").into(),
             message_pack(&SECRET),
             b"correct horse battery".to_vec(),
@@ -230,15 +284,25 @@ mod tests {
         ];
         for form in forms {
             let hay = [b"level=info message=\"", form.as_slice(), b"\" more"].concat();
-            assert!(!needles().find("a line", &hay).is_empty(), "{:?}", String::from_utf8_lossy(&form));
-            assert!(needles().find("a line", &form[..form.len() / 2]).is_empty(), "half of it is not it");
+            assert!(
+                !needles().find("a line", &hay).is_empty(),
+                "{:?}",
+                String::from_utf8_lossy(&form)
+            );
+            assert!(
+                needles().find("a line", &form[..form.len() / 2]).is_empty(),
+                "half of it is not it"
+            );
         }
     }
 
     #[test]
     fn a_finding_names_the_secret_and_does_not_show_it() {
         let found = needles().find("the log", b"password=correct horse battery");
-        let expected = Finding { what: "password, text".to_owned(), place: "the log".to_owned() };
+        let expected = Finding {
+            what: "password, text".to_owned(),
+            place: "the log".to_owned(),
+        };
         assert_eq!(found, BTreeSet::from([expected]));
     }
 
@@ -249,8 +313,17 @@ mod tests {
         std::fs::write(dir.path().join("a/b/planted"), SECRET).unwrap();
         std::fs::write(dir.path().join("a/the.key"), SECRET).unwrap();
         std::fs::write(dir.path().join("clean"), "nothing").unwrap();
-        let searched = needles().find_below(dir.path(), &|path| path.ends_with("the.key")).unwrap();
+        let searched = needles()
+            .find_below(dir.path(), &|path| path.ends_with("the.key"))
+            .unwrap();
         assert_eq!((searched.files.len(), searched.found.len()), (2, 1));
-        assert!(searched.found.first().unwrap().place.ends_with("a/b/planted"));
+        assert!(
+            searched
+                .found
+                .first()
+                .unwrap()
+                .place
+                .ends_with("a/b/planted")
+        );
     }
 }

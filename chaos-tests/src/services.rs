@@ -1,4 +1,5 @@
-//! Runs the services that nodes use as child processes: AWS KMS (moto) and Vault (OpenBao). They are killed on drop.
+//! Runs the services that nodes use as child processes: AWS KMS (moto) and Vault (OpenBao). They
+//! are killed on drop.
 
 mod kms;
 mod plain;
@@ -53,15 +54,30 @@ impl Service {
         headers: &[(&str, &str)],
         body: &Value,
     ) -> Result<Value, ServiceError> {
-        let body = if body.is_null() { String::new() } else { body.to_string() };
+        let body = if body.is_null() {
+            String::new()
+        } else {
+            body.to_string()
+        };
         let authority = format!("127.0.0.1:{}", self.server.port);
-        let called = timeout(CALL_DEADLINE, plain::call(&authority, method, path, headers, &body)).await;
+        let called = timeout(
+            CALL_DEADLINE,
+            plain::call(&authority, method, path, headers, &body),
+        )
+        .await;
         let called = called.unwrap_or_else(|_late| Err(std::io::ErrorKind::TimedOut.into()));
-        let (status, body) = called.map_err(|source| ServiceError::Silent { path: path.to_owned(), source })?;
+        let (status, body) = called.map_err(|source| ServiceError::Silent {
+            path: path.to_owned(),
+            source,
+        })?;
         if (200..300).contains(&status) {
             return Ok(serde_json::from_slice(&body).unwrap_or_default());
         }
         let body = String::from_utf8_lossy(&body).into_owned();
-        Err(ServiceError::Answer { path: path.to_owned(), status, body })
+        Err(ServiceError::Answer {
+            path: path.to_owned(),
+            status,
+            body,
+        })
     }
 }

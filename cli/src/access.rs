@@ -1,4 +1,5 @@
-//! How a command reaches a cluster: by flags, environment or profile, or by the directory of `consigner init` or `dev`.
+//! How a command reaches a cluster: by flags, environment or profile, or by the directory of
+//! `consigner init` or `dev`.
 
 use crate::exit::{CommandResult, usage};
 use crate::{init, output};
@@ -14,7 +15,8 @@ use std::path::PathBuf;
 /// Flags of every command that talks to a cluster.
 #[derive(Debug, Clone, Args)]
 pub struct AccessArgs {
-    /// URL of a node, e.g. https://node1.example:9000; comma-separated, tried in this order [env: CONSIGNER_ENDPOINT]
+    /// URL of a node, e.g. https://node1.example:9000; comma-separated, tried in this order [env:
+    /// CONSIGNER_ENDPOINT]
     #[arg(long, value_name = "URL", value_delimiter = ',')]
     pub endpoint: Vec<String>,
     /// CA certificates that issued the nodes' certificates, PEM [env: CONSIGNER_CA]
@@ -26,8 +28,8 @@ pub struct AccessArgs {
     /// Its private key, PEM [env: CONSIGNER_KEY]
     #[arg(long, value_name = "FILE")]
     pub key: Option<PathBuf>,
-    /// YAML file with endpoint, ca, cert and key; a bare NAME is ~/.config/consigner/NAME.yaml [env: CONSIGNER_PROFILE]
-    /// [default: ~/.config/consigner/profile.yaml]
+    /// YAML file with endpoint, ca, cert and key; a bare NAME is ~/.config/consigner/NAME.yaml
+    /// [env: CONSIGNER_PROFILE] [default: ~/.config/consigner/profile.yaml]
     #[arg(long, value_name = "FILE|NAME")]
     pub profile: Option<PathBuf>,
     /// Directory of `consigner init` or `consigner dev`, instead of the five options above
@@ -51,15 +53,18 @@ impl AccessArgs {
         Ok(ClusterClient::new(endpoints, &tls, 1)?)
     }
 
-    /// Whether a cluster is named in any way, for commands that can do without one. An invalid name counts, so that
-    /// [`Self::admin`] reports it.
+    /// Whether a cluster is named in any way, for commands that can do without one. An invalid name
+    /// counts, so that [`Self::admin`] reports it.
     #[must_use]
     pub fn names_cluster(&self) -> bool {
-        self.dir.is_some() || !self.completed(true).is_ok_and(|profile| profile.endpoints.is_empty())
+        self.dir.is_some()
+            || !self
+                .completed(true)
+                .is_ok_and(|profile| profile.endpoints.is_empty())
     }
 
-    /// Whether flags name a cluster. An optional check must not reach another cluster through the environment or a
-    /// profile.
+    /// Whether flags name a cluster. An optional check must not reach another cluster through the
+    /// environment or a profile.
     #[must_use]
     pub fn flags_name_cluster(&self) -> bool {
         self.dir.is_some() || self.profile.is_some() || !self.endpoint.is_empty()
@@ -68,9 +73,9 @@ impl AccessArgs {
     /// The development cluster of `--dir`, if it names one.
     pub(super) fn deployment(&self) -> CommandResult<Option<Deployment>> {
         match &self.dir {
-            Some(_) if self.profile.is_some() => {
-                Err(usage("--dir and --profile each name a cluster: give one of them"))
-            }
+            Some(_) if self.profile.is_some() => Err(usage(
+                "--dir and --profile each name a cluster: give one of them",
+            )),
             Some(dir) if self.names_dev_directory() => Ok(Some(Deployment::read(dir)?)),
             Some(_) | None => Ok(None),
         }
@@ -83,9 +88,13 @@ impl AccessArgs {
     /// Endpoints and certificates. With `use_default`, the default profile counts too.
     pub(super) fn remote(&self, use_default: bool) -> CommandResult<(Vec<String>, ClientTls)> {
         match self.completed(use_default)? {
-            Profile { endpoints, ca: Some(ca), cert: Some(cert), key: Some(key), .. } if !endpoints.is_empty() => {
-                Ok((endpoints, ClientTls { cert, key, ca }))
-            }
+            Profile {
+                endpoints,
+                ca: Some(ca),
+                cert: Some(cert),
+                key: Some(key),
+                ..
+            } if !endpoints.is_empty() => Ok((endpoints, ClientTls { cert, key, ca })),
             profile if profile.endpoints.is_empty() => Err(usage(NO_CLUSTER_NAMED)),
             profile => Err(usage(missing(&profile.missing()))),
         }
@@ -116,10 +125,32 @@ impl AccessArgs {
     }
 
     fn completed(&self, use_default: bool) -> CommandResult<Profile> {
-        let Self { endpoint: endpoints, ca, cert, key, profile, .. } = self.clone();
-        let flags = Profile { endpoints, ca, cert, key, ..Profile::default() };
-        let profile = self.dir.as_deref().map(init::admin_profile).transpose()?.or(profile);
-        flags.complete(profile.as_deref(), use_default, &|name| std::env::var(name).ok()).map_err(usage)
+        let Self {
+            endpoint: endpoints,
+            ca,
+            cert,
+            key,
+            profile,
+            ..
+        } = self.clone();
+        let flags = Profile {
+            endpoints,
+            ca,
+            cert,
+            key,
+            ..Profile::default()
+        };
+        let profile = self
+            .dir
+            .as_deref()
+            .map(init::admin_profile)
+            .transpose()?
+            .or(profile);
+        flags
+            .complete(profile.as_deref(), use_default, &|name| {
+                std::env::var(name).ok()
+            })
+            .map_err(usage)
     }
 
     /// Prints the value and returns true if `--json` was given.
@@ -132,7 +163,14 @@ impl AccessArgs {
 }
 
 fn missing(keys: &[&str]) -> String {
-    let ways =
-        keys.iter().map(|key| format!("--{key} (or CONSIGNER_{}, or `{key}` in the profile)", key.to_uppercase()));
-    format!("an endpoint needs certificates; missing: {}", ways.collect::<Vec<_>>().join(", "))
+    let ways = keys.iter().map(|key| {
+        format!(
+            "--{key} (or CONSIGNER_{}, or `{key}` in the profile)",
+            key.to_uppercase()
+        )
+    });
+    format!(
+        "an endpoint needs certificates; missing: {}",
+        ways.collect::<Vec<_>>().join(", ")
+    )
 }

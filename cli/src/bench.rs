@@ -16,10 +16,12 @@ use tokio::runtime::Builder;
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct BenchArgs {
-    /// Directory of a running `consigner dev`; a comparison starts its own cluster if none runs there
+    /// Directory of a running `consigner dev`; a comparison starts its own cluster if none runs
+    /// there
     #[arg(long, value_name = "DIR", default_value = "./consigner-dev")]
     dir: PathBuf,
-    /// Validators that take part [default: all that the cluster holds; 10000 in one that a comparison starts]
+    /// Validators that take part [default: all that the cluster holds; 10000 in one that a
+    /// comparison starts]
     #[arg(long, value_name = "N")]
     validators: Option<usize>,
     /// Slots to simulate, back to back; a comparison takes 48
@@ -32,27 +34,30 @@ pub struct BenchArgs {
     /// Give every attester a different head: the worst case for the signer
     #[arg(long)]
     distinct_roots: bool,
-    /// Ask for N keys in one request where many sign the same message; in a comparison, only in one column [default
-    /// there: 128]
+    /// Ask for N keys in one request where many sign the same message; in a comparison, only in one
+    /// column [default there: 128]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=SignBatch::KEYS_MAX as i64))]
     batch: Option<u16>,
     /// Concurrent requests per node
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=1000))]
     connections: u16,
-    /// Afterwards, kill the leader N times and measure the gap until the next signature [default: 0; 10 in a cluster
-    /// that a comparison starts]
+    /// Afterwards, kill the leader N times and measure the gap until the next signature [default:
+    /// 0; 10 in a cluster that a comparison starts]
     #[arg(long, value_name = "N")]
     kills: Option<usize>,
-    /// Compare with Web3Signer's slashing transaction on a temporary Postgres, alone and with a synchronous standby
+    /// Compare with Web3Signer's slashing transaction on a temporary Postgres, alone and with a
+    /// synchronous standby
     #[arg(long)]
     compare_postgres: bool,
-    /// Compare nodes with and without a keyholder; the form that does not run yet is started as a temporary cluster
+    /// Compare nodes with and without a keyholder; the form that does not run yet is started as a
+    /// temporary cluster
     #[arg(long)]
     compare_keyholder: bool,
     /// Compare with a temporary cluster of another consigner program, such as an earlier release
     #[arg(long, value_name = "PROGRAM", value_parser = program)]
     against: Option<PathBuf>,
-    /// Also run N idle slots and N with duties in real time, 12 s each, and count all CPU time. Makes a comparison
+    /// Also run N idle slots and N with duties in real time, 12 s each, and count all CPU time.
+    /// Makes a comparison
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=300))]
     real_slots: Option<u32>,
     /// Print JSON for scripts
@@ -81,7 +86,10 @@ fn program(text: &str) -> Result<PathBuf, String> {
 pub fn main(args: BenchArgs) -> CommandResult {
     require_linux("bench")?;
 
-    let runtime = Builder::new_multi_thread().worker_threads(bench::load_threads()).enable_all().build()?;
+    let runtime = Builder::new_multi_thread()
+        .worker_threads(bench::load_threads())
+        .enable_all()
+        .build()?;
     runtime.block_on(measure(args).boxed_local())
 }
 
@@ -95,7 +103,11 @@ async fn measure(args: BenchArgs) -> CommandResult {
         connections: args.connections.into(),
         kills: args.kills,
     };
-    if args.compare_postgres || args.compare_keyholder || args.against.is_some() || args.real_slots.is_some() {
+    if args.compare_postgres
+        || args.compare_keyholder
+        || args.against.is_some()
+        || args.real_slots.is_some()
+    {
         let others = Others {
             postgres: args.compare_postgres,
             keyholder: args.compare_keyholder,

@@ -1,4 +1,5 @@
-//! `consigner config check`: does what `run` does at startup, short of opening sockets and locking the data directory.
+//! `consigner config check`: does what `run` does at startup, short of opening sockets and locking
+//! the data directory.
 
 use crate::exit::{CommandResult, Exit};
 use crate::{from_web3signer, output};
@@ -30,7 +31,8 @@ enum ConfigCommand {
         /// Configuration file
         #[arg(long, value_name = "FILE")]
         config: PathBuf,
-        /// The node's user: name, UID or UID:GID [default: you; for root, the user that runs the node or owns its data]
+        /// The node's user: name, UID or UID:GID [default: you; for root, the user that runs the
+        /// node or owns its data]
         #[arg(long, value_name = "USER", value_parser = User::parse)]
         user: Option<User>,
         /// Warnings count as problems
@@ -48,10 +50,26 @@ enum ConfigCommand {
 /// Runs the command.
 pub fn main(args: &ConfigArgs) -> CommandResult {
     match &args.command {
-        ConfigCommand::Check { config, user, strict, json } => {
+        ConfigCommand::Check {
+            config,
+            user,
+            strict,
+            json,
+        } => {
             let environment: Vec<_> = config::environment().collect();
-            let settings = web3signer::gather(Some(config), true, &environment, &[], &CommandLine::default());
-            Ok(check(&settings, &user.clone().unwrap_or_else(|| User::of_node(&settings)), *strict, *json))
+            let settings = web3signer::gather(
+                Some(config),
+                true,
+                &environment,
+                &[],
+                &CommandLine::default(),
+            );
+            Ok(check(
+                &settings,
+                &user.clone().unwrap_or_else(|| User::of_node(&settings)),
+                *strict,
+                *json,
+            ))
         }
         ConfigCommand::FromWeb3signer(args) => from_web3signer::main(args),
     }
@@ -61,26 +79,46 @@ pub fn main(args: &ConfigArgs) -> CommandResult {
 pub(super) fn check(settings: &Settings, user: &User, strict: bool, json: bool) -> Exit {
     let (problems, warnings): (Vec<String>, _) = match preflight::check(settings, user) {
         Ok(warnings) => (Vec::new(), warnings),
-        Err(error) => (error.0.iter().map(ToString::to_string).collect(), Vec::new()),
+        Err(error) => (
+            error.0.iter().map(ToString::to_string).collect(),
+            Vec::new(),
+        ),
     };
     let file = settings.origin("").to_string();
     let starts = problems.is_empty();
-    // Remarks do not count as warnings: other commands, and Kubernetes, set CONSIGNER_ variables of their own.
-    settings.remarks.iter().filter(|_| starts).for_each(|remark| output::complain(remark));
+    // Remarks do not count as warnings: other commands, and Kubernetes, set CONSIGNER_ variables of
+    // their own.
+    settings
+        .remarks
+        .iter()
+        .filter(|_| starts)
+        .for_each(|remark| output::complain(remark));
     if json {
         let report = serde_json::json!({
             "file": file, "user": user.name(), "starts": starts, "problems": problems, "warnings": warnings,
         });
         output::line(&format!("{report:#}"));
     } else {
-        problems.iter().for_each(|problem| output::complain(problem));
-        warnings.iter().for_each(|warning| output::complain(&format!("warning: {warning}")));
+        problems
+            .iter()
+            .for_each(|problem| output::complain(problem));
+        warnings
+            .iter()
+            .for_each(|warning| output::complain(&format!("warning: {warning}")));
         match warnings.len() {
             0 if starts => output::line(&format!("{file}: no problem found")),
             0 => {}
-            count => output::line(&format!("{file}: the node would start, with {count} warning(s)")),
+            count => output::line(&format!(
+                "{file}: the node would start, with {count} warning(s)"
+            )),
         }
     }
-    let is_clean = warnings.iter().all(|warning| warning.ends_with(config::Diagnostics::NOT_STRICT));
-    if starts && (is_clean || !strict) { Exit::Done } else { Exit::Usage }
+    let is_clean = warnings
+        .iter()
+        .all(|warning| warning.ends_with(config::Diagnostics::NOT_STRICT));
+    if starts && (is_clean || !strict) {
+        Exit::Done
+    } else {
+        Exit::Usage
+    }
 }

@@ -18,7 +18,9 @@ pub(crate) fn confirmed(yes: bool, question: &str) -> CommandResult<()> {
     match answer() {
         Some(word) if word.trim() == "yes" => Ok(()),
         Some(_) => Err(failed("nothing was changed")),
-        None => Err(usage("nobody can be asked here, and nothing was changed: give --yes")),
+        None => Err(usage(
+            "nobody can be asked here, and nothing was changed: give --yes",
+        )),
     }
 }
 

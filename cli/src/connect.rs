@@ -4,7 +4,9 @@ use super::access::AccessArgs;
 use super::exit::{CommandResult, Exit, usage};
 use super::output;
 use clap::Args;
-use consigner_connect::{self as connect, ConnectError, ConnectOptions, CredentialFiles, KeyManagerOptions, Listen};
+use consigner_connect::{
+    self as connect, ConnectError, ConnectOptions, CredentialFiles, KeyManagerOptions, Listen,
+};
 use consigner_devnet::deployment::Deployment;
 use consigner_net::{ClientTls, HostAllowlist};
 use consigner_node::config::{LogConfig, LogFormat, values};
@@ -21,7 +23,8 @@ pub struct ConnectArgs {
     /// Where the validator client connects, without TLS: IP:PORT or unix:PATH
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:9900", value_parser = listen)]
     listen: Listen,
-    /// URLs of all nodes, comma-separated, e.g. https://node1.example:9000 [env: CONSIGNER_ENDPOINT]
+    /// URLs of all nodes, comma-separated, e.g. https://node1.example:9000 [env:
+    /// CONSIGNER_ENDPOINT]
     #[arg(long, value_name = "URL", value_delimiter = ',')]
     endpoint: Vec<String>,
     /// CA certificates that issued the nodes' certificates, PEM [env: CONSIGNER_CA]
@@ -33,7 +36,8 @@ pub struct ConnectArgs {
     /// Its private key, PEM [env: CONSIGNER_KEY]
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
-    /// YAML file with endpoint, ca, cert and key; the default profile is not read [env: CONSIGNER_PROFILE]
+    /// YAML file with endpoint, ca, cert and key; the default profile is not read [env:
+    /// CONSIGNER_PROFILE]
     #[arg(long, value_name = "FILE|NAME")]
     profile: Option<PathBuf>,
     /// Directory of `consigner dev`, instead of the five options above
@@ -45,10 +49,12 @@ pub struct ConnectArgs {
     /// How long to wait for one node before also asking another
     #[arg(long, value_name = "TIME", default_value = "400ms", value_parser = duration)]
     try_timeout: Duration,
-    /// Follow redirects to nodes that are not among the endpoints, if the CA issued their certificates
+    /// Follow redirects to nodes that are not among the endpoints, if the CA issued their
+    /// certificates
     #[arg(long)]
     follow_any: bool,
-    /// Allow an address that other machines can reach. Anyone who connects there can sign with this certificate
+    /// Allow an address that other machines can reach. Anyone who connects there can sign with this
+    /// certificate
     #[arg(long)]
     allow_non_loopback: bool,
     /// Host names that clients may use besides localhost and loopback addresses
@@ -64,15 +70,17 @@ pub struct ConnectArgs {
     keymanager: KeyManagerArgs,
 }
 
-/// None of these is read from the environment or a profile, so that the key manager is never enabled by accident.
+/// None of these is read from the environment or a profile, so that the key manager is never
+/// enabled by accident.
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Key manager")]
 struct KeyManagerArgs {
-    /// Serve the key manager API without TLS: IP:PORT or unix:PATH, which may be the same as --listen. Anyone who
-    /// connects there can import and delete keys
+    /// Serve the key manager API without TLS: IP:PORT or unix:PATH, which may be the same as
+    /// --listen. Anyone who connects there can import and delete keys
     #[arg(long, value_name = "ADDRESS", value_parser = listen)]
     keymanager_listen: Option<Listen>,
-    /// A certificate that may manage keys, PEM; used for these calls only [default with --dir: the administrator's]
+    /// A certificate that may manage keys, PEM; used for these calls only [default with --dir: the
+    /// administrator's]
     #[arg(long, value_name = "FILE", requires_all = ["keymanager_listen", "keymanager_key"])]
     keymanager_cert: Option<PathBuf>,
     /// Its private key, PEM
@@ -81,8 +89,14 @@ struct KeyManagerArgs {
     /// A bearer token for these calls, in addition to the certificate or instead of it
     #[arg(long, value_name = "FILE", requires = "keymanager_listen")]
     keymanager_token_file: Option<PathBuf>,
-    /// URLs of the nodes' keymanager.listen, if they have one, comma-separated [default: those of --endpoint]
-    #[arg(long, value_name = "URL", value_delimiter = ',', requires = "keymanager_listen")]
+    /// URLs of the nodes' keymanager.listen, if they have one, comma-separated [default: those of
+    /// --endpoint]
+    #[arg(
+        long,
+        value_name = "URL",
+        value_delimiter = ',',
+        requires = "keymanager_listen"
+    )]
     keymanager_endpoint: Vec<String>,
     /// CA certificates that issued the certificates of those listeners, PEM [default: --ca]
     #[arg(long, value_name = "FILE", requires = "keymanager_listen")]
@@ -131,7 +145,9 @@ fn duration(text: &str) -> Result<Duration, String> {
 
 fn level(text: &str) -> Result<String, String> {
     let known = values::word(text, &["error", "warn", "info", "debug", "trace"]);
-    known.map(str::to_owned).ok_or_else(|| "none of error, warn, info, debug, trace".to_owned())
+    known
+        .map(str::to_owned)
+        .ok_or_else(|| "none of error, warn, info, debug, trace".to_owned())
 }
 
 impl ConnectArgs {
@@ -171,18 +187,35 @@ impl ConnectArgs {
             dir: self.dir.clone(),
             json: false,
         };
-        // The default profile is an operator's: its certificate must not end up behind an open port by accident.
-        let Some(deployment) = access.deployment()? else { return access.remote(false) };
+        // The default profile is an operator's: its certificate must not end up behind an open port
+        // by accident.
+        let Some(deployment) = access.deployment()? else {
+            return access.remote(false);
+        };
         let endpoints = deployment.endpoints();
-        let Deployment { ca, client_cert: cert, client_key: key, .. } = deployment;
+        let Deployment {
+            ca,
+            client_cert: cert,
+            client_key: key,
+            ..
+        } = deployment;
         Ok((endpoints, ClientTls { cert, key, ca }))
     }
 
-    fn key_manager(&self, endpoints: &[String], signing: &ClientTls) -> CommandResult<Option<KeyManagerOptions>> {
+    fn key_manager(
+        &self,
+        endpoints: &[String],
+        signing: &ClientTls,
+    ) -> CommandResult<Option<KeyManagerOptions>> {
         let args = &self.keymanager;
-        let Some(listen) = args.keymanager_listen.clone() else { return Ok(None) };
+        let Some(listen) = args.keymanager_listen.clone() else {
+            return Ok(None);
+        };
         let token = args.keymanager_token_file.clone();
-        let mut identity = args.keymanager_cert.clone().zip(args.keymanager_key.clone());
+        let mut identity = args
+            .keymanager_cert
+            .clone()
+            .zip(args.keymanager_key.clone());
         if identity.is_none() && token.is_none() {
             let Some(dir) = &self.dir else {
                 return Err(usage(
@@ -193,19 +226,41 @@ impl ConnectArgs {
             let deployment = Deployment::read(dir)?;
             identity = Some((deployment.admin_cert, deployment.admin_key));
         }
-        let ca = args.keymanager_ca.clone().unwrap_or_else(|| signing.ca.clone());
-        let endpoints = if args.keymanager_endpoint.is_empty() { endpoints } else { &args.keymanager_endpoint };
-        let credential = CredentialFiles { ca, identity, token, read_token };
-        Ok(Some(KeyManagerOptions { listen, endpoints: endpoints.to_vec(), credential }))
+        let ca = args
+            .keymanager_ca
+            .clone()
+            .unwrap_or_else(|| signing.ca.clone());
+        let endpoints = if args.keymanager_endpoint.is_empty() {
+            endpoints
+        } else {
+            &args.keymanager_endpoint
+        };
+        let credential = CredentialFiles {
+            ca,
+            identity,
+            token,
+            read_token,
+        };
+        Ok(Some(KeyManagerOptions {
+            listen,
+            endpoints: endpoints.to_vec(),
+            credential,
+        }))
     }
 
-    /// The local host names, the listen addresses and `--host-allowlist`; `*` must be the only entry.
+    /// The local host names, the listen addresses and `--host-allowlist`; `*` must be the only
+    /// entry.
     fn hosts(&self) -> CommandResult<HostAllowlist> {
         let wildcard = matches!(self.host_allowlist.as_slice(), [only] if matches!(only.as_str(), "*" | "all"));
         let mut hosts = self.host_allowlist.clone();
         if !wildcard {
             hosts.extend(OWN_HOSTS.map(str::to_owned));
-            let listeners = [Some(&self.listen), self.keymanager.keymanager_listen.as_ref()].into_iter().flatten();
+            let listeners = [
+                Some(&self.listen),
+                self.keymanager.keymanager_listen.as_ref(),
+            ]
+            .into_iter()
+            .flatten();
             let addresses = listeners.filter_map(|listen| match listen {
                 Listen::Tcp(addr) => Some(*addr),
                 Listen::Unix(_) => None,
@@ -220,7 +275,10 @@ impl ConnectArgs {
 
 /// Runs the command.
 pub async fn main(args: ConnectArgs) -> CommandResult {
-    logging::start(&LogConfig { level: args.log_level.clone(), format: LogFormat::Text });
+    logging::start(&LogConfig {
+        level: args.log_level.clone(),
+        format: LogFormat::Text,
+    });
     // The process holds the client's private key.
     let hardening = consigner_keys::harden_process();
     if !hardening.complete() {
@@ -228,10 +286,24 @@ pub async fn main(args: ConnectArgs) -> CommandResult {
     }
     let options = args.options()?;
     let announce = |sidecar: &connect::Sidecar| {
-        let mut text = format!("connect: listening on {}, {} nodes", sidecar.listen, sidecar.node_count());
-        text.extend(sidecar.metrics.map(|metrics| format!("\nconnect: metrics on http://{metrics}/metrics")));
-        text.extend(sidecar.key_manager_listen.as_ref().map(|listen| format!("\nconnect: key manager on {listen}")));
-        // Standard output may be the same stalled pipe as the log, and this task must keep handling signals.
+        let mut text = format!(
+            "connect: listening on {}, {} nodes",
+            sidecar.listen,
+            sidecar.node_count()
+        );
+        text.extend(
+            sidecar
+                .metrics
+                .map(|metrics| format!("\nconnect: metrics on http://{metrics}/metrics")),
+        );
+        text.extend(
+            sidecar
+                .key_manager_listen
+                .as_ref()
+                .map(|listen| format!("\nconnect: key manager on {listen}")),
+        );
+        // Standard output may be the same stalled pipe as the log, and this task must keep handling
+        // signals.
         if let Err(error) = std::thread::Builder::new().spawn(move || output::line(&text)) {
             tracing::warn!(%error, "the address is not announced on standard output");
         }
@@ -268,7 +340,14 @@ mod tests {
 
     #[test]
     fn what_is_no_address_is_refused() {
-        for text in ["", "unix:", "9900", "127.0.0.1", "signer.example:9900", "http://127.0.0.1:9900"] {
+        for text in [
+            "",
+            "unix:",
+            "9900",
+            "127.0.0.1",
+            "signer.example:9900",
+            "http://127.0.0.1:9900",
+        ] {
             assert_eq!(listen(text).ok(), None, "{text:?}");
         }
     }

@@ -28,10 +28,12 @@ pub struct DevArgs {
     /// File of hexadecimal secrets to import as well, one per line
     #[arg(long, value_name = "FILE")]
     raw_keys: Option<PathBuf>,
-    /// Keep each node's keys in a keyholder, a sandboxed process of its own; holds for this start only
+    /// Keep each node's keys in a keyholder, a sandboxed process of its own; holds for this start
+    /// only
     #[arg(long)]
     keyholder: bool,
-    /// Demonstrate the cluster's guarantees step by step, then stop; exit 0 only if all of them held
+    /// Demonstrate the cluster's guarantees step by step, then stop; exit 0 only if all of them
+    /// held
     #[arg(long)]
     tour: bool,
     /// Network name or configuration file [default: mainnet]
@@ -83,13 +85,14 @@ fn network(text: String) -> Result<String, String> {
     if NETWORKS.contains(&lower.as_str()) {
         return Ok(lower);
     }
-    let file =
-        absolute(Path::new(&text)).map_err(|error| format!("--network {error}; give {}", Form::Network.allowed()))?;
+    let file = absolute(Path::new(&text))
+        .map_err(|error| format!("--network {error}; give {}", Form::Network.allowed()))?;
     Ok(file.display().to_string())
 }
 
 fn absolute(file: &Path) -> Result<PathBuf, String> {
-    file.canonicalize().map_err(|error| format!("{}: {error}", file.display()))
+    file.canonicalize()
+        .map_err(|error| format!("{}: {error}", file.display()))
 }
 
 /// Runs the command.

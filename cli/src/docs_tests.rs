@@ -16,29 +16,63 @@ fn assert_current(name: &str, text: &str) {
         std::fs::write(&page, text).unwrap();
     }
     let is_current = std::fs::read_to_string(page).unwrap() == text;
-    assert!(is_current, "docs/reference/{name} is outdated; run this test with CONSIGNER_UPDATE_DOCS=1");
+    assert!(
+        is_current,
+        "docs/reference/{name} is outdated; run this test with CONSIGNER_UPDATE_DOCS=1"
+    );
 }
 
 fn flag_row(arg: &Arg) -> String {
-    let value = arg.get_value_names().filter(|_| arg.get_action().takes_values()).map(|names| names.join(" "));
-    let usage: Vec<String> = arg.get_long().map(|long| format!("--{long}")).into_iter().chain(value).collect();
-    let defaults: Vec<_> = arg.get_default_values().iter().map(|value| value.to_string_lossy()).collect();
+    let value = arg
+        .get_value_names()
+        .filter(|_| arg.get_action().takes_values())
+        .map(|names| names.join(" "));
+    let usage: Vec<String> = arg
+        .get_long()
+        .map(|long| format!("--{long}"))
+        .into_iter()
+        .chain(value)
+        .collect();
+    let defaults: Vec<_> = arg
+        .get_default_values()
+        .iter()
+        .map(|value| value.to_string_lossy())
+        .collect();
     let mut help = arg.get_help().map(ToString::to_string).unwrap_or_default();
-    help.extend(arg.get_visible_aliases().into_iter().flatten().map(|alias| format!(" [alias: --{alias}]")));
+    help.extend(
+        arg.get_visible_aliases()
+            .into_iter()
+            .flatten()
+            .map(|alias| format!(" [alias: --{alias}]")),
+    );
     let cells = [format!("`{}`", usage.join(" ")), defaults.join(","), help];
-    format!("| {} |\n", cells.map(|cell| cell.replace('|', "\\|")).join(" | "))
+    format!(
+        "| {} |\n",
+        cells.map(|cell| cell.replace('|', "\\|")).join(" | ")
+    )
 }
 
 fn describe(command: &Command, path: &str, page: &mut String) {
     writeln!(page, "\n## {path}\n\n{}", command.get_about().unwrap()).unwrap();
-    // The flags that `run` has for each setting stand under headings; the reference of settings describes them.
+    // The flags that `run` has for each setting stand under headings; the reference of settings
+    // describes them.
     let is_setting = |arg: &Arg| path == "consigner run" && arg.get_help_heading().is_some();
-    let rows: String =
-        command.get_arguments().filter(|arg| !arg.is_hide_set() && !is_setting(arg)).map(flag_row).collect();
+    let rows: String = command
+        .get_arguments()
+        .filter(|arg| !arg.is_hide_set() && !is_setting(arg))
+        .map(flag_row)
+        .collect();
     if !rows.is_empty() {
-        write!(page, "\n| flag | default | meaning |\n|---|---|---|\n{rows}").unwrap();
+        write!(
+            page,
+            "\n| flag | default | meaning |\n|---|---|---|\n{rows}"
+        )
+        .unwrap();
     }
-    for below in command.get_subcommands().filter(|below| !below.is_hide_set()) {
+    for below in command
+        .get_subcommands()
+        .filter(|below| !below.is_hide_set())
+    {
         describe(below, &format!("{path} {}", below.get_name()), page);
     }
 }
@@ -55,7 +89,14 @@ fn the_reference_of_the_doctor_is_current() {
     let mut page = "# What `consigner doctor` checks\n\nGenerated from the program.\n\n".to_owned();
     page.push_str("| id | group | check |\n|---|---|---|\n");
     for check in CHECKS {
-        writeln!(page, "| `{}` | {} | {} |", check.id, check.group.title(), check.title).unwrap();
+        writeln!(
+            page,
+            "| `{}` | {} | {} |",
+            check.id,
+            check.group.title(),
+            check.title
+        )
+        .unwrap();
     }
     assert_current("doctor.md", &page);
 }
@@ -63,14 +104,30 @@ fn the_reference_of_the_doctor_is_current() {
 #[test]
 fn the_commands_in_the_examples_are_understood() {
     let mut commands = 0;
-    for page in std::fs::read_dir(root().join("docs")).unwrap().map(|entry| entry.unwrap().path()) {
+    for page in std::fs::read_dir(root().join("docs"))
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+    {
         if page.extension().is_none_or(|extension| extension != "md") {
             continue;
         }
-        let text = std::fs::read_to_string(&page).unwrap().replace("\\\n", " ").replace("\"$PCR0\"", &"a0".repeat(48));
-        let examples = text.split("```sh\n# example").skip(1).map(|rest| rest.split_once("```").unwrap().0);
-        for line in examples.flat_map(str::lines).filter(|line| line.starts_with("consigner ")) {
-            let words = line.split_whitespace().take_while(|word| *word != "#").map(Into::into).collect();
+        let text = std::fs::read_to_string(&page)
+            .unwrap()
+            .replace("\\\n", " ")
+            .replace("\"$PCR0\"", &"a0".repeat(48));
+        let examples = text
+            .split("```sh\n# example")
+            .skip(1)
+            .map(|rest| rest.split_once("```").unwrap().0);
+        for line in examples
+            .flat_map(str::lines)
+            .filter(|line| line.starts_with("consigner "))
+        {
+            let words = line
+                .split_whitespace()
+                .take_while(|word| *word != "#")
+                .map(Into::into)
+                .collect();
             Cli::read(words).unwrap_or_else(|error| panic!("{}: {line}: {error}", page.display()));
             commands += 1;
         }

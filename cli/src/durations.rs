@@ -12,18 +12,24 @@ const DAY_SECONDS: u64 = 86_400;
 /// Parses a time of a second or more, such as `90s`, `10min`, `1h` or `2d`.
 pub(crate) fn seconds(text: &str) -> Result<Duration, String> {
     let duration = values::time_span(text).filter(|duration| duration.as_secs() > 0);
-    duration.ok_or_else(|| format!("not a time of at least 1s with a unit {TIME_UNITS}, such as 90s or 10min"))
+    duration.ok_or_else(|| {
+        format!("not a time of at least 1s with a unit {TIME_UNITS}, such as 90s or 10min")
+    })
 }
 
 /// Parses [`seconds`], or the bare number that the flag took when it was released.
 pub(crate) fn seconds_or_number(text: &str) -> Result<Duration, String> {
-    text.parse().map(Duration::from_secs).or_else(|_| seconds(text))
+    text.parse()
+        .map(Duration::from_secs)
+        .or_else(|_| seconds(text))
 }
 
 /// Parses a time in whole days, or a bare number of them.
 pub(crate) fn days(text: &str) -> Result<u16, String> {
     let seconds = values::time_span(text).map(|duration| duration.as_secs());
-    let whole_days = seconds.filter(|seconds| seconds.is_multiple_of(DAY_SECONDS)).map(|seconds| seconds / DAY_SECONDS);
+    let whole_days = seconds
+        .filter(|seconds| seconds.is_multiple_of(DAY_SECONDS))
+        .map(|seconds| seconds / DAY_SECONDS);
 
     let days = text.parse().ok().or_else(|| whole_days?.try_into().ok());
     days.filter(|days| (1..=DAYS_MAX).contains(days))
@@ -33,9 +39,13 @@ pub(crate) fn days(text: &str) -> Result<u16, String> {
 /// Parses [`seconds`], or a date as the time from now until then.
 pub(crate) fn lifetime(text: &str) -> Result<Duration, String> {
     let Some(end_ms) = time::parse(text) else {
-        return seconds(text).map_err(|why| format!("{why}, nor a date such as 2026-01-31 or 2026-01-31T12:00:00Z"));
+        return seconds(text).map_err(|why| {
+            format!("{why}, nor a date such as 2026-01-31 or 2026-01-31T12:00:00Z")
+        });
     };
-    let left_ms = end_ms.checked_sub(time::now_ms()).ok_or("that date (UTC) has passed")?;
+    let left_ms = end_ms
+        .checked_sub(time::now_ms())
+        .ok_or("that date (UTC) has passed")?;
     // Rounded up, so that it does not end before the date.
     Ok(Duration::from_secs(left_ms / 1000 + 1))
 }
@@ -46,10 +56,25 @@ mod tests {
 
     #[test]
     fn times_for_people_have_a_unit() {
-        for (text, expected) in [("90s", 90), ("2m", 120), ("3 min", 180), ("1h", 3_600), ("2d", 172_800)] {
+        for (text, expected) in [
+            ("90s", 90),
+            ("2m", 120),
+            ("3 min", 180),
+            ("1h", 3_600),
+            ("2d", 172_800),
+        ] {
             assert_eq!(seconds(text), Ok(Duration::from_secs(expected)), "{text}");
         }
-        for text in ["", "5", "0s", "h", "1w", "-1s", "99999999999999999999d", "18446744073709551615d"] {
+        for text in [
+            "",
+            "5",
+            "0s",
+            "h",
+            "1w",
+            "-1s",
+            "99999999999999999999d",
+            "18446744073709551615d",
+        ] {
             assert!(seconds(text).is_err(), "{text}");
         }
     }

@@ -1,5 +1,5 @@
-//! Which enclave an operator trusts with secrets, and the verdict on what a node shows. Nothing that a node merely says
-//! lowers what is asked of it.
+//! Which enclave an operator trusts with secrets, and the verdict on what a node shows. Nothing
+//! that a node merely says lowers what is asked of it.
 
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, usage};
@@ -31,14 +31,23 @@ pub struct EnclaveArgs {
 impl EnclaveArgs {
     /// What the flags alone say.
     pub fn flags(&self) -> Measurements {
-        Measurements { pcr0: self.pcr0.clone(), pcr8: self.pcr8, root_ca: self.root_ca.clone() }
+        Measurements {
+            pcr0: self.pcr0.clone(),
+            pcr8: self.pcr8,
+            root_ca: self.root_ca.clone(),
+        }
     }
 
-    /// The flags, then the environment, then the profile; a profile that a flag names comes before the environment.
+    /// The flags, then the environment, then the profile; a profile that a flag names comes before
+    /// the environment.
     pub fn measurements(&self, access: &AccessArgs) -> CommandResult<Measurements> {
         let environment = profile::enclave_in(&|name| std::env::var(name).ok()).map_err(usage)?;
         let profile = access.enclave()?;
-        Ok(self.flags().or(if access.profile.is_some() { profile.or(environment) } else { environment.or(profile) }))
+        Ok(self.flags().or(if access.profile.is_some() {
+            profile.or(environment)
+        } else {
+            environment.or(profile)
+        }))
     }
 
     /// The judge for a command that sends secrets.
@@ -71,7 +80,9 @@ impl Encryption {
     pub fn print(self) {
         output::line(match self {
             Self::None => "secrets went inside TLS to a node without a keyholder",
-            Self::Unattested => "secrets were encrypted to the node's keyholder, which is not attested",
+            Self::Unattested => {
+                "secrets were encrypted to the node's keyholder, which is not attested"
+            }
             Self::Attested => "secrets were encrypted to an attested enclave",
         });
     }
@@ -140,8 +151,14 @@ impl std::fmt::Display for Doubt {
 
 /// The measurements of a document, for people.
 pub fn measured(document: &Document) -> String {
-    let signer = (document.pcr8 != [0; 48]).then(|| format!(", PCR8 {}", hex::encode(document.pcr8)));
-    format!("PCR0 {}, PCR3 {}{}", hex::encode(document.pcr0), hex::encode(document.pcr3), signer.unwrap_or_default())
+    let signer =
+        (document.pcr8 != [0; 48]).then(|| format!(", PCR8 {}", hex::encode(document.pcr8)));
+    format!(
+        "PCR0 {}, PCR3 {}{}",
+        hex::encode(document.pcr0),
+        hex::encode(document.pcr3),
+        signer.unwrap_or_default()
+    )
 }
 
 /// Judges what nodes show.
@@ -155,32 +172,61 @@ pub struct Trust {
 impl Trust {
     /// Reads the root's file.
     pub fn new(measurements: &Measurements) -> CommandResult<Self> {
-        let expected = measurements.expected().map_err(|why| usage(format!("--root-ca: {why}")))?;
-        Ok(Self { expected, wants_enclave: *measurements != Measurements::default() })
+        let expected = measurements
+            .expected()
+            .map_err(|why| usage(format!("--root-ca: {why}")))?;
+        Ok(Self {
+            expected,
+            wants_enclave: *measurements != Measurements::default(),
+        })
     }
 
     /// Whether the node that shows this may be given secrets, and how.
     pub fn judge(&self, Shown { nonce, report }: &Shown) -> Result<Accepted, Doubt> {
         let Some(report) = report.as_ref().filter(|report| report.configured) else {
-            return if self.wants_enclave { Err(Doubt::NoKeyholder) } else { Ok(Accepted::Node) };
+            return if self.wants_enclave {
+                Err(Doubt::NoKeyholder)
+            } else {
+                Ok(Accepted::Node)
+            };
         };
-        let down = || Doubt::Down(report.error.clone().unwrap_or_else(|| "its keyholder does not answer".to_owned()));
+        let down = || {
+            Doubt::Down(
+                report
+                    .error
+                    .clone()
+                    .unwrap_or_else(|| "its keyholder does not answer".to_owned()),
+            )
+        };
         let identity = Identity::from(report.identity.as_ref().ok_or_else(down)?);
         let is_measured = !self.expected.pcr0.is_empty() || self.expected.pcr8.is_some();
         match identity::verify(&identity, &self.expected, nonce) {
-            Ok(document) if is_measured => Ok(Accepted::Enclave(identity.recipient, Box::new(document))),
+            Ok(document) if is_measured => {
+                Ok(Accepted::Enclave(identity.recipient, Box::new(document)))
+            }
             Ok(document) => Err(Doubt::Unnamed(Box::new(document))),
-            Err(Distrust::NotAttested) if !self.wants_enclave => Ok(Accepted::Process(identity.recipient)),
+            Err(Distrust::NotAttested) if !self.wants_enclave => {
+                Ok(Accepted::Process(identity.recipient))
+            }
             // No root is named either, so the operator needs to hear of the measurements first.
-            Err(Distrust::Document(AttestationError::ForeignChain)) if !self.wants_enclave => Err(unnamed(&identity)),
+            Err(Distrust::Document(AttestationError::ForeignChain)) if !self.wants_enclave => {
+                Err(unnamed(&identity))
+            }
             Err(why) => Err(Doubt::Distrusted(why)),
         }
     }
 }
 
 fn unnamed(identity: &Identity) -> Doubt {
-    match attestation::read_unverified(identity.document.as_ref().map_or(&[], |signed| signed.as_slice())) {
-        Ok(document) if document.pcr0 == [0; 48] => Doubt::Distrusted(AttestationError::DebugEnclave.into()),
+    match attestation::read_unverified(
+        identity
+            .document
+            .as_ref()
+            .map_or(&[], |signed| signed.as_slice()),
+    ) {
+        Ok(document) if document.pcr0 == [0; 48] => {
+            Doubt::Distrusted(AttestationError::DebugEnclave.into())
+        }
         Ok(document) => Doubt::Unnamed(Box::new(document)),
         Err(why) => Doubt::Distrusted(why.into()),
     }

@@ -41,17 +41,25 @@ pub type CommandResult<T = Exit> = Result<T, CommandError>;
 
 /// An error with exit code 1.
 pub fn failed(message: impl Display) -> CommandError {
-    CommandError { exit: Exit::Failed, message: message.to_string() }
+    CommandError {
+        exit: Exit::Failed,
+        message: message.to_string(),
+    }
 }
 
 /// An error with exit code 2.
 pub fn usage(message: impl Display) -> CommandError {
-    CommandError { exit: Exit::Usage, message: message.to_string() }
+    CommandError {
+        exit: Exit::Usage,
+        message: message.to_string(),
+    }
 }
 
 /// Runs a command that talks over the network.
 pub(crate) fn blocking(command: impl Future<Output = CommandResult>) -> CommandResult {
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .build()?;
     // Boxed: each kind of scheduler would get a copy of every command's code otherwise.
     runtime.block_on(command.boxed_local())
 }

@@ -1,5 +1,5 @@
-//! `consigner config from-web3signer`: converts Web3Signer's configuration into a first node's, and creates the
-//! additional files that it needs.
+//! `consigner config from-web3signer`: converts Web3Signer's configuration into a first node's, and
+//! creates the additional files that it needs.
 
 mod source_flags;
 
@@ -36,21 +36,29 @@ pub(super) struct FromArgs {
     /// Web3Signer's YAML file; overrides the one that its command line names
     #[arg(long, value_name = "FILE")]
     config_file: Option<PathBuf>,
-    /// The file that starts Web3Signer: a compose file, a rendered chart or other manifest, a systemd unit, a script
+    /// The file that starts Web3Signer: a compose file, a rendered chart or other manifest, a
+    /// systemd unit, a script
     #[arg(long, value_name = "FILE", conflicts_with = "words")]
     from: Option<PathBuf>,
     /// Write consigner.yaml there, with a master key, a CA and certificates; nothing is overwritten
     #[arg(long, value_name = "DIR")]
     to: Option<PathBuf>,
     /// Web3Signer's command line; WEB3SIGNER_* variables are read too
-    #[arg(value_name = "COMMAND LINE", trailing_var_arg = true, allow_hyphen_values = true)]
+    #[arg(
+        value_name = "COMMAND LINE",
+        trailing_var_arg = true,
+        allow_hyphen_values = true
+    )]
     words: Vec<String>,
 }
 
 /// Omits the command line, which may hold passwords.
 impl std::fmt::Debug for FromArgs {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        out.debug_struct("FromArgs").field("from", &self.from).field("to", &self.to).finish_non_exhaustive()
+        out.debug_struct("FromArgs")
+            .field("from", &self.from)
+            .field("to", &self.to)
+            .finish_non_exhaustive()
     }
 }
 
@@ -79,26 +87,41 @@ fn unwritten(path: &Path) -> impl FnOnce() -> String {
 
 pub(super) fn main(args: &FromArgs) -> CommandResult {
     let environment: Vec<_> = config::environment().collect();
-    let converted = web3signer::convert(&args.words, args.from.as_deref(), args.config_file.as_deref(), &environment);
+    let converted = web3signer::convert(
+        &args.words,
+        args.from.as_deref(),
+        args.config_file.as_deref(),
+        &environment,
+    );
     let converted = converted.map_err(usage)?;
     let dir = args.to.as_deref();
     let file = dir.unwrap_or(Path::new("DIR")).join(CONFIG);
     // The file may be this command's own output, saved earlier.
-    let saved = dir.filter(|_| file.exists()).map(|_| config::gather(&file, [], &[]));
+    let saved = dir
+        .filter(|_| file.exists())
+        .map(|_| config::gather(&file, [], &[]));
     let cluster_id = match saved.as_ref().and_then(|saved| saved.text("cluster.id")) {
         Some(id) => id,
         None => random_id().context("no random bytes")?,
     };
     let node = Node::new(converted, &cluster_id);
     config::resolve(&node.settings).map_err(usage)?;
-    if saved.as_ref().is_some_and(|saved| tree(saved) != tree(&node.settings)) {
-        let what =
-            format!("{} is there already and says something else: name another directory in --to", file.display());
+    if saved
+        .as_ref()
+        .is_some_and(|saved| tree(saved) != tree(&node.settings))
+    {
+        let what = format!(
+            "{} is there already and says something else: name another directory in --to",
+            file.display()
+        );
         return Err(usage(what));
     }
     let notes = node.notes(dir);
     let yaml = serde_saphyr::to_string(&tree(&node.settings)).with_context(unwritten(&file))?;
-    let comments: String = notes.iter().map(|note| format!("# {}\n", note.replace(char::is_control, " "))).collect();
+    let comments: String = notes
+        .iter()
+        .map(|note| format!("# {}\n", note.replace(char::is_control, " ")))
+        .collect();
     let text = format!("# Written by `consigner config from-web3signer`.\n{comments}{yaml}");
     if let Some(dir) = dir {
         node.make_files(dir, &text)?;
@@ -109,7 +132,9 @@ pub(super) fn main(args: &FromArgs) -> CommandResult {
         // Web3Signer's own files may be on another machine, or in a container.
         let checked = preflight::check(&config::gather(&file, [], &[]), &User::this_process());
         let problems = checked.err().into_iter().flat_map(|error| error.0);
-        problems.for_each(|problem| output::complain(&format!("before the node starts, mend this: {problem}")));
+        problems.for_each(|problem| {
+            output::complain(&format!("before the node starts, mend this: {problem}"))
+        });
     }
     Ok(Exit::Done)
 }
@@ -125,7 +150,14 @@ fn tree(settings: &Settings) -> Tree {
     let mut tree = Tree::map();
     for key in KEYS.iter().filter(|key| settings.is_set(key.path)) {
         let texts = settings.texts(key.path);
-        tree.set(key.path, if key.form.is_list() { Tree::list(texts) } else { Tree::text(texts.concat()) });
+        tree.set(
+            key.path,
+            if key.form.is_list() {
+                Tree::list(texts)
+            } else {
+                Tree::text(texts.concat())
+            },
+        );
     }
     tree
 }
@@ -135,9 +167,17 @@ fn loopback(port: u16) -> SocketAddr {
 }
 
 impl Node {
-    /// Adds the settings that Web3Signer lacks. Paths are relative to the file, so the directory can be moved.
-    fn new(Converted { mut settings, database }: Converted, cluster_id: &str) -> Self {
-        let take_over = database.map(|url| format!("{} --web3signer-db {url}", source_flags(&settings)));
+    /// Adds the settings that Web3Signer lacks. Paths are relative to the file, so the directory
+    /// can be moved.
+    fn new(
+        Converted {
+            mut settings,
+            database,
+        }: Converted,
+        cluster_id: &str,
+    ) -> Self {
+        let take_over =
+            database.map(|url| format!("{} --web3signer-db {url}", source_flags(&settings)));
         if take_over.is_some() {
             // A key source would sign from the first start on, while Web3Signer still does.
             settings.unset_all("keys.source.");
@@ -145,13 +185,28 @@ impl Node {
 
         let address = |key| settings.text(key).as_deref().and_then(values::listen);
         let listen = address("api.listen").unwrap_or(loopback(0));
-        let api = if listen.ip().is_unspecified() { loopback(listen.port()) } else { listen };
+        let api = if listen.ip().is_unspecified() {
+            loopback(listen.port())
+        } else {
+            listen
+        };
         let metrics = address("metrics.listen").map(|metrics| metrics.port());
         // Skips the two ports after the API's, where Web3Signer's metrics and ours are expected.
-        let first = listen.port().checked_add(3).filter(|port| (1024..65_000).contains(port)).unwrap_or(9003);
-        let mut free = (first..).filter(|port| Some(*port) != metrics).map(loopback);
+        let first = listen
+            .port()
+            .checked_add(3)
+            .filter(|port| (1024..65_000).contains(port))
+            .unwrap_or(9003);
+        let mut free = (first..)
+            .filter(|port| Some(*port) != metrics)
+            .map(loopback);
         let peer = free.next().unwrap_or(api);
-        let mut node = Self { settings, admin: api, api, take_over };
+        let mut node = Self {
+            settings,
+            admin: api,
+            api,
+            take_over,
+        };
         node.fill("node.id", "1");
         node.fill("node.name", NODE);
         node.fill("node.data-dir", DATA);
@@ -196,8 +251,14 @@ impl Node {
     }
 
     fn fill_certificate(&mut self, section: &str) {
-        self.fill(&format!("{section}.tls.cert"), &format!("{CERTS}/{NODE}.pem"));
-        self.fill(&format!("{section}.tls.key"), &format!("{CERTS}/{NODE}-key.pem"));
+        self.fill(
+            &format!("{section}.tls.cert"),
+            &format!("{CERTS}/{NODE}.pem"),
+        );
+        self.fill(
+            &format!("{section}.tls.key"),
+            &format!("{CERTS}/{NODE}-key.pem"),
+        );
     }
 
     fn has_keystore(&self) -> bool {
@@ -205,7 +266,9 @@ impl Node {
     }
 
     fn has_key_files(&self) -> bool {
-        ["keys.source.key-config-path", "keys.source.keystores-path"].iter().any(|key| self.settings.is_set(key))
+        ["keys.source.key-config-path", "keys.source.keystores-path"]
+            .iter()
+            .any(|key| self.settings.is_set(key))
     }
 
     /// Lists options without a counterpart, differences in behaviour, and the next steps.
@@ -214,7 +277,10 @@ impl Node {
         if self.settings.origin("network") == Origin::COMMAND_LINE {
             notes.push("no network is named, so it is mainnet, as in Web3Signer".to_owned());
         }
-        let network = self.settings.text("network").filter(|network| network.contains('/'));
+        let network = self
+            .settings
+            .text("network")
+            .filter(|network| network.contains('/'));
         if let Some(file) = network {
             let file = file.escape_debug();
             notes.push(format!(
@@ -231,7 +297,11 @@ impl Node {
                         keys.source.key-config-path";
             notes.push(note.to_owned());
         }
-        if self.settings.text("keymanager.enabled").is_some_and(|enabled| enabled == "true") {
+        if self
+            .settings
+            .text("keymanager.enabled")
+            .is_some_and(|enabled| enabled == "true")
+        {
             let note = "the key manager API takes only an administrator's certificate: for tools that speak plain HTTP, \
                         see `consigner connect --keymanager-listen`";
             notes.push(note.to_owned());
@@ -248,12 +318,17 @@ impl Node {
         let peer = self.settings.text("peer.listen").unwrap_or_default();
         let api = self.api;
         let clients = if self.settings.is_set("api.tls.known-clients") {
-            format!("point the validator clients at https://{api}, with the certificates that they have")
+            format!(
+                "point the validator clients at https://{api}, with the certificates that they have"
+            )
         } else if self.has_keystore() {
             let cert = path("certs/client.pem");
-            format!("point the validator clients at https://{api}; they must show a certificate, such as {cert}")
+            format!(
+                "point the validator clients at https://{api}; they must show a certificate, such as {cert}"
+            )
         } else {
-            let [ca, cert, key] = ["certs/ca.pem", "certs/client.pem", "certs/client-key.pem"].map(path);
+            let [ca, cert, key] =
+                ["certs/ca.pem", "certs/client.pem", "certs/client-key.pem"].map(path);
             format!(
                 "the API takes only TLS with a client certificate. For validator clients that speak plain HTTP, run \
                  `consigner connect --endpoint https://{api} --ca {ca} --cert {cert} --key {key}` beside them, with a \
@@ -262,7 +337,11 @@ impl Node {
         };
         let files = match made {
             Some(_) => {
-                format!("keep a copy of {}: without it the keys in {} do not open", path(MASTER_KEY), path(DATA))
+                format!(
+                    "keep a copy of {}: without it the keys in {} do not open",
+                    path(MASTER_KEY),
+                    path(DATA)
+                )
             }
             None => format!(
                 "run this command again with `--to DIR`: it writes {} and makes {MASTER_KEY} and {CERTS}/ beside it, \
@@ -283,7 +362,9 @@ impl Node {
                 vec![files, run, init, take_over]
             }
             None => {
-                let stop = "stop the validator clients, then every Web3Signer with these keys, for good".to_owned();
+                let stop =
+                    "stop the validator clients, then every Web3Signer with these keys, for good"
+                        .to_owned();
                 let history = format!(
                     "bring the history along: `consigner history import {profile} --from FILE` with the interchange \
                      file of whatever protected the keys"
@@ -299,12 +380,17 @@ impl Node {
         steps
     }
 
-    /// Creates the missing files, each atomically. The configuration comes last, so that it never exists without the
-    /// files that it names.
+    /// Creates the missing files, each atomically. The configuration comes last, so that it never
+    /// exists without the files that it names.
     fn make_files(&self, dir: &Path, text: &str) -> CommandResult<()> {
         let master_key = dir.join(MASTER_KEY);
-        if !master_key.exists() && std::fs::read_dir(dir.join(DATA)).is_ok_and(|mut files| files.next().is_some()) {
-            let what = format!("{} is not empty, and a new master key would not open it", dir.join(DATA).display());
+        if !master_key.exists()
+            && std::fs::read_dir(dir.join(DATA)).is_ok_and(|mut files| files.next().is_some())
+        {
+            let what = format!(
+                "{} is not empty, and a new master key would not open it",
+                dir.join(DATA).display()
+            );
             return Err(usage(format!("{what}: name another directory in --to")));
         }
         std::fs::create_dir_all(dir).with_context(unwritten(dir))?;
@@ -312,9 +398,15 @@ impl Node {
         if !certs.exists() {
             let making = dir.join(format!("{CERTS}.{}.tmp", std::process::id()));
             let mut hosts = self.settings.texts("api.host-allowlist");
-            hosts.retain(|host| !["*", "all", "none"].contains(&host.to_ascii_lowercase().as_str()));
+            hosts
+                .retain(|host| !["*", "all", "none"].contains(&host.to_ascii_lowercase().as_str()));
             hosts.push(self.api.ip().to_string());
-            let names = Names { authority: "Consigner CA", client: CLIENT, admin: ADMIN, hosts: &hosts };
+            let names = Names {
+                authority: "Consigner CA",
+                client: CLIENT,
+                admin: ADMIN,
+                hosts: &hosts,
+            };
             let made = CertificateDir::new(making.clone()).ensure_named(&names, [NODE].into_iter());
             made.with_context(unwritten(&certs))?;
             std::fs::rename(&making, &certs).with_context(unwritten(&certs))?;
@@ -323,16 +415,23 @@ impl Node {
             let making = dir.join(format!("{MASTER_KEY}.{}.tmp", std::process::id()));
             LocalSealer::create_key_file(&making).with_context(unwritten(&master_key))?;
             // A link never replaces a master key that has appeared meanwhile.
-            let placed = std::fs::hard_link(&making, &master_key).and(std::fs::remove_file(&making));
-            placed.and_then(|()| std::fs::File::open(dir)?.sync_all()).with_context(unwritten(&master_key))?;
+            let placed =
+                std::fs::hard_link(&making, &master_key).and(std::fs::remove_file(&making));
+            placed
+                .and_then(|()| std::fs::File::open(dir)?.sync_all())
+                .with_context(unwritten(&master_key))?;
         }
         let endpoint = self.admin;
         let profile = format!(
             "endpoint: https://{endpoint}\nca: {CERTS}/ca.pem\ncert: {CERTS}/{ADMIN}.pem\nkey: {CERTS}/{ADMIN}-key.pem\n"
         );
-        for (file, content) in [(dir.join(PROFILE), profile.as_str()), (dir.join(CONFIG), text)] {
+        for (file, content) in [
+            (dir.join(PROFILE), profile.as_str()),
+            (dir.join(CONFIG), text),
+        ] {
             if !file.exists() {
-                files::replace(&file, content.as_bytes(), files::PUBLIC).with_context(unwritten(&file))?;
+                files::replace(&file, content.as_bytes(), files::PUBLIC)
+                    .with_context(unwritten(&file))?;
             }
         }
         Ok(())

@@ -1,4 +1,5 @@
-//! `consigner health`: the health check of a container, which has neither a shell nor a client certificate.
+//! `consigner health`: the health check of a container, which has neither a shell nor a client
+//! certificate.
 
 use crate::exit::{CommandResult, Exit, failed};
 use crate::output;
@@ -45,12 +46,20 @@ pub async fn main(args: HealthArgs) -> CommandResult {
         (None, None) => DEFAULT_URL.to_owned(),
     };
     let listener = listener.trim_end_matches('/').trim_end_matches("/metrics");
-    let (path, state) = if args.live { ("upcheck", "live") } else { ("ready", "ready") };
+    let (path, state) = if args.live {
+        ("upcheck", "live")
+    } else {
+        ("ready", "ready")
+    };
     let url = format!("{listener}/{path}");
-    let answer = HttpsClient::plain(0)?.request(Method::GET, &url, &[], Bytes::new(), DEADLINE).await?;
+    let answer = HttpsClient::plain(0)?
+        .request(Method::GET, &url, &[], Bytes::new(), DEADLINE)
+        .await?;
     if answer.status != StatusCode::OK {
         let body: serde_json::Value = serde_json::from_slice(&answer.body).unwrap_or_default();
-        let reason = body["error"].as_str().map_or_else(|| format!("{url} answers {}", answer.status), str::to_owned);
+        let reason = body["error"]
+            .as_str()
+            .map_or_else(|| format!("{url} answers {}", answer.status), str::to_owned);
         return Err(failed(format!("not {state}: {reason}")));
     }
     output::line(state);
@@ -61,11 +70,18 @@ pub async fn main(args: HealthArgs) -> CommandResult {
 fn metrics_address(file: &Path) -> CommandResult<SocketAddr> {
     let loaded = config::load(file, config::environment(), &[]).map_err(failed)?;
     let metrics = loaded.config.metrics.ok_or_else(|| {
-        failed(format!("{}: metrics.enabled is false, but health is served on metrics.listen", file.display()))
+        failed(format!(
+            "{}: metrics.enabled is false, but health is served on metrics.listen",
+            file.display()
+        ))
     })?;
     let mut address = metrics.listen;
     if address.ip().is_unspecified() {
-        address.set_ip(if address.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() });
+        address.set_ip(if address.is_ipv4() {
+            Ipv4Addr::LOCALHOST.into()
+        } else {
+            Ipv6Addr::LOCALHOST.into()
+        });
     }
     Ok(address)
 }

@@ -109,25 +109,30 @@ pub enum Command {
 }
 
 impl Cli {
-    /// Parses the program's arguments. A Web3Signer command line is treated as `run`. Its options never reach `clap`,
-    /// which does not know their syntax and would quote their values in errors.
+    /// Parses the program's arguments. A Web3Signer command line is treated as `run`. Its options
+    /// never reach `clap`, which does not know their syntax and would quote their values in errors.
     fn read(mut words: Vec<OsString>) -> Result<Self, clap::Error> {
         if web3signer::begins_command_line(words.get(1..).unwrap_or_default()) {
             words.insert(1, "run".into());
         }
         let command = Self::command();
-        let Some(run) = command.find_subcommand("run").filter(|_| words.get(1).is_some_and(|word| word == "run"))
+        let Some(run) = command
+            .find_subcommand("run")
+            .filter(|_| words.get(1).is_some_and(|word| word == "run"))
         else {
             return Self::try_parse_from(words);
         };
         let is_ours = |name: &str| {
             let arg = run.get_arguments().find(|arg| arg.get_long() == Some(name));
-            arg.map(|arg| arg.get_action().takes_values()).or_else(|| matches!(name, "help" | "h").then_some(false))
+            arg.map(|arg| arg.get_action().takes_values())
+                .or_else(|| matches!(name, "help" | "h").then_some(false))
         };
         let (line, ours) = CommandLine::split(&words.split_off(2), is_ours);
         words.extend(ours);
         let needs_file = !line.replaces_config();
-        let command = command.mut_subcommand("run", |run| run.mut_arg("config", |arg| arg.required(needs_file)));
+        let command = command.mut_subcommand("run", |run| {
+            run.mut_arg("config", |arg| arg.required(needs_file))
+        });
         let mut cli = Self::from_arg_matches(&command.try_get_matches_from(words)?)?;
         if let Command::Run(args) = &mut cli.command {
             args.web3signer = line;

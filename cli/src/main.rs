@@ -22,14 +22,24 @@ fn main() {
     consigner_cli::main()
 }
 
-/// Callers without a certificate can use up the usual soft limit of 1,024, and a node that cannot open a file must stop.
+/// Callers without a certificate can use up the usual soft limit of 1,024, and a node that cannot
+/// open a file must stop.
 fn raise_open_file_limit() {
     let limit = getrlimit(Resource::Nofile);
     let wanted = match limit.maximum {
-        None if cfg!(target_os = "macos") => limit.current.map(|current| current.max(MACOS_OPEN_MAX)),
+        None if cfg!(target_os = "macos") => {
+            limit.current.map(|current| current.max(MACOS_OPEN_MAX))
+        }
         maximum => maximum,
     };
 
     // A sandbox may forbid the call; the limit then stays as it is.
-    setrlimit(Resource::Nofile, Rlimit { current: wanted, ..limit }).ok();
+    setrlimit(
+        Resource::Nofile,
+        Rlimit {
+            current: wanted,
+            ..limit
+        },
+    )
+    .ok();
 }

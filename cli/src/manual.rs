@@ -43,7 +43,12 @@ pub(crate) fn man(args: &ManArgs, program: Command) -> CommandResult {
     let mut program = program.disable_help_subcommand(true);
     program.build();
     let written = std::fs::create_dir_all(&args.to).and_then(|()| write_pages(&program, &args.to));
-    let pages = written.with_context(|| format!("--to {}: the pages cannot be written there", args.to.display()))?;
+    let pages = written.with_context(|| {
+        format!(
+            "--to {}: the pages cannot be written there",
+            args.to.display()
+        )
+    })?;
     output::line(&format!("{pages} pages are in {}", args.to.display()));
     Ok(Exit::Done)
 }
@@ -59,20 +64,32 @@ fn write_pages(command: &Command, dir: &Path) -> io::Result<usize> {
     let mut page = Vec::new();
     man.render(&mut page)?;
     // Flags and paths must not be hyphenated, and then no line can be justified.
-    let mut page = String::from_utf8_lossy(&page).replacen(".SH NAME", ".nh\n.ad l\n.SH NAME", 1).into_bytes();
-    if let Some(text) = command.get_after_long_help().or_else(|| command.get_after_help()) {
+    let mut page = String::from_utf8_lossy(&page)
+        .replacen(".SH NAME", ".nh\n.ad l\n.SH NAME", 1)
+        .into_bytes();
+    if let Some(text) = command
+        .get_after_long_help()
+        .or_else(|| command.get_after_help())
+    {
         examples(&text.to_string()).to_writer(&mut page)?;
     }
     std::fs::write(dir.join(man.get_filename()), page)?;
-    let below = command.get_subcommands().filter(|below| !below.is_hide_set());
-    Ok(1 + below.map(|below| write_pages(below, dir)).sum::<io::Result<usize>>()?)
+    let below = command
+        .get_subcommands()
+        .filter(|below| !below.is_hide_set());
+    Ok(1 + below
+        .map(|below| write_pages(below, dir))
+        .sum::<io::Result<usize>>()?)
 }
 
 /// Indented lines are commands and keep their form; the others are prose.
 fn examples(text: &str) -> Roff {
     let mut roff = Roff::new();
     roff.control("SH", ["EXAMPLES"]);
-    for line in text.lines().filter(|line| !matches!(*line, "Example:" | "Examples:")) {
+    for line in text
+        .lines()
+        .filter(|line| !matches!(*line, "Example:" | "Examples:"))
+    {
         if line.is_empty() {
             roff.control("PP", []);
         } else if line.starts_with(' ') {

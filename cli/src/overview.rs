@@ -12,9 +12,23 @@ const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█']
 /// Whether everything is signing, and if not, why and what to do.
 pub fn verdict(overview: &Overview) -> String {
     let verdict = &overview.verdict;
-    let mut lines = vec![format!("{}: {}. {}", verdict.level.name().to_uppercase(), verdict.headline, verdict.summary)];
-    for Finding { level, what, why, cure } in &overview.findings {
-        lines.extend([format!("  {}: {what}: {why}", level.name()), format!("    {cure}")]);
+    let mut lines = vec![format!(
+        "{}: {}. {}",
+        verdict.level.name().to_uppercase(),
+        verdict.headline,
+        verdict.summary
+    )];
+    for Finding {
+        level,
+        what,
+        why,
+        cure,
+    } in &overview.findings
+    {
+        lines.extend([
+            format!("  {}: {what}: {why}", level.name()),
+            format!("    {cure}"),
+        ]);
     }
     printable(&lines)
 }
@@ -23,66 +37,154 @@ pub fn verdict(overview: &Overview) -> String {
 pub fn facts(overview: &Overview) -> String {
     let row = |name: &str, pick: fn(&Counts) -> u64| {
         let total = pick(&overview.total(overview.minutes.len()));
-        vec![name.to_owned(), total.to_string(), sparkline(overview, pick)]
+        vec![
+            name.to_owned(),
+            total.to_string(),
+            sparkline(overview, pick),
+        ]
     };
-    let rows = [row("signed", |sum| sum.signed), row("refused", |sum| sum.refused), row("failed", |sum| sum.failed)];
-    let hour = output::table(&["LAST HOUR", "TOTAL", "BY MINUTE (. none, ? incomplete)"], &rows);
+    let rows = [
+        row("signed", |sum| sum.signed),
+        row("refused", |sum| sum.refused),
+        row("failed", |sum| sum.failed),
+    ];
+    let hour = output::table(
+        &["LAST HOUR", "TOTAL", "BY MINUTE (. none, ? incomplete)"],
+        &rows,
+    );
     let validators = &overview.validators;
     let mut lines = overview.missing.clone();
     lines.push(String::new());
     lines.push(format!(
         "validators: {} of {} attesting, {} stopped, {} with a record in the future, {} not yet",
-        validators.attesting, validators.total, validators.stopped, validators.ahead, validators.unused
+        validators.attesting,
+        validators.total,
+        validators.stopped,
+        validators.ahead,
+        validators.unused
     ));
     lines.extend(validators.idle.iter().take(ROWS_MAX).map(idle));
-    lines.extend([section("keys", &overview.keys), section("archive", &overview.archive)]);
+    lines.extend([
+        section("keys", &overview.keys),
+        section("archive", &overview.archive),
+    ]);
     lines.extend(overview.certificates.first().map(|first| {
-        format!("first certificate to end: {} ({}), {}", first.owner, first.what, format_ms(first.not_after_ms))
+        format!(
+            "first certificate to end: {} ({}), {}",
+            first.owner,
+            first.what,
+            format_ms(first.not_after_ms)
+        )
     }));
     let elections = overview.elections.iter().take(ROWS_MAX).map(|elected| {
-        format!("{} at {} (term {})", overview.name_of(elected.leader), format_ms(elected.time_ms), elected.term)
+        format!(
+            "{} at {} (term {})",
+            overview.name_of(elected.leader),
+            format_ms(elected.time_ms),
+            elected.term
+        )
     });
     let elections: Vec<String> = elections.collect();
     lines.push(format!(
         "last elections: {}",
-        if elections.is_empty() { "none".to_owned() } else { elections.join(", ") }
+        if elections.is_empty() {
+            "none".to_owned()
+        } else {
+            elections.join(", ")
+        }
     ));
-    lines.push(format!("last refusals:{}", if overview.refusals.is_empty() { " none" } else { "" }));
-    lines.extend(overview.refusals.iter().take(ROWS_MAX).map(|each| refusal(each, overview)));
+    lines.push(format!(
+        "last refusals:{}",
+        if overview.refusals.is_empty() {
+            " none"
+        } else {
+            ""
+        }
+    ));
+    lines.extend(
+        overview
+            .refusals
+            .iter()
+            .take(ROWS_MAX)
+            .map(|each| refusal(each, overview)),
+    );
     lines.extend(overview.withheld.clone());
     format!("{hour}\n{}", printable(&lines))
 }
 
 fn sparkline(overview: &Overview, pick: fn(&Counts) -> u64) -> String {
-    let peak = overview.minutes.iter().map(|minute| pick(&minute.counts)).max().unwrap_or(0);
-    let bars = overview.minutes.iter().map(|minute| match pick(&minute.counts) {
-        0 if minute.complete => '.',
-        0 => '?',
-        value => BARS[(value.saturating_mul(BARS.len() as u64).div_ceil(peak) - 1) as usize],
-    });
+    let peak = overview
+        .minutes
+        .iter()
+        .map(|minute| pick(&minute.counts))
+        .max()
+        .unwrap_or(0);
+    let bars = overview
+        .minutes
+        .iter()
+        .map(|minute| match pick(&minute.counts) {
+            0 if minute.complete => '.',
+            0 => '?',
+            value => BARS[(value.saturating_mul(BARS.len() as u64).div_ceil(peak) - 1) as usize],
+        });
     bars.collect()
 }
 
 fn idle(validator: &IdleValidator) -> String {
-    format!("  {} last epoch {}", validator.pubkey, cell(validator.last_epoch))
+    format!(
+        "  {} last epoch {}",
+        validator.pubkey,
+        cell(validator.last_epoch)
+    )
 }
 
 fn section(name: &str, section: &Section) -> String {
-    format!("{name}: {}. {}", section.summary, section.details.join(" ")).trim_end().to_owned()
+    format!("{name}: {}. {}", section.summary, section.details.join(" "))
+        .trim_end()
+        .to_owned()
 }
 
 fn refusal(refusal: &Refusal, overview: &Overview) -> String {
-    let times = if refusal.times > 1 { format!(" ({} times)", refusal.times) } else { String::new() };
-    let key = refusal.pubkey.map(|key| format!(" for {:.14}..", key.to_string())).unwrap_or_default();
-    let client = refusal.client.as_ref().map(|client| format!(" from {client}")).unwrap_or_default();
-    let reason = refusal.reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
+    let times = if refusal.times > 1 {
+        format!(" ({} times)", refusal.times)
+    } else {
+        String::new()
+    };
+    let key = refusal
+        .pubkey
+        .map(|key| format!(" for {:.14}..", key.to_string()))
+        .unwrap_or_default();
+    let client = refusal
+        .client
+        .as_ref()
+        .map(|client| format!(" from {client}"))
+        .unwrap_or_default();
+    let reason = refusal
+        .reason
+        .as_ref()
+        .map(|reason| format!(": {reason}"))
+        .unwrap_or_default();
     let node = overview.name_of(refusal.node);
-    format!("  {} {}{times}{key}{client} at {node}{reason}", format_ms(refusal.time_ms), refusal.cause)
+    format!(
+        "  {} {}{times}{key}{client} at {node}{reason}",
+        format_ms(refusal.time_ms),
+        refusal.cause
+    )
 }
 
-/// Joins lines. Names and reasons quote what callers sent, which must not steer the terminal or forge a line.
+/// Joins lines. Names and reasons quote what callers sent, which must not steer the terminal or
+/// forge a line.
 pub fn printable(lines: &[impl AsRef<str>]) -> String {
-    let visible =
-        |letter: char| if letter.is_control() { letter.escape_default().collect() } else { letter.to_string() };
-    lines.iter().map(|line| line.as_ref().chars().map(visible).collect::<String>()).collect::<Vec<_>>().join("\n")
+    let visible = |letter: char| {
+        if letter.is_control() {
+            letter.escape_default().collect()
+        } else {
+            letter.to_string()
+        }
+    };
+    lines
+        .iter()
+        .map(|line| line.as_ref().chars().map(visible).collect::<String>())
+        .collect::<Vec<_>>()
+        .join("\n")
 }

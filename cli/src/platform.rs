@@ -4,8 +4,8 @@ use crate::exit::{CommandResult, usage};
 
 /// Refuses a command that starts or measures nodes, unless this is Linux.
 ///
-/// Elsewhere a node could not keep debuggers away from its keys, sandbox its keyholder, or notice that its data
-/// directory is in memory and will lose the signing history.
+/// Elsewhere a node could not keep debuggers away from its keys, sandbox its keyholder, or notice
+/// that its data directory is in memory and will lose the signing history.
 pub(crate) fn require_linux(command: &str) -> CommandResult<()> {
     if cfg!(target_os = "linux") {
         return Ok(());

@@ -1,4 +1,5 @@
-//! One line that shows the progress of a long command: rewritten on a terminal, repeated every few seconds in a log.
+//! One line that shows the progress of a long command: rewritten on a terminal, repeated every few
+//! seconds in a log.
 
 use std::io::{IsTerminal as _, Write as _};
 use std::time::{Duration, Instant};
@@ -26,18 +27,36 @@ impl Progress {
     pub fn new(verb: &'static str, noun: &'static str, total: u64) -> Self {
         let now = Instant::now();
         let terminal = std::io::stderr().is_terminal();
-        Self { verb, noun, total, begun: now, shown: now, terminal, open_line: false }
+        Self {
+            verb,
+            noun,
+            total,
+            begun: now,
+            shown: now,
+            terminal,
+            open_line: false,
+        }
     }
 
     /// Shows the count, the rate and the time left, if an update is due.
     pub fn reached(&mut self, done: u64) {
-        let Self { verb, noun, total, begun, .. } = *self;
+        let Self {
+            verb,
+            noun,
+            total,
+            begun,
+            ..
+        } = *self;
         self.show(|| text(verb, noun, done, total, begun.elapsed()));
     }
 
     /// Shows the caller's text, if an update is due.
     pub fn show(&mut self, text: impl FnOnce() -> String) {
-        let every = if self.terminal { TERMINAL_EVERY } else { LOG_EVERY };
+        let every = if self.terminal {
+            TERMINAL_EVERY
+        } else {
+            LOG_EVERY
+        };
         if self.shown.elapsed() < every {
             return;
         }
@@ -69,7 +88,10 @@ impl Drop for Progress {
 }
 
 /// `imported 120 of 1000 keys, 3.2/s, 4 min 35 s left`.
-#[expect(clippy::cast_precision_loss, reason = "counts of keys are far below 2^52")]
+#[expect(
+    clippy::cast_precision_loss,
+    reason = "counts of keys are far below 2^52"
+)]
 fn text(verb: &str, noun: &str, done: u64, total: u64, elapsed: Duration) -> String {
     let head = format!("{verb} {done} of {total} {noun}");
     let seconds = elapsed.as_secs_f64();
@@ -78,7 +100,10 @@ fn text(verb: &str, noun: &str, done: u64, total: u64, elapsed: Duration) -> Str
     }
     let rate = done as f64 / seconds;
     let left = total.saturating_sub(done) as f64 / rate;
-    format!("{head}, {rate:.1}/s, {} left", human(Duration::from_secs_f64(left.min(1e9))))
+    format!(
+        "{head}, {rate:.1}/s, {} left",
+        human(Duration::from_secs_f64(left.min(1e9)))
+    )
 }
 
 /// `35 s`, `4 min 35 s`, `2 h 4 min`.
@@ -98,10 +123,17 @@ mod tests {
 
     #[test]
     fn rate_and_remaining_time_are_told() {
-        let told = |done, seconds| text("imported", "keys", done, 1000, Duration::from_secs(seconds));
+        let told =
+            |done, seconds| text("imported", "keys", done, 1000, Duration::from_secs(seconds));
         assert_eq!(told(0, 5), "imported 0 of 1000 keys");
-        assert_eq!(told(100, 50), "imported 100 of 1000 keys, 2.0/s, 7 min 30 s left");
-        assert_eq!(told(1000, 500), "imported 1000 of 1000 keys, 2.0/s, 0 s left");
+        assert_eq!(
+            told(100, 50),
+            "imported 100 of 1000 keys, 2.0/s, 7 min 30 s left"
+        );
+        assert_eq!(
+            told(1000, 500),
+            "imported 1000 of 1000 keys, 2.0/s, 0 s left"
+        );
         assert_eq!(human(Duration::from_secs(7_500)), "2 h 5 min");
     }
 }

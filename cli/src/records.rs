@@ -1,4 +1,5 @@
-//! Helpers of `consigner audit` and `consigner archive`: time flags, progress, and printing untrusted text.
+//! Helpers of `consigner audit` and `consigner archive`: time flags, progress, and printing
+//! untrusted text.
 
 use crate::output;
 use crate::progress::Progress;
@@ -29,16 +30,33 @@ pub(crate) fn print_json(text: serde_json::Result<String>) {
 
 /// Escapes the characters that could control a terminal or mislead a reader.
 pub(crate) fn escaped(text: &str) -> String {
-    text.chars().map(|c| if is_invisible(c) { c.escape_unicode().to_string() } else { c.to_string() }).collect()
+    text.chars()
+        .map(|c| {
+            if is_invisible(c) {
+                c.escape_unicode().to_string()
+            } else {
+                c.to_string()
+            }
+        })
+        .collect()
 }
 
 /// The same for JSON, as `\uXXXX`; the value stays the same.
 pub(crate) fn escaped_json(text: &str) -> String {
     let is_kept = |c: char| matches!(c, '\n' | '\r' | '\t') || !is_invisible(c);
-    text.chars().map(|c| if is_kept(c) { c.to_string() } else { format!("\\u{:04x}", u32::from(c)) }).collect()
+    text.chars()
+        .map(|c| {
+            if is_kept(c) {
+                c.to_string()
+            } else {
+                format!("\\u{:04x}", u32::from(c))
+            }
+        })
+        .collect()
 }
 
-/// Control characters, direction marks (UAX #9), line separators and zero-width characters. All are below U+10000.
+/// Control characters, direction marks (UAX #9), line separators and zero-width characters. All are
+/// below U+10000.
 fn is_invisible(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{061c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}')
@@ -49,7 +67,9 @@ fn is_invisible(c: char) -> bool {
 pub(crate) fn verify_progress(unit: &'static str, size: u64) -> impl FnMut(u64, u64) {
     let mut progress = None;
     move |done, total| {
-        progress.get_or_insert_with(|| Progress::new("verified", unit, total / size)).reached(done / size)
+        progress
+            .get_or_insert_with(|| Progress::new("verified", unit, total / size))
+            .reached(done / size)
     }
 }
 
@@ -80,14 +100,28 @@ mod tests {
         assert_eq!(time_or_age("2026-01-01"), Ok(1_767_225_600_000));
         assert_eq!(time_or_age("2025-12-31T23:00:00Z"), Ok(1_767_222_000_000));
         assert_eq!(time_or_age("99999999999d"), Ok(0));
-        for (text, age) in
-            [("90s", 90_000), ("15min", 900_000), ("15m", 900_000), ("2h", 7_200_000), ("7d", 604_800_000)]
-        {
+        for (text, age) in [
+            ("90s", 90_000),
+            ("15min", 900_000),
+            ("15m", 900_000),
+            ("2h", 7_200_000),
+            ("7d", 604_800_000),
+        ] {
             let before = time::now_ms();
             let parsed = time_or_age(text).unwrap();
-            assert!((before..=time::now_ms()).contains(&(parsed + age)), "{text}");
+            assert!(
+                (before..=time::now_ms()).contains(&(parsed + age)),
+                "{text}"
+            );
         }
-        for wrong in ["", "h", "2 w", "yesterday", "2026-01-32", "99999999999999999999d"] {
+        for wrong in [
+            "",
+            "h",
+            "2 w",
+            "yesterday",
+            "2026-01-32",
+            "99999999999999999999d",
+        ] {
             assert!(time_or_age(wrong).is_err(), "{wrong}");
         }
     }
@@ -95,7 +129,10 @@ mod tests {
     #[test]
     fn nothing_that_a_caller_wrote_steers_the_reader() {
         let evil = "a\u{1b}[31m\u{9b}2J\u{202e}b\u{2066}c\u{7f}é";
-        assert_eq!(escaped(evil), "a\\u{1b}[31m\\u{9b}2J\\u{202e}b\\u{2066}c\\u{7f}é");
+        assert_eq!(
+            escaped(evil),
+            "a\\u{1b}[31m\\u{9b}2J\\u{202e}b\\u{2066}c\\u{7f}é"
+        );
         let json = serde_json::to_string(evil).unwrap();
         let shown = escaped_json(&json);
         assert_eq!(shown, "\"a\\u001b[31m\\u009b2J\\u202eb\\u2066c\\u007fé\"");

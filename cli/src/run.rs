@@ -8,7 +8,9 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 use consigner_node::config::keys::{KEYS, Key};
 use consigner_node::config::web3signer::{self, CommandLine};
-use consigner_node::config::{self, ConfigError, FlagValue, Loaded, LogConfig, LogFormat, Settings};
+use consigner_node::config::{
+    self, ConfigError, FlagValue, Loaded, LogConfig, LogFormat, Settings,
+};
 use consigner_node::serve::{self, preflight};
 use consigner_node::user::User;
 use futures::FutureExt as _;
@@ -28,7 +30,8 @@ pub struct RunArgs {
     /// Stop when standard input ends; a supervisor holds the other end
     #[arg(long, hide = true)]
     stop_with_stdin: bool,
-    /// Continue after "state differs from the proposer's": declares this node's state correct up to that index
+    /// Continue after "state differs from the proposer's": declares this node's state correct up to
+    /// that index
     #[arg(long, value_name = "LOG_INDEX")]
     accept_digest: Option<u64>,
     #[command(flatten)]
@@ -47,9 +50,17 @@ struct Overrides {
 
 impl FromArgMatches for Overrides {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let given = |key: &'static Key| Some(FlagValue { key, text: matches.get_one::<String>(key.path)?.clone() });
+        let given = |key: &'static Key| {
+            Some(FlagValue {
+                key,
+                text: matches.get_one::<String>(key.path)?.clone(),
+            })
+        };
         let is_config_flag = matches.value_source("config") == Some(ValueSource::CommandLine);
-        Ok(Self { flags: KEYS.iter().filter_map(given).collect(), is_config_flag })
+        Ok(Self {
+            flags: KEYS.iter().filter_map(given).collect(),
+            is_config_flag,
+        })
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
@@ -65,7 +76,10 @@ impl Args for Overrides {
                 Some("") | None => format!("{} [{}]", key.help, key.variable()),
                 Some(default) => format!("{} [{}; default {default}]", key.help, key.variable()),
             };
-            let arg = Arg::new(key.path).long(key.flag()).value_name("VALUE").help(help);
+            let arg = Arg::new(key.path)
+                .long(key.flag())
+                .value_name("VALUE")
+                .help(help);
             arg.help_heading("Configuration (overrides file and environment)")
         }))
     }
@@ -90,27 +104,43 @@ const WEB3SIGNER: &str = "Web3Signer's command line is taken too, with or withou
 With `eth2`, its WEB3SIGNER_* variables and its --config-file fill in what the configuration leaves open. Options that are
 not listed here are taken with a note or refused with the reason (docs/getting-started/migration.md):";
 
-/// Loads a configuration, overridden by the environment, for commands that start no node. Its problems are usage errors.
+/// Loads a configuration, overridden by the environment, for commands that start no node. Its
+/// problems are usage errors.
 pub fn load(file: &Path) -> CommandResult<Loaded> {
     let mut loaded = config::load(file, config::environment(), &[]).map_err(usage)?;
-    loaded.remarks.extend(loaded.config.check_files(file).map_err(usage)?);
+    loaded
+        .remarks
+        .extend(loaded.config.check_files(file).map_err(usage)?);
     Ok(loaded)
 }
 
-/// Logs why the node does not start, in its log format. Supervisors give up on exit code 2, so that code is only for
-/// problems that cannot go away by themselves.
+/// Logs why the node does not start, in its log format. Supervisors give up on exit code 2, so that
+/// code is only for problems that cannot go away by themselves.
 fn refuse(settings: &Settings, error: &ConfigError) -> Exit {
     let problems = error.0.iter().map(ToString::to_string);
-    let is_json = settings.text("log.format").is_some_and(|format| format.eq_ignore_ascii_case("json"));
+    let is_json = settings
+        .text("log.format")
+        .is_some_and(|format| format.eq_ignore_ascii_case("json"));
     // Both formats go through the log's queue: a process that hangs in a write is never restarted.
-    let format = if is_json { LogFormat::Json } else { LogFormat::Text };
-    serve::logging::start(&LogConfig { level: "error".to_owned(), format });
+    let format = if is_json {
+        LogFormat::Json
+    } else {
+        LogFormat::Text
+    };
+    serve::logging::start(&LogConfig {
+        level: "error".to_owned(),
+        format,
+    });
     if is_json {
         problems.for_each(|error| tracing::error!(error, "the node cannot run"));
     } else {
         problems.for_each(|problem| output::complain(&problem));
     }
-    if error.is_transient() { Exit::Failed } else { Exit::Usage }
+    if error.is_transient() {
+        Exit::Failed
+    } else {
+        Exit::Usage
+    }
 }
 
 /// Runs the command.
@@ -120,8 +150,17 @@ pub fn main(args: &RunArgs) -> CommandResult {
     }
     let settings = {
         let environment: Vec<_> = config::environment().collect();
-        let Overrides { flags, is_config_flag } = &args.overrides;
-        web3signer::gather(args.config.as_deref(), *is_config_flag, &environment, flags, &args.web3signer)
+        let Overrides {
+            flags,
+            is_config_flag,
+        } = &args.overrides;
+        web3signer::gather(
+            args.config.as_deref(),
+            *is_config_flag,
+            &environment,
+            flags,
+            &args.web3signer,
+        )
     };
     let user = User::this_process();
     if args.dry_run {
@@ -130,11 +169,16 @@ pub fn main(args: &RunArgs) -> CommandResult {
 
     require_linux("run")?;
 
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .build()?;
     // Needed before any file is read; the preflight reports what is wrong with it.
     let early = config::resolve(&settings).ok().map(|loaded| loaded.config);
     // Installed first, because loaders set gauges. Without it nothing is recorded.
-    if early.as_ref().is_some_and(|config| config.metrics.is_some()) {
+    if early
+        .as_ref()
+        .is_some_and(|config| config.metrics.is_some())
+    {
         consigner_net::prometheus::recorder();
     }
     let watchdog = early.as_ref().map(serve::watch_start).transpose()?;
@@ -154,16 +198,26 @@ pub fn main(args: &RunArgs) -> CommandResult {
     }
     // These warnings concern slashing protection, so a quiet log level must not hide them.
     match prepared.config.log.level.as_str() {
-        "error" => settings.warnings.iter().for_each(|warning| tracing::error!("{warning}")),
-        "off" => settings.warnings.iter().for_each(|warning| output::complain(warning)),
+        "error" => settings
+            .warnings
+            .iter()
+            .for_each(|warning| tracing::error!("{warning}")),
+        "off" => settings
+            .warnings
+            .iter()
+            .for_each(|warning| output::complain(warning)),
         _ => {}
     }
     // Boxed for the same reason as other commands.
-    let ended = runtime.block_on(serve::until_stopped(prepared, VERSION, watchdog, args.stop_with_stdin).boxed_local());
+    let ended = runtime.block_on(
+        serve::until_stopped(prepared, VERSION, watchdog, args.stop_with_stdin).boxed_local(),
+    );
     // Blocking tasks (a read of stdin, a pool) must not delay the exit.
     runtime.shutdown_background();
     // Reported in the node's log format, not as a command's error.
-    let Err(error) = ended else { return Ok(Exit::Done) };
+    let Err(error) = ended else {
+        return Ok(Exit::Done);
+    };
     tracing::error!(%error, "the node cannot run");
     Ok(Exit::Failed)
 }

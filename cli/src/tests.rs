@@ -5,7 +5,8 @@ use clap::{CommandFactory as _, Parser as _};
 use consigner_testkit::process::in_clean_child;
 
 fn accepted(line: &str) -> Cli {
-    Cli::read(line.split_whitespace().map(Into::into).collect()).unwrap_or_else(|error| panic!("{line}: {error}"))
+    Cli::read(line.split_whitespace().map(Into::into).collect())
+        .unwrap_or_else(|error| panic!("{line}: {error}"))
 }
 
 #[test]
@@ -140,7 +141,11 @@ fn help_has_no_contradictions_and_shows_examples() {
     Cli::command().debug_assert();
     for name in ["dev", "cluster", "keys", "history", "policy", "bench"] {
         let mut command = Cli::command();
-        let help = command.find_subcommand_mut(name).unwrap().render_long_help().to_string();
+        let help = command
+            .find_subcommand_mut(name)
+            .unwrap()
+            .render_long_help()
+            .to_string();
         assert!(help.contains("Example"), "{name}");
     }
 }
@@ -148,12 +153,25 @@ fn help_has_no_contradictions_and_shows_examples() {
 #[test]
 fn every_command_names_a_validator_by_the_same_flag() {
     fn check(command: &clap::Command) {
-        let names_validator = |arg: &&clap::Arg| arg.get_value_names().is_some_and(|names| names == ["PUBKEY"]);
-        let flags: Vec<_> = command.get_arguments().filter(names_validator).map(clap::Arg::get_long).collect();
+        let names_validator = |arg: &&clap::Arg| {
+            arg.get_value_names()
+                .is_some_and(|names| names == ["PUBKEY"])
+        };
+        let flags: Vec<_> = command
+            .get_arguments()
+            .filter(names_validator)
+            .map(clap::Arg::get_long)
+            .collect();
 
         // These two say something about their keys, and select none.
-        let selects = flags.iter().any(|flag| !matches!(flag, Some("accept" | "deleted")));
-        assert!(!selects || flags.contains(&Some("pubkey")), "{}: {flags:?}", command.get_name());
+        let selects = flags
+            .iter()
+            .any(|flag| !matches!(flag, Some("accept" | "deleted")));
+        assert!(
+            !selects || flags.contains(&Some("pubkey")),
+            "{}: {flags:?}",
+            command.get_name()
+        );
         command.get_subcommands().for_each(check);
     }
     check(&Cli::command());
@@ -162,25 +180,42 @@ fn every_command_names_a_validator_by_the_same_flag() {
 #[test]
 fn flags_reach_the_configuration() {
     let cli = accepted("consigner run --config c --http-listen-port 1 --node-id 7");
-    let Command::Run(run) = cli.command else { panic!("not run") };
+    let Command::Run(run) = cli.command else {
+        panic!("not run")
+    };
     let flags = format!("{run:?}");
-    assert!(flags.contains("\"api.listen\", Port") && flags.contains("node.id"), "{flags}");
+    assert!(
+        flags.contains("\"api.listen\", Port") && flags.contains("node.id"),
+        "{flags}"
+    );
 }
 
 #[test]
 fn a_table_has_columns() {
-    let rows = [vec!["1".to_owned(), "long name".to_owned()], vec!["22".to_owned()]];
-    assert_eq!(output::table(&["ID", "NAME"], &rows), "ID  NAME\n1   long name\n22");
+    let rows = [
+        vec!["1".to_owned(), "long name".to_owned()],
+        vec!["22".to_owned()],
+    ];
+    assert_eq!(
+        output::table(&["ID", "NAME"], &rows),
+        "ID  NAME\n1   long name\n22"
+    );
 }
 
 #[test]
 fn every_command_that_does_something_shows_an_example() {
     fn look(command: &clap::Command, path: &str, bare: &mut Vec<String>) {
-        let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+        let help = command
+            .get_after_help()
+            .map(ToString::to_string)
+            .unwrap_or_default();
         if !command.has_subcommands() && !help.contains("Example") {
             bare.push(path.to_owned());
         }
-        for below in command.get_subcommands().filter(|below| below.get_name() != "help") {
+        for below in command
+            .get_subcommands()
+            .filter(|below| below.get_name() != "help")
+        {
             look(below, &format!("{path} {}", below.get_name()), bare);
         }
     }

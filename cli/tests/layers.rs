@@ -1,5 +1,11 @@
-//! Checks the crate layers with `cargo metadata`: imports point down, and each heavy dependency has one owner.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
+//! Checks the crate layers with `cargo metadata`: imports point down, and each heavy dependency has
+//! one owner.
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "tests"
+)]
 
 #[path = "layers/structure.rs"]
 mod structure;
@@ -21,12 +27,49 @@ const LAYERS: &[(&str, u8, &[&str])] = &[
     ("storage", 2, &["base", "rules"]),
     ("raft", 3, &["base", "safety", "rules", "net", "storage"]),
     ("api", 4, &["base", "rules", "net", "keys", "raft"]),
-    ("node", 5, &["base", "rules", "net", "keys", "keyholder", "storage", "raft", "api"]),
+    (
+        "node",
+        5,
+        &[
+            "base",
+            "rules",
+            "net",
+            "keys",
+            "keyholder",
+            "storage",
+            "raft",
+            "api",
+        ],
+    ),
     ("connect", 3, &["base", "rules", "net"]),
-    ("devnet", 6, &["base", "rules", "net", "keys", "storage", "api", "node"]),
-    ("cli", 7, &["base", "rules", "net", "keys", "keyholder", "storage", "raft", "api", "node", "connect", "devnet"]),
+    (
+        "devnet",
+        6,
+        &["base", "rules", "net", "keys", "storage", "api", "node"],
+    ),
+    (
+        "cli",
+        7,
+        &[
+            "base",
+            "rules",
+            "net",
+            "keys",
+            "keyholder",
+            "storage",
+            "raft",
+            "api",
+            "node",
+            "connect",
+            "devnet",
+        ],
+    ),
     // The oracle stands outside the cluster and reads only what it answers.
-    ("chaos-tests", 7, &["testkit", "base", "rules", "net", "keys"]),
+    (
+        "chaos-tests",
+        7,
+        &["testkit", "base", "rules", "net", "keys"],
+    ),
 ];
 
 /// Heavy dependency and the crates that may name it, in tests too.
@@ -58,11 +101,15 @@ const OWNERS: &[(&str, &[&str])] = &[
     ("hdrhistogram", &["devnet"]),
 ];
 
-/// Process-wide facilities, and the crate that installs each. Tests of other crates may use them to read logs and
-/// metrics.
-const ASSEMBLY: &[(&str, &str)] = &[("tracing-subscriber", "node"), ("metrics-exporter-prometheus", "net")];
+/// Process-wide facilities, and the crate that installs each. Tests of other crates may use them to
+/// read logs and metrics.
+const ASSEMBLY: &[(&str, &str)] = &[
+    ("tracing-subscriber", "node"),
+    ("metrics-exporter-prometheus", "net"),
+];
 
-/// The dependencies that `rules` and `safety` may have besides data types: no I/O, clock, randomness, logging or async.
+/// The dependencies that `rules` and `safety` may have besides data types: no I/O, clock,
+/// randomness, logging or async.
 const PURE: &[&str] = &[
     "consigner-safety",
     "hex",
@@ -80,11 +127,19 @@ const PURE: &[&str] = &[
 fn metadata() -> Metadata {
     let manifest = Path::new(env!("CARGO_MANIFEST_DIR")).join("../Cargo.toml");
     // Without the other packages: nothing is resolved, so nothing is downloaded.
-    MetadataCommand::new().manifest_path(manifest).no_deps().exec().expect("cargo metadata")
+    MetadataCommand::new()
+        .manifest_path(manifest)
+        .no_deps()
+        .exec()
+        .expect("cargo metadata")
 }
 
 fn crates(metadata: &Metadata) -> BTreeMap<String, &Package> {
-    metadata.packages.iter().map(|package| (folder(&package.name).to_owned(), package)).collect()
+    metadata
+        .packages
+        .iter()
+        .map(|package| (folder(&package.name).to_owned(), package))
+        .collect()
 }
 
 fn folder(package: &str) -> &str {
@@ -92,7 +147,10 @@ fn folder(package: &str) -> &str {
 }
 
 fn layer(name: &str) -> &'static (&'static str, u8, &'static [&'static str]) {
-    LAYERS.iter().find(|(known, ..)| *known == name).unwrap_or_else(|| panic!("{name} has no layer: add it to LAYERS"))
+    LAYERS
+        .iter()
+        .find(|(known, ..)| *known == name)
+        .unwrap_or_else(|| panic!("{name} has no layer: add it to LAYERS"))
 }
 
 #[test]
@@ -100,10 +158,17 @@ fn the_table_lists_every_crate_in_its_folder() {
     let metadata = metadata();
     let crates = crates(&metadata);
     let known: BTreeSet<&str> = LAYERS.iter().map(|(name, ..)| *name).collect();
-    assert_eq!(crates.keys().map(String::as_str).collect::<BTreeSet<_>>(), known);
+    assert_eq!(
+        crates.keys().map(String::as_str).collect::<BTreeSet<_>>(),
+        known
+    );
     for (name, package) in crates {
         assert!(package.name.starts_with("consigner-"), "{name}");
-        assert_eq!(package.manifest_path.parent().unwrap().file_name(), Some(name.as_str()), "folder = package");
+        assert_eq!(
+            package.manifest_path.parent().unwrap().file_name(),
+            Some(name.as_str()),
+            "folder = package"
+        );
     }
 }
 
@@ -112,13 +177,21 @@ fn no_edge_points_up_or_sideways() {
     let metadata = metadata();
     for (name, package) in crates(&metadata) {
         let (_, level, may) = layer(&name);
-        for dependency in package.dependencies.iter().filter(|dependency| dependency.path.is_some()) {
+        for dependency in package
+            .dependencies
+            .iter()
+            .filter(|dependency| dependency.path.is_some())
+        {
             let other = folder(&dependency.name);
             if other == "testkit" && dependency.kind == DependencyKind::Development {
                 continue;
             }
             assert!(may.contains(&other), "{name} must not import {other}");
-            assert!(layer(other).1 < *level, "{name} (level {level}) imports {other} of level {}", layer(other).1);
+            assert!(
+                layer(other).1 < *level,
+                "{name} (level {level}) imports {other} of level {}",
+                layer(other).1
+            );
         }
     }
 }
@@ -148,9 +221,16 @@ fn a_heavy_dependency_has_one_owner() {
     }
     for (heavy, owners) in OWNERS {
         let named = crates(&metadata).into_iter().any(|(name, package)| {
-            owners.contains(&name.as_str()) && package.dependencies.iter().any(|dependency| dependency.name == *heavy)
+            owners.contains(&name.as_str())
+                && package
+                    .dependencies
+                    .iter()
+                    .any(|dependency| dependency.name == *heavy)
         });
-        assert!(named, "{heavy} has no owner any more: remove it from the table");
+        assert!(
+            named,
+            "{heavy} has no owner any more: remove it from the table"
+        );
     }
 }
 
@@ -158,10 +238,22 @@ fn a_heavy_dependency_has_one_owner() {
 fn logging_and_the_exporter_belong_to_the_assembly() {
     let metadata = metadata();
     for (name, package) in crates(&metadata) {
-        let normal = package.dependencies.iter().filter(|dependency| dependency.kind == DependencyKind::Normal);
+        let normal = package
+            .dependencies
+            .iter()
+            .filter(|dependency| dependency.kind == DependencyKind::Normal);
         for dependency in normal {
-            let Some((_, owner)) = ASSEMBLY.iter().find(|(global, _)| *global == dependency.name) else { continue };
-            assert!(name == *owner || name == "chaos-tests", "{name} names {}", dependency.name);
+            let Some((_, owner)) = ASSEMBLY
+                .iter()
+                .find(|(global, _)| *global == dependency.name)
+            else {
+                continue;
+            };
+            assert!(
+                name == *owner || name == "chaos-tests",
+                "{name} names {}",
+                dependency.name
+            );
         }
     }
 }
@@ -171,9 +263,16 @@ fn rules_depend_on_nothing_that_acts() {
     let metadata = metadata();
     let crates = crates(&metadata);
     for name in ["rules", "safety"] {
-        let normal = crates[name].dependencies.iter().filter(|dependency| dependency.kind == DependencyKind::Normal);
+        let normal = crates[name]
+            .dependencies
+            .iter()
+            .filter(|dependency| dependency.kind == DependencyKind::Normal);
         for dependency in normal {
-            assert!(PURE.contains(&dependency.name.as_str()), "{name} names {}: is it pure?", dependency.name);
+            assert!(
+                PURE.contains(&dependency.name.as_str()),
+                "{name} names {}: is it pure?",
+                dependency.name
+            );
         }
     }
 }
@@ -185,11 +284,20 @@ fn unsafe_code_is_forbidden_but_in_keys_and_crypto() {
     assert!(workspace.contains("unsafe_code = \"forbid\""));
     for (name, ..) in LAYERS {
         let manifest = std::fs::read_to_string(root.join(name).join("Cargo.toml")).unwrap();
-        let lints = manifest.split("[lints").nth(1).unwrap_or_else(|| panic!("{name} has no [lints]"));
+        let lints = manifest
+            .split("[lints")
+            .nth(1)
+            .unwrap_or_else(|| panic!("{name} has no [lints]"));
         if ["crypto", "keys"].contains(name) {
-            assert!(lints.contains("unsafe_code = \"deny\""), "{name} denies unsafe code and names its exceptions");
+            assert!(
+                lints.contains("unsafe_code = \"deny\""),
+                "{name} denies unsafe code and names its exceptions"
+            );
         } else {
-            assert!(lints.starts_with("]\nworkspace = true"), "{name} must take the lints of the workspace");
+            assert!(
+                lints.starts_with("]\nworkspace = true"),
+                "{name} must take the lints of the workspace"
+            );
         }
     }
 }

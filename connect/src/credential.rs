@@ -21,7 +21,8 @@ pub struct CredentialFiles {
     pub identity: Option<(PathBuf, PathBuf)>,
     /// A bearer token.
     pub token: Option<PathBuf>,
-    /// Reads that file as a node reads its own, so that a bad token fails the start and not the first import.
+    /// Reads that file as a node reads its own, so that a bad token fails the start and not the
+    /// first import.
     pub read_token: fn(&Path) -> Result<Text>,
 }
 
@@ -36,20 +37,34 @@ pub(super) struct Credential {
 impl CredentialFiles {
     pub(super) fn paths(&self) -> Vec<PathBuf> {
         let (cert, key) = self.identity.clone().unzip();
-        [Some(self.ca.clone()), cert, key, self.token.clone()].into_iter().flatten().collect()
+        [Some(self.ca.clone()), cert, key, self.token.clone()]
+            .into_iter()
+            .flatten()
+            .collect()
     }
 
     pub(super) fn read(&self) -> Result<(Credential, Vec<Expiry>)> {
         let ca = self.ca.clone();
         let tls = match self.identity.clone() {
             Some((cert, key)) => {
-                LoadedClient::with_certificate(&ClientTls { cert, key, ca }, ALPN_API).context(UNUSABLE)?
+                LoadedClient::with_certificate(&ClientTls { cert, key, ca }, ALPN_API)
+                    .context(UNUSABLE)?
             }
             None => LoadedClient::anonymous(&ca).context(UNUSABLE)?,
         };
-        let bearer = self.token.as_deref().map(|path| bearer(&(self.read_token)(path)?)).transpose();
+        let bearer = self
+            .token
+            .as_deref()
+            .map(|path| bearer(&(self.read_token)(path)?))
+            .transpose();
         let bearer = bearer.context("--keymanager-token-file")?;
-        Ok((Credential { tls: tls.config, bearer }, tls.expiries))
+        Ok((
+            Credential {
+                tls: tls.config,
+                bearer,
+            },
+            tls.expiries,
+        ))
     }
 }
 

@@ -1,7 +1,7 @@
 //! Sends a client's request to the nodes and returns the first good response.
 //!
-//! [`Plan`] decides whom to ask and when; this file asks, classifies the answers and updates [`Nodes`]. Attempts that
-//! lose are dropped, which closes their connections.
+//! [`Plan`] decides whom to ask and when; this file asks, classifies the answers and updates
+//! [`Nodes`]. Attempts that lose are dropped, which closes their connections.
 
 use super::nodes::{Nodes, Server};
 use super::options::ConnectOptions;
@@ -25,11 +25,13 @@ use tokio::time::sleep_until;
 
 const BATCH_PATH: &str = "/api/v1/eth2/sign";
 
-/// Kept-alive connections per node: a large client's burst at the beginning of a slot, without a handshake for each.
+/// Kept-alive connections per node: a large client's burst at the beginning of a slot, without a
+/// handshake for each.
 const IDLE_PER_NODE_MAX: usize = 64;
 
-/// The most concurrent hedged attempts. A node that is slow under load must not get the same load twice; behind a
-/// frozen node the first ones wait for the election and the rest follow within milliseconds.
+/// The most concurrent hedged attempts. A node that is slow under load must not get the same load
+/// twice; behind a frozen node the first ones wait for the election and the rest follow within
+/// milliseconds.
 const HEDGES_AT_ONCE_MAX: usize = 64;
 
 /// Asks the nodes.
@@ -65,41 +67,88 @@ enum AttemptResult {
 
 impl Dispatcher {
     /// The handle follows the certificate files. After a reload, requests use new connections.
-    pub(super) fn new(nodes: Nodes, options: &ConnectOptions) -> Result<(Arc<Self>, TlsHandle), Error> {
-        let ConnectOptions { try_timeout, follow_any, may_be_admin, .. } = *options;
+    pub(super) fn new(
+        nodes: Nodes,
+        options: &ConnectOptions,
+    ) -> Result<(Arc<Self>, TlsHandle), Error> {
+        let ConnectOptions {
+            try_timeout,
+            follow_any,
+            may_be_admin,
+            ..
+        } = *options;
         let tls = options.tls.clone();
         let files = vec![tls.cert.clone(), tls.key.clone(), tls.ca.clone()];
         let (handle, http) = TlsHandle::follow(files, move || client(&tls))?;
 
         let hedges = Semaphore::new(HEDGES_AT_ONCE_MAX);
-        Ok((Arc::new(Self { nodes, http, try_timeout, follow_any, may_be_admin, hedges }), handle))
+        Ok((
+            Arc::new(Self {
+                nodes,
+                http,
+                try_timeout,
+                follow_any,
+                may_be_admin,
+                hedges,
+            }),
+            handle,
+        ))
     }
 
     /// Probes one node, which also keeps its connection warm.
-    pub(super) async fn probe(&self, node: usize, path: &str, deadline: Duration) -> Result<StatusCode, ClientError> {
+    pub(super) async fn probe(
+        &self,
+        node: usize,
+        path: &str,
+        deadline: Duration,
+    ) -> Result<StatusCode, ClientError> {
         let url = format!("{}{path}", self.nodes.url(node));
-        let response = self.http().request(Method::GET, &url, &[], Bytes::new(), deadline).await;
-        self.nodes
-            .note(node, response.as_ref().map_or(SeenInstance::Silent, |response| SeenInstance::of(&response.headers)));
+        let response = self
+            .http()
+            .request(Method::GET, &url, &[], Bytes::new(), deadline)
+            .await;
+        self.nodes.note(
+            node,
+            response.as_ref().map_or(SeenInstance::Silent, |response| {
+                SeenInstance::of(&response.headers)
+            }),
+        );
         Ok(response?.status)
     }
 
-    /// Asks until a node answers or `deadline` passes; then returns the last 5xx, or else why each node failed.
-    pub(super) async fn ask(&self, request: &Request, deadline: Instant) -> Result<Response, String> {
+    /// Asks until a node answers or `deadline` passes; then returns the last 5xx, or else why each
+    /// node failed.
+    pub(super) async fn ask(
+        &self,
+        request: &Request,
+        deadline: Instant,
+    ) -> Result<Response, String> {
         if !self.nodes.pin().settled(deadline).await {
             return Err("not every endpoint has been probed yet".to_owned());
         }
-        let mut dispatch =
-            Dispatch { all: self, request, deadline, extra: Vec::new(), not_now: None, reasons: BTreeMap::new() };
+        let mut dispatch = Dispatch {
+            all: self,
+            request,
+            deadline,
+            extra: Vec::new(),
+            not_now: None,
+            reasons: BTreeMap::new(),
+        };
         let order = self.nodes.order();
-        let mut plan = Plan::new(order, request.allowed.retry, self.try_timeout, Instant::now(), deadline);
+        let mut plan = Plan::new(
+            order,
+            request.allowed.retry,
+            self.try_timeout,
+            Instant::now(),
+            deadline,
+        );
         let mut tries = FuturesUnordered::new();
         loop {
             match plan.next(Instant::now()) {
                 NextStep::Try { node, hedge } => {
                     if hedge && self.nodes.len() == 1 {
-                        // Behind a balancer, every idle connection may lead to the silent machine. The result can be
-                        // ignored: a bad URL fails in the attempt itself.
+                        // Behind a balancer, every idle connection may lead to the silent machine.
+                        // The result can be ignored: a bad URL fails in the attempt itself.
                         drop(self.http().forget_idle(self.nodes.url(node)));
                     }
                     tries.push(self.attempt(node, dispatch.base(node), request, deadline, hedge))
@@ -130,7 +179,11 @@ impl Dispatcher {
         }
         let mut end = AttemptCounter("dropped");
         // The semaphore is never closed.
-        let _turn = if hedge { self.hedges.acquire().await.ok() } else { None };
+        let _turn = if hedge {
+            self.hedges.acquire().await.ok()
+        } else {
+            None
+        };
         if hedge {
             telemetry::hedge("begun");
         }
@@ -142,7 +195,11 @@ impl Dispatcher {
             headers.push((NOT_AS_ADMIN_HEADER, HeaderValue::from_static("1")));
         }
         let method = request.allowed.method.clone();
-        let tried = match self.http().request(method, &url, &headers, request.body.clone(), left).await {
+        let tried = match self
+            .http()
+            .request(method, &url, &headers, request.body.clone(), left)
+            .await
+        {
             Ok(response) => self.checked(node, response, &request.allowed.path),
             Err(error) => AttemptResult::Failed(one_line(&error)),
         };
@@ -155,12 +212,16 @@ impl Dispatcher {
         (node, hedge, tried)
     }
 
-    /// A signature from another cluster must never be passed on, even if the node changed clusters since its last
-    /// probe.
+    /// A signature from another cluster must never be passed on, even if the node changed clusters
+    /// since its last probe.
     fn checked(&self, node: usize, response: Response, path: &str) -> AttemptResult {
         let seen = SeenInstance::of(&response.headers);
         self.nodes.note(node, seen);
-        if self.nodes.pin().accepts(seen) { classify(response, path) } else { AttemptResult::Foreign }
+        if self.nodes.pin().accepts(seen) {
+            classify(response, path)
+        } else {
+            AttemptResult::Foreign
+        }
     }
 
     fn http(&self) -> HttpsClient {
@@ -182,7 +243,8 @@ struct Dispatch<'r> {
     all: &'r Dispatcher,
     request: &'r Request,
     deadline: Instant,
-    /// Redirect targets that are not among the endpoints; their positions follow those of the nodes.
+    /// Redirect targets that are not among the endpoints; their positions follow those of the
+    /// nodes.
     extra: Vec<Server>,
     /// The last 5xx, which is passed on if nothing better comes.
     not_now: Option<Response>,
@@ -192,15 +254,26 @@ struct Dispatch<'r> {
 
 impl Dispatch<'_> {
     /// Records the result of an attempt, and returns the response if it is final.
-    fn take(&mut self, plan: &mut Plan, node: usize, hedge: bool, tried: AttemptResult) -> Option<Response> {
+    fn take(
+        &mut self,
+        plan: &mut Plan,
+        node: usize,
+        hedge: bool,
+        tried: AttemptResult,
+    ) -> Option<Response> {
         let now = Instant::now();
         let nodes = &self.all.nodes;
         match tried {
             AttemptResult::Good(response) => {
-                plan.silent(now).filter(|silent| *silent != node).for_each(|silent| self.suspect(silent));
+                plan.silent(now)
+                    .filter(|silent| *silent != node)
+                    .for_each(|silent| self.suspect(silent));
                 nodes.mark(node, false);
                 if nodes.prefer(node) {
-                    tracing::info!(node = nodes.url(node), "now asked first: it answered for the cluster");
+                    tracing::info!(
+                        node = nodes.url(node),
+                        "now asked first: it answered for the cluster"
+                    );
                 }
                 if hedge {
                     telemetry::hedge("won");
@@ -214,17 +287,30 @@ impl Dispatch<'_> {
                     plan.failed(node, now);
                 }
                 if !followed {
-                    let why = if to.is_some() { "which does not answer" } else { "which is not an --endpoint" };
-                    self.reasons.insert(node, format!("{} redirects to {server}, {why}", self.base(node)));
+                    let why = if to.is_some() {
+                        "which does not answer"
+                    } else {
+                        "which is not an --endpoint"
+                    };
+                    self.reasons.insert(
+                        node,
+                        format!("{} redirects to {server}, {why}", self.base(node)),
+                    );
                 }
             }
             AttemptResult::NotNow(response) => {
-                self.reasons.insert(node, format!("{} answered {}", self.base(node), response.status));
+                self.reasons.insert(
+                    node,
+                    format!("{} answered {}", self.base(node), response.status),
+                );
                 self.not_now = Some(response);
                 plan.failed(node, now);
             }
             AttemptResult::Foreign => {
-                let reason = format!("the answers of {} do not name the cluster that is asked here", self.base(node));
+                let reason = format!(
+                    "the answers of {} do not name the cluster that is asked here",
+                    self.base(node)
+                );
                 self.reasons.insert(node, reason);
                 plan.failed(node, now);
             }
@@ -239,14 +325,21 @@ impl Dispatch<'_> {
 
     fn suspect(&self, node: usize) {
         if self.all.nodes.mark(node, true) {
-            tracing::warn!(node = self.all.nodes.url(node), "asked last for now: it did not answer");
+            tracing::warn!(
+                node = self.all.nodes.url(node),
+                "asked last for now: it did not answer"
+            );
         }
     }
 
     /// The position of a redirect's target, if it may be followed.
     fn position(&mut self, server: &Server) -> Option<usize> {
         let count = self.all.nodes.len();
-        let known = self.extra.iter().position(|known| known == server).map(|position| count + position);
+        let known = self
+            .extra
+            .iter()
+            .position(|known| known == server)
+            .map(|position| count + position);
         let known = self.all.nodes.find(server).or(known);
         if known.is_some() || !self.all.follow_any {
             return known;
@@ -269,13 +362,18 @@ impl Dispatch<'_> {
             if late {
                 self.suspect(node);
             }
-            self.reasons.insert(node, format!("{} did not answer in time", self.base(node)));
+            self.reasons
+                .insert(node, format!("{} did not answer in time", self.base(node)));
         }
         let reasons: Vec<String> = self.reasons.into_values().collect();
         let reasons = reasons.join("; ");
         match self.not_now {
             Some(response) => {
-                tracing::debug!(path = self.request.allowed.path, reasons, "the last answer of a node is passed on");
+                tracing::debug!(
+                    path = self.request.allowed.path,
+                    reasons,
+                    "the last answer of a node is passed on"
+                );
                 Ok(response)
             }
             None => Err(reasons),
@@ -283,19 +381,28 @@ impl Dispatch<'_> {
     }
 }
 
-/// A 4xx, above all 412, is the cluster's verdict on the request and must not be retried on another node.
+/// A 4xx, above all 412, is the cluster's verdict on the request and must not be retried on another
+/// node.
 fn classify(response: Response, path: &str) -> AttemptResult {
     let status = response.status;
-    // But a node of an earlier release only lacks this route. The others answer an unknown key inside the batch.
+    // But a node of an earlier release only lacks this route. The others answer an unknown key
+    // inside the batch.
     if status == StatusCode::NOT_FOUND && path.split('?').next() == Some(BATCH_PATH) {
         return AttemptResult::NotNow(response);
     }
     if status.is_success() || status.is_client_error() {
         return AttemptResult::Good(response);
     }
-    if matches!(status, StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT) {
+    if matches!(
+        status,
+        StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT
+    ) {
         return leader_in(&response, path).map_or_else(
-            || AttemptResult::Failed("a redirect to something else than the same path of another node".to_owned()),
+            || {
+                AttemptResult::Failed(
+                    "a redirect to something else than the same path of another node".to_owned(),
+                )
+            },
             AttemptResult::Elsewhere,
         );
     }
@@ -308,13 +415,25 @@ fn classify(response: Response, path: &str) -> AttemptResult {
 
 /// Nodes redirect to the same path of the leader; nothing else is followed with this certificate.
 fn leader_in(response: &Response, path: &str) -> Option<Server> {
-    let location: Uri = response.headers.get(LOCATION)?.to_str().ok()?.parse().ok()?;
-    let same = location.path_and_query().is_some_and(|asked| asked.as_str() == path);
+    let location: Uri = response
+        .headers
+        .get(LOCATION)?
+        .to_str()
+        .ok()?
+        .parse()
+        .ok()?;
+    let same = location
+        .path_and_query()
+        .is_some_and(|asked| asked.as_str() == path);
     Server::of(&location).filter(|_| same)
 }
 
 fn client(files: &ClientTls) -> Result<(HttpsClient, Vec<Expiry>), Error> {
-    let tls = LoadedClient::with_certificate(files, ALPN_API).context("cannot use the client certificate")?;
+    let tls = LoadedClient::with_certificate(files, ALPN_API)
+        .context("cannot use the client certificate")?;
     // `Plan` handles redirects, so the client follows none.
-    Ok((HttpsClient::new(tls.config, IDLE_PER_NODE_MAX), tls.expiries))
+    Ok((
+        HttpsClient::new(tls.config, IDLE_PER_NODE_MAX),
+        tls.expiries,
+    ))
 }

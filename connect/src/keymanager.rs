@@ -1,8 +1,9 @@
 //! Calls of the key manager API: each goes to one node, with the key manager's credential.
 //!
-//! A change is never sent twice: the second response would report a key as `duplicate` or `not_active`, and a late copy
-//! could undo the caller's next change. So a node is probed first, and the call follows on the same connection. It uses
-//! HTTP/2, where a node allows an import ten minutes and pings distinguish a slow node from a dead one.
+//! A change is never sent twice: the second response would report a key as `duplicate` or
+//! `not_active`, and a late copy could undo the caller's next change. So a node is probed first,
+//! and the call follows on the same connection. It uses HTTP/2, where a node allows an import ten
+//! minutes and pings distinguish a slow node from a dead one.
 
 use super::credential::{Credential, CredentialFiles};
 use super::dispatch::{Dispatcher, Request};
@@ -29,7 +30,8 @@ const PROBE_DEADLINE: Duration = Duration::from_secs(5);
 const ROUNDS: usize = 4;
 const ROUND_PAUSE: Duration = Duration::from_secs(1);
 
-/// The total time that a call waits for a node's rate limit: tools import key by key and stop at the first 429.
+/// The total time that a call waits for a node's rate limit: tools import key by key and stop at
+/// the first 429.
 const RATE_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// A list of 100,000 keys has 15 MB, their history twice that.
@@ -65,33 +67,53 @@ impl KeyManager {
     ) -> Result<(Arc<Self>, TlsHandle), Error> {
         let has_certificate = files.identity.is_some();
         let (handle, credential) = TlsHandle::follow(files.paths(), move || files.read())?;
-        Ok((Arc::new(Self { nodes, signing, has_certificate, credential }), handle))
+        Ok((
+            Arc::new(Self {
+                nodes,
+                signing,
+                has_certificate,
+                credential,
+            }),
+            handle,
+        ))
     }
 
     /// The answer of the first node that takes the call.
-    pub(super) async fn ask(&self, request: &Request, deadline: Instant) -> Result<Response, Unanswered> {
+    pub(super) async fn ask(
+        &self,
+        request: &Request,
+        deadline: Instant,
+    ) -> Result<Response, Unanswered> {
         if !self.signing.nodes.pin().settled(deadline).await {
-            return Err(Unanswered::NotTaken("not every endpoint has been probed yet".to_owned()));
+            return Err(Unanswered::NotTaken(
+                "not every endpoint has been probed yet".to_owned(),
+            ));
         }
         let credential = self.credential.borrow().clone();
         let mut reasons = BTreeMap::new();
         for round in 1..=ROUNDS {
             for node in self.nodes.order() {
                 let reason = match self.probe(node, &credential, round == ROUNDS).await {
-                    Ok(channel) => match self.call(&channel, request, &credential, deadline).await {
-                        Ok(answer) => {
-                            // After a 5xx the next call, which may be the caller's retry, goes to another node first.
-                            self.nodes.mark(node, answer.status.is_server_error());
-                            return Ok(answer);
+                    Ok(channel) => {
+                        match self.call(&channel, request, &credential, deadline).await {
+                            Ok(answer) => {
+                                // After a 5xx the next call, which may be the caller's retry, goes
+                                // to another node first.
+                                self.nodes.mark(node, answer.status.is_server_error());
+                                return Ok(answer);
+                            }
+                            Err(error)
+                                if error.is_unreachable()
+                                    || request.allowed.method == Method::GET =>
+                            {
+                                one_line(&error)
+                            }
+                            Err(error) => {
+                                self.nodes.mark(node, true);
+                                return Err(Unanswered::Lost(one_line(&error)));
+                            }
                         }
-                        Err(error) if error.is_unreachable() || request.allowed.method == Method::GET => {
-                            one_line(&error)
-                        }
-                        Err(error) => {
-                            self.nodes.mark(node, true);
-                            return Err(Unanswered::Lost(one_line(&error)));
-                        }
-                    },
+                    }
                     Err(reason) => reason,
                 };
                 self.nodes.mark(node, true);
@@ -102,26 +124,54 @@ impl KeyManager {
                 tokio::time::sleep(ROUND_PAUSE).await;
             }
         }
-        Err(Unanswered::NotTaken(reasons.into_values().collect::<Vec<_>>().join("; ")))
+        Err(Unanswered::NotTaken(
+            reasons.into_values().collect::<Vec<_>>().join("; "),
+        ))
     }
 
-    /// Connects to the node and checks that it belongs to our cluster. A node that cannot sign may still manage keys or
-    /// report why not, so it is used as the `last_resort`.
-    async fn probe(&self, node: usize, credential: &Credential, last_resort: bool) -> Result<PeerChannel, String> {
+    /// Connects to the node and checks that it belongs to our cluster. A node that cannot sign may
+    /// still manage keys or report why not, so it is used as the `last_resort`.
+    async fn probe(
+        &self,
+        node: usize,
+        credential: &Credential,
+        last_resort: bool,
+    ) -> Result<PeerChannel, String> {
         let addr = self.nodes.label(node);
-        let host = addr.rsplit_once(':').map_or("", |(host, _port)| host).trim_matches(['[', ']']).to_owned();
+        let host = addr
+            .rsplit_once(':')
+            .map_or("", |(host, _port)| host)
+            .trim_matches(['[', ']'])
+            .to_owned();
         let failed = |error: ChannelError| {
             let is_anonymous = matches!(error, ChannelError::Tls { .. }) && !self.has_certificate;
             let advice = " (without --keymanager-cert, --keymanager-endpoint must name a keymanager.listen that asks \
                           for no certificate)";
             one_line(&error) + if is_anonymous { advice } else { "" }
         };
-        let channel = PeerChannel::new(addr.clone(), host, credential.tls.clone()).map_err(failed)?;
+        let channel =
+            PeerChannel::new(addr.clone(), host, credential.tls.clone()).map_err(failed)?;
         // The key manager's own listener answers 404, which names the cluster all the same.
-        let ready = channel.send(Method::GET, "/ready", &[], Bytes::new(), PROBE_DEADLINE, ANSWER_BYTES_MAX).await;
+        let ready = channel
+            .send(
+                Method::GET,
+                "/ready",
+                &[],
+                Bytes::new(),
+                PROBE_DEADLINE,
+                ANSWER_BYTES_MAX,
+            )
+            .await;
         let (ready, _server) = ready.map_err(failed)?;
-        if !self.signing.nodes.pin().accepts(SeenInstance::of(ready.headers())) {
-            return Err(format!("the answers of {addr} do not name the cluster of --endpoint"));
+        if !self
+            .signing
+            .nodes
+            .pin()
+            .accepts(SeenInstance::of(ready.headers()))
+        {
+            return Err(format!(
+                "the answers of {addr} do not name the cluster of --endpoint"
+            ));
         }
         if ready.status().is_server_error() && !last_resort {
             return Err(format!("{addr} is not ready"));
@@ -136,19 +186,40 @@ impl KeyManager {
         credential: &Credential,
         deadline: Instant,
     ) -> Result<Response, ChannelError> {
-        let Request { allowed, headers, body } = request;
+        let Request {
+            allowed,
+            headers,
+            body,
+        } = request;
         let mut headers = headers.clone();
-        headers.extend(credential.bearer.clone().map(|bearer| (AUTHORIZATION, bearer)));
+        headers.extend(
+            credential
+                .bearer
+                .clone()
+                .map(|bearer| (AUTHORIZATION, bearer)),
+        );
         headers.extend(self.signing.nodes.pin().header());
         let mut waited = Duration::ZERO;
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             let method = allowed.method.clone();
-            let sent = channel.send(method, &allowed.path, &headers, body.clone(), left, ANSWER_BYTES_MAX);
+            let sent = channel.send(
+                method,
+                &allowed.path,
+                &headers,
+                body.clone(),
+                left,
+                ANSWER_BYTES_MAX,
+            );
             let (head, body) = sent.await?.0.into_parts();
-            let answer = Response { status: head.status, headers: head.headers, body };
+            let answer = Response {
+                status: head.status,
+                headers: head.headers,
+                body,
+            };
             // A node answers 429 before it reads the call, so retrying is safe.
-            let Some(wait) = rate_wait(&answer).filter(|wait| waited + *wait <= RATE_WAIT_MAX) else {
+            let Some(wait) = rate_wait(&answer).filter(|wait| waited + *wait <= RATE_WAIT_MAX)
+            else {
                 let node = channel.addr();
                 let status = answer.status.as_u16();
                 tracing::info!(method = %allowed.method, node, status, "a call of the key manager API was answered");
@@ -163,7 +234,10 @@ impl KeyManager {
 
 /// How long a 429 asks to wait; a second at least.
 fn rate_wait(answer: &Response) -> Option<Duration> {
-    let seconds = answer.headers.get(RETRY_AFTER).filter(|_| answer.status == StatusCode::TOO_MANY_REQUESTS)?;
+    let seconds = answer
+        .headers
+        .get(RETRY_AFTER)
+        .filter(|_| answer.status == StatusCode::TOO_MANY_REQUESTS)?;
     let seconds: u32 = seconds.to_str().ok()?.parse().ok()?;
     Some(Duration::from_secs(seconds.max(1).into()))
 }

@@ -17,9 +17,9 @@
 //! | `nodes`, `ping` | which nodes answer, and which one leads |
 //! | `pin` | keeps to one cluster |
 //!
-//! Retrying a signing request is safe: the cluster returns the same signature for a root that it has signed, and
-//! refuses a conflicting one. The sidecar holds no validator key and checks no message; only the cluster does slashing
-//! protection.
+//! Retrying a signing request is safe: the cluster returns the same signature for a root that it
+//! has signed, and refuses a conflicting one. The sidecar holds no validator key and checks no
+//! message; only the cluster does slashing protection.
 
 mod credential;
 mod dispatch;
@@ -80,28 +80,47 @@ impl Sidecar {
         options.check()?;
         let nodes = Nodes::new(&options.endpoints).map_err(bad_endpoint)?;
         let (dispatcher, signing_tls) = Dispatcher::new(nodes, &options)?;
-        let ConnectOptions { listen, hosts, deadline, .. } = options;
-        let managed_at = options.key_manager.as_ref().map(|manager| manager.listen.clone());
-        let key_manager = options.key_manager.map(|manager| key_manager(manager, &dispatcher)).transpose()?;
+        let ConnectOptions {
+            listen,
+            hosts,
+            deadline,
+            ..
+        } = options;
+        let managed_at = options
+            .key_manager
+            .as_ref()
+            .map(|manager| manager.listen.clone());
+        let key_manager = options
+            .key_manager
+            .map(|manager| key_manager(manager, &dispatcher))
+            .transpose()?;
         let (key_manager, key_manager_tls) = key_manager.unzip();
         let is_shared = managed_at.as_ref().is_some_and(|own| own.is_same(&listen));
 
         let mut handles = vec![("connect".to_owned(), signing_tls)];
         handles.extend(key_manager_tls.map(|handle| ("keymanager".to_owned(), handle)));
-        let tls_watcher = TlsWatcher::new(handles, |reload| telemetry::reloaded(reload.result.is_ok()));
+        let tls_watcher =
+            TlsWatcher::new(handles, |reload| telemetry::reloaded(reload.result.is_ok()));
 
         let metrics_side = match options.metrics {
             Some(addr) => Some(bind_tcp("metrics", addr, METRICS_CONNECTIONS_MAX, deadline).await?),
             None => None,
         };
         let longest = deadline.max(keymanager::DEADLINE);
-        let signing_side = Bound::new("connect", listen, if is_shared { longest } else { deadline }).await?;
+        let signing_side = Bound::new(
+            "connect",
+            listen,
+            if is_shared { longest } else { deadline },
+        )
+        .await?;
         let own_side = match managed_at {
             Some(own) if !is_shared => Some(Bound::new("keymanager", own, longest).await?),
             _ => None,
         };
         let listen = signing_side.listen();
-        let key_manager_listen = key_manager.as_ref().map(|_| own_side.as_ref().unwrap_or(&signing_side).listen());
+        let key_manager_listen = key_manager
+            .as_ref()
+            .map(|_| own_side.as_ref().unwrap_or(&signing_side).listen());
         let metrics = metrics_side.as_ref().map(|side| side.local_addr());
 
         if metrics.is_some() {
@@ -114,7 +133,11 @@ impl Sidecar {
             let service = service::new(dispatcher.clone(), signing, key_manager, hosts, deadline);
             listeners.spawn(side.serve(service, stop.clone()));
         };
-        serve(signing_side, true, key_manager.clone().filter(|_| is_shared));
+        serve(
+            signing_side,
+            true,
+            key_manager.clone().filter(|_| is_shared),
+        );
         if let Some(side) = own_side {
             serve(side, false, key_manager.clone());
         }
@@ -135,7 +158,16 @@ impl Sidecar {
         for node in 0..dispatcher.nodes.len() {
             loops.spawn(ping::keep_warm(dispatcher.clone(), node));
         }
-        Ok(Self { listen, key_manager_listen, metrics, dispatcher, tls_watcher, stop, listeners, _loops: loops })
+        Ok(Self {
+            listen,
+            key_manager_listen,
+            metrics,
+            dispatcher,
+            tls_watcher,
+            stop,
+            listeners,
+            _loops: loops,
+        })
     }
 
     /// The number of distinct endpoints.
@@ -143,10 +175,14 @@ impl Sidecar {
         self.dispatcher.nodes.len()
     }
 
-    /// Reloads the certificates and the token; a side with a bad file keeps its old ones. Requests in flight keep their
-    /// connections.
+    /// Reloads the certificates and the token; a side with a bad file keeps its old ones. Requests
+    /// in flight keep their connections.
     pub async fn reload(&self) -> Result<(), String> {
-        self.tls_watcher.reload_now().await.into_iter().try_for_each(|reload| reload.result)
+        self.tls_watcher
+            .reload_now()
+            .await
+            .into_iter()
+            .try_for_each(|reload| reload.result)
     }
 
     /// Stops listening and lets requests in flight finish within their deadline.
@@ -162,8 +198,12 @@ impl Sidecar {
     }
 }
 
-/// Serves until SIGTERM or SIGINT, then drains; reads certificates again on SIGHUP. Calls `announce` once it serves.
-pub async fn until_stopped(options: ConnectOptions, announce: impl FnOnce(&Sidecar)) -> Result<(), ConnectError> {
+/// Serves until SIGTERM or SIGINT, then drains; reads certificates again on SIGHUP. Calls
+/// `announce` once it serves.
+pub async fn until_stopped(
+    options: ConnectOptions,
+    announce: impl FnOnce(&Sidecar),
+) -> Result<(), ConnectError> {
     let catch = |kind| signal(kind).context("cannot catch signals");
     let mut terminate = catch(SignalKind::terminate())?;
     let mut interrupt = catch(SignalKind::interrupt())?;

@@ -49,7 +49,10 @@ impl fmt::Display for Listen {
 /// A bound listener without TLS.
 pub(crate) enum Bound {
     Tcp(Box<HttpListener>),
-    Unix { socket: unix::Socket, drain: Duration },
+    Unix {
+        socket: unix::Socket,
+        drain: Duration,
+    },
 }
 
 impl Bound {
@@ -57,11 +60,17 @@ impl Bound {
         match listen {
             Listen::Tcp(addr) => {
                 let connections_max = ListenerLimits::default().connections_max;
-                Ok(Self::Tcp(Box::new(bind_tcp(name, addr, connections_max, deadline).await?)))
+                Ok(Self::Tcp(Box::new(
+                    bind_tcp(name, addr, connections_max, deadline).await?,
+                )))
             }
             Listen::Unix(ref path) => {
-                let socket = unix::Socket::bind(path).with_context(|| format!("cannot listen on {listen}"))?;
-                Ok(Self::Unix { socket, drain: deadline + DRAIN_MARGIN })
+                let socket = unix::Socket::bind(path)
+                    .with_context(|| format!("cannot listen on {listen}"))?;
+                Ok(Self::Unix {
+                    socket,
+                    drain: deadline + DRAIN_MARGIN,
+                })
             }
         }
     }
@@ -91,6 +100,17 @@ pub(crate) async fn bind_tcp(
     let usual = ListenerLimits::default();
     let drain_timeout = deadline + DRAIN_MARGIN;
     let stall_timeout = usual.stall_timeout.max(drain_timeout);
-    let limits = ListenerLimits { connections_max, drain_timeout, stall_timeout, ..usual };
-    Ok(HttpListener::bind(ListenerOptions { name: name.to_owned(), addr, tls: None, limits }).await?)
+    let limits = ListenerLimits {
+        connections_max,
+        drain_timeout,
+        stall_timeout,
+        ..usual
+    };
+    Ok(HttpListener::bind(ListenerOptions {
+        name: name.to_owned(),
+        addr,
+        tls: None,
+        limits,
+    })
+    .await?)
 }

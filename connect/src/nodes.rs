@@ -1,7 +1,7 @@
 //! The configured nodes: which one to ask first, and which ones seem to be down.
 //!
-//! A node that is marked down is asked last but never left out, so a wrong mark costs a hop and no duty. Only
-//! [`InstancePin`] excludes nodes.
+//! A node that is marked down is asked last but never left out, so a wrong mark costs a hop and no
+//! duty. Only [`InstancePin`] excludes nodes.
 
 use super::pin::{ForeignEndpoint, InstancePin, SeenInstance};
 use http::Uri;
@@ -32,9 +32,16 @@ pub(crate) struct Server(String, u16);
 impl Server {
     /// The server of an `https://` URL.
     pub(crate) fn of(uri: &Uri) -> Option<Self> {
-        let authority = uri.authority().filter(|_| uri.scheme_str() == Some("https"))?;
+        let authority = uri
+            .authority()
+            .filter(|_| uri.scheme_str() == Some("https"))?;
         let plain = !authority.host().is_empty() && !authority.as_str().contains('@');
-        plain.then(|| Self(authority.host().to_ascii_lowercase(), authority.port_u16().unwrap_or(HTTPS_PORT)))
+        plain.then(|| {
+            Self(
+                authority.host().to_ascii_lowercase(),
+                authority.port_u16().unwrap_or(HTTPS_PORT),
+            )
+        })
     }
 }
 
@@ -45,22 +52,37 @@ impl std::fmt::Display for Server {
 }
 
 impl Nodes {
-    /// Each URL is `https://HOST[:PORT]`; a server named twice counts once. `Err` holds the invalid URL.
+    /// Each URL is `https://HOST[:PORT]`; a server named twice counts once. `Err` holds the invalid
+    /// URL.
     pub(crate) fn new(urls: &[String]) -> Result<Self, String> {
         if urls.is_empty() {
             return Err(String::new());
         }
         let mut all: Vec<Node> = Vec::with_capacity(urls.len());
         for url in urls {
-            let uri: Option<Uri> = url.parse().ok().filter(|uri: &Uri| uri.path() == "/" && uri.query().is_none());
-            let server = uri.as_ref().and_then(Server::of).ok_or_else(|| url.clone())?;
+            let uri: Option<Uri> = url
+                .parse()
+                .ok()
+                .filter(|uri: &Uri| uri.path() == "/" && uri.query().is_none());
+            let server = uri
+                .as_ref()
+                .and_then(Server::of)
+                .ok_or_else(|| url.clone())?;
             if !all.iter().any(|node| node.server == server) {
                 let url = url.trim_end_matches('/').to_owned();
-                all.push(Node { url, server, down: AtomicBool::new(false) });
+                all.push(Node {
+                    url,
+                    server,
+                    down: AtomicBool::new(false),
+                });
             }
         }
         let pin = InstancePin::new(all.len());
-        Ok(Self { all, preferred: AtomicUsize::new(0), pin })
+        Ok(Self {
+            all,
+            preferred: AtomicUsize::new(0),
+            pin,
+        })
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -73,7 +95,13 @@ impl Nodes {
 
     /// Records which instance a node named, and logs once if it is a foreign one.
     pub(crate) fn note(&self, node: usize, seen: SeenInstance) {
-        for ForeignEndpoint { node, instance, other, pinned } in self.pin.note(node, seen) {
+        for ForeignEndpoint {
+            node,
+            instance,
+            other,
+            pinned,
+        } in self.pin.note(node, seen)
+        {
             let node = self.url(node);
             let is_alone = other.is_none();
             let other = other.map_or("none of the endpoints", |other| self.url(other));
@@ -103,7 +131,10 @@ impl Nodes {
 
     /// `HOST:PORT`, for metrics.
     pub(crate) fn label(&self, node: usize) -> String {
-        self.all.get(node).map(|node| node.server.to_string()).unwrap_or_default()
+        self.all
+            .get(node)
+            .map(|node| node.server.to_string())
+            .unwrap_or_default()
     }
 
     /// The node at this server.
@@ -116,7 +147,8 @@ impl Nodes {
         self.preferred.load(Ordering::Relaxed)
     }
 
-    /// The order in which to ask: the preferred node, then those after it, with nodes that are down last.
+    /// The order in which to ask: the preferred node, then those after it, with nodes that are down
+    /// last.
     pub(crate) fn order(&self) -> Vec<usize> {
         let count = self.all.len();
         let first = self.preferred();
@@ -131,18 +163,26 @@ impl Nodes {
     }
 
     pub(crate) fn is_down(&self, node: usize) -> bool {
-        self.all.get(node).is_some_and(|node| node.down.load(Ordering::Relaxed))
+        self.all
+            .get(node)
+            .is_some_and(|node| node.down.load(Ordering::Relaxed))
     }
 
     /// The sidecar's readiness.
     pub(crate) fn check_any_up(&self) -> Result<(), String> {
         let is_usable = |node| !self.is_down(node) && !self.pin().is_foreign(node);
-        if (0..self.len()).any(is_usable) { Ok(()) } else { Err("no node of the cluster answers".to_owned()) }
+        if (0..self.len()).any(is_usable) {
+            Ok(())
+        } else {
+            Err("no node of the cluster answers".to_owned())
+        }
     }
 
     /// Notes whether a node answers. Returns whether that is a change.
     pub(crate) fn mark(&self, node: usize, down: bool) -> bool {
-        self.all.get(node).is_some_and(|node| node.down.swap(down, Ordering::Relaxed) != down)
+        self.all
+            .get(node)
+            .is_some_and(|node| node.down.swap(down, Ordering::Relaxed) != down)
     }
 }
 
@@ -163,7 +203,11 @@ mod tests {
         assert!(nodes.mark(1, true) && !nodes.mark(1, true));
         assert_eq!(nodes.order(), [2, 0, 1]);
         assert!(nodes.mark(2, true) && nodes.mark(0, true));
-        assert_eq!(nodes.order(), [1, 2, 0], "with nobody left everybody is asked");
+        assert_eq!(
+            nodes.order(),
+            [1, 2, 0],
+            "with nobody left everybody is asked"
+        );
         assert!(nodes.mark(1, false));
         assert!(!nodes.prefer(7), "who is not one of us is not preferred");
         assert_eq!(nodes.order(), [1, 2, 0]);
@@ -180,7 +224,12 @@ mod tests {
 
     #[test]
     fn one_server_in_two_spellings_is_one_node() {
-        let nodes = nodes(&["https://Signer.example/", "https://signer.example:443", "https://[::1]:9000"]).unwrap();
+        let nodes = nodes(&[
+            "https://Signer.example/",
+            "https://signer.example:443",
+            "https://[::1]:9000",
+        ])
+        .unwrap();
         assert_eq!((nodes.len(), nodes.url(0)), (2, "https://Signer.example"));
         let server = Server::of(&"https://SIGNER.example:443/api".parse().unwrap()).unwrap();
         assert_eq!(nodes.find(&server), Some(0));
@@ -189,7 +238,14 @@ mod tests {
 
     #[test]
     fn what_is_no_base_url_is_named() {
-        for url in ["http://a:1", "https://a:1/base", "https://u:p@a:1", "a:1", "", "https://a:1/?q"] {
+        for url in [
+            "http://a:1",
+            "https://a:1/base",
+            "https://u:p@a:1",
+            "a:1",
+            "",
+            "https://a:1/?q",
+        ] {
             assert_eq!(nodes(&["https://ok:1", url]).unwrap_err(), url);
         }
     }

@@ -30,8 +30,8 @@ pub struct ConnectOptions {
     pub may_be_admin: bool,
     /// From the head of a request to its answer. Nimbus gives up after 3 s in all.
     pub deadline: Duration,
-    /// After this much silence another node is asked too. A signature takes milliseconds, so a silent node is frozen, cut
-    /// off, or waiting for an election.
+    /// After this much silence another node is asked too. A signature takes milliseconds, so a
+    /// silent node is frozen, cut off, or waiting for an election.
     pub try_timeout: Duration,
     /// Follow redirects to nodes that are not among the endpoints.
     pub follow_any: bool,
@@ -76,7 +76,9 @@ impl ConnectOptions {
             self.check_private(&key_manager.listen, "imports and deletes keys")?;
         }
         if self.try_timeout >= self.deadline {
-            return Err(ConnectError::Usage("--try-timeout must be shorter than --deadline".to_owned()));
+            return Err(ConnectError::Usage(
+                "--try-timeout must be shorter than --deadline".to_owned(),
+            ));
         }
         Ok(())
     }

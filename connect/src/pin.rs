@@ -1,9 +1,10 @@
-//! Pins the sidecar to one cluster instance: several clusters may hold the same keys by mistake, and each would sign.
+//! Pins the sidecar to one cluster instance: several clusters may hold the same keys by mistake,
+//! and each would sign.
 //!
-//! No request is sent until every endpoint has been probed once. The instance that most endpoints name is then pinned
-//! for the life of the process, provided that at least half of all endpoints name it: the silent ones may be another
-//! cluster that another sidecar uses. A tie pins nothing. A cluster without an instance id is served until an instance
-//! reaches that threshold.
+//! No request is sent until every endpoint has been probed once. The instance that most endpoints
+//! name is then pinned for the life of the process, provided that at least half of all endpoints
+//! name it: the silent ones may be another cluster that another sidecar uses. A tie pins nothing. A
+//! cluster without an instance id is served until an instance reaches that threshold.
 
 use consigner_net::wire::INSTANCE_HEADER;
 use consigner_rules::primitives::InstanceId;
@@ -30,7 +31,9 @@ pub(crate) enum SeenInstance {
 impl SeenInstance {
     /// Reads the instance from the headers of a response.
     pub(crate) fn of(headers: &HeaderMap) -> Self {
-        let named = headers.get(INSTANCE_HEADER).and_then(|named| named.to_str().ok()?.parse().ok());
+        let named = headers
+            .get(INSTANCE_HEADER)
+            .and_then(|named| named.to_str().ok()?.parse().ok());
         named.map_or(Self::Unnamed, Self::Instance)
     }
 }
@@ -61,14 +64,23 @@ pub(crate) struct ForeignEndpoint {
 
 impl InstancePin {
     pub(crate) fn new(nodes: usize) -> Self {
-        let known = PinState { pinned: None, seen: vec![SeenInstance::Pending; nodes] };
-        Self { known: Mutex::new(known), settled: watch::Sender::new(nodes == 0), newly_pinned: Notify::new() }
+        let known = PinState {
+            pinned: None,
+            seen: vec![SeenInstance::Pending; nodes],
+        };
+        Self {
+            known: Mutex::new(known),
+            settled: watch::Sender::new(nodes == 0),
+            newly_pinned: Notify::new(),
+        }
     }
 
     /// Records the instance that a node named. Returns the endpoints newly found to be foreign.
     pub(crate) fn note(&self, node: usize, seen: SeenInstance) -> Vec<ForeignEndpoint> {
         let mut known = self.lock();
-        let Some(before) = known.seen.get_mut(node) else { return Vec::new() };
+        let Some(before) = known.seen.get_mut(node) else {
+            return Vec::new();
+        };
         // A node that is down for a while keeps its instance.
         if *before == seen || (seen == SeenInstance::Silent && *before != SeenInstance::Pending) {
             return Vec::new();
@@ -86,14 +98,21 @@ impl InstancePin {
         }
 
         let first = !self.settled.send_replace(true);
-        let news = if first { 0..known.seen.len() } else { node..node + 1 };
-        news.filter_map(|node| known.foreign_endpoint(node)).collect()
+        let news = if first {
+            0..known.seen.len()
+        } else {
+            node..node + 1
+        };
+        news.filter_map(|node| known.foreign_endpoint(node))
+            .collect()
     }
 
     /// Waits until every endpoint has been probed; `false` if the deadline comes first.
     pub(crate) async fn settled(&self, deadline: Instant) -> bool {
         let mut settled = self.settled.subscribe();
-        timeout_at(deadline.into(), settled.wait_for(|settled| *settled)).await.is_ok_and(|settled| settled.is_ok())
+        timeout_at(deadline.into(), settled.wait_for(|settled| *settled))
+            .await
+            .is_ok_and(|settled| settled.is_ok())
     }
 
     /// Completes if an instance is pinned after this call.
@@ -101,9 +120,13 @@ impl InstancePin {
         self.newly_pinned.notified()
     }
 
-    /// The header that names the pinned instance in a request. A node of another instance refuses before it signs.
+    /// The header that names the pinned instance in a request. A node of another instance refuses
+    /// before it signs.
     pub(crate) fn header(&self) -> Option<(HeaderName, HeaderValue)> {
-        Some((INSTANCE_HEADER, self.lock().pinned?.to_string().parse().ok()?))
+        Some((
+            INSTANCE_HEADER,
+            self.lock().pinned?.to_string().parse().ok()?,
+        ))
     }
 
     /// Whether a response from this instance may be passed on.
@@ -111,8 +134,8 @@ impl InstancePin {
         self.lock().accepts(seen)
     }
 
-    /// Whether a node must not be asked. One that never responded may be asked once an instance is pinned: it either
-    /// refuses, or its response names its instance.
+    /// Whether a node must not be asked. One that never responded may be asked once an instance is
+    /// pinned: it either refuses, or its response names its instance.
     pub(crate) fn is_foreign(&self, node: usize) -> bool {
         let known = self.lock();
         if known.seen.contains(&SeenInstance::Pending) {
@@ -121,7 +144,9 @@ impl InstancePin {
         match known.seen.get(node).copied() {
             None | Some(SeenInstance::Pending) => false,
             Some(SeenInstance::Silent) => known.pinned.is_none() && known.named().next().is_some(),
-            Some(seen @ (SeenInstance::Unnamed | SeenInstance::Instance(_))) => !known.accepts(seen),
+            Some(seen @ (SeenInstance::Unnamed | SeenInstance::Instance(_))) => {
+                !known.accepts(seen)
+            }
         }
     }
 
@@ -140,30 +165,52 @@ impl PinState {
 
     /// A single endpoint that names an instance does not outweigh a majority without one.
     fn serves_unnamed(&self) -> bool {
-        let unnamed = self.seen.iter().filter(|seen| **seen == SeenInstance::Unnamed).count();
+        let unnamed = self
+            .seen
+            .iter()
+            .filter(|seen| **seen == SeenInstance::Unnamed)
+            .count();
         self.pinned.is_none() && (unnamed * 2 > self.seen.len() || self.named().next().is_none())
     }
 
     fn named(&self) -> impl Iterator<Item = (usize, InstanceId)> {
-        self.seen.iter().enumerate().filter_map(|(node, seen)| match seen {
-            SeenInstance::Instance(instance) => Some((node, *instance)),
-            SeenInstance::Pending | SeenInstance::Silent | SeenInstance::Unnamed => None,
-        })
+        self.seen
+            .iter()
+            .enumerate()
+            .filter_map(|(node, seen)| match seen {
+                SeenInstance::Instance(instance) => Some((node, *instance)),
+                SeenInstance::Pending | SeenInstance::Silent | SeenInstance::Unnamed => None,
+            })
     }
 
-    /// Deterministic, so that sidecars that see the same endpoints choose the same instance at every start.
+    /// Deterministic, so that sidecars that see the same endpoints choose the same instance at
+    /// every start.
     fn most_named(&self) -> Option<InstanceId> {
         let mut counts = BTreeMap::<InstanceId, usize>::new();
-        self.named().for_each(|(_, instance)| *counts.entry(instance).or_default() += 1);
-        let most = counts.values().copied().max().filter(|most| most * 2 >= self.seen.len())?;
-        let mut first = counts.into_iter().filter(|(_, count)| *count == most).map(|(instance, _)| instance);
+        self.named()
+            .for_each(|(_, instance)| *counts.entry(instance).or_default() += 1);
+        let most = counts
+            .values()
+            .copied()
+            .max()
+            .filter(|most| most * 2 >= self.seen.len())?;
+        let mut first = counts
+            .into_iter()
+            .filter(|(_, count)| *count == most)
+            .map(|(instance, _)| instance);
         first.next().filter(|_| first.next().is_none())
     }
 
     fn foreign_endpoint(&self, node: usize) -> Option<ForeignEndpoint> {
         let (_, instance) = self.named().find(|(named, _)| *named == node)?;
-        let is_other = |other: &InstanceId| self.pinned.map_or(*other != instance, |pinned| *other == pinned);
-        let other = self.named().find(|(_, other)| is_other(other)).map(|(other, _)| other);
+        let is_other = |other: &InstanceId| {
+            self.pinned
+                .map_or(*other != instance, |pinned| *other == pinned)
+        };
+        let other = self
+            .named()
+            .find(|(_, other)| is_other(other))
+            .map(|(other, _)| other);
         (self.pinned != Some(instance) && !self.serves_unnamed()).then_some(ForeignEndpoint {
             node,
             instance,
@@ -181,7 +228,8 @@ mod tests {
     const B: SeenInstance = SeenInstance::Instance(InstanceId([0xb; 16]));
     const C: SeenInstance = SeenInstance::Instance(InstanceId([0xc; 16]));
 
-    /// The nodes that may be asked after these responses, and those newly reported as foreign by the last one.
+    /// The nodes that may be asked after these responses, and those newly reported as foreign by
+    /// the last one.
     fn after(answers: &[(usize, SeenInstance)]) -> (Vec<usize>, Vec<usize>) {
         let pin = InstancePin::new(3);
         let mut news = Vec::new();
@@ -190,7 +238,9 @@ mod tests {
         }
         (
             (0..3).filter(|node| !pin.is_foreign(*node)).collect(),
-            news.iter().map(|foreign_endpoint| foreign_endpoint.node).collect(),
+            news.iter()
+                .map(|foreign_endpoint| foreign_endpoint.node)
+                .collect(),
         )
     }
 
@@ -208,14 +258,37 @@ mod tests {
             (&[(0, A), (1, Silent), (2, Silent)], &[], &[0]),
             // An upgrade, or a node that was made a cluster of its own meanwhile.
             (&[(0, Unnamed), (1, Unnamed), (2, Unnamed)], &[0, 1, 2], &[]),
-            (&[(0, Unnamed), (1, Unnamed), (2, Unnamed), (1, A)], &[0, 2], &[]),
-            (&[(0, Unnamed), (1, Unnamed), (2, Unnamed), (1, A), (0, A), (2, B)], &[0, 1], &[2]),
+            (
+                &[(0, Unnamed), (1, Unnamed), (2, Unnamed), (1, A)],
+                &[0, 2],
+                &[],
+            ),
+            (
+                &[
+                    (0, Unnamed),
+                    (1, Unnamed),
+                    (2, Unnamed),
+                    (1, A),
+                    (0, A),
+                    (2, B),
+                ],
+                &[0, 1],
+                &[2],
+            ),
             // The pin stays, whichever nodes go down or change their instance.
-            (&[(0, A), (1, A), (2, B), (0, Silent), (1, Silent)], &[0, 1], &[]),
+            (
+                &[(0, A), (1, A), (2, B), (0, Silent), (1, Silent)],
+                &[0, 1],
+                &[],
+            ),
             (&[(0, A), (1, A), (2, A), (0, B), (1, B), (2, B)], &[], &[2]),
         ];
         for (answers, asked, news) in cases {
-            assert_eq!(after(answers), (asked.to_vec(), news.to_vec()), "{answers:?}");
+            assert_eq!(
+                after(answers),
+                (asked.to_vec(), news.to_vec()),
+                "{answers:?}"
+            );
         }
     }
 
@@ -237,7 +310,18 @@ mod tests {
         assert!(pin.accepts(SeenInstance::Unnamed) && !pin.accepts(A));
         pin.note(0, A);
         assert!(pin.accepts(A) && !pin.accepts(B) && !pin.accepts(SeenInstance::Unnamed));
-        let headers = [(INSTANCE_HEADER, "0x0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a".parse().unwrap())].into_iter().collect();
-        assert_eq!((SeenInstance::of(&headers), SeenInstance::of(&HeaderMap::new())), (A, SeenInstance::Unnamed));
+        let headers = [(
+            INSTANCE_HEADER,
+            "0x0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a".parse().unwrap(),
+        )]
+        .into_iter()
+        .collect();
+        assert_eq!(
+            (
+                SeenInstance::of(&headers),
+                SeenInstance::of(&HeaderMap::new())
+            ),
+            (A, SeenInstance::Unnamed)
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Keeps a warm connection to every node, and learns which ones answer, for which cluster, and which one leads.
+//! Keeps a warm connection to every node, and learns which ones answer, for which cluster, and
+//! which one leads.
 //!
 //! Without it, a duty would be the first to notice a frozen node.
 
@@ -20,8 +21,9 @@ pub(super) async fn keep_warm(dispatcher: Arc<Dispatcher>, node: usize) {
     repeat(dispatcher.nodes.pin(), || probe(&dispatcher, node)).await;
 }
 
-/// Pinning excludes every node that last answered without an instance, although it has most likely got one since. So
-/// it is probed again at once: if it leads, requests would otherwise wait for the rest of the interval.
+/// Pinning excludes every node that last answered without an instance, although it has most likely
+/// got one since. So it is probed again at once: if it leads, requests would otherwise wait for the
+/// rest of the interval.
 async fn repeat<F: Future>(pin: &InstancePin, mut probe: impl FnMut() -> F) {
     loop {
         let newly_pinned = pin.newly_pinned();
@@ -43,7 +45,9 @@ async fn probe(dispatcher: &Dispatcher, node: usize) {
     };
     let changed = nodes.mark(node, failure.is_some());
     match failure {
-        Some(reason) if changed => tracing::warn!(node = nodes.url(node), reason, "a node does not answer"),
+        Some(reason) if changed => {
+            tracing::warn!(node = nodes.url(node), reason, "a node does not answer")
+        }
         Some(_) => {}
         None => {
             if changed {
@@ -57,7 +61,10 @@ async fn probe(dispatcher: &Dispatcher, node: usize) {
 /// `/leader` returns 200 only on the serving leader.
 async fn learn_leader(dispatcher: &Dispatcher, node: usize) {
     let nodes = &dispatcher.nodes;
-    let leads = matches!(dispatcher.probe(node, "/leader", DEADLINE).await, Ok(StatusCode::OK));
+    let leads = matches!(
+        dispatcher.probe(node, "/leader", DEADLINE).await,
+        Ok(StatusCode::OK)
+    );
     if leads && !nodes.pin().is_foreign(node) && nodes.prefer(node) {
         tracing::info!(node = nodes.url(node), "now asked first: it leads");
     }
@@ -73,7 +80,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn pinning_an_instance_does_not_exclude_the_other_nodes_for_an_interval() {
-        // Node 1 names the instance while an older answer of node 0 is under way, or just after it has arrived.
+        // Node 1 names the instance while an older answer of node 0 is under way, or just after it
+        // has arrived.
         for upgraded_after in [5, 15].map(Duration::from_millis) {
             let pin = InstancePin::new(2);
             let cluster = Cell::new(SeenInstance::Unnamed);

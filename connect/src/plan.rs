@@ -1,5 +1,5 @@
-//! Decides which node to ask next for one request, and when: retries, hedges, redirects, rounds. Pure; time is a
-//! parameter.
+//! Decides which node to ask next for one request, and when: retries, hedges, redirects, rounds.
+//! Pure; time is a parameter.
 //!
 //! ```text
 //!            order of the nodes, deadlines
@@ -9,20 +9,22 @@
 //!   redirected ->  +--------+ ---> GiveUp            the deadline passed, or everybody said no
 //! ```
 //!
-//! Requests may be repeated at will: a signing request that was committed before gives the same signature again, and
-//! everything else only reads. The first answer wins.
+//! Requests may be repeated at will: a signing request that was committed before gives the same
+//! signature again, and everything else only reads. The first answer wins.
 
 use super::surface::RetryPolicy;
 use consigner_base::backoff::Backoff;
 use std::time::{Duration, Instant};
 
-/// Concurrent attempts of one request. One more than a frozen leader needs; more would only multiply an overload.
+/// Concurrent attempts of one request. One more than a frozen leader needs; more would only
+/// multiply an overload.
 const TRIES_AT_ONCE_MAX: usize = 3;
 
 /// A redirect to a leader takes one hop, two during an election, and each round may start over.
 const HOPS_MAX: usize = 8;
 
-/// After every node refused: nodes hold a request through most of an election, so the next round may well succeed.
+/// After every node refused: nodes hold a request through most of an election, so the next round
+/// may well succeed.
 const ROUND_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(400));
 
 /// What to do now.
@@ -115,8 +117,9 @@ impl Plan {
         self.refused = true;
     }
 
-    /// The node redirected to another one. Returns `false`, and counts as a failure, if the redirect is not followed:
-    /// the target was already asked in this round or is being asked, or there were too many hops.
+    /// The node redirected to another one. Returns `false`, and counts as a failure, if the
+    /// redirect is not followed: the target was already asked in this round or is being asked, or
+    /// there were too many hops.
     pub(crate) fn redirected(&mut self, node: usize, to: usize, now: Instant) -> bool {
         self.failed(node, now);
         self.hops += 1;
@@ -129,7 +132,8 @@ impl Plan {
 
     /// The nodes that have not responded within the timeout of an attempt.
     pub(crate) fn silent(&self, now: Instant) -> impl Iterator<Item = usize> {
-        let late = move |(_, since): &&(usize, Instant)| now.duration_since(*since) >= self.try_timeout;
+        let late =
+            move |(_, since): &&(usize, Instant)| now.duration_since(*since) >= self.try_timeout;
         self.running.iter().filter(late).map(|(node, _)| *node)
     }
 
@@ -148,7 +152,11 @@ impl Plan {
     }
 
     fn end(&mut self, node: usize) {
-        if let Some(position) = self.running.iter().position(|(running, _)| *running == node) {
+        if let Some(position) = self
+            .running
+            .iter()
+            .position(|(running, _)| *running == node)
+        {
             self.running.swap_remove(position);
         }
     }
@@ -158,13 +166,16 @@ impl Plan {
     }
 
     fn untried(&self) -> Option<usize> {
-        self.order.iter().copied().find(|node| !self.tried.contains(node) && !self.is_running(*node))
+        self.order
+            .iter()
+            .copied()
+            .find(|node| !self.tried.contains(node) && !self.is_running(*node))
     }
 
     /// All nodes have been asked; those that failed are asked again after a pause.
     fn next_round(&mut self, now: Instant) -> NextStep {
-        // A single silent endpoint is retried on another connection, in case the first is dead or leads to a frozen
-        // machine.
+        // A single silent endpoint is retried on another connection, in case the first is dead or
+        // leads to a frozen machine.
         let only = match self.order.as_slice() {
             &[only] if self.running.len() == 1 => Some(only),
             _ => None,

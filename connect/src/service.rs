@@ -13,7 +13,9 @@ use super::surface::{self, AllowedRequest, Refusal, RetryPolicy, ServedApis};
 use super::telemetry;
 use bytes::Bytes;
 use consigner_net::wire::{error_body, error_response};
-use consigner_net::{BodyError, BodyReader, Budget, HostAllowlist, HttpService, LogThrottle, Response};
+use consigner_net::{
+    BodyError, BodyReader, Budget, HostAllowlist, HttpService, LogThrottle, Response,
+};
 use http::header::{ACCEPT, ALLOW, CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use http_body_util::Full;
@@ -33,8 +35,8 @@ const KEY_BODY_BYTES_MAX: usize = 32 << 20;
 /// How long a call of the key manager API may wait for its turn and send its body.
 const KEY_BODY_TIME: Duration = Duration::from_secs(60);
 
-/// Concurrent calls of the key manager API. Their bodies take at most half of the memory budget, leaving the rest to
-/// duties.
+/// Concurrent calls of the key manager API. Their bodies take at most half of the memory budget,
+/// leaving the rest to duties.
 const KEY_CALLS_MAX: usize = 4;
 
 /// Memory of all bodies together: many small ones, a few blocks.
@@ -46,15 +48,21 @@ const ADMITTED_MAX: usize = 2048;
 /// Requests in flight to the nodes; the rest queue within their own deadlines.
 const IN_FLIGHT_MAX: usize = 256;
 
-/// The request headers that are forwarded. Not `Authorization`: the sidecar has its own. Not `User-Agent`, by which a
-/// follower would choose to redirect: it should hold the request through an election instead.
-const PASSED_ON: [HeaderName; 4] =
-    [ACCEPT, CONTENT_TYPE, HeaderName::from_static("traceparent"), HeaderName::from_static("tracestate")];
+/// The request headers that are forwarded. Not `Authorization`: the sidecar has its own. Not
+/// `User-Agent`, by which a follower would choose to redirect: it should hold the request through
+/// an election instead.
+const PASSED_ON: [HeaderName; 4] = [
+    ACCEPT,
+    CONTENT_TYPE,
+    HeaderName::from_static("traceparent"),
+    HeaderName::from_static("tracestate"),
+];
 
 /// The response headers that are passed back.
 const PASSED_BACK: [HeaderName; 4] = [CONTENT_TYPE, RETRY_AFTER, ALLOW, CACHE_CONTROL];
 
-const AGENT: HeaderValue = HeaderValue::from_static(concat!("consigner-connect/", env!("CARGO_PKG_VERSION")));
+const AGENT: HeaderValue =
+    HeaderValue::from_static(concat!("consigner-connect/", env!("CARGO_PKG_VERSION")));
 
 struct Shared {
     dispatcher: Arc<Dispatcher>,
@@ -84,7 +92,8 @@ enum Denied {
     KeyManager(#[from] Unanswered),
 }
 
-/// The service of one listener. `hosts` is `None` on a Unix socket. `deadline` is for each signing request as a whole.
+/// The service of one listener. `hosts` is `None` on a Unix socket. `deadline` is for each signing
+/// request as a whole.
 pub(super) fn new(
     dispatcher: Arc<Dispatcher>,
     signing: bool,
@@ -94,7 +103,10 @@ pub(super) fn new(
 ) -> impl HttpService {
     let shared = Arc::new(Shared {
         dispatcher,
-        served: ServedApis { signing, key_manager: key_manager.is_some() },
+        served: ServedApis {
+            signing,
+            key_manager: key_manager.is_some(),
+        },
         key_manager,
         key_calls: Semaphore::new(KEY_CALLS_MAX),
         hosts,
@@ -133,10 +145,21 @@ impl Shared {
         if allowed.manages_keys {
             return self.manage_keys(allowed, &head.headers, body).await;
         }
-        let _admitted = self.admitted.try_acquire().map_err(|_full| Denied::Overloaded)?;
-        let body = self.reader(BODY_BYTES_MAX, deadline, false).read(body).await?;
-        let request = Request { headers: passed_on(&head.headers), allowed, body: body.bytes() };
-        // Health checks do not queue behind duties: the client's health check must not fail because it signs a lot.
+        let _admitted = self
+            .admitted
+            .try_acquire()
+            .map_err(|_full| Denied::Overloaded)?;
+        let body = self
+            .reader(BODY_BYTES_MAX, deadline, false)
+            .read(body)
+            .await?;
+        let request = Request {
+            headers: passed_on(&head.headers),
+            allowed,
+            body: body.bytes(),
+        };
+        // Health checks do not queue behind duties: the client's health check must not fail because
+        // it signs a lot.
         let _slot = match request.allowed.retry {
             RetryPolicy::OneRound => None,
             RetryPolicy::UntilDeadline => {
@@ -146,7 +169,10 @@ impl Shared {
         };
         let answer = self.dispatcher.ask(&request, deadline).await;
         telemetry::took(begun.elapsed());
-        answer.map_err(|reasons| Denied::NoAnswer { deadline: self.deadline, reasons })
+        answer.map_err(|reasons| Denied::NoAnswer {
+            deadline: self.deadline,
+            reasons,
+        })
     }
 
     async fn manage_keys(
@@ -160,20 +186,37 @@ impl Shared {
         let turn = timeout_at((begun + KEY_BODY_TIME).into(), self.key_calls.acquire()).await;
         let _turn = turn.map_err(|_elapsed| Denied::Overloaded)?;
         // The body holds passwords.
-        let body = self.reader(KEY_BODY_BYTES_MAX, begun + KEY_BODY_TIME, true).read(body).await?;
-        let request = Request { headers: passed_on(headers), allowed, body: body.bytes() };
-        Ok(key_manager.ask(&request, begun + keymanager::DEADLINE).await?)
+        let body = self
+            .reader(KEY_BODY_BYTES_MAX, begun + KEY_BODY_TIME, true)
+            .read(body)
+            .await?;
+        let request = Request {
+            headers: passed_on(headers),
+            allowed,
+            body: body.bytes(),
+        };
+        Ok(key_manager
+            .ask(&request, begun + keymanager::DEADLINE)
+            .await?)
     }
 
     fn reader(&self, bytes_max: usize, deadline: Instant, is_secret: bool) -> BodyReader<'_> {
         let time_max = deadline.saturating_duration_since(Instant::now());
         let caller = if is_secret { "key manager" } else { "duties" };
-        BodyReader { bytes_max, time_max, budget: Some((&self.body_bytes, caller)), is_secret }
+        BodyReader {
+            bytes_max,
+            time_max,
+            budget: Some((&self.body_bytes, caller)),
+            is_secret,
+        }
     }
 
     /// Logs at most a few lines per second. A wrong path or method is logged at DEBUG only.
     fn log_denied(&self, denied: &Denied) {
-        if matches!(denied, Denied::Surface(Refusal::NoSuchPath | Refusal::NoKeyManager | Refusal::Method(_))) {
+        if matches!(
+            denied,
+            Denied::Surface(Refusal::NoSuchPath | Refusal::NoKeyManager | Refusal::Method(_))
+        ) {
             tracing::debug!(reason = %denied, "not passed");
         } else if self.log_throttle.may_write() {
             let status = denied.status().as_u16();
@@ -190,9 +233,10 @@ impl Denied {
             Self::Body(BodyError::TooLarge { .. }) => StatusCode::PAYLOAD_TOO_LARGE,
             Self::Body(BodyError::Slow(_)) => StatusCode::REQUEST_TIMEOUT,
             Self::Body(BodyError::Broken(_)) => StatusCode::BAD_REQUEST,
-            Self::Body(BodyError::NoRoom) | Self::Overloaded | Self::NoAnswer { .. } | Self::KeyManager(_) => {
-                StatusCode::SERVICE_UNAVAILABLE
-            }
+            Self::Body(BodyError::NoRoom)
+            | Self::Overloaded
+            | Self::NoAnswer { .. }
+            | Self::KeyManager(_) => StatusCode::SERVICE_UNAVAILABLE,
         }
     }
 
@@ -212,7 +256,10 @@ impl Denied {
             Self::Surface(Refusal::Method(allowed)) => {
                 headers.insert(ALLOW, HeaderValue::from_static(allowed));
             }
-            Self::Body(BodyError::NoRoom) | Self::Overloaded | Self::NoAnswer { .. } | Self::KeyManager(_) => {
+            Self::Body(BodyError::NoRoom)
+            | Self::Overloaded
+            | Self::NoAnswer { .. }
+            | Self::KeyManager(_) => {
                 headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
             }
             Self::Surface(_) | Self::Body(_) => {}
@@ -222,8 +269,18 @@ impl Denied {
 }
 
 fn passed_on(headers: &HeaderMap) -> Vec<(HeaderName, HeaderValue)> {
-    let of = |name: HeaderName| headers.get_all(&name).iter().cloned().map(move |value| (name.clone(), value));
-    PASSED_ON.into_iter().flat_map(of).chain([(USER_AGENT, AGENT)]).collect()
+    let of = |name: HeaderName| {
+        headers
+            .get_all(&name)
+            .iter()
+            .cloned()
+            .map(move |value| (name.clone(), value))
+    };
+    PASSED_ON
+        .into_iter()
+        .flat_map(of)
+        .chain([(USER_AGENT, AGENT)])
+        .collect()
 }
 
 /// Completes a node's error body: older releases leave some fields out.
@@ -231,12 +288,15 @@ fn completed_error(answer: &Response) -> Option<Bytes> {
     if answer.status.is_success() {
         return None;
     }
-    let told = serde_json::from_slice(&answer.body).ok().filter(Value::is_object)?;
+    let told = serde_json::from_slice(&answer.body)
+        .ok()
+        .filter(Value::is_object)?;
     Some(error_body(answer.status, told).to_string().into())
 }
 
 fn passed_back(answer: Response) -> http::Response<Full<Bytes>> {
-    let mut response = http::Response::new(Full::new(completed_error(&answer).unwrap_or(answer.body)));
+    let mut response =
+        http::Response::new(Full::new(completed_error(&answer).unwrap_or(answer.body)));
     *response.status_mut() = answer.status;
     for name in PASSED_BACK {
         for value in answer.headers.get_all(&name) {

@@ -1,15 +1,17 @@
-//! Decides which requests are forwarded: Web3Signer's signing API, the key manager API if enabled, and no
-//! administration.
+//! Decides which requests are forwarded: Web3Signer's signing API, the key manager API if enabled,
+//! and no administration.
 //!
-//! Anyone who reaches the plain socket acts with the sidecar's certificate, so this list is a security boundary:
-//! `/admin` must not pass in any spelling. The cluster's policy applies on top of it.
+//! Anyone who reaches the plain socket acts with the sidecar's certificate, so this list is a
+//! security boundary: `/admin` must not pass in any spelling. The cluster's policy applies on top
+//! of it.
 
 use consigner_net::{HostAllowlist, HostProblem};
 use http::header::ORIGIN;
 use http::request::Parts;
 use http::{Method, StatusCode};
 
-/// Every path below these is forwarded; the nodes know which ones exist. The second is Commit-Boost's.
+/// Every path below these is forwarded; the nodes know which ones exist. The second is
+/// Commit-Boost's.
 const SIGNER: [&str; 2] = ["/api/v1/eth2/", "/signer/v1/"];
 
 /// The paths of the key manager API.
@@ -57,10 +59,14 @@ pub(crate) enum Refusal {
     )]
     NoSuchPath,
     /// A key manager path on a listener that only signs.
-    #[error("the key manager API is not served here: consigner connect serves it on --keymanager-listen")]
+    #[error(
+        "the key manager API is not served here: consigner connect serves it on --keymanager-listen"
+    )]
     NoKeyManager,
     /// Another path on a listener that only manages keys.
-    #[error("only the key manager API is served here; to sign here too, give --listen the same address")]
+    #[error(
+        "only the key manager API is served here; to sign here too, give --listen the same address"
+    )]
     OnlyKeyManager,
     /// The path is forwarded, but not with this method.
     #[error("method not allowed; allowed: {0}")]
@@ -119,7 +125,12 @@ pub(crate) fn check_request(
         Some(query) => format!("{path}?{query}"),
         None => path,
     };
-    Ok(AllowedRequest { method, path, retry, manages_keys })
+    Ok(AllowedRequest {
+        method,
+        path,
+        retry,
+        manages_keys,
+    })
 }
 
 const GET_ONLY: &str = "GET, HEAD";
@@ -130,22 +141,27 @@ fn route(path: &str, served: ServedApis) -> Result<(&'static str, RetryPolicy), 
     let is_key_manager = KEY_MANAGER.contains(&path);
     match path {
         "/upcheck" | "/healthcheck" => Ok((GET_ONLY, RetryPolicy::OneRound)),
-        _ if is_key_manager && served.key_manager => Ok((GET_POST_AND_DELETE, RetryPolicy::OneRound)),
+        _ if is_key_manager && served.key_manager => {
+            Ok((GET_POST_AND_DELETE, RetryPolicy::OneRound))
+        }
         _ if is_key_manager => Err(Refusal::NoKeyManager),
         _ if !served.signing => Err(Refusal::OnlyKeyManager),
         // `GET` reports the last reload; `POST` would start one.
         "/reload" => Ok((GET_ONLY, RetryPolicy::OneRound)),
-        _ if SIGNER.iter().any(|prefix| path.starts_with(prefix)) => Ok((GET_AND_POST, RetryPolicy::UntilDeadline)),
+        _ if SIGNER.iter().any(|prefix| path.starts_with(prefix)) => {
+            Ok((GET_AND_POST, RetryPolicy::UntilDeadline))
+        }
         _ => Err(Refusal::NoSuchPath),
     }
 }
 
-/// The path without empty segments: a base URL that ends in `/` gives `//` (Prysm, Lodestar). `None` if a proxy in
-/// front of the nodes might read it as another path.
+/// The path without empty segments: a base URL that ends in `/` gives `//` (Prysm, Lodestar).
+/// `None` if a proxy in front of the nodes might read it as another path.
 fn normalised(path: &str) -> Option<String> {
     let mut clean = String::with_capacity(path.len());
     for segment in path.split('/').filter(|segment| !segment.is_empty()) {
-        let plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.' | b'~');
+        let plain =
+            |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.' | b'~');
         if matches!(segment, "." | "..") || !segment.bytes().all(plain) {
             return None;
         }
@@ -160,7 +176,10 @@ mod tests {
     use super::*;
     use http::Request;
 
-    const SIGNING: ServedApis = ServedApis { signing: true, key_manager: false };
+    const SIGNING: ServedApis = ServedApis {
+        signing: true,
+        key_manager: false,
+    };
 
     fn parts(method: &str, path: &str, headers: &[(&str, &str)]) -> Parts {
         let mut request = Request::builder().method(method).uri(path);
@@ -179,25 +198,69 @@ mod tests {
         let sign = "/api/v1/eth2/sign/0xab";
         let commit = "/signer/v1/request_signature";
         let cases = [
-            ("POST", commit, Ok(("POST", commit, RetryPolicy::UntilDeadline))),
-            ("GET", "/signer/v1/../../admin/v1/keys", Err(Refusal::NoSuchPath)),
+            (
+                "POST",
+                commit,
+                Ok(("POST", commit, RetryPolicy::UntilDeadline)),
+            ),
+            (
+                "GET",
+                "/signer/v1/../../admin/v1/keys",
+                Err(Refusal::NoSuchPath),
+            ),
             ("POST", sign, Ok(("POST", sign, RetryPolicy::UntilDeadline))),
-            ("POST", "//api//v1/eth2/sign/0xab", Ok(("POST", sign, RetryPolicy::UntilDeadline))),
-            ("POST", "/api/v1/eth2/sign/", Ok(("POST", "/api/v1/eth2/sign", RetryPolicy::UntilDeadline))),
-            ("POST", "/api/v1/eth2/sign/0xab/", Ok(("POST", sign, RetryPolicy::UntilDeadline))),
+            (
+                "POST",
+                "//api//v1/eth2/sign/0xab",
+                Ok(("POST", sign, RetryPolicy::UntilDeadline)),
+            ),
+            (
+                "POST",
+                "/api/v1/eth2/sign/",
+                Ok(("POST", "/api/v1/eth2/sign", RetryPolicy::UntilDeadline)),
+            ),
+            (
+                "POST",
+                "/api/v1/eth2/sign/0xab/",
+                Ok(("POST", sign, RetryPolicy::UntilDeadline)),
+            ),
             (
                 "GET",
                 "/api/v1/eth2/publicKeys?a=b",
-                Ok(("GET", "/api/v1/eth2/publicKeys?a=b", RetryPolicy::UntilDeadline)),
+                Ok((
+                    "GET",
+                    "/api/v1/eth2/publicKeys?a=b",
+                    RetryPolicy::UntilDeadline,
+                )),
             ),
-            ("GET", "/upcheck", Ok(("GET", "/upcheck", RetryPolicy::OneRound))),
-            ("HEAD", "/upcheck", Ok(("GET", "/upcheck", RetryPolicy::OneRound))),
-            ("GET", "/healthcheck", Ok(("GET", "/healthcheck", RetryPolicy::OneRound))),
-            ("GET", "/reload", Ok(("GET", "/reload", RetryPolicy::OneRound))),
+            (
+                "GET",
+                "/upcheck",
+                Ok(("GET", "/upcheck", RetryPolicy::OneRound)),
+            ),
+            (
+                "HEAD",
+                "/upcheck",
+                Ok(("GET", "/upcheck", RetryPolicy::OneRound)),
+            ),
+            (
+                "GET",
+                "/healthcheck",
+                Ok(("GET", "/healthcheck", RetryPolicy::OneRound)),
+            ),
+            (
+                "GET",
+                "/reload",
+                Ok(("GET", "/reload", RetryPolicy::OneRound)),
+            ),
             ("POST", "/reload", Err(Refusal::Method(GET_ONLY))),
             ("POST", "/upcheck", Err(Refusal::Method(GET_ONLY))),
             ("DELETE", sign, Err(Refusal::Method(GET_AND_POST))),
-            ("PUT", "/api/v1/eth2/publicKeys", Err(Refusal::Method(GET_AND_POST))),
+            (
+                "PUT",
+                "/api/v1/eth2/publicKeys",
+                Err(Refusal::Method(GET_AND_POST)),
+            ),
             ("GET", "/", Err(Refusal::NoSuchPath)),
             ("GET", "/api/v1/eth2", Err(Refusal::NoSuchPath)),
             ("GET", "/admin/v1/keys", Err(Refusal::NoSuchPath)),
@@ -205,7 +268,11 @@ mod tests {
             ("POST", "/eth/v1/remotekeys", Err(Refusal::NoKeyManager)),
             ("GET", "/leader", Err(Refusal::NoSuchPath)),
             ("GET", "/metrics", Err(Refusal::NoSuchPath)),
-            ("GET", "/api/v1/eth2/../../admin/v1/keys", Err(Refusal::NoSuchPath)),
+            (
+                "GET",
+                "/api/v1/eth2/../../admin/v1/keys",
+                Err(Refusal::NoSuchPath),
+            ),
             ("GET", "/api/v1/eth2/./publicKeys", Err(Refusal::NoSuchPath)),
             ("GET", "/api/v1/eth2/%2e%2e/admin", Err(Refusal::NoSuchPath)),
             ("GET", "/api/v1/eth2/a%2Fb", Err(Refusal::NoSuchPath)),
@@ -214,32 +281,63 @@ mod tests {
             ("GET", "/API/v1/eth2/publicKeys", Err(Refusal::NoSuchPath)),
         ];
         for (method, path, expected) in cases {
-            let checked = check_request(&parts(method, path, &[("host", "localhost:9900")]), Some(&hosts()), SIGNING);
-            let expected =
-                expected.map(|(method, path, retry): (&str, &str, _)| (method.to_owned(), path.to_owned(), retry));
-            let checked = checked.map(|allowed| (allowed.method.to_string(), allowed.path, allowed.retry));
+            let checked = check_request(
+                &parts(method, path, &[("host", "localhost:9900")]),
+                Some(&hosts()),
+                SIGNING,
+            );
+            let expected = expected.map(|(method, path, retry): (&str, &str, _)| {
+                (method.to_owned(), path.to_owned(), retry)
+            });
+            let checked =
+                checked.map(|allowed| (allowed.method.to_string(), allowed.path, allowed.retry));
             assert_eq!(checked, expected, "{method} {path}");
         }
     }
 
     #[test]
     fn the_key_managers_credential_goes_to_its_paths_only() {
-        let both = ServedApis { key_manager: true, ..SIGNING };
-        let alone = ServedApis { signing: false, key_manager: true };
+        let both = ServedApis {
+            key_manager: true,
+            ..SIGNING
+        };
+        let alone = ServedApis {
+            signing: false,
+            key_manager: true,
+        };
         let cases = [
             ("DELETE", "//eth/v1/keystores/", both, Ok(true)),
             ("POST", "/eth/v1/remotekeys", alone, Ok(true)),
-            ("PUT", "/eth/v1/keystores", both, Err(Refusal::Method(GET_POST_AND_DELETE))),
+            (
+                "PUT",
+                "/eth/v1/keystores",
+                both,
+                Err(Refusal::Method(GET_POST_AND_DELETE)),
+            ),
             ("POST", "/api/v1/eth2/sign/0xab", both, Ok(false)),
-            ("POST", "/api/v1/eth2/sign/0xab", alone, Err(Refusal::OnlyKeyManager)),
+            (
+                "POST",
+                "/api/v1/eth2/sign/0xab",
+                alone,
+                Err(Refusal::OnlyKeyManager),
+            ),
             ("GET", "/upcheck", alone, Ok(false)),
             ("POST", "/reload", both, Err(Refusal::Method(GET_ONLY))),
             ("GET", "/admin/v1/keys", both, Err(Refusal::NoSuchPath)),
-            ("GET", "/eth/v1/keystores/../../../admin/v1/keys", both, Err(Refusal::NoSuchPath)),
+            (
+                "GET",
+                "/eth/v1/keystores/../../../admin/v1/keys",
+                both,
+                Err(Refusal::NoSuchPath),
+            ),
         ];
         for (method, path, served, expected) in cases {
             let checked = check_request(&parts(method, path, &[]), None, served);
-            assert_eq!(checked.map(|allowed| allowed.manages_keys), expected, "{method} {path}");
+            assert_eq!(
+                checked.map(|allowed| allowed.manages_keys),
+                expected,
+                "{method} {path}"
+            );
         }
     }
 
@@ -253,18 +351,35 @@ mod tests {
             (&[("host", "localhost"), ("sec-fetch-mode", "cors")], Ok(())),
             (&[("host", "localhost.:9900")], Ok(())),
             (&[], Ok(())),
-            (&[("host", "localhost"), ("host", "localhost")], Err(Refusal::NoHost)),
+            (
+                &[("host", "localhost"), ("host", "localhost")],
+                Err(Refusal::NoHost),
+            ),
             (&[("host", "evil.example")], Err(Refusal::Host)),
-            (&[("host", "localhost"), ("origin", "https://evil.example")], Err(Refusal::WebPage)),
-            (&[("host", "localhost"), ("origin", "null")], Err(Refusal::WebPage)),
-            (&[("host", "localhost"), ("sec-fetch-site", "cross-site")], Err(Refusal::WebPage)),
+            (
+                &[("host", "localhost"), ("origin", "https://evil.example")],
+                Err(Refusal::WebPage),
+            ),
+            (
+                &[("host", "localhost"), ("origin", "null")],
+                Err(Refusal::WebPage),
+            ),
+            (
+                &[("host", "localhost"), ("sec-fetch-site", "cross-site")],
+                Err(Refusal::WebPage),
+            ),
         ];
         for (headers, expected) in cases {
-            let checked = check_request(&parts("GET", "/upcheck", headers), Some(&hosts()), SIGNING);
+            let checked =
+                check_request(&parts("GET", "/upcheck", headers), Some(&hosts()), SIGNING);
             assert_eq!(checked.map(|_| ()), *expected, "{headers:?}");
         }
         let keys = parts("GET", "/api/v1/eth2/publicKeys", &[]);
-        assert_eq!(check_request(&keys, Some(&hosts()), SIGNING), Err(Refusal::NoHost), "only health needs no host");
+        assert_eq!(
+            check_request(&keys, Some(&hosts()), SIGNING),
+            Err(Refusal::NoHost),
+            "only health needs no host"
+        );
     }
 
     #[test]

@@ -17,12 +17,24 @@ const RELOADS: &str = "consigner_connect_reloads_total";
 /// Registers the help texts; call once, after the recorder is installed.
 pub(super) fn describe() {
     describe_counter!(REQUESTS, "Requests of clients by outcome");
-    describe_histogram!(DURATION, "Time from the request head to the answer, of requests that were passed on");
-    describe_counter!(TRIES, "Requests to nodes by outcome; more than requests of clients where it was tried again");
-    describe_counter!(HEDGES, "Tries that began beside one that was silent, begun and won");
+    describe_histogram!(
+        DURATION,
+        "Time from the request head to the answer, of requests that were passed on"
+    );
+    describe_counter!(
+        TRIES,
+        "Requests to nodes by outcome; more than requests of clients where it was tried again"
+    );
+    describe_counter!(
+        HEDGES,
+        "Tries that began beside one that was silent, begun and won"
+    );
     describe_gauge!(NODE_UP, "1 while the node answers, by node");
     describe_gauge!(NODE_CURRENT, "1 for the node that is asked first, by node");
-    describe_gauge!(NODE_FOREIGN, "1 for a node that is not asked because its answers name another cluster, by node");
+    describe_gauge!(
+        NODE_FOREIGN,
+        "1 for a node that is not asked because its answers name another cluster, by node"
+    );
     describe_counter!(RELOADS, "Reloads of the certificate files by outcome");
 }
 
@@ -46,7 +58,8 @@ pub(super) fn took(time: Duration) {
     histogram!(DURATION).record(time.as_secs_f64());
 }
 
-/// An attempt ended: `answered`, `redirected`, `unavailable`, `failed`, or `dropped` because another one won.
+/// An attempt ended: `answered`, `redirected`, `unavailable`, `failed`, or `dropped` because
+/// another one won.
 pub(super) fn try_ended(word: &'static str) {
     counter!(TRIES, "outcome" => word).increment(1);
 }

@@ -1,6 +1,7 @@
 //! The plain side on a Unix socket, mode 0600: only the user of the sidecar reaches it.
 //!
-//! It needs none of a TCP listener's defences: anyone who can open this file can also read the sidecar's memory.
+//! It needs none of a TCP listener's defences: anyone who can open this file can also read the
+//! sidecar's memory.
 
 use consigner_net::HttpService;
 use hyper::server::conn::http1;
@@ -21,8 +22,8 @@ use tokio_util::task::TaskTracker;
 /// Connections at one time; more wait in the kernel.
 const CONNECTIONS_MAX: usize = 256;
 
-/// The timeout for a request head, including the wait for it: clients keep idle connections for up to 90 s (Go,
-/// reqwest).
+/// The timeout for a request head, including the wait for it: clients keep idle connections for up
+/// to 90 s (Go, reqwest).
 const HEAD_TIMEOUT: Duration = Duration::from_secs(100);
 
 /// Bytes of a request head.
@@ -47,18 +48,29 @@ impl Socket {
         rustix::process::umask(before);
         let listener = bound?;
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600))?;
-        Ok(Self { listener, path: path.to_owned() })
+        Ok(Self {
+            listener,
+            path: path.to_owned(),
+        })
     }
 
     /// Serves until `stop`, then lets requests in flight finish within `drain`.
-    pub(super) async fn serve(self, service: impl HttpService, stop: CancellationToken, drain: Duration) -> usize {
+    pub(super) async fn serve(
+        self,
+        service: impl HttpService,
+        stop: CancellationToken,
+        drain: Duration,
+    ) -> usize {
         let tasks = TaskTracker::new();
         let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
         loop {
             let next = async {
                 // The semaphore is never closed.
                 let slot = slots.clone().acquire_owned().await.ok();
-                self.listener.accept().await.map(|(stream, _)| (stream, slot))
+                self.listener
+                    .accept()
+                    .await
+                    .map(|(stream, _)| (stream, slot))
             };
             let accepted = tokio::select! {
                 () = stop.cancelled() => break,
@@ -98,19 +110,31 @@ fn remove_stale(path: &Path) -> io::Result<()> {
         Err(error) => return Err(error),
     };
     if !kind.is_socket() {
-        return Err(io::Error::new(io::ErrorKind::AlreadyExists, "there is a file that is no socket"));
+        return Err(io::Error::new(
+            io::ErrorKind::AlreadyExists,
+            "there is a file that is no socket",
+        ));
     }
     match std::os::unix::net::UnixStream::connect(path) {
-        Ok(_) => Err(io::Error::new(io::ErrorKind::AddrInUse, "another process serves this socket")),
-        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => std::fs::remove_file(path),
+        Ok(_) => Err(io::Error::new(
+            io::ErrorKind::AddrInUse,
+            "another process serves this socket",
+        )),
+        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {
+            std::fs::remove_file(path)
+        }
         Err(error) => Err(error),
     }
 }
 
 async fn connection(stream: UnixStream, service: impl HttpService, stop: CancellationToken) {
     let mut protocol = http1::Builder::new();
-    protocol.timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT).max_buf_size(HEAD_BYTES_MAX);
-    let mut connection = pin!(protocol.serve_connection(TokioIo::new(stream), TowerToHyperService::new(service)));
+    protocol
+        .timer(TokioTimer::new())
+        .header_read_timeout(HEAD_TIMEOUT)
+        .max_buf_size(HEAD_BYTES_MAX);
+    let mut connection =
+        pin!(protocol.serve_connection(TokioIo::new(stream), TowerToHyperService::new(service)));
     let ended = tokio::select! {
         ended = connection.as_mut() => ended,
         () = stop.cancelled() => {

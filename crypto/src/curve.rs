@@ -1,10 +1,12 @@
-//! The arithmetic in G2 that a [table](super::table) needs and blst does not export, built on blst's field.
+//! The arithmetic in G2 that a [table](super::table) needs and blst does not export, built on
+//! blst's field.
 //!
 //! No branch and no address here depends on a coordinate.
 
 use blst::{
-    blst_fp_cneg, blst_fp2, blst_fp2_cneg, blst_fp2_inverse, blst_fp2_mul, blst_fp2_sqr, blst_fp2_sub, blst_p2,
-    blst_p2_add_or_double_affine, blst_p2_affine, blst_p2_double, blst_p2_generator, blst_p2_mult, blst_p2s_to_affine,
+    blst_fp_cneg, blst_fp2, blst_fp2_cneg, blst_fp2_inverse, blst_fp2_mul, blst_fp2_sqr,
+    blst_fp2_sub, blst_p2, blst_p2_add_or_double_affine, blst_p2_affine, blst_p2_double,
+    blst_p2_generator, blst_p2_mult, blst_p2s_to_affine,
 };
 use std::ptr;
 use std::sync::LazyLock;
@@ -35,7 +37,10 @@ impl Point {
     pub(super) fn or_masked(&mut self, other: &Self, mask: u64) {
         for (own, other) in [(&mut self.0.x, &other.0.x), (&mut self.0.y, &other.0.y)] {
             for (own, other) in own.fp.iter_mut().zip(&other.fp) {
-                own.l.iter_mut().zip(&other.l).for_each(|(own, other)| *own |= other & mask);
+                own.l
+                    .iter_mut()
+                    .zip(&other.l)
+                    .for_each(|(own, other)| *own |= other & mask);
             }
         }
     }
@@ -51,9 +56,14 @@ impl Point {
 ///
 /// No point may be infinity, and no pair equal or opposite: one such pair makes all results wrong.
 pub(super) fn add_each(sums: &mut [Point], terms: &[Point]) {
-    let runs = sums.iter().zip(terms).map(|(sum, term)| Element(sub(&term.0.x, &sum.0.x)));
+    let runs = sums
+        .iter()
+        .zip(terms)
+        .map(|(sum, term)| Element(sub(&term.0.x, &sum.0.x)));
     let inverses = invert_each(&Zeroizing::new(runs.collect::<Vec<_>>()));
-    for ((Point(sum), Point(term)), Element(inverse)) in sums.iter_mut().zip(terms).zip(inverses.iter()) {
+    for ((Point(sum), Point(term)), Element(inverse)) in
+        sums.iter_mut().zip(terms).zip(inverses.iter())
+    {
         let slope = mul(&sub(&term.y, &sum.y), inverse);
         let x = sub(&sub(&square(&slope), &sum.x), &term.x);
         sum.y = sub(&mul(&slope, &sub(&sum.x, &x)), &sum.y);
@@ -67,7 +77,9 @@ fn invert_each(elements: &[Element]) -> Zeroizing<Vec<Element>> {
     for next in 1..results.len() {
         results[next].0 = mul(&results[next - 1].0, &elements[next].0);
     }
-    let Some(product) = results.last() else { return results };
+    let Some(product) = results.last() else {
+        return results;
+    };
     let mut inverse = invert(&product.0);
     for last in (1..results.len()).rev() {
         results[last].0 = mul(&inverse, &results[last - 1].0);
@@ -85,7 +97,11 @@ pub(super) fn doublings(point: &blst_p2, count: usize) -> Vec<Point> {
         unsafe { blst_p2_double(&mut doubled.0, &point.0) };
         Some(doubled)
     };
-    to_affine(&std::iter::successors(Some(Jacobian(*point)), double).take(count).collect::<Vec<_>>())
+    to_affine(
+        &std::iter::successors(Some(Jacobian(*point)), double)
+            .take(count)
+            .collect::<Vec<_>>(),
+    )
 }
 
 /// `a + Z * b + Z^2 * c + ..` for each group `a, b, c, ..` of `length` points, whatever the points.
@@ -100,7 +116,9 @@ pub(super) fn join_parts(points: &[Point], length: usize) -> Vec<Point> {
         }
         sum
     };
-    to_affine(&Zeroizing::new(points.chunks_exact(length).map(join).collect::<Vec<_>>()))
+    to_affine(&Zeroizing::new(
+        points.chunks_exact(length).map(join).collect::<Vec<_>>(),
+    ))
 }
 
 /// In G2, multiplying by [`Z`] conjugates the coordinates and scales them by two constants.
@@ -109,23 +127,36 @@ fn times_z(point: &blst_p2) -> blst_p2 {
     /// They are the same for all points, so the generator shows them.
     static SCALE: LazyLock<blst_p2_affine> = LazyLock::new(|| {
         let mut product = Jacobian::default();
-        // SAFETY: the generator is a constant of blst, `product` is live, and the scalar has 64 bits.
+        // SAFETY: the generator is a constant of blst, `product` is live, and the scalar has 64
+        // bits.
         let generator = unsafe {
-            blst_p2_mult(&mut product.0, blst_p2_generator(), Z.to_le_bytes().as_ptr(), 64);
+            blst_p2_mult(
+                &mut product.0,
+                blst_p2_generator(),
+                Z.to_le_bytes().as_ptr(),
+                64,
+            );
             Jacobian(*blst_p2_generator())
         };
         let points = to_affine(&[generator, product]);
         let scale = |from: &blst_fp2, to: &blst_fp2| mul(to, &invert(&conjugate(from)));
-        blst_p2_affine { x: scale(&points[0].0.x, &points[1].0.x), y: scale(&points[0].0.y, &points[1].0.y) }
+        blst_p2_affine {
+            x: scale(&points[0].0.x, &points[1].0.x),
+            y: scale(&points[0].0.y, &points[1].0.y),
+        }
     });
-    blst_p2 { x: mul(&conjugate(&point.x), &SCALE.x), y: mul(&conjugate(&point.y), &SCALE.y), z: conjugate(&point.z) }
+    blst_p2 {
+        x: mul(&conjugate(&point.x), &SCALE.x),
+        y: mul(&conjugate(&point.y), &SCALE.y),
+        z: conjugate(&point.z),
+    }
 }
 
 fn to_affine(points: &[Jacobian]) -> Vec<Point> {
     let mut affine = vec![Point::default(); points.len()];
     let list = [points.as_ptr().cast::<blst_p2>(), ptr::null()];
-    // SAFETY: a null in the list means that the points follow the one before in memory. Both slices have
-    // `points.len()` elements, of types that are transparent to blst's.
+    // SAFETY: a null in the list means that the points follow the one before in memory. Both slices
+    // have `points.len()` elements, of types that are transparent to blst's.
     unsafe { blst_p2s_to_affine(affine.as_mut_ptr().cast(), list.as_ptr(), points.len()) };
     affine
 }

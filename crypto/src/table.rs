@@ -1,8 +1,10 @@
-//! Many keys, one root: a table of the hashed root's multiples, with which a signature is 43 additions.
+//! Many keys, one root: a table of the hashed root's multiples, with which a signature is 43
+//! additions.
 //!
 //! # Method
-//! A signature is `k * P`, for the secret `k` and the hashed root `P`. Multiplying a point by [`Z`] is nearly free, so `k`
-//! is split into four *parts* to the base `Z`, and each part into eleven *digits* to the base 64:
+//! A signature is `k * P`, for the secret `k` and the hashed root `P`. Multiplying a point by [`Z`]
+//! is nearly free, so `k` is split into four *parts* to the base `Z`, and each part into eleven
+//! *digits* to the base 64:
 //!
 //! ```text
 //! k = sum over i < 4 and j < 11 of  digit[i][j] * 64^j * Z^i   (mod r),   every digit odd, from -63 to 63
@@ -11,19 +13,21 @@
 //! The table holds `1, 3, .. 63` times `64^j * P` for each `j`: 66 KiB of public data.
 //!
 //! # Why the result is right
-//! The points of one part are added by the affine formula, which fails for infinity and for equal or opposite points.
-//! Neither can occur. Each operand, their sum and their difference are `n * P`, where `n` is a signed sum of distinct
-//! digits. Its lowest term is an odd multiple of `64^j` and all others are multiples of `64^(j+1)`, so `n` is not zero;
-//! and `|n| < 2^66` is far below the order `r` of `P`. Building the table adds an even multiple to a smaller odd one,
-//! which is as safe. The four parts are joined by blst's complete addition, which is right for any two points. (`P` has
-//! order `r` unless the hash gave infinity: one root in 2^255.)
+//! The points of one part are added by the affine formula, which fails for infinity and for equal
+//! or opposite points. Neither can occur. Each operand, their sum and their difference are `n * P`,
+//! where `n` is a signed sum of distinct digits. Its lowest term is an odd multiple of `64^j` and
+//! all others are multiples of `64^(j+1)`, so `n` is not zero; and `|n| < 2^66` is far below the
+//! order `r` of `P`. Building the table adds an even multiple to a smaller odd one, which is as
+//! safe. The four parts are joined by blst's complete addition, which is right for any two points.
+//! (`P` has order `r` unless the hash gave infinity: one root in 2^255.)
 //!
 //! # Why it tells nothing of the secret
-//! Every secret takes the same steps at the same addresses: no digit is zero, a row is read whole and masked, the
-//! division is by shifts and masks, and the arithmetic is blst's, in constant time. blst's own multiplication by tables
-//! is not used, since it takes the digit for an address. Keys that sign together share inversions,
-//! whose values nobody sees. Digits and sums on the heap are erased here, those on the stack by the signing thread.
-//! `keys/src/bls/constant_time.rs` checks the compiled code, and says what it cannot see.
+//! Every secret takes the same steps at the same addresses: no digit is zero, a row is read whole
+//! and masked, the division is by shifts and masks, and the arithmetic is blst's, in constant time.
+//! blst's own multiplication by tables is not used, since it takes the digit for an address. Keys
+//! that sign together share inversions, whose values nobody sees. Digits and sums on the heap are
+//! erased here, those on the stack by the signing thread. `keys/src/bls/constant_time.rs` checks
+//! the compiled code, and says what it cannot see.
 
 use super::curve::{Point, Z, add_each, doublings, join_parts};
 use blst::{blst_fr, blst_fr_add, blst_fr_rshift, blst_p2, blst_p2_affine};
@@ -37,8 +41,14 @@ const DIGIT_BITS: usize = 6;
 const MULTIPLES: usize = 1 << (DIGIT_BITS - 1);
 
 /// `(2^66 - 1) * (1 + Z + Z^2 + Z^3) mod r`; see [`parts`].
-const OFFSET: blst_fr =
-    blst_fr { l: [0x2dfe_0002_fffe_fffb, 0x60c8_cbf4_8a05_ec05, 0x06e9_631f_3b88_2b24, 0x6590_95ed_3196_1e25] };
+const OFFSET: blst_fr = blst_fr {
+    l: [
+        0x2dfe_0002_fffe_fffb,
+        0x60c8_cbf4_8a05_ec05,
+        0x06e9_631f_3b88_2b24,
+        0x6590_95ed_3196_1e25,
+    ],
+};
 
 /// Row `j` holds the odd multiples of `64^j * P`.
 pub struct Table(Vec<[Point; MULTIPLES]>);
@@ -55,10 +65,15 @@ impl Table {
             add_each(&mut higher, &multiples);
             multiples.append(&mut higher);
         }
-        Self((0..DIGITS).map(|row| std::array::from_fn(|multiple| multiples[multiple * DIGITS + row])).collect())
+        Self(
+            (0..DIGITS)
+                .map(|row| std::array::from_fn(|multiple| multiples[multiple * DIGITS + row]))
+                .collect(),
+        )
     }
 
-    /// Each secret times the root, in order. Several at once are cheaper, since they share five inversions.
+    /// Each secret times the root, in order. Several at once are cheaper, since they share five
+    /// inversions.
     ///
     /// A secret is a little-endian number below the order of the group.
     pub fn multiply(&self, secrets: &[&[u8; 32]]) -> Vec<blst_p2_affine> {
@@ -70,7 +85,11 @@ impl Table {
         // One line of `width` points for each digit.
         let mut points = Zeroizing::new(Vec::with_capacity(DIGITS * width));
         for (digit, row) in self.0.iter().enumerate() {
-            points.extend(all_parts.iter().map(|part| look_up(row, part >> (digit * DIGIT_BITS))));
+            points.extend(
+                all_parts
+                    .iter()
+                    .map(|part| look_up(row, part >> (digit * DIGIT_BITS))),
+            );
         }
         // The upper lines are added to the lower ones until one is left.
         let mut lines = DIGITS;
@@ -79,25 +98,32 @@ impl Table {
             add_each(&mut lower[..upper.len()], upper);
             lines = lines.div_ceil(2);
         }
-        join_parts(&points[..width], PARTS).into_iter().map(|point| point.0).collect()
+        join_parts(&points[..width], PARTS)
+            .into_iter()
+            .map(|point| point.0)
+            .collect()
     }
 }
 
 /// The parts of `(k + OFFSET) / 2 mod r`, lowest first.
 ///
-/// Six of their bits, `b`, stand for the digit `2 * b - 63`. That doubles a part and lowers it by `2^66 - 1`, which
-/// leads back to `k`. Four parts are enough, since `r < Z^4`.
+/// Six of their bits, `b`, stand for the digit `2 * b - 63`. That doubles a part and lowers it by
+/// `2^66 - 1`, which leads back to `k`. Four parts are enough, since `r < Z^4`.
 fn parts(secret: &[u8; 32]) -> Zeroizing<[u64; PARTS]> {
     let (limbs, _) = secret.as_chunks();
-    let mut number = blst_fr { l: std::array::from_fn(|limb| u64::from_le_bytes(limbs[limb])) };
+    let mut number = blst_fr {
+        l: std::array::from_fn(|limb| u64::from_le_bytes(limbs[limb])),
+    };
     let at = &raw mut number;
-    // SAFETY: both numbers are live and below `r`, and blst lets the result be an operand. Adding and halving modulo
-    // `r` are the same in and out of Montgomery form.
+    // SAFETY: both numbers are live and below `r`, and blst lets the result be an operand. Adding
+    // and halving modulo `r` are the same in and out of Montgomery form.
     unsafe {
         blst_fr_add(at, at, &OFFSET);
         blst_fr_rshift(at, at, 1);
     }
-    let parts = Zeroizing::new(std::array::from_fn(|done| divide_by_z(&mut number.l[..PARTS - done])));
+    let parts = Zeroizing::new(std::array::from_fn(|done| {
+        divide_by_z(&mut number.l[..PARTS - done])
+    }));
     number.l.zeroize();
     parts
 }
@@ -129,7 +155,8 @@ fn look_up(row: &[Point; MULTIPLES], bits: u64) -> Point {
     point
 }
 
-/// All ones for 1, zero for 0. The compiler must not know that these are the only cases, or it may branch.
+/// All ones for 1, zero for 0. The compiler must not know that these are the only cases, or it may
+/// branch.
 fn mask(bit: u64) -> u64 {
     black_box(bit.wrapping_neg())
 }

@@ -48,8 +48,12 @@ impl Deployment {
     /// Reads the file in `dir`.
     pub fn read(dir: &Path) -> Result<Self, Error> {
         let path = dir.join(FILE_NAME);
-        let text = std::fs::read(&path)
-            .with_context(|| format!("{} cannot be read; is `consigner dev --dir` running there?", path.display()))?;
+        let text = std::fs::read(&path).with_context(|| {
+            format!(
+                "{} cannot be read; is `consigner dev --dir` running there?",
+                path.display()
+            )
+        })?;
         serde_json::from_slice(&text)
             .with_context(|| format!("{} is not a cluster file of this version", path.display()))
     }
@@ -75,12 +79,20 @@ impl Deployment {
     }
 
     pub(crate) fn signer_tls(&self) -> ClientTls {
-        ClientTls { cert: self.client_cert.clone(), key: self.client_key.clone(), ca: self.ca.clone() }
+        ClientTls {
+            cert: self.client_cert.clone(),
+            key: self.client_key.clone(),
+            ca: self.ca.clone(),
+        }
     }
 
     /// A client with the admin certificate.
     pub fn admin(&self) -> Result<ClusterClient, CallError> {
-        let tls = ClientTls { cert: self.admin_cert.clone(), key: self.admin_key.clone(), ca: self.ca.clone() };
+        let tls = ClientTls {
+            cert: self.admin_cert.clone(),
+            key: self.admin_key.clone(),
+            ca: self.ca.clone(),
+        };
         ClusterClient::new(self.endpoints(), &tls, 1)
     }
 

@@ -1,4 +1,5 @@
-//! Killing the leader or the keyholders of a development cluster, and measuring how long nothing is signed.
+//! Killing the leader or the keyholders of a development cluster, and measuring how long nothing is
+//! signed.
 
 use crate::deployment::Deployment;
 use crate::processes::keyholder_of;
@@ -36,7 +37,10 @@ pub struct Kill {
 }
 
 fn timed_out(what: &str) -> Error {
-    Error::new(format!("timed out after {} s waiting for {what}", TIMEOUT.as_secs()))
+    Error::new(format!(
+        "timed out after {} s waiting for {what}",
+        TIMEOUT.as_secs()
+    ))
 }
 
 /// Waits for a leader and returns its id.
@@ -55,8 +59,8 @@ pub async fn leader(admin: &ClusterClient) -> Result<u64> {
     }
 }
 
-/// Kills the leader and signs through the other nodes until one succeeds. `duty` returns a new message for each
-/// attempt.
+/// Kills the leader and signs through the other nodes until one succeeds. `duty` returns a new
+/// message for each attempt.
 pub async fn kill_leader(dir: &Path, mut duty: impl FnMut() -> Duty) -> Result<Kill> {
     let deployment = Deployment::read(dir)?;
     let leader = leader(&deployment.admin()?).await?;
@@ -74,7 +78,11 @@ pub async fn kill_leader(dir: &Path, mut duty: impl FnMut() -> Duty) -> Result<K
     for other in others.iter().cycle() {
         let duty = duty();
         if let Ok(Signed::Signature(_)) = sign(other, &duty).await {
-            return Ok(Kill { leader, pid, gap: killed.elapsed() });
+            return Ok(Kill {
+                leader,
+                pid,
+                gap: killed.elapsed(),
+            });
         }
         if killed.elapsed() > TIMEOUT {
             break;
@@ -84,14 +92,21 @@ pub async fn kill_leader(dir: &Path, mut duty: impl FnMut() -> Duty) -> Result<K
     Err(timed_out("a signature after the leader was killed"))
 }
 
-/// Kills the keyholder of every node, and returns how long it takes until all have a new one and are ready.
+/// Kills the keyholder of every node, and returns how long it takes until all have a new one and
+/// are ready.
 pub(crate) async fn kill_keyholders(deployment: &Deployment) -> Result<Duration> {
     let admin = deployment.admin()?;
-    let keyholders = || deployment.nodes.iter().filter_map(|node| keyholder_of(node.pid));
+    let keyholders = || {
+        deployment
+            .nodes
+            .iter()
+            .filter_map(|node| keyholder_of(node.pid))
+    };
     let killed: Vec<u32> = keyholders().collect();
     killed.iter().for_each(|pid| signal_pid(*pid, Signal::KILL));
     let begun = Instant::now();
-    while keyholders().filter(|pid| !killed.contains(pid)).count() < killed.len() || !not_ready(&admin).await.is_empty()
+    while keyholders().filter(|pid| !killed.contains(pid)).count() < killed.len()
+        || !not_ready(&admin).await.is_empty()
     {
         if begun.elapsed() > TIMEOUT {
             return Err(timed_out("new keyholders"));
@@ -106,7 +121,9 @@ pub async fn until_back(dir: &Path, id: u64, pid: u32) -> Result<Duration> {
     let begun = Instant::now();
     let admin = Deployment::read(dir)?.admin()?;
     loop {
-        let restarted = Deployment::read(dir)?.node(id).is_some_and(|node| node.pid != pid);
+        let restarted = Deployment::read(dir)?
+            .node(id)
+            .is_some_and(|node| node.pid != pid);
         if restarted && not_ready(&admin).await.is_empty() {
             return Ok(begun.elapsed());
         }
@@ -121,7 +138,11 @@ pub async fn until_back(dir: &Path, id: u64, pid: u32) -> Result<Duration> {
 pub(crate) async fn not_ready(admin: &ClusterClient) -> Vec<String> {
     let mut missing = Vec::new();
     for endpoint in admin.endpoints() {
-        match admin.only(endpoint).call(Method::GET, "/ready", &[], Bytes::new(), PROBE).await {
+        match admin
+            .only(endpoint)
+            .call(Method::GET, "/ready", &[], Bytes::new(), PROBE)
+            .await
+        {
             Ok(answer) if answer.response.status == StatusCode::OK => {}
             Ok(answer) => missing.push(format!("{endpoint}: {}", answer.message())),
             Err(error) => missing.push(one_line(&error)),
@@ -151,7 +172,9 @@ pub async fn equal_digests(admin: &ClusterClient) -> Result<(u64, String)> {
             .map(|status| (status.id, status.applied_index, status.digest.as_str()))
             .collect();
         for (id, index, digest) in &known {
-            let other = known.iter().find(|(_, other_index, other)| index == other_index && digest != other);
+            let other = known
+                .iter()
+                .find(|(_, other_index, other)| index == other_index && digest != other);
             if let Some((other_id, _, other)) = other {
                 bail!("nodes {id} and {other_id} differ at index {index:?}: {digest}, {other}");
             }

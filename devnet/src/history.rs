@@ -9,7 +9,14 @@ use consigner_rules::interchange::Interchange;
 /// An epoch of the newest fork in which no validator has signed, nor in the epoch before.
 pub async fn first_free_epoch(admin: &ClusterClient, chain: &Chain) -> Result<Epoch> {
     let histories = Interchange::parse(admin::export(admin).await?)?.reduce();
-    let targets = histories.iter().filter_map(|history| Some(history.attestation?.max_target_epoch));
-    let blocks = histories.iter().filter_map(|history| Some(chain.network().epoch_at_slot(history.block?.slot)));
-    Ok(targets.chain(blocks).fold(chain.newest_fork_epoch(), Epoch::max) + 2)
+    let targets = histories
+        .iter()
+        .filter_map(|history| Some(history.attestation?.max_target_epoch));
+    let blocks = histories
+        .iter()
+        .filter_map(|history| Some(chain.network().epoch_at_slot(history.block?.slot)));
+    Ok(targets
+        .chain(blocks)
+        .fold(chain.newest_fork_epoch(), Epoch::max)
+        + 2)
 }

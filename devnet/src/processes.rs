@@ -6,25 +6,38 @@ const PARENT_FIELD: usize = 1;
 /// How the command line of a node's keyholder begins.
 const KEYHOLDER: &[u8] = b"consigner\0keyholder\0run\0";
 
-/// The fields of `/proc/PID/stat` after the name, which may hold anything; 0 for those that are no count.
+/// The fields of `/proc/PID/stat` after the name, which may hold anything; 0 for those that are no
+/// count.
 pub fn stat(pid: u32) -> Option<Vec<u64>> {
     let text = std::fs::read(format!("/proc/{pid}/stat")).ok()?;
     let text = String::from_utf8_lossy(&text);
-    Some(text.rsplit_once(')')?.1.split_ascii_whitespace().map(|field| field.parse().unwrap_or(0)).collect())
+    Some(
+        text.rsplit_once(')')?
+            .1
+            .split_ascii_whitespace()
+            .map(|field| field.parse().unwrap_or(0))
+            .collect(),
+    )
 }
 
 /// The processes that this one has started.
 pub fn children(pid: u32) -> impl Iterator<Item = u32> {
-    numbered("/proc").filter(move |other| stat(*other).is_some_and(|stat| stat.get(PARENT_FIELD) == Some(&pid.into())))
+    numbered("/proc").filter(move |other| {
+        stat(*other).is_some_and(|stat| stat.get(PARENT_FIELD) == Some(&pid.into()))
+    })
 }
 
 /// The keyholder that a node has started, if one runs.
 pub fn keyholder_of(node: u32) -> Option<u32> {
-    children(node)
-        .find(|pid| std::fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|line| line.starts_with(KEYHOLDER)))
+    children(node).find(|pid| {
+        std::fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|line| line.starts_with(KEYHOLDER))
+    })
 }
 
 /// The entries of a directory whose names are numbers.
 pub fn numbered(dir: &str) -> impl Iterator<Item = u32> + use<> {
-    std::fs::read_dir(dir).into_iter().flatten().filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
+    std::fs::read_dir(dir)
+        .into_iter()
+        .flatten()
+        .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
 }

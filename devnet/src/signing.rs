@@ -58,7 +58,12 @@ impl Signed {
             StatusCode::PRECONDITION_FAILED => Self::Refused(answer.message()),
             StatusCode::TEMPORARY_REDIRECT => {
                 let location = answer.response.headers.get(http::header::LOCATION);
-                Self::Redirect(location.and_then(|value| value.to_str().ok()).unwrap_or_default().to_owned())
+                Self::Redirect(
+                    location
+                        .and_then(|value| value.to_str().ok())
+                        .unwrap_or_default()
+                        .to_owned(),
+                )
             }
             _ => Self::Other(status, answer.message()),
         })
@@ -99,7 +104,10 @@ impl Chain {
     /// A network and its genesis validators root.
     #[must_use]
     pub const fn new(network: Network, genesis_validators_root: Root) -> Self {
-        Self { network, genesis_validators_root }
+        Self {
+            network,
+            genesis_validators_root,
+        }
     }
 
     /// The network.
@@ -111,8 +119,13 @@ impl Chain {
     /// An epoch at which all scheduled forks are active, so that requests use the newest shapes.
     #[must_use]
     pub fn newest_fork_epoch(&self) -> Epoch {
-        let scheduled = Fork::ALL.iter().filter(|fork| self.network.is_scheduled(**fork));
-        scheduled.map(|fork| self.network.fork_epoch(*fork)).max().unwrap_or(0)
+        let scheduled = Fork::ALL
+            .iter()
+            .filter(|fork| self.network.is_scheduled(**fork));
+        scheduled
+            .map(|fork| self.network.fork_epoch(*fork))
+            .max()
+            .unwrap_or(0)
     }
 
     /// First slot of an epoch.
@@ -150,25 +163,46 @@ impl Chain {
     /// `RANDAO_REVEAL`.
     #[must_use]
     pub fn randao(&self, slot: Slot) -> Bytes {
-        let payload = format!(r#""randao_reveal":{{"epoch":"{}"}}"#, self.network.epoch_at_slot(slot));
+        let payload = format!(
+            r#""randao_reveal":{{"epoch":"{}"}}"#,
+            self.network.epoch_at_slot(slot)
+        );
         self.body("RANDAO_REVEAL", slot, &payload)
     }
 
     /// `AGGREGATION_SLOT`: the selection proof of an aggregator.
     #[must_use]
     pub fn selection_proof(&self, slot: Slot) -> Bytes {
-        self.body("AGGREGATION_SLOT", slot, &format!(r#""aggregation_slot":{{"slot":"{slot}"}}"#))
+        self.body(
+            "AGGREGATION_SLOT",
+            slot,
+            &format!(r#""aggregation_slot":{{"slot":"{slot}"}}"#),
+        )
     }
 
     /// `AGGREGATE_AND_PROOF_V2` in the shape of the slot's fork.
     #[must_use]
-    pub fn aggregate_and_proof(&self, vote: &Vote, aggregator: u64, selection_proof: &Signature) -> Bytes {
+    pub fn aggregate_and_proof(
+        &self,
+        vote: &Vote,
+        aggregator: u64,
+        selection_proof: &Signature,
+    ) -> Bytes {
         let fork = self.network.fork_at_slot(vote.slot);
-        let mut aggregate =
-            format!(r#"{{"aggregation_bits":"0x03","data":{},"signature":"{selection_proof}""#, attestation_data(vote));
+        let mut aggregate = format!(
+            r#"{{"aggregation_bits":"0x03","data":{},"signature":"{selection_proof}""#,
+            attestation_data(vote)
+        );
         if fork >= Fork::Electra {
-            let committee_bytes = self.network.preset().max_committees_per_slot.div_ceil(8).max(1);
-            let bits: String = (0..committee_bytes).map(|byte| if byte == 0 { "01" } else { "00" }).collect();
+            let committee_bytes = self
+                .network
+                .preset()
+                .max_committees_per_slot
+                .div_ceil(8)
+                .max(1);
+            let bits: String = (0..committee_bytes)
+                .map(|byte| if byte == 0 { "01" } else { "00" })
+                .collect();
             let _infallible = write!(aggregate, r#","committee_bits":"0x{bits}""#);
         }
         let payload = format!(
@@ -181,15 +215,23 @@ impl Chain {
     /// `SYNC_COMMITTEE_MESSAGE`.
     #[must_use]
     pub fn sync_message(&self, slot: Slot, head: u64) -> Bytes {
-        let payload =
-            format!(r#""sync_committee_message":{{"beacon_block_root":"{}","slot":"{slot}"}}"#, root(b'b', head));
+        let payload = format!(
+            r#""sync_committee_message":{{"beacon_block_root":"{}","slot":"{slot}"}}"#,
+            root(b'b', head)
+        );
         self.body("SYNC_COMMITTEE_MESSAGE", slot, &payload)
     }
 
     fn body(&self, kind: &str, slot: Slot, payload: &str) -> Bytes {
         let fork = self.network.fork_at_slot(slot);
-        let position = Fork::ALL.iter().position(|known| *known == fork).unwrap_or(0);
-        let before = Fork::ALL.get(position.saturating_sub(1)).copied().unwrap_or(fork);
+        let position = Fork::ALL
+            .iter()
+            .position(|known| *known == fork)
+            .unwrap_or(0);
+        let before = Fork::ALL
+            .get(position.saturating_sub(1))
+            .copied()
+            .unwrap_or(fork);
         let version = |fork| self.network.fork_version(fork).unwrap_or_default();
         let previous = version(before);
         let current = version(fork);
@@ -201,15 +243,29 @@ impl Chain {
         .into()
     }
 
-    /// Verifies the signature against a locally computed signing root. An error means that this crate built a bad body.
-    pub fn verify(&self, duty: &Duty, signature: &Signature) -> Result<bool, consigner_rules::ParseError> {
+    /// Verifies the signature against a locally computed signing root. An error means that this
+    /// crate built a bad body.
+    pub fn verify(
+        &self,
+        duty: &Duty,
+        signature: &Signature,
+    ) -> Result<bool, consigner_rules::ParseError> {
         let request = SignRequest::parse(duty.public_key, &duty.body, &self.network)?;
-        Ok(consigner_keys::verify(&duty.public_key, &request.signing_root, signature))
+        Ok(consigner_keys::verify(
+            &duty.public_key,
+            &request.signing_root,
+            signature,
+        ))
     }
 }
 
 fn attestation_data(vote: &Vote) -> String {
-    let Vote { slot, source, target, head } = vote;
+    let Vote {
+        slot,
+        source,
+        target,
+        head,
+    } = vote;
     format!(
         r#"{{"slot":"{slot}","index":"0","beacon_block_root":"{}","source":{{"epoch":"{source}","root":"{}"}},"target":{{"epoch":"{target}","root":"{}"}}}}"#,
         root(b'b', *head),
@@ -231,10 +287,24 @@ pub async fn sign(client: &ClusterClient, duty: &Duty) -> Result<Signed, CallErr
 }
 
 /// Like [`sign`], with a user agent, which decides whether a follower redirects or forwards.
-pub async fn sign_as(client: &ClusterClient, duty: &Duty, agent: Option<&'static str>) -> Result<Signed, CallError> {
+pub async fn sign_as(
+    client: &ClusterClient,
+    duty: &Duty,
+    agent: Option<&'static str>,
+) -> Result<Signed, CallError> {
     let mut headers = json_headers().to_vec();
     headers.extend(agent.map(|agent| (USER_AGENT, HeaderValue::from_static(agent))));
-    Signed::read(&client.call(Method::POST, &duty.path(), &headers, duty.body.clone(), SIGN_DEADLINE).await?)
+    Signed::read(
+        &client
+            .call(
+                Method::POST,
+                &duty.path(),
+                &headers,
+                duty.body.clone(),
+                SIGN_DEADLINE,
+            )
+            .await?,
+    )
 }
 
 /// The headers of a sign request.
@@ -247,5 +317,8 @@ pub(crate) const fn json_headers() -> [(HeaderName, HeaderValue); 2] {
 
 /// Lists all keys that the cluster holds.
 pub async fn public_keys(client: &ClusterClient) -> Result<Vec<PublicKey>, CallError> {
-    client.get_json("/api/v1/eth2/publicKeys", LONG_TIMEOUT).await?.json()
+    client
+        .get_json("/api/v1/eth2/publicKeys", LONG_TIMEOUT)
+        .await?
+        .json()
 }

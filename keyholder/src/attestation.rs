@@ -1,4 +1,5 @@
-//! Verifies the attestation document of a Nitro Enclave: a COSE_Sign1 over a CBOR map that holds its own certificates.
+//! Verifies the attestation document of a Nitro Enclave: a COSE_Sign1 over a CBOR map that holds
+//! its own certificates.
 
 use aws_lc_rs::digest::{SHA384, digest};
 use aws_lc_rs::signature::{ECDSA_P384_SHA384_FIXED, UnparsedPublicKey};
@@ -62,10 +63,14 @@ pub struct Document {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum AttestationError {
     /// It cannot be read.
-    #[error("the attestation document is cut short or malformed; check that the address is that of a keyholder")]
+    #[error(
+        "the attestation document is cut short or malformed; check that the address is that of a keyholder"
+    )]
     Malformed,
     /// The expected root cannot be read.
-    #[error("the root CA for attestation documents is no X.509 certificate; correct it, or leave it out for AWS's")]
+    #[error(
+        "the root CA for attestation documents is no X.509 certificate; correct it, or leave it out for AWS's"
+    )]
     BadRoot,
     /// Its certificates do not lead to the root.
     #[error(
@@ -74,7 +79,9 @@ pub enum AttestationError {
     )]
     ForeignChain,
     /// Its signature does not fit its content.
-    #[error("the signature of the attestation document is wrong: it was altered; check what relays the connection")]
+    #[error(
+        "the signature of the attestation document is wrong: it was altered; check what relays the connection"
+    )]
     BadSignature,
     /// One of its certificates is not valid now.
     #[error(
@@ -83,7 +90,9 @@ pub enum AttestationError {
     )]
     ExpiredChain,
     /// It answers another request.
-    #[error("the attestation document has another nonce: it is a replay; check what relays the connection")]
+    #[error(
+        "the attestation document has another nonce: it is a replay; check what relays the connection"
+    )]
     OtherNonce,
     /// It was made this many seconds ago.
     #[error(
@@ -91,10 +100,14 @@ pub enum AttestationError {
     )]
     TooOld(u64),
     /// It is dated this many seconds ahead.
-    #[error("the attestation document is dated {0} s ahead, more than 5 minutes; check this machine's clock")]
+    #[error(
+        "the attestation document is dated {0} s ahead, more than 5 minutes; check this machine's clock"
+    )]
     FromTheFuture(u64),
     /// The host can read the enclave's console, and nothing is measured.
-    #[error("the enclave runs in debug mode (PCR0 is all zeros); start it without --debug-mode and --attach-console")]
+    #[error(
+        "the enclave runs in debug mode (PCR0 is all zeros); start it without --debug-mode and --attach-console"
+    )]
     DebugEnclave,
     /// Nothing ties the enclave to an account: hosts without a role look the same in all of them.
     #[error(
@@ -126,9 +139,13 @@ impl AttestationError {
         match self {
             Self::Malformed => "malformed_document",
             Self::BadRoot | Self::ForeignChain | Self::BadSignature => "untrusted_document",
-            Self::ExpiredChain | Self::OtherNonce | Self::TooOld(_) | Self::FromTheFuture(_) => "old_document",
+            Self::ExpiredChain | Self::OtherNonce | Self::TooOld(_) | Self::FromTheFuture(_) => {
+                "old_document"
+            }
             Self::DebugEnclave => "debug_enclave",
-            Self::WrongPcr0(_) | Self::WrongPcr8(_) | Self::Unsigned | Self::NoRole => "wrong_measurement",
+            Self::WrongPcr0(_) | Self::WrongPcr8(_) | Self::Unsigned | Self::NoRole => {
+                "wrong_measurement"
+            }
         }
     }
 }
@@ -137,7 +154,9 @@ impl AttestationError {
 #[must_use]
 pub fn aws_root() -> Vec<u8> {
     // A test checks the fingerprint, and an empty root would refuse every document.
-    CertificateDer::from_pem_slice(include_bytes!("aws-nitro-root-g1.pem")).map(|der| der.to_vec()).unwrap_or_default()
+    CertificateDer::from_pem_slice(include_bytes!("aws-nitro-root-g1.pem"))
+        .map(|der| der.to_vec())
+        .unwrap_or_default()
 }
 
 /// PCR3 of an enclave whose host has the IAM role with this ARN.
@@ -148,7 +167,8 @@ pub fn measure_role(arn: &str) -> Pcr {
     pcr3
 }
 
-/// Accepts a document that is genuine, fresh and of an expected enclave. Without a nonce, any is accepted.
+/// Accepts a document that is genuine, fresh and of an expected enclave. Without a nonce, any is
+/// accepted.
 pub fn verify(
     signed: &[u8],
     expected: &Expected,
@@ -156,10 +176,20 @@ pub fn verify(
     now_ms: u64,
 ) -> Result<Document, AttestationError> {
     let signed = Signed::parse(signed).ok_or(AttestationError::Malformed)?;
-    let document = signed.payload.document().ok_or(AttestationError::Malformed)?;
-    // A certificate may be only seconds older than the document, so a clock that lags a little must not refuse it.
+    let document = signed
+        .payload
+        .document()
+        .ok_or(AttestationError::Malformed)?;
+    // A certificate may be only seconds older than the document, so a clock that lags a little must
+    // not refuse it.
     signed.authenticate(&expected.root, now_ms.max(document.timestamp_ms))?;
-    if nonce.is_some_and(|nonce| signed.payload.nonce.as_ref().is_none_or(|given| given.as_slice() != nonce)) {
+    if nonce.is_some_and(|nonce| {
+        signed
+            .payload
+            .nonce
+            .as_ref()
+            .is_none_or(|given| given.as_slice() != nonce)
+    }) {
         return Err(AttestationError::OtherNonce);
     }
     check_age(document.timestamp_ms, now_ms)?;
@@ -169,7 +199,9 @@ pub fn verify(
 
 /// Reads a document and trusts it: only for one that an enclave got from its own device.
 pub fn read_unverified(signed: &[u8]) -> Result<Document, AttestationError> {
-    Signed::parse(signed).and_then(|signed| signed.payload.document()).ok_or(AttestationError::Malformed)
+    Signed::parse(signed)
+        .and_then(|signed| signed.payload.document())
+        .ok_or(AttestationError::Malformed)
 }
 
 const fn check_age(made_ms: u64, now_ms: u64) -> Result<(), AttestationError> {
@@ -246,23 +278,40 @@ impl Signed {
             value = *inner;
         }
         let parts = <[Value; 4]>::try_from(value.into_array().ok()?).ok()?;
-        let [Value::Bytes(protected), Value::Map(_), Value::Bytes(encoded), Value::Bytes(signature)] = parts else {
+        let [
+            Value::Bytes(protected),
+            Value::Map(_),
+            Value::Bytes(encoded),
+            Value::Bytes(signature),
+        ] = parts
+        else {
             return None;
         };
-        (protected == ES384).then_some(Self { payload: from_cbor(&encoded)?, encoded, signature })
+        (protected == ES384).then_some(Self {
+            payload: from_cbor(&encoded)?,
+            encoded,
+            signature,
+        })
     }
 
     /// Checks the chain at a time, and the signature.
     fn authenticate(&self, root: &[u8], at_ms: u64) -> Result<(), AttestationError> {
         let root = CertificateDer::from(root);
         let roots = [anchor_from_trusted_cert(&root).map_err(|_| AttestationError::BadRoot)?];
-        let chain: Vec<CertificateDer<'_>> = self.payload.cabundle.iter().map(|der| der.as_slice().into()).collect();
+        let chain: Vec<CertificateDer<'_>> = self
+            .payload
+            .cabundle
+            .iter()
+            .map(|der| der.as_slice().into())
+            .collect();
         let signer = CertificateDer::from(self.payload.certificate.as_slice());
         let signer = EndEntityCert::try_from(&signer).map_err(|_| AttestationError::Malformed)?;
 
         // The subject public key info of P-384 ends with the uncompressed point.
         let key_info = signer.subject_public_key_info();
-        let point = key_info.last_chunk::<97>().ok_or(AttestationError::Malformed)?;
+        let point = key_info
+            .last_chunk::<97>()
+            .ok_or(AttestationError::Malformed)?;
         UnparsedPublicKey::new(&ECDSA_P384_SHA384_FIXED, point)
             .verify(&to_be_signed(&self.encoded), &self.signature)
             .map_err(|_| AttestationError::BadSignature)?;
@@ -270,7 +319,15 @@ impl Signed {
         let algorithms = [webpki::aws_lc_rs::ECDSA_P384_SHA384];
         let at = UnixTime::since_unix_epoch(Duration::from_millis(at_ms));
         // AWS's certificates name no extended key usage, and then any is allowed.
-        match signer.verify_for_usage(&algorithms, &roots, &chain, at, KeyUsage::client_auth(), None, None) {
+        match signer.verify_for_usage(
+            &algorithms,
+            &roots,
+            &chain,
+            at,
+            KeyUsage::client_auth(),
+            None,
+            None,
+        ) {
             Ok(_) => Ok(()),
             Err(webpki::Error::CertExpired { .. } | webpki::Error::CertNotValidYet { .. }) => {
                 Err(AttestationError::ExpiredChain)
@@ -282,7 +339,12 @@ impl Signed {
 
 //= RFC 9052 section 4.4: the Sig_structure of a COSE_Sign1, without external data.
 pub(crate) fn to_be_signed(payload: &[u8]) -> Vec<u8> {
-    to_cbor(&Value::Array(vec!["Signature1".into(), ES384[..].into(), Value::Bytes(Vec::new()), payload.into()]))
+    to_cbor(&Value::Array(vec![
+        "Signature1".into(),
+        ES384[..].into(),
+        Value::Bytes(Vec::new()),
+        payload.into(),
+    ]))
 }
 
 /// Reads one value that fills all of the bytes.
@@ -294,5 +356,7 @@ pub(crate) fn from_cbor<T: DeserializeOwned>(mut bytes: &[u8]) -> Option<T> {
 pub(crate) fn to_cbor(value: &impl Serialize) -> Vec<u8> {
     let mut bytes = Vec::new();
     // Plain data always fits into a vector; and no reader accepts an empty message.
-    ciborium::into_writer(value, &mut bytes).map(|()| bytes).unwrap_or_default()
+    ciborium::into_writer(value, &mut bytes)
+        .map(|()| bytes)
+        .unwrap_or_default()
 }

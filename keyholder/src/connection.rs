@@ -53,19 +53,37 @@ pub async fn begin<S: AsyncRead + AsyncWrite + Unpin>(
     let nonce = identity::nonce().map_err(failed)?;
     let ask = async {
         let no_name = ServerName::from(std::net::IpAddr::from(Ipv4Addr::UNSPECIFIED));
-        let mut stream = node_key.connector().map_err(failed)?.connect(no_name, stream).await.map_err(failed)?;
-        frame::write(&mut stream, &[(0, Request::Attest(nonce))]).await.map_err(failed)?;
-        let reply = frame::read::<Reply>(&mut stream).await?.and_then(|mut replies| replies.pop());
+        let mut stream = node_key
+            .connector()
+            .map_err(failed)?
+            .connect(no_name, stream)
+            .await
+            .map_err(failed)?;
+        frame::write(&mut stream, &[(0, Request::Attest(nonce))])
+            .await
+            .map_err(failed)?;
+        let reply = frame::read::<Reply>(&mut stream)
+            .await?
+            .and_then(|mut replies| replies.pop());
         let (_, reply) = reply.ok_or_else(|| failed(Error::new("the connection has ended")))?;
-        let Answer::Identity(identity) = reply? else { return Err(Refusal::MalformedFrame.into()) };
+        let Answer::Identity(identity) = reply? else {
+            return Err(Refusal::MalformedFrame.into());
+        };
         Ok::<_, ConnectError>((stream, identity))
     };
-    let late = |_| failed(Error::new(format!("no answer within {} s", DEADLINE.as_secs())));
+    let late = |_| {
+        failed(Error::new(format!(
+            "no answer within {} s",
+            DEADLINE.as_secs()
+        )))
+    };
     let (stream, identity) = tokio::time::timeout(DEADLINE, ask).await.map_err(late)??;
     if let Some(expected) = expected {
         identity::verify(&identity, expected, &nonce)?;
     }
-    if tls::peer_key(stream.get_ref().1) != Some(identity.tls_key) || identity.node_key != node_key.name() {
+    if tls::peer_key(stream.get_ref().1) != Some(identity.tls_key)
+        || identity.node_key != node_key.name()
+    {
         return Err(Distrust::OtherKeys.into());
     }
     Ok((stream, identity))

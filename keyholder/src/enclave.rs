@@ -1,4 +1,5 @@
-//! The first and only process of an enclave: mounts, modules, randomness and the heartbeat, then the keyholder.
+//! The first and only process of an enclave: mounts, modules, randomness and the heartbeat, then
+//! the keyholder.
 
 use crate::image::{MODULES, SETTINGS};
 use crate::nsm::Nsm;
@@ -30,35 +31,55 @@ const CURRENT_GENERATOR: &str = "sys/class/misc/hw_random/rng_current";
 /// Brings the enclave up and serves. Only the console of a debug enclave shows why it ends.
 pub fn run() -> Result<()> {
     if std::process::id() != 1 {
-        bail!("this program runs only as the first process of an enclave; elsewhere, use `consigner keyholder run`");
+        bail!(
+            "this program runs only as the first process of an enclave; elsewhere, use `consigner keyholder run`"
+        );
     }
     let parts = boot().and_then(|()| open_parts());
     // Also after a failure: nitro-cli attaches the console only to an enclave that has started.
     if let Err(error) = send_heartbeat() {
-        consigner_base::output::line(&format!("consigner-enclave: the parent does not answer the heartbeat: {error}"));
+        consigner_base::output::line(&format!(
+            "consigner-enclave: the parent does not answer the heartbeat: {error}"
+        ));
     }
     serve(parts?)
 }
 
 fn boot() -> Result<()> {
     for (kind, at) in [("devtmpfs", "/dev"), ("proc", "/proc"), ("sysfs", "/sys")] {
-        mount(kind, at, kind, MountFlags::NOSUID | MountFlags::NOEXEC, None)
-            .with_context(|| format!("cannot mount {at}; the kernel needs {kind}"))?;
+        mount(
+            kind,
+            at,
+            kind,
+            MountFlags::NOSUID | MountFlags::NOEXEC,
+            None,
+        )
+        .with_context(|| format!("cannot mount {at}; the kernel needs {kind}"))?;
     }
     load_modules()?;
     seed(Path::new("/"), cpu_has_generator())
 }
 
 fn open_parts() -> Result<Parts> {
-    let nsm = Nsm::open(Path::new("/dev/nsm")).context("cannot open /dev/nsm; add the kernel's nsm.ko to the image")?;
+    let nsm = Nsm::open(Path::new("/dev/nsm"))
+        .context("cannot open /dev/nsm; add the kernel's nsm.ko to the image")?;
     let settings = fs::read(Path::new("/").join(SETTINGS))?;
     let settings = serde_json::from_slice(&settings).with_context(|| {
-        format!("cannot read /{SETTINGS}; make the image with the consigner of this program's version")
+        format!(
+            "cannot read /{SETTINGS}; make the image with the consigner of this program's version"
+        )
     })?;
-    let socket = Socket::new(Domain::VSOCK, Type::STREAM, None).context("no vsock; add its modules to the image")?;
+    let socket = Socket::new(Domain::VSOCK, Type::STREAM, None)
+        .context("no vsock; add its modules to the image")?;
     socket.bind(&SockAddr::vsock(libc::VMADDR_CID_ANY, VSOCK_PORT))?;
     socket.listen(BACKLOG)?;
-    Ok(Parts { socket, settings, master_key: None, watermarks: Watermarks::default(), nsm: Some(nsm) })
+    Ok(Parts {
+        socket,
+        settings,
+        master_key: None,
+        watermarks: Watermarks::default(),
+        nsm: Some(nsm),
+    })
 }
 
 /// Tells the parent that the enclave has started. Without this, nitro-cli ends it.
@@ -73,7 +94,9 @@ fn send_heartbeat() -> Result<()> {
 fn load_modules() -> Result<()> {
     let command_line = fs::read_to_string("/proc/cmdline")?;
     let directory = Path::new("/").join(MODULES);
-    let mut paths = fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
+    let mut paths = fs::read_dir(directory)?
+        .map(|entry| Ok(entry?.path()))
+        .collect::<Result<Vec<_>>>()?;
     paths.sort();
     for path in paths {
         let stem = path.file_stem().unwrap_or_default().to_string_lossy();
@@ -81,7 +104,9 @@ fn load_modules() -> Result<()> {
         let options = CString::new(options_of(name, &command_line))?;
         match rustix::system::finit_module(File::open(&path)?, &options, 0) {
             Ok(()) | Err(Errno::EXIST) => {}
-            Err(error) => bail!("cannot load {name}: {error}; name this kernel's modules, each after those it needs"),
+            Err(error) => bail!(
+                "cannot load {name}: {error}; name this kernel's modules, each after those it needs"
+            ),
         }
     }
     Ok(())
@@ -89,7 +114,9 @@ fn load_modules() -> Result<()> {
 
 /// The kernel hands no module its part of the command line, where the hypervisor names the devices.
 fn options_of(module: &str, command_line: &str) -> String {
-    let options = command_line.split_whitespace().filter_map(|word| word.strip_prefix(module)?.strip_prefix('.'));
+    let options = command_line
+        .split_whitespace()
+        .filter_map(|word| word.strip_prefix(module)?.strip_prefix('.'));
     options.collect::<Vec<_>>().join(" ")
 }
 
@@ -103,15 +130,21 @@ fn cpu_has_generator() -> bool {
     false
 }
 
-/// Adds the NSM's randomness to the kernel's. Without it and the CPU's, only timings are left, which the parent can sway.
+/// Adds the NSM's randomness to the kernel's. Without it and the CPU's, only timings are left,
+/// which the parent can sway.
 fn seed(root: &Path, cpu_has_generator: bool) -> Result<()> {
-    if fs::read_to_string(root.join(CURRENT_GENERATOR)).is_ok_and(|name| name.trim() == NSM_GENERATOR) {
+    if fs::read_to_string(root.join(CURRENT_GENERATOR))
+        .is_ok_and(|name| name.trim() == NSM_GENERATOR)
+    {
         let mut bytes = Zeroizing::new([0; 64]);
-        let read = File::open(root.join("dev/hwrng")).and_then(|mut device| device.read_exact(&mut *bytes));
+        let read = File::open(root.join("dev/hwrng"))
+            .and_then(|mut device| device.read_exact(&mut *bytes));
         read.context("the Nitro Secure Module gives no randomness")?;
         fs::write(root.join("dev/urandom"), bytes.as_slice())?;
     } else if !cpu_has_generator {
-        bail!("neither the CPU nor a Nitro Secure Module gives randomness: add the kernel's nsm.ko to the image");
+        bail!(
+            "neither the CPU nor a Nitro Secure Module gives randomness: add the kernel's nsm.ko to the image"
+        );
     }
     // Waits until the kernel is seeded, so before the parent can send anything.
     aws_lc_rs::rand::fill(&mut [0]).context("the kernel gives no randomness")
@@ -124,7 +157,10 @@ mod tests {
     #[test]
     fn a_module_gets_only_its_own_options() {
         let line = "pci=off virtio_mmio.device=4K@0xd0000000:5 virtio_mmio2.a=1 virtio_mmio.device=4K@0xd0001000:6\n";
-        assert_eq!(options_of("virtio_mmio", line), "device=4K@0xd0000000:5 device=4K@0xd0001000:6");
+        assert_eq!(
+            options_of("virtio_mmio", line),
+            "device=4K@0xd0000000:5 device=4K@0xd0001000:6"
+        );
         assert_eq!(options_of("nsm", line), "");
     }
 
@@ -132,11 +168,19 @@ mod tests {
     fn randomness_comes_from_the_nsm_or_the_cpu() {
         let root = tempfile::tempdir().unwrap();
         let root = root.path();
-        for (file, content) in [(CURRENT_GENERATOR, &b"virtio_rng.0\n"[..]), ("dev/hwrng", &[7; 64])] {
+        for (file, content) in [
+            (CURRENT_GENERATOR, &b"virtio_rng.0\n"[..]),
+            ("dev/hwrng", &[7; 64]),
+        ] {
             fs::create_dir_all(root.join(file).parent().unwrap()).unwrap();
             fs::write(root.join(file), content).unwrap();
         }
-        assert!(seed(root, false).unwrap_err().to_string().starts_with("neither the CPU nor"));
+        assert!(
+            seed(root, false)
+                .unwrap_err()
+                .to_string()
+                .starts_with("neither the CPU nor")
+        );
         seed(root, true).unwrap();
         assert!(!root.join("dev/urandom").exists());
 
@@ -144,6 +188,11 @@ mod tests {
         seed(root, false).unwrap();
         assert_eq!(fs::read(root.join("dev/urandom")).unwrap(), [7; 64]);
         fs::write(root.join("dev/hwrng"), []).unwrap();
-        assert!(seed(root, true).unwrap_err().to_string().contains("gives no randomness"));
+        assert!(
+            seed(root, true)
+                .unwrap_err()
+                .to_string()
+                .contains("gives no randomness")
+        );
     }
 }

@@ -1,10 +1,14 @@
-//! Opens the `CiphertextForRecipient` of AWS KMS: CMS EnvelopedData (RFC 5652) in BER, with RSA-OAEP and AES-256-CBC.
+//! Opens the `CiphertextForRecipient` of AWS KMS: CMS EnvelopedData (RFC 5652) in BER, with
+//! RSA-OAEP and AES-256-CBC.
 //!
-//! An envelope is not authenticated: anybody who knows the public key can make one, and the host can alter one.
+//! An envelope is not authenticated: anybody who knows the public key can make one, and the host
+//! can alter one.
 
 use aws_lc_rs::cipher::{AES_256, DecryptingKey, DecryptionContext, UnboundCipherKey};
 use aws_lc_rs::encoding::AsDer as _;
-use aws_lc_rs::rsa::{KeySize, OAEP_SHA256_MGF1SHA256, OaepPrivateDecryptingKey, PrivateDecryptingKey};
+use aws_lc_rs::rsa::{
+    KeySize, OAEP_SHA256_MGF1SHA256, OaepPrivateDecryptingKey, PrivateDecryptingKey,
+};
 use consigner_base::error::{Context as _, Error};
 use subtle::ConstantTimeEq as _;
 use zeroize::Zeroizing;
@@ -42,9 +46,22 @@ impl RecipientKey {
     /// Makes a key of 2,048 bits.
     pub fn generate() -> Result<Self, Error> {
         let failed = "cannot generate an RSA key";
-        let private = PrivateDecryptingKey::generate(KeySize::Rsa2048).ok().context(failed)?;
-        let public_der = private.public_key().as_der().ok().context(failed)?.as_ref().to_vec();
-        Ok(Self { private: OaepPrivateDecryptingKey::new(private).ok().context(failed)?, public_der })
+        let private = PrivateDecryptingKey::generate(KeySize::Rsa2048)
+            .ok()
+            .context(failed)?;
+        let public_der = private
+            .public_key()
+            .as_der()
+            .ok()
+            .context(failed)?
+            .as_ref()
+            .to_vec();
+        Ok(Self {
+            private: OaepPrivateDecryptingKey::new(private)
+                .ok()
+                .context(failed)?,
+            public_der,
+        })
     }
 
     /// The subject public key info, for the attestation document.
@@ -55,15 +72,24 @@ impl RecipientKey {
 
     /// The 32 bytes in an envelope.
     ///
-    /// Length and padding are fixed and all failures are alike, so altered envelopes make no padding oracle.
+    /// Length and padding are fixed and all failures are alike, so altered envelopes make no
+    /// padding oracle.
     #[must_use]
     pub fn open(&self, envelope: &[u8]) -> Option<Zeroizing<[u8; 32]>> {
         let envelope = Envelope::parse(envelope)?;
         let mut content = Zeroizing::new(<[u8; 48]>::try_from(envelope.content).ok()?);
         let mut key = Zeroizing::new(vec![0; self.private.min_output_size()]);
-        let key = self.private.decrypt(&OAEP_SHA256_MGF1SHA256, envelope.key, &mut key, None).ok()?;
+        let key = self
+            .private
+            .decrypt(&OAEP_SHA256_MGF1SHA256, envelope.key, &mut key, None)
+            .ok()?;
         let cipher = DecryptingKey::cbc(UnboundCipherKey::new(&AES_256, key).ok()?).ok()?;
-        cipher.decrypt(content.as_mut_slice(), DecryptionContext::Iv128(envelope.iv.into())).ok()?;
+        cipher
+            .decrypt(
+                content.as_mut_slice(),
+                DecryptionContext::Iv128(envelope.iv.into()),
+            )
+            .ok()?;
         let mut secret = Zeroizing::new([0; 32]);
         secret.copy_from_slice(&content[..32]);
         bool::from(content[32..].ct_eq(&PADDING)).then_some(secret)
@@ -82,7 +108,10 @@ impl<'a> Envelope<'a> {
         if ber.len() > ENVELOPE_BYTES_MAX {
             return None;
         }
-        let mut data = Reader(ber).identified(ENVELOPED_DATA)?.enter(FIRST_CONSTRUCTED)?.enter(SEQUENCE)?;
+        let mut data = Reader(ber)
+            .identified(ENVELOPED_DATA)?
+            .enter(FIRST_CONSTRUCTED)?
+            .enter(SEQUENCE)?;
         let _version = data.take(INTEGER)?;
         let mut recipient = data.enter(SET)?.enter(SEQUENCE)?;
         let _version = recipient.take(INTEGER)?;
@@ -91,7 +120,11 @@ impl<'a> Envelope<'a> {
         recipient.identified(RSAES_OAEP)?;
         let key = recipient.take(OCTETS)?;
         let mut encrypted = data.identified(DATA)?;
-        let iv = encrypted.identified(AES_256_CBC)?.take(OCTETS)?.try_into().ok()?;
+        let iv = encrypted
+            .identified(AES_256_CBC)?
+            .take(OCTETS)?
+            .try_into()
+            .ok()?;
         // KMS sends the content whole or in pieces.
         let content = match encrypted.any()? {
             (FIRST, whole) => whole.to_vec(),
@@ -112,7 +145,9 @@ impl<'a> Reader<'a> {
     }
 
     fn take(&mut self, tag: u8) -> Option<&'a [u8]> {
-        self.any().filter(|(found, _)| *found == tag).map(|(_, body)| body)
+        self.any()
+            .filter(|(found, _)| *found == tag)
+            .map(|(_, body)| body)
     }
 
     fn enter(&mut self, tag: u8) -> Option<Self> {

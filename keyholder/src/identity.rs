@@ -34,8 +34,16 @@ impl OwnKeys {
     pub(crate) fn generate(nsm: Option<Nsm>, settings: &Settings) -> Result<Self> {
         let root = settings.root()?;
         let host_role = settings.host_role.as_deref().map(attestation::measure_role);
-        let enclave =
-            nsm.map(|nsm| RecipientKey::generate().map(|kms| Enclave { nsm, kms, root, host_role })).transpose()?;
+        let enclave = nsm
+            .map(|nsm| {
+                RecipientKey::generate().map(|kms| Enclave {
+                    nsm,
+                    kms,
+                    root,
+                    host_role,
+                })
+            })
+            .transpose()?;
         Ok(Self {
             tls: TlsKey::from_pkcs8(&TlsKey::generate_pkcs8()?)?,
             parcels: ParcelKey::generate()?,
@@ -45,7 +53,11 @@ impl OwnKeys {
     }
 
     /// Blocks on the security module.
-    pub(crate) fn attest(&self, nonce: &Root, node_key: Root) -> std::result::Result<Identity, Refusal> {
+    pub(crate) fn attest(
+        &self,
+        nonce: &Root,
+        node_key: Root,
+    ) -> std::result::Result<Identity, Refusal> {
         let mut identity = Identity {
             tls_key: self.tls.name(),
             recipient: self.parcels.recipient(),
@@ -61,10 +73,16 @@ impl OwnKeys {
 }
 
 impl Enclave {
-    /// Without a document, nobody encrypts a secret to this enclave: no operator, no sibling, and not KMS.
+    /// Without a document, nobody encrypts a secret to this enclave: no operator, no sibling, and
+    /// not KMS.
     fn attest(&self, nonce: &[u8], user_data: &[u8]) -> std::result::Result<Vec<u8>, Refusal> {
-        let signed = self.nsm.attest(nonce, user_data, self.kms.public_der()).map_err(|_| Refusal::NoAttestation)?;
-        let Some(host_role) = self.host_role else { return Ok(signed) };
+        let signed = self
+            .nsm
+            .attest(nonce, user_data, self.kms.public_der())
+            .map_err(|_| Refusal::NoAttestation)?;
+        let Some(host_role) = self.host_role else {
+            return Ok(signed);
+        };
 
         let own = attestation::read_unverified(&signed).map_err(|_| Refusal::NoAttestation)?;
         match own.pcr0 {
@@ -80,17 +98,34 @@ impl Enclave {
         attestation::read_unverified(&signed).map_err(|_| Refusal::NoAttestation)
     }
 
-    /// The key of another enclave, if that has the signer in the settings, or without one the same image. Blocks on the
-    /// security module.
+    /// The key of another enclave, if that has the signer in the settings, or without one the same
+    /// image. Blocks on the security module.
     ///
-    /// It must have the same settings too. An image that the signer made for another master key, such as one that has
-    /// leaked, would reseal the keys under that.
-    pub(crate) fn sibling(&self, signed: &[u8], settings: &Settings) -> std::result::Result<Recipient, Refusal> {
+    /// It must have the same settings too. An image that the signer made for another master key,
+    /// such as one that has leaked, would reseal the keys under that.
+    pub(crate) fn sibling(
+        &self,
+        signed: &[u8],
+        settings: &Settings,
+    ) -> std::result::Result<Recipient, Refusal> {
         let own = self.own_document()?;
         let verify = |pcr0, pcr8| {
-            attestation::verify(signed, &Expected { root: self.root.clone(), pcr0, pcr8 }, None, own.timestamp_ms)
+            attestation::verify(
+                signed,
+                &Expected {
+                    root: self.root.clone(),
+                    pcr0,
+                    pcr8,
+                },
+                None,
+                own.timestamp_ms,
+            )
         };
-        let document = match settings.signer.as_deref().and_then(|signer| decode_fixed(signer).ok()) {
+        let document = match settings
+            .signer
+            .as_deref()
+            .and_then(|signer| decode_fixed(signer).ok())
+        {
             Some(signer) => verify(Vec::new(), Some(signer)),
             None => verify(vec![own.pcr0], None),
         };
@@ -99,16 +134,25 @@ impl Enclave {
         if document.pcr3 != own.pcr3 {
             return Err(Refusal::OtherRole);
         }
-        let sibling = Identity::from_user_data(&document.user_data).ok_or(Refusal::UntrustedDocument)?;
-        if sibling.settings == settings.digest() { Ok(sibling.recipient) } else { Err(Refusal::OtherSettings) }
+        let sibling =
+            Identity::from_user_data(&document.user_data).ok_or(Refusal::UntrustedDocument)?;
+        if sibling.settings == settings.digest() {
+            Ok(sibling.recipient)
+        } else {
+            Err(Refusal::OtherSettings)
+        }
     }
 }
 
 const fn refusal(error: AttestationError) -> Refusal {
     use AttestationError as Error;
     match error {
-        Error::Malformed | Error::BadRoot | Error::ForeignChain | Error::BadSignature => Refusal::UntrustedDocument,
-        Error::ExpiredChain | Error::OtherNonce | Error::TooOld(_) | Error::FromTheFuture(_) => Refusal::OldDocument,
+        Error::Malformed | Error::BadRoot | Error::ForeignChain | Error::BadSignature => {
+            Refusal::UntrustedDocument
+        }
+        Error::ExpiredChain | Error::OtherNonce | Error::TooOld(_) | Error::FromTheFuture(_) => {
+            Refusal::OldDocument
+        }
         Error::DebugEnclave => Refusal::DebugEnclave,
         Error::NoRole => Refusal::OtherRole,
         Error::WrongPcr0(_) | Error::WrongPcr8(_) | Error::Unsigned => Refusal::WrongMeasurement,
@@ -125,7 +169,9 @@ pub enum Distrust {
     #[error(transparent)]
     Document(#[from] AttestationError),
     /// The document is that of another keyholder or connection.
-    #[error("the attestation document names other keys than the keyholder uses; check what relays the connection")]
+    #[error(
+        "the attestation document names other keys than the keyholder uses; check what relays the connection"
+    )]
     OtherKeys,
 }
 
@@ -142,10 +188,18 @@ impl Distrust {
 }
 
 /// Verifies that an expected enclave has attested these very keys, just now, for this nonce.
-pub fn verify(identity: &Identity, expected: &Expected, nonce: &Root) -> std::result::Result<Document, Distrust> {
+pub fn verify(
+    identity: &Identity,
+    expected: &Expected,
+    nonce: &Root,
+) -> std::result::Result<Document, Distrust> {
     let signed = identity.document.as_ref().ok_or(Distrust::NotAttested)?;
     let document = attestation::verify(signed, expected, Some(&nonce.0), now_ms())?;
-    if document.user_data == identity.user_data() { Ok(document) } else { Err(Distrust::OtherKeys) }
+    if document.user_data == identity.user_data() {
+        Ok(document)
+    } else {
+        Err(Distrust::OtherKeys)
+    }
 }
 
 /// A nonce for an attestation.

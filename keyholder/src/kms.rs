@@ -1,15 +1,18 @@
 //! Calls `kms:Decrypt` over a TLS connection of the keyholder's own, whose bytes the node relays.
 //!
-//! Anybody can make an envelope, so only one that came from KMS itself holds a data key that the host does not know.
-//! The host signs the request, but cannot bend it: the keyholder writes the request line, the operation and the framing,
-//! sends one request on a connection, and reads one response.
+//! Anybody can make an envelope, so only one that came from KMS itself holds a data key that the
+//! host does not know. The host signs the request, but cannot bend it: the keyholder writes the
+//! request line, the operation and the framing, sends one request on a connection, and reads one
+//! response.
 
 use crate::envelope::RecipientKey;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error};
 use consigner_keys::PlainDataKey;
-use consigner_keys::keyholder::kms::{KmsFault, NODE_HEADERS, Progress, SignedDecrypt, encryption_context};
+use consigner_keys::keyholder::kms::{
+    KmsFault, NODE_HEADERS, Progress, SignedDecrypt, encryption_context,
+};
 use consigner_keys::remote::KeyArn;
 use consigner_rules::primitives::ClusterId;
 use rustls::client::Resumption;
@@ -51,18 +54,30 @@ struct Calls {
 impl Kms {
     /// Takes the ARN of the key, and the CAs of KMS's servers as PEM.
     pub(crate) fn new(key: &str, ca: &str) -> Result<Self, Error> {
-        if KeyArn::parse(key).filter(KeyArn::is_key).and_then(|arn| arn.server_name()).is_none() {
-            bail!("{key:?} is not the ARN of a KMS key; write arn:aws:kms:REGION:ACCOUNT:key/ID, not an alias or id");
+        if KeyArn::parse(key)
+            .filter(KeyArn::is_key)
+            .and_then(|arn| arn.server_name())
+            .is_none()
+        {
+            bail!(
+                "{key:?} is not the ARN of a KMS key; write arn:aws:kms:REGION:ACCOUNT:key/ID, not an alias or id"
+            );
         }
         let mut roots = RootCertStore::empty();
         for certificate in CertificateDer::pem_slice_iter(ca.as_bytes()) {
             let certificate = certificate.context("the CAs of KMS are not valid PEM")?;
-            roots.add(certificate).context("one of the CAs of KMS is no X.509 certificate")?;
+            roots
+                .add(certificate)
+                .context("one of the CAs of KMS is no X.509 certificate")?;
         }
         if roots.is_empty() {
             bail!("no CA is given for KMS; give Amazon's root certificates as PEM");
         }
-        Ok(Self { key: KeyArn::of_any_region(key), roots: Arc::new(roots), calls: Mutex::default() })
+        Ok(Self {
+            key: KeyArn::of_any_region(key),
+            roots: Arc::new(roots),
+            calls: Mutex::default(),
+        })
     }
 
     /// Whether this is the ARN of the key, or of one of its replicas.
@@ -70,15 +85,24 @@ impl Kms {
         KeyArn::parse(key).is_some() && KeyArn::of_any_region(key) == self.key
     }
 
-    /// Begins a call. The time must be that of the keyholder's own attestation document: the host sets every other clock.
-    pub(crate) fn begin(&self, request: &SignedDecrypt, now_ms: u64) -> Result<Progress<PlainDataKey>, KmsFault> {
+    /// Begins a call. The time must be that of the keyholder's own attestation document: the host
+    /// sets every other clock.
+    pub(crate) fn begin(
+        &self,
+        request: &SignedDecrypt,
+        now_ms: u64,
+    ) -> Result<Progress<PlainDataKey>, KmsFault> {
         let key = checked_key(request)?;
         let server_name = KeyArn::parse(&key).and_then(|arn| arn.server_name());
-        let server_name = server_name.filter(|_| self.names(&key)).ok_or(KmsFault::OtherKey)?;
+        let server_name = server_name
+            .filter(|_| self.names(&key))
+            .ok_or(KmsFault::OtherKey)?;
         let http = http_request(request, &server_name)?;
         let mut tls = self.connect(server_name, now_ms).ok_or(KmsFault::Tls)?;
         // rustls holds it back until the server is verified.
-        tls.writer().write_all(http.as_bytes()).map_err(|_| KmsFault::Tls)?;
+        tls.writer()
+            .write_all(http.as_bytes())
+            .map_err(|_| KmsFault::Tls)?;
         let call = Call {
             tls,
             key,
@@ -103,20 +127,31 @@ impl Kms {
         recipient: &RecipientKey,
     ) -> Result<Progress<PlainDataKey>, KmsFault> {
         let call = self.calls().waiting.remove(&id);
-        let mut call = call.filter(|call| call.began.elapsed() < CALL_LIFE).ok_or(KmsFault::Dropped)?;
+        let mut call = call
+            .filter(|call| call.began.elapsed() < CALL_LIFE)
+            .ok_or(KmsFault::Dropped)?;
         call.receive(bytes)?;
         match parse_response(&call.response)? {
             None => self.wait(id, call),
             Some((200, body)) => call.open(body, recipient).map(Progress::Opened),
-            Some((status, body)) => Ok(Progress::Refused { status, body: error_document(body).unwrap_or_default() }),
+            Some((status, body)) => Ok(Progress::Refused {
+                status,
+                body: error_document(body).unwrap_or_default(),
+            }),
         }
     }
 
     fn connect(&self, server_name: String, now_ms: u64) -> Option<ClientConnection> {
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-        let clock = Arc::new(Attested(UnixTime::since_unix_epoch(Duration::from_millis(now_ms))));
-        let builder = ClientConfig::builder_with_details(provider, clock).with_safe_default_protocol_versions().ok()?;
-        let mut config = builder.with_root_certificates(Arc::clone(&self.roots)).with_no_client_auth();
+        let clock = Arc::new(Attested(UnixTime::since_unix_epoch(Duration::from_millis(
+            now_ms,
+        ))));
+        let builder = ClientConfig::builder_with_details(provider, clock)
+            .with_safe_default_protocol_versions()
+            .ok()?;
+        let mut config = builder
+            .with_root_certificates(Arc::clone(&self.roots))
+            .with_no_client_auth();
         config.resumption = Resumption::disabled();
         ClientConnection::new(Arc::new(config), ServerName::try_from(server_name).ok()?).ok()
     }
@@ -128,7 +163,9 @@ impl Kms {
             call.tls.write_tls(&mut bytes).map_err(|_| KmsFault::Tls)?;
         }
         let mut calls = self.calls();
-        calls.waiting.retain(|_, call| call.began.elapsed() < CALL_LIFE);
+        calls
+            .waiting
+            .retain(|_, call| call.began.elapsed() < CALL_LIFE);
         calls.waiting.insert(id, call);
         if calls.waiting.len() > CALLS_MAX {
             calls.waiting.pop_first();
@@ -170,7 +207,11 @@ impl Call {
         // Nothing is read after the server has closed the connection.
         while !bytes.is_empty() && self.tls.read_tls(&mut bytes).map_err(|_| KmsFault::Tls)? > 0 {
             self.tls.process_new_packets().map_err(|error| {
-                if matches!(error, rustls::Error::InvalidCertificate(_)) { KmsFault::Untrusted } else { KmsFault::Tls }
+                if matches!(error, rustls::Error::InvalidCertificate(_)) {
+                    KmsFault::Untrusted
+                } else {
+                    KmsFault::Tls
+                }
             })?;
             if self
                 .tls
@@ -191,12 +232,20 @@ impl Call {
             key_id: String,
             ciphertext_for_recipient: Option<String>,
         }
-        let decrypted: Decrypted = serde_json::from_slice(body).map_err(|_| KmsFault::BadResponse)?;
+        let decrypted: Decrypted =
+            serde_json::from_slice(body).map_err(|_| KmsFault::BadResponse)?;
         if decrypted.key_id != self.key {
             return Err(KmsFault::OtherKey);
         }
-        let envelope = BASE64_STANDARD.decode(decrypted.ciphertext_for_recipient.ok_or(KmsFault::NoEnvelope)?);
-        let secret = envelope.ok().and_then(|envelope| recipient.open(&envelope)).ok_or(KmsFault::BadEnvelope)?;
+        let envelope = BASE64_STANDARD.decode(
+            decrypted
+                .ciphertext_for_recipient
+                .ok_or(KmsFault::NoEnvelope)?,
+        );
+        let secret = envelope
+            .ok()
+            .and_then(|envelope| recipient.open(&envelope))
+            .ok_or(KmsFault::BadEnvelope)?;
         Ok(PlainDataKey::new(self.data_key, self.cluster_id, &secret))
     }
 }
@@ -213,12 +262,18 @@ fn checked_key(request: &SignedDecrypt) -> Result<String, KmsFault> {
         #[serde(rename = "Recipient")]
         _recipient: HashMap<String, String>,
     }
-    let header_bytes: usize = request.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
+    let header_bytes: usize = request
+        .headers
+        .iter()
+        .map(|(name, value)| name.len() + value.len())
+        .sum();
     if header_bytes + request.body.len() > REQUEST_BYTES_MAX {
         return Err(KmsFault::BadRequest);
     }
     let context = encryption_context(&request.cluster_id, &request.data_key);
-    let body = serde_json::from_str::<Body>(&request.body).ok().filter(|body| body.encryption_context == context);
+    let body = serde_json::from_str::<Body>(&request.body)
+        .ok()
+        .filter(|body| body.encryption_context == context);
     body.map(|body| body.key_id).ok_or(KmsFault::BadRequest)
 }
 
@@ -230,9 +285,15 @@ fn http_request(request: &SignedDecrypt, server_name: &str) -> Result<String, Km
     );
     let mut unused = NODE_HEADERS.to_vec();
     for (name, value) in &request.headers {
-        let at = unused.iter().position(|allowed| allowed == name).ok_or(KmsFault::BadRequest)?;
+        let at = unused
+            .iter()
+            .position(|allowed| allowed == name)
+            .ok_or(KmsFault::BadRequest)?;
         // A line break would begin another header, or another request.
-        if !value.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic()) {
+        if !value
+            .bytes()
+            .all(|byte| byte == b' ' || byte.is_ascii_graphic())
+        {
             return Err(KmsFault::BadRequest);
         }
         text.extend([unused.swap_remove(at), ": ", value, "\r\n"]);
@@ -241,9 +302,12 @@ fn http_request(request: &SignedDecrypt, server_name: &str) -> Result<String, Km
     Ok(text)
 }
 
-/// Status and body of the first response; `None` while it is incomplete. KMS always states the length.
+/// Status and body of the first response; `None` while it is incomplete. KMS always states the
+/// length.
 pub(crate) fn parse_response(bytes: &[u8]) -> Result<Option<(u16, &[u8])>, KmsFault> {
-    let Some(end) = bytes.windows(4).position(|window| window == b"\r\n\r\n") else { return Ok(None) };
+    let Some(end) = bytes.windows(4).position(|window| window == b"\r\n\r\n") else {
+        return Ok(None);
+    };
     let (status, length) = parse_head(&bytes[..end]).ok_or(KmsFault::BadResponse)?;
     let length = match length {
         Some(length) => length,
@@ -258,10 +322,19 @@ pub(crate) fn parse_response(bytes: &[u8]) -> Result<Option<(u16, &[u8])>, KmsFa
 fn parse_head(head: &[u8]) -> Option<(u16, Option<usize>)> {
     let head = String::from_utf8_lossy(head).to_ascii_lowercase();
     let mut lines = head.split("\r\n");
-    let status = lines.next()?.strip_prefix("http/1.1 ")?.split(' ').next()?.parse().ok()?;
-    let is_framing = |line: &&str| line.starts_with("content-length:") || line.starts_with("transfer-encoding:");
+    let status = lines
+        .next()?
+        .strip_prefix("http/1.1 ")?
+        .split(' ')
+        .next()?
+        .parse()
+        .ok()?;
+    let is_framing =
+        |line: &&str| line.starts_with("content-length:") || line.starts_with("transfer-encoding:");
     let length = match lines.filter(is_framing).collect::<Vec<_>>()[..] {
-        [only] => only.strip_prefix("content-length:").and_then(|length| length.trim().parse().ok()),
+        [only] => only
+            .strip_prefix("content-length:")
+            .and_then(|length| length.trim().parse().ok()),
         _ => None,
     };
     Some((status, length))

@@ -1,7 +1,15 @@
-//! The keyholder: a program that holds the keys of one node and signs for it, in a sandboxed process or an enclave.
+//! The keyholder: a program that holds the keys of one node and signs for it, in a sandboxed
+//! process or an enclave.
 //!
-//! The server exists only on Linux, because its sandbox does. Building images and verifying attestations is portable.
-#![cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "the portable modules also hold parts of the server"))]
+//! The server exists only on Linux, because its sandbox does. Building images and verifying
+//! attestations is portable.
+#![cfg_attr(
+    not(target_os = "linux"),
+    allow(
+        dead_code,
+        reason = "the portable modules also hold parts of the server"
+    )
+)]
 
 pub mod attestation;
 #[cfg(test)]

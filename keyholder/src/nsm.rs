@@ -1,6 +1,7 @@
 //! Asks the Nitro Secure Module (`/dev/nsm`) for attestation documents.
 //!
-//! A Unix socket may stand in for the device. It gets the same CBOR, each message after its length (4 bytes, big-endian).
+//! A Unix socket may stand in for the device. It gets the same CBOR, each message after its length
+//! (4 bytes, big-endian).
 
 use crate::attestation::{from_cbor, to_cbor};
 use serde::{Deserialize, Serialize};
@@ -22,7 +23,11 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The one request that the keyholder makes.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Request {
-    Attestation { user_data: Option<ByteBuf>, nonce: Option<ByteBuf>, public_key: Option<ByteBuf> },
+    Attestation {
+        user_data: Option<ByteBuf>,
+        nonce: Option<ByteBuf>,
+        public_key: Option<ByteBuf>,
+    },
 }
 
 #[derive(Serialize, Deserialize)]
@@ -60,43 +65,65 @@ impl Nsm {
     pub fn open(path: &Path) -> io::Result<Self> {
         let kind = std::fs::metadata(path)?.file_type();
         if kind.is_char_device() {
-            return Ok(Self(Link::Device(File::options().read(true).write(true).open(path)?)));
+            return Ok(Self(Link::Device(
+                File::options().read(true).write(true).open(path)?,
+            )));
         }
         if !kind.is_socket() {
-            let problem = "neither a character device nor a Unix socket; in an enclave, use /dev/nsm";
+            let problem =
+                "neither a character device nor a Unix socket; in an enclave, use /dev/nsm";
             return Err(io::Error::new(ErrorKind::InvalidInput, problem));
         }
         let socket = UnixStream::connect(path)?;
         socket.set_read_timeout(Some(TIMEOUT))?;
         socket.set_write_timeout(Some(TIMEOUT))?;
         // As a file it is used by `read` and `write`, not by `recv` and `send`.
-        Ok(Self(Link::Socket(Mutex::new(Some(OwnedFd::from(socket).into())))))
+        Ok(Self(Link::Socket(Mutex::new(Some(
+            OwnedFd::from(socket).into(),
+        )))))
     }
 
     /// Returns a signed document with these fields; empty ones are left out. Blocks.
     pub fn attest(&self, nonce: &[u8], user_data: &[u8], public_key: &[u8]) -> io::Result<Vec<u8>> {
         let field = |bytes: &[u8]| (!bytes.is_empty()).then(|| ByteBuf::from(bytes));
-        let request =
-            Request::Attestation { user_data: field(user_data), nonce: field(nonce), public_key: field(public_key) };
+        let request = Request::Attestation {
+            user_data: field(user_data),
+            nonce: field(nonce),
+            public_key: field(public_key),
+        };
         match from_cbor(&self.exchange(&to_cbor(&request))?) {
             Some(Response::Attestation { document }) => Ok(document.into_vec()),
-            Some(Response::Error(code)) => Err(io::Error::other(format!("the Nitro Secure Module answers {code:?}"))),
-            None => Err(io::Error::new(ErrorKind::InvalidData, "the answer is not that of a Nitro Secure Module")),
+            Some(Response::Error(code)) => Err(io::Error::other(format!(
+                "the Nitro Secure Module answers {code:?}"
+            ))),
+            None => Err(io::Error::new(
+                ErrorKind::InvalidData,
+                "the answer is not that of a Nitro Secure Module",
+            )),
         }
     }
 
     fn exchange(&self, request: &[u8]) -> io::Result<Vec<u8>> {
         match &self.0 {
             #[cfg(target_os = "linux")]
-            Link::Device(device) => {
-                Ok(consigner_keys::nsm_ioctl::exchange(device, request, &mut [0; MESSAGE_BYTES_MAX])?.to_vec())
-            }
+            Link::Device(device) => Ok(consigner_keys::nsm_ioctl::exchange(
+                device,
+                request,
+                &mut [0; MESSAGE_BYTES_MAX],
+            )?
+            .to_vec()),
             #[cfg(not(target_os = "linux"))]
-            Link::Device(_) => Err(io::Error::new(ErrorKind::Unsupported, "/dev/nsm exists only in a Linux enclave")),
+            Link::Device(_) => Err(io::Error::new(
+                ErrorKind::Unsupported,
+                "/dev/nsm exists only in a Linux enclave",
+            )),
             Link::Socket(shared) => {
                 let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
-                let problem = "the socket of the Nitro Secure Module failed earlier; restart the keyholder";
-                let mut socket = shared.take().ok_or_else(|| io::Error::new(ErrorKind::NotConnected, problem))?;
+                let problem =
+                    "the socket of the Nitro Secure Module failed earlier; restart the keyholder";
+                let mut socket = shared
+                    .take()
+                    .ok_or_else(|| io::Error::new(ErrorKind::NotConnected, problem))?;
                 write_frame(&mut socket, request)?;
                 let response = read_frame(&mut socket)?;
                 *shared = Some(socket);
@@ -116,7 +143,9 @@ pub(crate) fn read_frame(from: &mut impl Read) -> io::Result<Vec<u8>> {
     from.read_exact(&mut length)?;
     let length = u32::from_be_bytes(length) as usize;
     if length > MESSAGE_BYTES_MAX {
-        let problem = format!("a message of {length} bytes; a Nitro Secure Module's have at most {MESSAGE_BYTES_MAX}");
+        let problem = format!(
+            "a message of {length} bytes; a Nitro Secure Module's have at most {MESSAGE_BYTES_MAX}"
+        );
         return Err(io::Error::new(ErrorKind::InvalidData, problem));
     }
     let mut message = vec![0; length];

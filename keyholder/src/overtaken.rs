@@ -1,6 +1,8 @@
-//! Admits a message that a later one of the same validator has overtaken on its way from the cluster.
+//! Admits a message that a later one of the same validator has overtaken on its way from the
+//! cluster.
 //!
-//! The watermarks alone would refuse it. It is safe if the usual rule would have signed both in the right order.
+//! The watermarks alone would refuse it. It is safe if the usual rule would have signed both in the
+//! right order.
 
 use consigner_rules::slashing::{AgreedDuty, History};
 use consigner_rules::{PublicKey, Root};
@@ -30,10 +32,17 @@ impl RecentSteps {
         self.0.push_back(step);
     }
 
-    /// Records a message inside a step that has room for it, and returns the history just before the message.
-    pub(crate) fn insert(&mut self, public_key: PublicKey, duty: AgreedDuty, root: Root) -> Option<History> {
-        let is_alike =
-            |step: &&mut Step| step.public_key == public_key && discriminant(&step.duty) == discriminant(&duty);
+    /// Records a message inside a step that has room for it, and returns the history just before
+    /// the message.
+    pub(crate) fn insert(
+        &mut self,
+        public_key: PublicKey,
+        duty: AgreedDuty,
+        root: Root,
+    ) -> Option<History> {
+        let is_alike = |step: &&mut Step| {
+            step.public_key == public_key && discriminant(&step.duty) == discriminant(&duty)
+        };
         let before = self.0.iter_mut().rev().filter(is_alike).find_map(|step| {
             let mut between = step.before;
             between.judge(&duty, &root, None).ok()?;
@@ -43,7 +52,12 @@ impl RecentSteps {
             Some(std::mem::replace(&mut step.before, between))
         })?;
 
-        self.push(Step { public_key, before, duty, root });
+        self.push(Step {
+            public_key,
+            before,
+            duty,
+            root,
+        });
         Some(before)
     }
 }

@@ -2,11 +2,15 @@
 
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
-use landlock::{ABI, Access as _, AccessFs, AccessNet, Ruleset, RulesetAttr as _, RulesetError, RulesetStatus, Scope};
+use landlock::{
+    ABI, Access as _, AccessFs, AccessNet, Ruleset, RulesetAttr as _, RulesetError, RulesetStatus,
+    Scope,
+};
 use rustix::mm::{MlockAllFlags, mlockall};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use seccompiler::{
-    BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter, SeccompRule, TargetArch,
+    BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter,
+    SeccompRule, TargetArch,
 };
 use std::collections::BTreeMap;
 
@@ -90,13 +94,15 @@ pub struct Confinement {
 
 /// Takes files, new sockets, programs, other processes and core dumps from this process, for good.
 ///
-/// Call it before the second thread starts: Landlock binds only the caller and the threads that it starts.
+/// Call it before the second thread starts: Landlock binds only the caller and the threads that it
+/// starts.
 pub fn confine() -> Result<Confinement> {
     let hardening = consigner_keys::harden_process();
     if !hardening.complete() {
         bail!("the keyholder cannot protect its memory: {hardening}; allow it setrlimit and prctl");
     }
-    // Both look at files when they are first asked. In a static program, `getrandom` keeps /dev/urandom open.
+    // Both look at files when they are first asked. In a static program, `getrandom` keeps
+    // /dev/urandom open.
     getrandom::fill(&mut [0]).context("the kernel gives no randomness")?;
     aws_lc_rs::rand::fill(&mut [0]).context("the kernel gives no randomness")?;
     let all_memory_locked = lock_all_memory()?;
@@ -105,18 +111,32 @@ pub fn confine() -> Result<Confinement> {
         "the keyholder cannot filter its system calls: allow seccomp on this host, or keep the keys in the node with \
          `keys: {keyholder: {address: null}}`",
     )?;
-    Ok(Confinement { landlock, all_memory_locked })
+    Ok(Confinement {
+        landlock,
+        all_memory_locked,
+    })
 }
 
 /// Locks pages as they are touched, unless a limit would make later allocations fail.
 fn lock_all_memory() -> Result<bool> {
-    let lock = || mlockall(MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT).is_ok();
+    let lock = || {
+        mlockall(MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT).is_ok()
+    };
     let limit = getrlimit(Resource::Memlock);
     if limit.current.is_none() {
         return Ok(lock());
     }
-    // Under a limit of zero, only a process that no limit binds succeeds. Root in a container is no such process.
-    if setrlimit(Resource::Memlock, Rlimit { current: Some(0), ..limit }).is_err() {
+    // Under a limit of zero, only a process that no limit binds succeeds. Root in a container is no
+    // such process.
+    if setrlimit(
+        Resource::Memlock,
+        Rlimit {
+            current: Some(0),
+            ..limit
+        },
+    )
+    .is_err()
+    {
         return Ok(false);
     }
     let locked = lock();
@@ -144,47 +164,105 @@ fn seccomp() -> Result<()> {
 fn filters() -> Result<[BpfProgram; 2]> {
     let architecture = TargetArch::try_from(std::env::consts::ARCH)?;
     let fail = |error: i32| SeccompAction::Errno(error.unsigned_abs());
-    // A filter cannot read the flags of `clone3`. Told that there is no such call, libc uses `clone`.
+    // A filter cannot read the flags of `clone3`. Told that there is no such call, libc uses
+    // `clone`.
     let clone3 = BTreeMap::from([(libc::SYS_clone3, Vec::new())]);
-    let clone3 = SeccompFilter::new(clone3, SeccompAction::Allow, fail(libc::ENOSYS), architecture)?;
-    let allowed = ALLOWED.iter().map(|call| (*call, Vec::new())).chain(allowed_by_argument()?).collect();
-    let allowed = SeccompFilter::new(allowed, fail(libc::EPERM), SeccompAction::Allow, architecture)?;
+    let clone3 = SeccompFilter::new(
+        clone3,
+        SeccompAction::Allow,
+        fail(libc::ENOSYS),
+        architecture,
+    )?;
+    let allowed = ALLOWED
+        .iter()
+        .map(|call| (*call, Vec::new()))
+        .chain(allowed_by_argument()?)
+        .collect();
+    let allowed = SeccompFilter::new(
+        allowed,
+        fail(libc::EPERM),
+        SeccompAction::Allow,
+        architecture,
+    )?;
     Ok([clone3.try_into()?, allowed.try_into()?])
 }
 
 /// System calls that are allowed if one of their rules holds.
 fn allowed_by_argument() -> Result<Vec<(i64, Vec<SeccompRule>)>> {
     let number = |value: i32| u64::from(value.cast_unsigned());
-    let compare = |index, how, value| SeccompCondition::new(index, SeccompCmpArgLen::Dword, how, value);
+    let compare =
+        |index, how, value| SeccompCondition::new(index, SeccompCmpArgLen::Dword, how, value);
     let is = |index, value| compare(index, SeccompCmpOp::Eq, number(value));
-    let bits = |index, mask, value| compare(index, SeccompCmpOp::MaskedEq(number(mask)), number(value));
+    let bits =
+        |index, mask, value| compare(index, SeccompCmpOp::MaskedEq(number(mask)), number(value));
     let rule = |condition| SeccompRule::new(vec![condition]);
     let one_of = |index, values: &[i32]| -> Result<Vec<SeccompRule>> {
-        values.iter().map(|value| Ok(rule(is(index, *value)?)?)).collect()
+        values
+            .iter()
+            .map(|value| Ok(rule(is(index, *value)?)?))
+            .collect()
     };
 
-    let namespaces =
-        libc::CLONE_NEWNS | libc::CLONE_NEWNET | libc::CLONE_NEWIPC | libc::CLONE_NEWUTS | libc::CLONE_NEWCGROUP;
+    let namespaces = libc::CLONE_NEWNS
+        | libc::CLONE_NEWNET
+        | libc::CLONE_NEWIPC
+        | libc::CLONE_NEWUTS
+        | libc::CLONE_NEWCGROUP;
     let socket_type = !(libc::SOCK_CLOEXEC | libc::SOCK_NONBLOCK);
-    let stream_pair = vec![is(0, libc::AF_UNIX)?, bits(1, socket_type, libc::SOCK_STREAM)?];
+    let stream_pair = vec![
+        is(0, libc::AF_UNIX)?,
+        bits(1, socket_type, libc::SOCK_STREAM)?,
+    ];
     let no_new_limit = SeccompCondition::new(2, SeccompCmpArgLen::Qword, SeccompCmpOp::Eq, 0)?;
-    let requests = vec![rule(is(1, libc::FIONBIO as i32)?)?, rule(compare(1, SeccompCmpOp::Eq, NSM_REQUEST)?)?];
+    let requests = vec![
+        rule(is(1, libc::FIONBIO as i32)?)?,
+        rule(compare(1, SeccompCmpOp::Eq, NSM_REQUEST)?)?,
+    ];
     Ok(vec![
         (libc::SYS_mmap, vec![rule(bits(2, libc::PROT_EXEC, 0)?)?]),
-        (libc::SYS_mprotect, vec![rule(bits(2, libc::PROT_EXEC, 0)?)?]),
-        (libc::SYS_clone, vec![rule(bits(0, libc::CLONE_THREAD | namespaces, libc::CLONE_THREAD)?)?]),
-        (libc::SYS_prctl, one_of(0, &[libc::PR_SET_NAME, libc::PR_GET_NAME])?),
-        (libc::SYS_prlimit64, vec![SeccompRule::new(vec![is(0, 0)?, no_new_limit])?]),
+        (
+            libc::SYS_mprotect,
+            vec![rule(bits(2, libc::PROT_EXEC, 0)?)?],
+        ),
+        (
+            libc::SYS_clone,
+            vec![rule(bits(
+                0,
+                libc::CLONE_THREAD | namespaces,
+                libc::CLONE_THREAD,
+            )?)?],
+        ),
+        (
+            libc::SYS_prctl,
+            one_of(0, &[libc::PR_SET_NAME, libc::PR_GET_NAME])?,
+        ),
+        (
+            libc::SYS_prlimit64,
+            vec![SeccompRule::new(vec![is(0, 0)?, no_new_limit])?],
+        ),
         // `abort` signals its own process.
-        (libc::SYS_tgkill, one_of(0, &[std::process::id().cast_signed()])?),
+        (
+            libc::SYS_tgkill,
+            one_of(0, &[std::process::id().cast_signed()])?,
+        ),
         // Every tokio runtime makes a pair. Unlike one of datagrams, it cannot send to an address.
         (libc::SYS_socketpair, vec![SeccompRule::new(stream_pair)?]),
         (libc::SYS_ioctl, requests),
         (
             libc::SYS_fcntl,
-            one_of(1, &[libc::F_GETFD, libc::F_SETFD, libc::F_GETFL, libc::F_SETFL, libc::F_DUPFD_CLOEXEC])?,
+            one_of(
+                1,
+                &[
+                    libc::F_GETFD,
+                    libc::F_SETFD,
+                    libc::F_GETFL,
+                    libc::F_SETFL,
+                    libc::F_DUPFD_CLOEXEC,
+                ],
+            )?,
         ),
-        // The size of an open file. A filter cannot see whether the path is empty, so that of any file.
+        // The size of an open file. A filter cannot see whether the path is empty, so that of any
+        // file.
         (libc::SYS_statx, one_of(2, &[libc::AT_EMPTY_PATH])?),
         (libc::SYS_newfstatat, one_of(3, &[libc::AT_EMPTY_PATH])?),
     ])

@@ -31,9 +31,18 @@ impl MasterKeys {
             return Ok(());
         }
         if settings.key_file_digest == Some(digest) {
-            self.0.insert(0, Secret { key, may_seal: true });
+            self.0.insert(
+                0,
+                Secret {
+                    key,
+                    may_seal: true,
+                },
+            );
         } else if self.0.len() < MASTER_KEYS_MAX {
-            self.0.push(Secret { key, may_seal: !settings.names_master_key() });
+            self.0.push(Secret {
+                key,
+                may_seal: !settings.names_master_key(),
+            });
         } else {
             return Err(Refusal::Overloaded);
         }
@@ -41,34 +50,64 @@ impl MasterKeys {
     }
 
     pub(crate) fn fingerprints(&self) -> Vec<Fingerprint> {
-        self.0.iter().map(|master| master.key.fingerprint()).collect()
+        self.0
+            .iter()
+            .map(|master| master.key.fingerprint())
+            .collect()
     }
 
     /// The one that wraps new data keys, unless the node names another.
     pub(crate) fn own(&self) -> Option<Fingerprint> {
-        self.0.first().filter(|master| master.may_seal).map(|master| master.key.fingerprint())
+        self.0
+            .first()
+            .filter(|master| master.may_seal)
+            .map(|master| master.key.fingerprint())
     }
 
-    pub(crate) fn new_data_key(&self, cluster_id: &ClusterId, under: Option<Fingerprint>) -> Result<DataKey, Refusal> {
+    pub(crate) fn new_data_key(
+        &self,
+        cluster_id: &ClusterId,
+        under: Option<Fingerprint>,
+    ) -> Result<DataKey, Refusal> {
         let master = self.find(under.or_else(|| self.own()).ok_or(Refusal::NoMasterKey)?)?;
         if !master.may_seal {
             return Err(Refusal::ForeignMasterKey);
         }
-        Ok(master.key.new_data_key(cluster_id).map_err(|_| Refusal::Failed)?.0)
+        Ok(master
+            .key
+            .new_data_key(cluster_id)
+            .map_err(|_| Refusal::Failed)?
+            .0)
     }
 
     /// Returns the data key, and whether it may seal.
-    pub(crate) fn unwrap(&self, record: &DataKey, cluster_id: &ClusterId) -> Result<(PlainDataKey, bool), Refusal> {
+    pub(crate) fn unwrap(
+        &self,
+        record: &DataKey,
+        cluster_id: &ClusterId,
+    ) -> Result<(PlainDataKey, bool), Refusal> {
         let master = self.find(MasterKey::fingerprint_in(record).map_err(|_| Refusal::Damaged)?)?;
-        Ok((master.key.unwrap(record, cluster_id).map_err(|_| Refusal::Damaged)?, master.may_seal))
+        Ok((
+            master
+                .key
+                .unwrap(record, cluster_id)
+                .map_err(|_| Refusal::Damaged)?,
+            master.may_seal,
+        ))
     }
 
     pub(crate) fn parcels(&self, to: &Recipient) -> Result<Vec<Parcel>, Refusal> {
-        self.0.iter().map(|master| Parcel::of_master_key(&master.key, to).map_err(|_| Refusal::Failed)).collect()
+        self.0
+            .iter()
+            .map(|master| Parcel::of_master_key(&master.key, to).map_err(|_| Refusal::Failed))
+            .collect()
     }
 
     fn find(&self, fingerprint: Fingerprint) -> Result<&Secret<MasterKey>, Refusal> {
-        self.0.iter().find(|master| master.key.fingerprint() == fingerprint).ok_or(Refusal::NoMasterKey)
+        self.0
+            .iter()
+            .find(|master| master.key.fingerprint() == fingerprint)
+            .ok_or(Refusal::NoMasterKey)
     }
 }
 
@@ -77,8 +116,8 @@ impl MasterKeys {
 pub(crate) struct DataKeys(BTreeMap<[u8; 16], Secret<PlainDataKey>>);
 
 impl DataKeys {
-    /// One that is open stays, unless only the new one may seal. What may seal is a property of the secret, never of
-    /// the id, which the node chooses.
+    /// One that is open stays, unless only the new one may seal. What may seal is a property of the
+    /// secret, never of the id, which the node chooses.
     pub(crate) fn add(&mut self, key: PlainDataKey, may_seal: bool) -> Result<(), Refusal> {
         match self.0.get(key.id()) {
             Some(known) if known.may_seal || !may_seal => {}
@@ -98,12 +137,21 @@ impl DataKeys {
 
     pub(crate) fn for_sealing(&self, id: &[u8; 16]) -> Result<&PlainDataKey, Refusal> {
         let open = self.find(id)?;
-        if open.may_seal { Ok(&open.key) } else { Err(Refusal::ForeignMasterKey) }
+        if open.may_seal {
+            Ok(&open.key)
+        } else {
+            Err(Refusal::ForeignMasterKey)
+        }
     }
 
     pub(crate) fn parcels(&self, to: &Recipient) -> Result<Vec<([u8; 16], Parcel)>, Refusal> {
-        let parcel = |open: &Secret<PlainDataKey>| Parcel::of_data_key(&open.key, to).map_err(|_| Refusal::Failed);
-        self.0.iter().map(|(id, open)| Ok((*id, parcel(open)?))).collect()
+        let parcel = |open: &Secret<PlainDataKey>| {
+            Parcel::of_data_key(&open.key, to).map_err(|_| Refusal::Failed)
+        };
+        self.0
+            .iter()
+            .map(|(id, open)| Ok((*id, parcel(open)?)))
+            .collect()
     }
 
     fn find(&self, id: &[u8; 16]) -> Result<&Secret<PlainDataKey>, Refusal> {

@@ -45,12 +45,24 @@ pub struct Parts {
 
 /// Confines this process, which must have one thread, and serves until its connection ends.
 pub fn serve(parts: Parts) -> Result<()> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().max_blocking_threads(4).build()?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .max_blocking_threads(4)
+        .build()?;
     let entered = runtime.enter();
     let is_listener = parts.socket.is_listener().context("it has no socket")?;
-    // A service manager signals the node and its child at once, and the node signs on while it stops.
-    let signals = [SignalKind::terminate(), SignalKind::interrupt(), SignalKind::hangup()];
-    let _ignored = signals.into_iter().filter(|_| !is_listener).map(signal).collect::<std::io::Result<Vec<_>>>()?;
+    // A service manager signals the node and its child at once, and the node signs on while it
+    // stops.
+    let signals = [
+        SignalKind::terminate(),
+        SignalKind::interrupt(),
+        SignalKind::hangup(),
+    ];
+    let _ignored = signals
+        .into_iter()
+        .filter(|_| !is_listener)
+        .map(signal)
+        .collect::<std::io::Result<Vec<_>>>()?;
     drop(entered);
     // Reads the control group's files, which it cannot do later.
     let keyring = KeyringOptions::default();
@@ -61,17 +73,41 @@ pub fn serve(parts: Parts) -> Result<()> {
 }
 
 /// [`serve`] without its sandbox.
-pub(crate) async fn serve_unconfined(parts: Parts, keyring: KeyringOptions, has_landlock: bool) -> Result<()> {
-    let Parts { socket, settings, master_key, watermarks, nsm } = parts;
+pub(crate) async fn serve_unconfined(
+    parts: Parts,
+    keyring: KeyringOptions,
+    has_landlock: bool,
+) -> Result<()> {
+    let Parts {
+        socket,
+        settings,
+        master_key,
+        watermarks,
+        nsm,
+    } = parts;
     let mut master_keys = MasterKeys::default();
-    master_key.map(|key| master_keys.add(key, &settings)).transpose()?;
+    master_key
+        .map(|key| master_keys.add(key, &settings))
+        .transpose()?;
     let own = OwnKeys::generate(nsm, &settings)?;
     let acceptor = own.tls.acceptor()?;
     let master_keys = Mutex::new(master_keys);
     let kms = settings.kms()?;
-    let shared =
-        Shared { settings, own, kms, watermarks, master_keys, keyring, has_landlock, untold: Mutex::default() };
-    let server = Arc::new(Server { shared: Arc::new(shared), acceptor, node_key: OnceLock::new() });
+    let shared = Shared {
+        settings,
+        own,
+        kms,
+        watermarks,
+        master_keys,
+        keyring,
+        has_landlock,
+        untold: Mutex::default(),
+    };
+    let server = Arc::new(Server {
+        shared: Arc::new(shared),
+        acceptor,
+        node_key: OnceLock::new(),
+    });
     let serving = async {
         if socket.is_listener()? {
             return server.listen(socket).await;
@@ -99,7 +135,8 @@ impl Server {
         // tokio has no listener for a vsock.
         let (callers, mut accepted) = mpsc::channel(1);
         listener.set_nonblocking(false)?;
-        std::thread::Builder::new().spawn(move || while callers.blocking_send(listener.accept()).is_ok() {})?;
+        std::thread::Builder::new()
+            .spawn(move || while callers.blocking_send(listener.accept()).is_ok() {})?;
         let mut handshakes = JoinSet::new();
         let mut current: Option<JoinHandle<()>> = None;
         loop {
@@ -121,18 +158,32 @@ impl Server {
 
     async fn admit(self: Arc<Self>, socket: Socket) -> Option<(TlsStream<UnixStream>, Root)> {
         let admitted = tokio::time::timeout(HANDSHAKE_DEADLINE, self.handshake(socket)).await;
-        admitted.unwrap_or(Err(Refusal::Handshake)).inspect_err(|refusal| self.shared.note(*refusal)).ok()
+        admitted
+            .unwrap_or(Err(Refusal::Handshake))
+            .inspect_err(|refusal| self.shared.note(*refusal))
+            .ok()
     }
 
-    async fn handshake(&self, socket: Socket) -> std::result::Result<(TlsStream<UnixStream>, Root), Refusal> {
+    async fn handshake(
+        &self,
+        socket: Socket,
+    ) -> std::result::Result<(TlsStream<UnixStream>, Root), Refusal> {
         let stream = socket::stream(socket).map_err(|_| Refusal::Handshake)?;
-        let mut stream = self.acceptor.accept(stream).await.map_err(|_| Refusal::Handshake)?;
+        let mut stream = self
+            .acceptor
+            .accept(stream)
+            .await
+            .map_err(|_| Refusal::Handshake)?;
         let node_key = tls::peer_key(stream.get_ref().1).ok_or(Refusal::Handshake)?;
         if *self.node_key.get_or_init(|| node_key) == node_key {
             return Ok((stream, node_key));
         }
         // It learns the reason as the reply to its first request.
-        if let Ok(Some([(id, _), ..])) = frame::read::<Request>(&mut stream).await.as_ref().map(Option::as_deref) {
+        if let Ok(Some([(id, _), ..])) = frame::read::<Request>(&mut stream)
+            .await
+            .as_ref()
+            .map(Option::as_deref)
+        {
             let _gone = frame::write(&mut stream, &[(*id, Reply::Err(Refusal::ForeignNode))]).await;
         }
         Err(Refusal::ForeignNode)

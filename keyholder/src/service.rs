@@ -21,8 +21,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-/// Requests that are under way or whose replies are not sent yet; no frame is read beyond that. More than the keyring
-/// queues, so that its refusal comes first.
+/// Requests that are under way or whose replies are not sent yet; no frame is read beyond that.
+/// More than the keyring queues, so that its refusal comes first.
 const UNANSWERED_MAX: usize = 16_384;
 
 /// What lasts as long as the keyholder runs.
@@ -57,9 +57,20 @@ struct Service {
 }
 
 /// Serves a connection of the node until it ends.
-pub(crate) async fn serve(shared: Arc<Shared>, stream: impl AsyncRead + AsyncWrite, node_key: Root) {
-    let Ok(keyring) = Keyring::new(&shared.keyring) else { return shared.note(Refusal::Failed) };
-    let service = Arc::new(Service { shared, node_key, keyring, data_keys: Mutex::default() });
+pub(crate) async fn serve(
+    shared: Arc<Shared>,
+    stream: impl AsyncRead + AsyncWrite,
+    node_key: Root,
+) {
+    let Ok(keyring) = Keyring::new(&shared.keyring) else {
+        return shared.note(Refusal::Failed);
+    };
+    let service = Arc::new(Service {
+        shared,
+        node_key,
+        keyring,
+        data_keys: Mutex::default(),
+    });
     let (reader, mut writer) = tokio::io::split(stream);
     let (replies, mut outbox) = mpsc::channel(UNANSWERED_MAX);
     let send = async {
@@ -86,9 +97,12 @@ impl Service {
         while let Some(requests) = frame::read(&mut reader).await? {
             while under_way.try_join_next().is_some() {}
             for (id, request) in requests {
-                let Ok(room) = replies.clone().reserve_owned().await else { return Ok(()) };
+                let Ok(room) = replies.clone().reserve_owned().await else {
+                    return Ok(());
+                };
                 let service = Arc::clone(self);
-                let mut work = async move { drop(room.send((id, service.answer(request).await))) }.boxed();
+                let mut work =
+                    async move { drop(room.send((id, service.answer(request).await))) }.boxed();
                 // The first poll does all that depends on the order of requests.
                 if (&mut work).now_or_never().is_none() {
                     under_way.spawn(work);
@@ -111,39 +125,60 @@ impl Service {
                 Ok(Answer::Done)
             }
             Request::Attest(nonce) => {
-                blocking(move || self.shared.own.attest(&nonce, self.node_key).map(Answer::Identity)).await
+                blocking(move || {
+                    self.shared
+                        .own
+                        .attest(&nonce, self.node_key)
+                        .map(Answer::Identity)
+                })
+                .await
             }
             Request::HandOver(document) => blocking(move || self.hand_over(&document)).await,
             Request::Unlock(parcel) => scrubbed(|| self.unlock(&parcel)),
-            Request::NewDataKey(cluster_id, under) => {
-                scrubbed(|| lock(&self.shared.master_keys).new_data_key(&cluster_id, under).map(Answer::DataKey))
+            Request::NewDataKey(cluster_id, under) => scrubbed(|| {
+                lock(&self.shared.master_keys)
+                    .new_data_key(&cluster_id, under)
+                    .map(Answer::DataKey)
+            }),
+            Request::OpenDataKey(cluster_id, id, secret) => {
+                scrubbed(|| self.open_data_key(cluster_id, id, &secret))
             }
-            Request::OpenDataKey(cluster_id, id, secret) => scrubbed(|| self.open_data_key(cluster_id, id, &secret)),
             Request::KeepDataKeys(ids) => {
                 lock(&self.data_keys).keep(&ids);
                 Ok(Answer::Done)
             }
             Request::Hold(keys) => Ok(Answer::NotHeld(scrubbed(|| self.hold(&keys)))),
-            Request::MaySeal(id) => {
-                Ok(Answer::Whether(lock(&self.data_keys).for_sealing(&id).err() != Some(Refusal::ForeignMasterKey)))
+            Request::MaySeal(id) => Ok(Answer::Whether(
+                lock(&self.data_keys).for_sealing(&id).err() != Some(Refusal::ForeignMasterKey),
+            )),
+            Request::Seal(data_key, public_key, parcel) => {
+                scrubbed(|| self.seal(&data_key, public_key, &parcel))
             }
-            Request::Seal(data_key, public_key, parcel) => scrubbed(|| self.seal(&data_key, public_key, &parcel)),
             Request::Reseal(to, sealed) => scrubbed(|| self.reseal(&to, &sealed)),
-            Request::NamesKmsKey(key) => {
-                Ok(Answer::Whether(self.shared.kms.as_ref().is_some_and(|kms| kms.names(&key))))
-            }
+            Request::NamesKmsKey(key) => Ok(Answer::Whether(
+                self.shared.kms.as_ref().is_some_and(|kms| kms.names(&key)),
+            )),
             Request::CallKms(request) => {
-                let begin = move |kms: &Kms, own: &Enclave| Ok(kms.begin(&request, own.own_document()?.timestamp_ms)?);
+                let begin = move |kms: &Kms, own: &Enclave| {
+                    Ok(kms.begin(&request, own.own_document()?.timestamp_ms)?)
+                };
                 blocking(move || self.with_kms(begin)).await
             }
             Request::RelayKms(call, bytes) => {
-                blocking(move || self.with_kms(|kms, own| Ok(kms.relay(call, &bytes, &own.kms)?))).await
+                blocking(move || self.with_kms(|kms, own| Ok(kms.relay(call, &bytes, &own.kms)?)))
+                    .await
             }
         }
     }
 
     async fn sign(&self, request: &SignRequest) -> Reply {
-        let SignRequest { public_key, signable, signing_root, is_agreed, priority } = *request;
+        let SignRequest {
+            public_key,
+            signable,
+            signing_root,
+            is_agreed,
+            priority,
+        } = *request;
         let needs_agreement = signable.object.duty().is_some();
         match (signable.fits_domain(), needs_agreement) {
             (true, true) if is_agreed => {}
@@ -158,15 +193,21 @@ impl Service {
             return Err(Refusal::UnknownKey);
         }
         let watermarks = &self.shared.watermarks;
-        let permit = watermarks.judge(public_key, &signable).map_err(|why| Refusal::Slashable(public_key, why))?;
+        let permit = watermarks
+            .judge(public_key, &signable)
+            .map_err(|why| Refusal::Slashable(public_key, why))?;
         // The disk works while the signature is made.
         let synced = needs_agreement.then(|| watermarks.synced());
-        let signature = self.keyring.sign_with(permit, priority).await.map_err(|error| match error {
-            SignError::UnknownKey => Refusal::UnknownKey,
-            SignError::Mismatch => Refusal::Mismatch(public_key),
-            SignError::Overloaded => Refusal::Overloaded,
-            SignError::Stopped | SignError::Keyholder(_) => Refusal::Failed,
-        })?;
+        let signature =
+            self.keyring
+                .sign_with(permit, priority)
+                .await
+                .map_err(|error| match error {
+                    SignError::UnknownKey => Refusal::UnknownKey,
+                    SignError::Mismatch => Refusal::Mismatch(public_key),
+                    SignError::Overloaded => Refusal::Overloaded,
+                    SignError::Stopped | SignError::Keyholder(_) => Refusal::Failed,
+                })?;
         if let Some(synced) = synced {
             synced.await;
         }
@@ -186,23 +227,44 @@ impl Service {
     }
 
     fn unlock(&self, parcel: &Parcel) -> Reply {
-        let key = self.shared.own.parcels.open_master_key(parcel).ok_or(Refusal::OtherRecipient)?;
+        let key = self
+            .shared
+            .own
+            .parcels
+            .open_master_key(parcel)
+            .ok_or(Refusal::OtherRecipient)?;
         lock(&self.shared.master_keys).add(key, &self.shared.settings)?;
         Ok(Answer::Done)
     }
 
     fn open_data_key(&self, cluster_id: ClusterId, id: [u8; 16], secret: &DataKeySecret) -> Reply {
-        let Shared { own, settings, master_keys, .. } = &*self.shared;
+        let Shared {
+            own,
+            settings,
+            master_keys,
+            ..
+        } = &*self.shared;
         // Anybody can encrypt a key of their choice to the keyholder.
         let believes_node = !settings.names_master_key();
         let (key, may_seal) = match secret {
             DataKeySecret::Wrapped(record) => lock(master_keys).unwrap(record, &cluster_id)?,
-            DataKeySecret::Parcel(parcel) => {
-                (own.parcels.open_data_key(cluster_id, id, parcel).ok_or(Refusal::OtherRecipient)?, believes_node)
-            }
+            DataKeySecret::Parcel(parcel) => (
+                own.parcels
+                    .open_data_key(cluster_id, id, parcel)
+                    .ok_or(Refusal::OtherRecipient)?,
+                believes_node,
+            ),
             DataKeySecret::Envelope(envelope) => {
-                let secret = own.enclave.as_ref().ok_or(Refusal::NoAttestation)?.kms.open(envelope);
-                (PlainDataKey::new(id, cluster_id, &*secret.ok_or(Refusal::OtherRecipient)?), believes_node)
+                let secret = own
+                    .enclave
+                    .as_ref()
+                    .ok_or(Refusal::NoAttestation)?
+                    .kms
+                    .open(envelope);
+                (
+                    PlainDataKey::new(id, cluster_id, &*secret.ok_or(Refusal::OtherRecipient)?),
+                    believes_node,
+                )
             }
         };
         lock(&self.data_keys).add(key, may_seal)?;
@@ -210,47 +272,88 @@ impl Service {
     }
 
     /// Takes a step of a call to KMS. The data key at its end may seal.
-    fn with_kms(&self, step: impl FnOnce(&Kms, &Enclave) -> Result<Progress<PlainDataKey>, Refusal>) -> Reply {
-        let enclave = self.shared.own.enclave.as_ref().ok_or(Refusal::NoAttestation)?;
+    fn with_kms(
+        &self,
+        step: impl FnOnce(&Kms, &Enclave) -> Result<Progress<PlainDataKey>, Refusal>,
+    ) -> Reply {
+        let enclave = self
+            .shared
+            .own
+            .enclave
+            .as_ref()
+            .ok_or(Refusal::NoAttestation)?;
         let progress = step(self.shared.kms.as_ref().ok_or(KmsFault::OtherKey)?, enclave)?;
-        progress.keeping(|data_key| lock(&self.data_keys).add(data_key, true)).map(Answer::Kms)
+        progress
+            .keeping(|data_key| lock(&self.data_keys).add(data_key, true))
+            .map(Answer::Kms)
     }
 
     /// Returns the keys that it does not have afterwards.
     fn hold(&self, keys: &[SealedKey]) -> Vec<PublicKey> {
         let data_keys = lock(&self.data_keys);
         let fails = |sealed: &&SealedKey| {
-            let opens = |data_key: &PlainDataKey| self.keyring.insert(sealed, data_key, data_key.cluster_id()).is_ok();
-            !data_keys.for_opening(&sealed.data_key).is_ok_and(opens) && !self.keyring.contains(&sealed.public_key)
+            let opens = |data_key: &PlainDataKey| {
+                self.keyring
+                    .insert(sealed, data_key, data_key.cluster_id())
+                    .is_ok()
+            };
+            !data_keys.for_opening(&sealed.data_key).is_ok_and(opens)
+                && !self.keyring.contains(&sealed.public_key)
         };
-        keys.iter().filter(fails).map(|sealed| sealed.public_key).collect()
+        keys.iter()
+            .filter(fails)
+            .map(|sealed| sealed.public_key)
+            .collect()
     }
 
     fn seal(&self, data_key: &[u8; 16], public_key: PublicKey, parcel: &Parcel) -> Reply {
-        let secret = self.shared.own.parcels.open_secret(&public_key, parcel).ok_or(Refusal::OtherRecipient)?;
+        let secret = self
+            .shared
+            .own
+            .parcels
+            .open_secret(&public_key, parcel)
+            .ok_or(Refusal::OtherRecipient)?;
         let data_keys = lock(&self.data_keys);
         let data_key = data_keys.for_sealing(data_key)?;
         let sealed = seal(data_key, data_key.cluster_id(), &secret).map_err(|_| Refusal::Failed)?;
-        if sealed.public_key == public_key { Ok(Answer::Sealed(sealed)) } else { Err(Refusal::Mismatch(public_key)) }
+        if sealed.public_key == public_key {
+            Ok(Answer::Sealed(sealed))
+        } else {
+            Err(Refusal::Mismatch(public_key))
+        }
     }
 
     fn reseal(&self, to: &[u8; 16], sealed: &SealedKey) -> Reply {
         let data_keys = lock(&self.data_keys);
-        let resealed = reseal(sealed, data_keys.for_opening(&sealed.data_key)?, data_keys.for_sealing(to)?);
+        let resealed = reseal(
+            sealed,
+            data_keys.for_opening(&sealed.data_key)?,
+            data_keys.for_sealing(to)?,
+        );
         resealed.map(Answer::Sealed).map_err(|_| Refusal::Damaged)
     }
 
     fn hand_over(&self, document: &[u8]) -> Reply {
-        let to =
-            self.shared.own.enclave.as_ref().ok_or(Refusal::NoAttestation)?.sibling(document, &self.shared.settings)?;
+        let to = self
+            .shared
+            .own
+            .enclave
+            .as_ref()
+            .ok_or(Refusal::NoAttestation)?
+            .sibling(document, &self.shared.settings)?;
         let master_keys = lock(&self.shared.master_keys).parcels(&to)?;
-        Ok(Answer::HandOver(HandOver { master_keys, data_keys: lock(&self.data_keys).parcels(&to)? }))
+        Ok(Answer::HandOver(HandOver {
+            master_keys,
+            data_keys: lock(&self.data_keys).parcels(&to)?,
+        }))
     }
 }
 
 /// Runs work that waits for the security module.
 async fn blocking(work: impl FnOnce() -> Reply + Send + 'static) -> Reply {
-    tokio::task::spawn_blocking(|| scrubbed(work)).await.unwrap_or(Err(Refusal::Failed))
+    tokio::task::spawn_blocking(|| scrubbed(work))
+        .await
+        .unwrap_or(Err(Refusal::Failed))
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

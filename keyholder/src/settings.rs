@@ -10,8 +10,9 @@ use std::path::Path;
 
 /// Whom a keyholder trusts.
 ///
-/// Whoever knows a data key can read what is sealed under it. So a keyholder that names a master key seals only under
-/// data keys that it has from that master key; others only open. One that names none believes its node.
+/// Whoever knows a data key can read what is sealed under it. So a keyholder that names a master
+/// key seals only under data keys that it has from that master key; others only open. One that
+/// names none believes its node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case", deny_unknown_fields)]
 pub struct Settings {
@@ -21,12 +22,13 @@ pub struct Settings {
     pub kms_key: Option<String>,
     /// The CAs of KMS, PEM.
     pub kms_ca: Option<String>,
-    /// PCR8 of the images that it hands its secrets to, in hexadecimal. Its own PCR8 would not do: a host can sign the
-    /// same image anew.
+    /// PCR8 of the images that it hands its secrets to, in hexadecimal. Its own PCR8 would not do:
+    /// a host can sign the same image anew.
     pub signer: Option<String>,
     /// The root of other enclaves' attestation documents, PEM; AWS's if not set.
     pub root_ca: Option<String>,
-    /// The ARN of its host's IAM role. It attests itself under no other, so whoever checks PCR0 has checked the role.
+    /// The ARN of its host's IAM role. It attests itself under no other, so whoever checks PCR0 has
+    /// checked the role.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub host_role: Option<String>,
 }
@@ -39,19 +41,30 @@ impl Settings {
     /// The KMS key, if it names one.
     pub(crate) fn kms(&self) -> Result<Option<Kms>> {
         let ca = self.kms_ca.as_deref().unwrap_or_default();
-        self.kms_key.as_ref().map(|key| Kms::new(key, ca)).transpose()
+        self.kms_key
+            .as_ref()
+            .map(|key| Kms::new(key, ca))
+            .transpose()
     }
 
-    /// What an enclave attests of them. The role is left out: a hand-over compares PCR3 itself, and so also reaches
-    /// the first image that names the role.
+    /// What an enclave attests of them. The role is left out: a hand-over compares PCR3 itself, and
+    /// so also reaches the first image that names the role.
     pub(crate) fn digest(&self) -> Root {
-        crate::tls::sha256(&consigner_rules::codec::encode(&Self { host_role: None, ..self.clone() }))
+        crate::tls::sha256(&consigner_rules::codec::encode(&Self {
+            host_role: None,
+            ..self.clone()
+        }))
     }
 
     /// The root of attestation documents, DER.
     pub(crate) fn root(&self) -> Result<Vec<u8>> {
-        let Some(text) = &self.root_ca else { return Ok(attestation::aws_root()) };
+        let Some(text) = &self.root_ca else {
+            return Ok(attestation::aws_root());
+        };
         let certificates = pem::certificates_in(Path::new("root-ca"), text.as_bytes())?;
-        Ok(certificates.first().context("root-ca holds no certificate")?.to_vec())
+        Ok(certificates
+            .first()
+            .context("root-ca holds no certificate")?
+            .to_vec())
     }
 }

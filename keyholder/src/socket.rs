@@ -12,10 +12,13 @@ pub const VSOCK_PORT: u32 = 5000;
 
 const BACKLOG: i32 = 64;
 
-/// Listens on a path, in place of a socket that a dead keyholder has left there. The umask decides who may connect.
+/// Listens on a path, in place of a socket that a dead keyholder has left there. The umask decides
+/// who may connect.
 pub fn listen(path: &Path) -> io::Result<Socket> {
     let address = SockAddr::unix(path)?;
-    let is_socket = path.symlink_metadata().is_ok_and(|found| found.file_type().is_socket());
+    let is_socket = path
+        .symlink_metadata()
+        .is_ok_and(|found| found.file_type().is_socket());
     let is_dead = |error: io::Error| error.kind() == io::ErrorKind::ConnectionRefused;
     if is_socket && std::os::unix::net::UnixStream::connect(path).is_err_and(is_dead) {
         std::fs::remove_file(path)?;
@@ -30,7 +33,10 @@ pub fn listen(path: &Path) -> io::Result<Socket> {
 #[must_use]
 pub fn standard_input() -> Option<Socket> {
     let socket = Socket::from(io::stdin().as_fd().try_clone_to_owned().ok()?);
-    socket.local_addr().is_ok_and(|address| address.is_unix()).then_some(socket)
+    socket
+        .local_addr()
+        .is_ok_and(|address| address.is_unix())
+        .then_some(socket)
 }
 
 /// Connects to a keyholder in an enclave.
@@ -40,7 +46,9 @@ pub async fn connect_vsock(cid: u32, port: u32) -> io::Result<UnixStream> {
 
     let connect = move || {
         let socket = Socket::new(Domain::VSOCK, Type::STREAM, None)?;
-        socket.connect_timeout(&SockAddr::vsock(cid, port), CONNECT_DEADLINE).map(|()| socket)
+        socket
+            .connect_timeout(&SockAddr::vsock(cid, port), CONNECT_DEADLINE)
+            .map(|()| socket)
     };
     stream(tokio::task::spawn_blocking(connect).await??)
 }
@@ -48,7 +56,10 @@ pub async fn connect_vsock(cid: u32, port: u32) -> io::Result<UnixStream> {
 /// Always fails: the host of an enclave runs Linux.
 #[cfg(not(target_os = "linux"))]
 pub async fn connect_vsock(_cid: u32, _port: u32) -> io::Result<UnixStream> {
-    Err(io::Error::new(io::ErrorKind::Unsupported, "vsock needs Linux; run the node on the enclave's host"))
+    Err(io::Error::new(
+        io::ErrorKind::Unsupported,
+        "vsock needs Linux; run the node on the enclave's host",
+    ))
 }
 
 /// Reading and writing are the same on every stream socket, so a vsock passes as a Unix socket.

@@ -1,4 +1,5 @@
-//! A stand-in for AWS KMS in tests, over TLS on loopback. It checks signatures and attestation documents as KMS does.
+//! A stand-in for AWS KMS in tests, over TLS on loopback. It checks signatures and attestation
+//! documents as KMS does.
 
 use crate::attestation::{self, Expected};
 use crate::test_nsm::seal;
@@ -15,7 +16,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
 /// The only key.
-pub const KEY: &str = "arn:aws:kms:eu-central-1:111122223333:key/mrk-1234abcd12ab34cd56ef1234567890ab";
+pub const KEY: &str =
+    "arn:aws:kms:eu-central-1:111122223333:key/mrk-1234abcd12ab34cd56ef1234567890ab";
 /// The secret access key of every caller.
 pub const SECRET_ACCESS_KEY: &str = "not a secret";
 
@@ -47,15 +49,29 @@ pub struct TestKms {
 impl TestKms {
     /// Listens on a free port.
     pub fn start(policy: Expected) -> Result<Self> {
-        let names = ["127.0.0.1", "kms.eu-central-1.amazonaws.com", "kms.eu-west-1.amazonaws.com"];
+        let names = [
+            "127.0.0.1",
+            "kms.eu-central-1.amazonaws.com",
+            "kms.eu-west-1.amazonaws.com",
+        ];
         let identity = rcgen::generate_simple_self_signed(names.map(str::to_owned))?;
-        let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
-            .with_safe_default_protocol_versions()?
-            .with_no_client_auth()
-            .with_single_cert(vec![identity.cert.der().clone()], identity.signing_key.into())?;
+        let config = ServerConfig::builder_with_provider(Arc::new(
+            rustls::crypto::aws_lc_rs::default_provider(),
+        ))
+        .with_safe_default_protocol_versions()?
+        .with_no_client_auth()
+        .with_single_cert(
+            vec![identity.cert.der().clone()],
+            identity.signing_key.into(),
+        )?;
         let config = Arc::new(config);
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-        let state = Arc::new(Mutex::new(State { policy, data_keys: Vec::new(), calls: Vec::new(), tamper: |_, _| {} }));
+        let state = Arc::new(Mutex::new(State {
+            policy,
+            data_keys: Vec::new(),
+            calls: Vec::new(),
+            tamper: |_, _| {},
+        }));
         let accepting = listener.try_clone()?;
         let shared = Arc::clone(&state);
         std::thread::spawn(move || {
@@ -65,7 +81,12 @@ impl TestKms {
                 }
             });
         });
-        Ok(Self { address: listener.local_addr()?, ca: identity.cert.pem(), listener, state })
+        Ok(Self {
+            address: listener.local_addr()?,
+            ca: identity.cert.pem(),
+            listener,
+            state,
+        })
     }
 
     /// Calls wait while this is held.
@@ -85,7 +106,9 @@ fn serve(socket: TcpStream, config: &Arc<ServerConfig>, state: &Mutex<State>) ->
     socket.set_read_timeout(Some(Duration::from_secs(30)))?;
     let mut tls = StreamOwned::new(ServerConnection::new(Arc::clone(config))?, socket);
     let (headers, body) = read_request(&mut BufReader::new(&mut tls))?;
-    let operation = headers.get("x-amz-target").and_then(|target| target.strip_prefix("TrentService."));
+    let operation = headers
+        .get("x-amz-target")
+        .and_then(|target| target.strip_prefix("TrentService."));
     let operation = operation.context("no operation")?;
     let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
     let outcome = match signature(&headers, &body) {
@@ -99,11 +122,18 @@ fn serve(socket: TcpStream, config: &Arc<ServerConfig>, state: &Mutex<State>) ->
         Err(code) => (400, json!({ "__type": code, "Message": "said by KMS" })),
     };
     (state.tamper)(&mut status, &mut answer);
-    state.calls.push((operation.to_owned(), tls.conn.server_name().map(str::to_owned), status));
+    state.calls.push((
+        operation.to_owned(),
+        tls.conn.server_name().map(str::to_owned),
+        status,
+    ));
     drop(state);
     let answer = answer.to_string();
     let length = answer.len();
-    write!(tls, "HTTP/1.1 {status} X\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{answer}")?;
+    write!(
+        tls,
+        "HTTP/1.1 {status} X\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{answer}"
+    )?;
     tls.conn.send_close_notify();
     Ok(tls.flush()?)
 }
@@ -112,33 +142,67 @@ fn read_request(from: &mut impl BufRead) -> Result<(HashMap<String, String>, Vec
     let mut headers = HashMap::new();
     for line in from.lines().skip(1) {
         let line = line?;
-        let Some((name, value)) = line.split_once(": ") else { break };
+        let Some((name, value)) = line.split_once(": ") else {
+            break;
+        };
         headers.insert(name.to_ascii_lowercase(), value.to_owned());
     }
-    let mut body = vec![0; headers.get("content-length").context("no length")?.parse()?];
+    let mut body = vec![
+        0;
+        headers
+            .get("content-length")
+            .context("no length")?
+            .parse()?
+    ];
     from.read_exact(&mut body)?;
     Ok((headers, body))
 }
 
 /// Signature Version 4 of `POST /`, for the scope and the headers that `authorization` names.
 pub(crate) fn signature(headers: &HashMap<String, String>, body: &[u8]) -> Option<String> {
-    let field = |name| headers.get("authorization")?.split_once(name)?.1.split(',').next();
+    let field = |name| {
+        headers
+            .get("authorization")?
+            .split_once(name)?
+            .1
+            .split(',')
+            .next()
+    };
     let (_, scope) = field("Credential=")?.split_once('/')?;
     let names = field("SignedHeaders=")?;
-    let lines: Option<String> = names.split(';').map(|name| Some(format!("{name}:{}\n", headers.get(name)?))).collect();
+    let lines: Option<String> = names
+        .split(';')
+        .map(|name| Some(format!("{name}:{}\n", headers.get(name)?)))
+        .collect();
     let hash = |bytes: &[u8]| hex::encode(digest(&SHA256, bytes));
     let request = hash(format!("POST\n/\n\n{}\n{names}\n{}", lines?, hash(body)).as_bytes());
-    let text = format!("AWS4-HMAC-SHA256\n{}\n{scope}\n{request}", headers.get("x-amz-date")?);
+    let text = format!(
+        "AWS4-HMAC-SHA256\n{}\n{scope}\n{request}",
+        headers.get("x-amz-date")?
+    );
     let sign = |key: Vec<u8>, part: &str| {
-        hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), part.as_bytes()).as_ref().to_vec()
+        hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), part.as_bytes())
+            .as_ref()
+            .to_vec()
     };
-    Some(hex::encode(scope.split('/').chain([text.as_str()]).fold(format!("AWS4{SECRET_ACCESS_KEY}").into(), sign)))
+    Some(hex::encode(
+        scope
+            .split('/')
+            .chain([text.as_str()])
+            .fold(format!("AWS4{SECRET_ACCESS_KEY}").into(), sign),
+    ))
 }
 
 impl State {
     /// The response, or the code of the error.
-    fn answer(&mut self, operation: &str, request: &Value) -> std::result::Result<Value, &'static str> {
-        let recipient = self.recipient(&request["Recipient"]).ok_or("AccessDeniedException")?;
+    fn answer(
+        &mut self,
+        operation: &str,
+        request: &Value,
+    ) -> std::result::Result<Value, &'static str> {
+        let recipient = self
+            .recipient(&request["Recipient"])
+            .ok_or("AccessDeniedException")?;
         let context = &request["EncryptionContext"];
         let place = match operation {
             "GenerateDataKey" => {
@@ -147,13 +211,16 @@ impl State {
                 self.data_keys.push((secret, context.clone()));
                 Some(self.data_keys.len() - 1)
             }
-            "Decrypt" => {
-                decoded(&request["CiphertextBlob"]).and_then(|blob| blob.try_into().ok()).map(usize::from_be_bytes)
-            }
+            "Decrypt" => decoded(&request["CiphertextBlob"])
+                .and_then(|blob| blob.try_into().ok())
+                .map(usize::from_be_bytes),
             _ => return Err("AccessDeniedException"),
         };
         let place = place.ok_or("InvalidCiphertextException")?;
-        let found = self.data_keys.get(place).filter(|(_, made_for)| made_for == context);
+        let found = self
+            .data_keys
+            .get(place)
+            .filter(|(_, made_for)| made_for == context);
         let (secret, _) = found.ok_or("InvalidCiphertextException")?;
         let envelope = seal(&recipient, secret).map_err(|_| "ValidationException")?;
         Ok(json!({
@@ -165,9 +232,20 @@ impl State {
 
     /// The public key of an enclave that the policy allows.
     fn recipient(&self, recipient: &Value) -> Option<Vec<u8>> {
-        let now_ms = SystemTime::UNIX_EPOCH.elapsed().ok()?.as_millis().try_into().ok()?;
-        let document = attestation::verify(&decoded(&recipient["AttestationDocument"])?, &self.policy, None, now_ms);
-        (recipient["KeyEncryptionAlgorithm"] == "RSAES_OAEP_SHA_256").then_some(document.ok()?.public_key)
+        let now_ms = SystemTime::UNIX_EPOCH
+            .elapsed()
+            .ok()?
+            .as_millis()
+            .try_into()
+            .ok()?;
+        let document = attestation::verify(
+            &decoded(&recipient["AttestationDocument"])?,
+            &self.policy,
+            None,
+            now_ms,
+        );
+        (recipient["KeyEncryptionAlgorithm"] == "RSAES_OAEP_SHA_256")
+            .then_some(document.ok()?.public_key)
     }
 }
 

@@ -1,9 +1,10 @@
-//! Stand-ins for AWS in tests: a Nitro Secure Module that signs under a root of its own, and the envelopes of KMS.
+//! Stand-ins for AWS in tests: a Nitro Secure Module that signs under a root of its own, and the
+//! envelopes of KMS.
 
 use crate::attestation::{DIGEST, ES384, Payload, Pcr, from_cbor, to_be_signed, to_cbor};
 use crate::envelope::{
-    AES_256_CBC, DATA, ENVELOPED_DATA, FIRST, FIRST_CONSTRUCTED, INDEFINITE, INTEGER, OCTETS, OID, RSAES_OAEP,
-    SEQUENCE, SET,
+    AES_256_CBC, DATA, ENVELOPED_DATA, FIRST, FIRST_CONSTRUCTED, INDEFINITE, INTEGER, OCTETS, OID,
+    RSAES_OAEP, SEQUENCE, SET,
 };
 use crate::nsm::{ErrorCode, Request, Response, read_frame, write_frame};
 use aws_lc_rs::cipher::{AES_256, PaddedBlockEncryptingKey, UnboundCipherKey};
@@ -12,7 +13,9 @@ use aws_lc_rs::rsa::{OAEP_SHA256_MGF1SHA256, OaepPublicEncryptingKey, PublicEncr
 use aws_lc_rs::signature::{ECDSA_P384_SHA384_FIXED_SIGNING, EcdsaKeyPair};
 use ciborium::Value;
 use consigner_base::error::{Context as _, Result};
-use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, PKCS_ECDSA_P384_SHA384};
+use rcgen::{
+    BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, PKCS_ECDSA_P384_SHA384,
+};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 use serde_bytes::ByteBuf;
@@ -42,16 +45,27 @@ impl TestRoot {
     pub fn new() -> Result<Self> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P384_SHA384)?;
         let certificate = Self::params().self_signed(&key)?;
-        Ok(Self { pem: certificate.pem(), der: certificate.der().to_vec(), key })
+        Ok(Self {
+            pem: certificate.pem(),
+            der: certificate.der().to_vec(),
+            key,
+        })
     }
 
     /// Reads what [`Self::save`] wrote.
     pub fn read(path: &Path) -> Result<Self> {
-        let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
-        let (pem, _) = text.split_once("-----BEGIN PRIVATE KEY").context("the test root lacks its key")?;
+        let text = std::fs::read_to_string(path)
+            .with_context(|| format!("cannot read {}", path.display()))?;
+        let (pem, _) = text
+            .split_once("-----BEGIN PRIVATE KEY")
+            .context("the test root lacks its key")?;
         let der = CertificateDer::from_pem_slice(pem.as_bytes())?.to_vec();
         let key = KeyPair::try_from(&PrivatePkcs8KeyDer::from_pem_slice(text.as_bytes())?)?;
-        Ok(Self { pem: pem.to_owned(), der, key })
+        Ok(Self {
+            pem: pem.to_owned(),
+            der,
+            key,
+        })
     }
 
     /// Writes certificate and private key into one PEM file.
@@ -101,9 +115,23 @@ impl TestNsm {
     /// A device that reports these measurements; a PCR0 of zeros is that of a debug enclave.
     pub fn new(root: &TestRoot, pcr0: Pcr, pcr8: Pcr) -> Result<Self> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P384_SHA384)?;
-        let certificate = named(MODULE_ID).signed_by(&key, &Issuer::new(TestRoot::params(), &root.key))?.der().to_vec();
-        let key = Arc::new(EcdsaKeyPair::from_pkcs8(&ECDSA_P384_SHA384_FIXED_SIGNING, &key.serialize_der())?);
-        Ok(Self { pcr0, pcr3: [3; 48], pcr8, root: root.der(), certificate, key, clock_offset_ms: Arc::default() })
+        let certificate = named(MODULE_ID)
+            .signed_by(&key, &Issuer::new(TestRoot::params(), &root.key))?
+            .der()
+            .to_vec();
+        let key = Arc::new(EcdsaKeyPair::from_pkcs8(
+            &ECDSA_P384_SHA384_FIXED_SIGNING,
+            &key.serialize_der(),
+        )?);
+        Ok(Self {
+            pcr0,
+            pcr3: [3; 48],
+            pcr8,
+            root: root.der(),
+            certificate,
+            key,
+            clock_offset_ms: Arc::default(),
+        })
     }
 
     /// Dates later documents ahead, or back if negative.
@@ -114,24 +142,38 @@ impl TestNsm {
     /// The response to a request, both in CBOR.
     #[must_use]
     pub fn answer(&self, request: &[u8]) -> Vec<u8> {
-        let exceeds = |field: &Option<ByteBuf>, limit| field.as_ref().is_some_and(|bytes| bytes.len() > limit);
+        let exceeds = |field: &Option<ByteBuf>, limit| {
+            field.as_ref().is_some_and(|bytes| bytes.len() > limit)
+        };
         to_cbor(&match from_cbor(request) {
             None => Response::Error(ErrorCode::InvalidOperation),
-            Some(Request::Attestation { user_data, nonce, public_key })
-                if exceeds(&user_data, USER_BYTES_MAX)
-                    || exceeds(&nonce, USER_BYTES_MAX)
-                    || exceeds(&public_key, PUBLIC_KEY_BYTES_MAX) =>
+            Some(Request::Attestation {
+                user_data,
+                nonce,
+                public_key,
+            }) if exceeds(&user_data, USER_BYTES_MAX)
+                || exceeds(&nonce, USER_BYTES_MAX)
+                || exceeds(&public_key, PUBLIC_KEY_BYTES_MAX) =>
             {
                 Response::Error(ErrorCode::InputTooLarge)
             }
             Some(request) => match self.sign(request) {
-                Some(document) => Response::Attestation { document: document.into() },
+                Some(document) => Response::Attestation {
+                    document: document.into(),
+                },
                 None => Response::Error(ErrorCode::InternalError),
             },
         })
     }
 
-    fn sign(&self, Request::Attestation { user_data, nonce, public_key }: Request) -> Option<Vec<u8>> {
+    fn sign(
+        &self,
+        Request::Attestation {
+            user_data,
+            nonce,
+            public_key,
+        }: Request,
+    ) -> Option<Vec<u8>> {
         let now_ms = u64::try_from(SystemTime::UNIX_EPOCH.elapsed().ok()?.as_millis()).ok()?;
         let unmeasured = (0..16).map(|index| (index, [0; 48]));
         let pcrs = unmeasured.chain([(0, self.pcr0), (3, self.pcr3), (8, self.pcr8)]);
@@ -139,15 +181,25 @@ impl TestNsm {
             module_id: MODULE_ID.to_owned(),
             digest: DIGEST.to_owned(),
             timestamp: now_ms.checked_add_signed(self.clock_offset_ms.load(Ordering::Relaxed))?,
-            pcrs: pcrs.map(|(index, pcr)| (index, ByteBuf::from(pcr))).collect(),
+            pcrs: pcrs
+                .map(|(index, pcr)| (index, ByteBuf::from(pcr)))
+                .collect(),
             certificate: self.certificate.clone().into(),
             cabundle: vec![self.root.clone().into()],
             public_key,
             user_data,
             nonce,
         });
-        let signature = self.key.sign(&SystemRandom::new(), &to_be_signed(&payload)).ok()?;
-        let parts = vec![ES384[..].into(), Value::Map(Vec::new()), Value::Bytes(payload), signature.as_ref().into()];
+        let signature = self
+            .key
+            .sign(&SystemRandom::new(), &to_be_signed(&payload))
+            .ok()?;
+        let parts = vec![
+            ES384[..].into(),
+            Value::Map(Vec::new()),
+            Value::Bytes(payload),
+            signature.as_ref().into(),
+        ];
         Some(to_cbor(&Value::Array(parts)))
     }
 
@@ -156,9 +208,14 @@ impl TestNsm {
         let listener = UnixListener::bind(path)?;
         let accepting = listener.try_clone()?;
         let device = self.clone();
-        let thread =
-            std::thread::Builder::new().name("test-nsm".to_owned()).spawn(move || device.accept(&accepting))?;
-        Ok(Serving { path: path.to_owned(), listener, thread: Some(thread) })
+        let thread = std::thread::Builder::new()
+            .name("test-nsm".to_owned())
+            .spawn(move || device.accept(&accepting))?;
+        Ok(Serving {
+            path: path.to_owned(),
+            listener,
+            thread: Some(thread),
+        })
     }
 
     fn accept(&self, listener: &UnixListener) {
@@ -193,7 +250,10 @@ pub struct Serving {
 impl Drop for Serving {
     fn drop(&mut self) {
         // A shutdown makes `accept` fail.
-        if socket2::SockRef::from(&self.listener).shutdown(Shutdown::Both).is_ok() {
+        if socket2::SockRef::from(&self.listener)
+            .shutdown(Shutdown::Both)
+            .is_ok()
+        {
             drop(self.thread.take().map(JoinHandle::join));
         }
         drop(std::fs::remove_file(&self.path));
@@ -208,26 +268,56 @@ pub fn seal(public_der: &[u8], plaintext: &[u8]) -> Result<Vec<u8>> {
     let mut wrapped = vec![0; recipient.ciphertext_size()];
     let wrapped = recipient.encrypt(&OAEP_SHA256_MGF1SHA256, &key, &mut wrapped, None)?;
     let mut content = plaintext.to_vec();
-    let context = PaddedBlockEncryptingKey::cbc_pkcs7(UnboundCipherKey::new(&AES_256, &key)?)?.encrypt(&mut content)?;
+    let context = PaddedBlockEncryptingKey::cbc_pkcs7(UnboundCipherKey::new(&AES_256, &key)?)?
+        .encrypt(&mut content)?;
     let iv: &[u8] = (&context).try_into()?;
 
     let version = definite(INTEGER, &[2])?;
     // SHA-256, and MGF1 with SHA-256.
-    let hashes =
-        hex::decode("a00f300d06096086480165030402010500a11c301a06092a864886f70d010108300d06096086480165030402010500")?;
-    let oaep = definite(SEQUENCE, &[definite(OID, RSAES_OAEP)?, definite(SEQUENCE, &hashes)?].concat())?;
-    let recipient = [version.clone(), definite(FIRST, &[0; 32])?, oaep, definite(OCTETS, wrapped)?].concat();
+    let hashes = hex::decode(
+        "a00f300d06096086480165030402010500a11c301a06092a864886f70d010108300d06096086480165030402010500",
+    )?;
+    let oaep = definite(
+        SEQUENCE,
+        &[definite(OID, RSAES_OAEP)?, definite(SEQUENCE, &hashes)?].concat(),
+    )?;
+    let recipient = [
+        version.clone(),
+        definite(FIRST, &[0; 32])?,
+        oaep,
+        definite(OCTETS, wrapped)?,
+    ]
+    .concat();
     let recipients = definite(SET, &definite(SEQUENCE, &recipient)?)?;
-    let aes = definite(SEQUENCE, &[definite(OID, AES_256_CBC)?, definite(OCTETS, iv)?].concat())?;
+    let aes = definite(
+        SEQUENCE,
+        &[definite(OID, AES_256_CBC)?, definite(OCTETS, iv)?].concat(),
+    )?;
     let content = indefinite(FIRST_CONSTRUCTED, &[definite(OCTETS, &content)?]);
-    let data =
-        indefinite(SEQUENCE, &[version, recipients, indefinite(SEQUENCE, &[definite(OID, DATA)?, aes, content])]);
-    Ok(indefinite(SEQUENCE, &[definite(OID, ENVELOPED_DATA)?, indefinite(FIRST_CONSTRUCTED, &[data])]))
+    let data = indefinite(
+        SEQUENCE,
+        &[
+            version,
+            recipients,
+            indefinite(SEQUENCE, &[definite(OID, DATA)?, aes, content]),
+        ],
+    );
+    Ok(indefinite(
+        SEQUENCE,
+        &[
+            definite(OID, ENVELOPED_DATA)?,
+            indefinite(FIRST_CONSTRUCTED, &[data]),
+        ],
+    ))
 }
 
 fn definite(tag: u8, body: &[u8]) -> Result<Vec<u8>> {
     let [high, low] = u16::try_from(body.len())?.to_be_bytes();
-    let length: &[u8] = if body.len() < 0x80 { &[low] } else { &[0x82, high, low] };
+    let length: &[u8] = if body.len() < 0x80 {
+        &[low]
+    } else {
+        &[0x82, high, low]
+    };
     Ok([&[tag], length, body].concat())
 }
 

@@ -1,7 +1,8 @@
 //! TLS 1.3 between node and keyholder, with a bare Ed25519 key on each side (RFC 7250).
 //!
-//! The handshake proves only that each side has its key. Whether that is the right one is decided next, before anything
-//! else is sent: the node compares it with the attested key, and the keyholder with the first node key that it saw.
+//! The handshake proves only that each side has its key. Whether that is the right one is decided
+//! next, before anything else is sent: the node compares it with the attested key, and the
+//! keyholder with the first node key that it saw.
 
 use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::signature::Ed25519KeyPair;
@@ -15,8 +16,13 @@ use rustls::server::AlwaysResolvesServerRawPublicKeys;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::sign::CertifiedKey;
 use rustls::version::TLS13;
-use rustls::{ClientConfig, CommonState, DigitallySignedStruct, DistinguishedName, ServerConfig, SignatureScheme};
-use rustls_pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
+use rustls::{
+    ClientConfig, CommonState, DigitallySignedStruct, DistinguishedName, ServerConfig,
+    SignatureScheme,
+};
+use rustls_pki_types::{
+    CertificateDer, PrivatePkcs8KeyDer, ServerName, SubjectPublicKeyInfoDer, UnixTime,
+};
 use std::sync::Arc;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use zeroize::Zeroizing;
@@ -30,15 +36,23 @@ pub struct TlsKey {
 impl TlsKey {
     /// A random key, as [`Self::from_pkcs8`] reads it.
     pub fn generate_pkcs8() -> Result<Zeroizing<Vec<u8>>> {
-        Ok(Zeroizing::new(Ed25519KeyPair::generate()?.to_pkcs8()?.as_ref().to_vec()))
+        Ok(Zeroizing::new(
+            Ed25519KeyPair::generate()?.to_pkcs8()?.as_ref().to_vec(),
+        ))
     }
 
     /// Reads an Ed25519 key.
     pub fn from_pkcs8(der: &[u8]) -> Result<Self> {
         let private = any_eddsa_type(&PrivatePkcs8KeyDer::from(der))?;
-        let public = private.public_key().context("the key has no public part")?.to_vec();
+        let public = private
+            .public_key()
+            .context("the key has no public part")?
+            .to_vec();
         let name = sha256(&public);
-        Ok(Self { key: Arc::new(CertifiedKey::new(vec![public.into()], private)), name })
+        Ok(Self {
+            key: Arc::new(CertifiedKey::new(vec![public.into()], private)),
+            name,
+        })
     }
 
     /// SHA-256 of the public key.
@@ -48,20 +62,24 @@ impl TlsKey {
     }
 
     pub(crate) fn acceptor(&self) -> Result<TlsAcceptor> {
-        let builder =
-            ServerConfig::builder_with_provider(default_provider().into()).with_protocol_versions(&[&TLS13])?;
+        let builder = ServerConfig::builder_with_provider(default_provider().into())
+            .with_protocol_versions(&[&TLS13])?;
         let key = AlwaysResolvesServerRawPublicKeys::new(Arc::clone(&self.key));
-        let mut config = builder.with_client_cert_verifier(AnyKey::new()).with_cert_resolver(Arc::new(key));
+        let mut config = builder
+            .with_client_cert_verifier(AnyKey::new())
+            .with_cert_resolver(Arc::new(key));
         config.send_tls13_tickets = 0;
         Ok(Arc::new(config).into())
     }
 
     /// The node's side of the handshake.
     pub fn connector(&self) -> Result<TlsConnector> {
-        let builder =
-            ClientConfig::builder_with_provider(default_provider().into()).with_protocol_versions(&[&TLS13])?;
+        let builder = ClientConfig::builder_with_provider(default_provider().into())
+            .with_protocol_versions(&[&TLS13])?;
         let key = AlwaysResolvesClientRawPublicKeys::new(Arc::clone(&self.key));
-        let builder = builder.dangerous().with_custom_certificate_verifier(AnyKey::new());
+        let builder = builder
+            .dangerous()
+            .with_custom_certificate_verifier(AnyKey::new());
         Ok(Arc::new(builder.with_client_cert_resolver(Arc::new(key))).into())
     }
 }
@@ -88,19 +106,39 @@ impl AnyKey {
         Arc::new(Self(default_provider().signature_verification_algorithms))
     }
 
-    fn verify(&self, message: &[u8], key: &CertificateDer<'_>, signature: &DigitallySignedStruct) -> Signed {
-        verify_tls13_signature_with_raw_key(message, &SubjectPublicKeyInfoDer::from(key.as_ref()), signature, &self.0)
+    fn verify(
+        &self,
+        message: &[u8],
+        key: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Signed {
+        verify_tls13_signature_with_raw_key(
+            message,
+            &SubjectPublicKeyInfoDer::from(key.as_ref()),
+            signature,
+            &self.0,
+        )
     }
 }
 
 /// What the two verifier traits have in common.
 macro_rules! checks_of_the_signature {
     () => {
-        fn verify_tls12_signature(&self, _: &[u8], _: &CertificateDer<'_>, _: &DigitallySignedStruct) -> Signed {
+        fn verify_tls12_signature(
+            &self,
+            _: &[u8],
+            _: &CertificateDer<'_>,
+            _: &DigitallySignedStruct,
+        ) -> Signed {
             Err(rustls::PeerIncompatible::Tls12NotOffered.into())
         }
 
-        fn verify_tls13_signature(&self, text: &[u8], key: &CertificateDer<'_>, by: &DigitallySignedStruct) -> Signed {
+        fn verify_tls13_signature(
+            &self,
+            text: &[u8],
+            key: &CertificateDer<'_>,
+            by: &DigitallySignedStruct,
+        ) -> Signed {
             self.verify(text, key, by)
         }
 

@@ -1,7 +1,9 @@
-//! The keyholder's own record of what it has signed: a second line behind the cluster's, with which it shares nothing.
+//! The keyholder's own record of what it has signed: a second line behind the cluster's, with which
+//! it shares nothing.
 //!
-//! The file has slots of 256 bytes: a header, then one for each validator with a CRC-32 (4), a length (1) and its key and
-//! [`History`]. A slot is overwritten in place; it lies within a sector, so it is never torn. An enclave has no file.
+//! The file has slots of 256 bytes: a header, then one for each validator with a CRC-32 (4), a
+//! length (1) and its key and [`History`]. A slot is overwritten in place; it lies within a sector,
+//! so it is never torn. An enclave has no file.
 
 use crate::overtaken::{RecentSteps, Step};
 use consigner_base::bail;
@@ -53,7 +55,13 @@ impl Watermarks {
     }
 
     fn read(path: &Path) -> Result<Self> {
-        let mut file = OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o600).open(path)?;
+        let mut file = OpenOptions::new()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .mode(0o600)
+            .open(path)?;
         file.try_lock().context("another keyholder has them")?;
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
@@ -66,8 +74,16 @@ impl Watermarks {
             bail!("the file holds something else, or is of a later version; name another one");
         }
         let slots = bytes.as_chunks::<SLOT_BYTES>().0;
-        let mut state = State { slots: slots.len().max(1), ..State::default() };
-        for (number, slot) in slots.iter().enumerate().skip(1).filter(|(_, slot)| !is_empty(*slot)) {
+        let mut state = State {
+            slots: slots.len().max(1),
+            ..State::default()
+        };
+        for (number, slot) in slots
+            .iter()
+            .enumerate()
+            .skip(1)
+            .filter(|(_, slot)| !is_empty(*slot))
+        {
             let Some((public_key, history)) = decode(slot) else {
                 bail!(
                     "slot {number} is damaged; move the file away: the cluster's slashing protection does not need it"
@@ -77,34 +93,59 @@ impl Watermarks {
         }
         // The keyholder before may have been killed between a write and its sync.
         file.sync_all()?;
-        File::open(path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new(".")))?
-            .sync_all()?;
-        Ok(Self { file: Some(Arc::new(file)), state: Mutex::new(state), ..Self::default() })
+        File::open(
+            path.parent()
+                .filter(|parent| !parent.as_os_str().is_empty())
+                .unwrap_or(Path::new(".")),
+        )?
+        .sync_all()?;
+        Ok(Self {
+            file: Some(Arc::new(file)),
+            state: Mutex::new(state),
+            ..Self::default()
+        })
     }
 
     /// Judges a message and records it. Its signature must not leave before [`Self::synced`].
-    #[expect(clippy::disallowed_methods, reason = "the one place where a keyholder mints permits")]
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the one place where a keyholder mints permits"
+    )]
     pub(crate) fn judge(
         &self,
         public_key: PublicKey,
         signable: &Signable,
     ) -> std::result::Result<SignPermit, Violation> {
         let mut state = self.lock();
-        let (number, before) = state.histories.get(&public_key).copied().unwrap_or((state.slots, History::default()));
+        let (number, before) = state
+            .histories
+            .get(&public_key)
+            .copied()
+            .unwrap_or((state.slots, History::default()));
         let mut history = before;
         let verdict = SignPermit::from_watermarks(public_key, signable, &mut history);
-        let Some(duty) = signable.object.duty() else { return verdict };
+        let Some(duty) = signable.object.duty() else {
+            return verdict;
+        };
 
         let permit = match verdict {
             Ok(permit) if history == before => return Ok(permit),
             Ok(permit) => permit,
             Err(violation) => {
-                let mut earlier = state.recent.insert(public_key, duty, signable.signing_root()).ok_or(violation)?;
+                let mut earlier = state
+                    .recent
+                    .insert(public_key, duty, signable.signing_root())
+                    .ok_or(violation)?;
                 return SignPermit::from_watermarks(public_key, signable, &mut earlier);
             }
         };
 
-        state.recent.push(Step { public_key, before, duty, root: *permit.signing_root() });
+        state.recent.push(Step {
+            public_key,
+            before,
+            duty,
+            root: *permit.signing_root(),
+        });
         state.histories.insert(public_key, (number, history));
         state.slots = state.slots.max(number + 1);
         if let Some(file) = &self.file {
@@ -128,10 +169,13 @@ impl Watermarks {
         }
     }
 
-    /// Syncs what is written, many records at once. While that fails, [`Self::synced`] waits and the node finds the
-    /// keyholder silent. Exiting would lose the open keys, and the next process would look healthy.
+    /// Syncs what is written, many records at once. While that fails, [`Self::synced`] waits and
+    /// the node finds the keyholder silent. Exiting would lose the open keys, and the next process
+    /// would look healthy.
     pub(crate) async fn keep_syncing(&self) -> Infallible {
-        let Some(file) = &self.file else { return std::future::pending().await };
+        let Some(file) = &self.file else {
+            return std::future::pending().await;
+        };
 
         // A child's standard error is only read at its end, and must not fill up.
         let report = Once::new();
@@ -140,8 +184,12 @@ impl Watermarks {
 
             let mut result = self.sync(file).await;
             while let Err(error) = result {
-                report
-                    .call_once(|| drop(writeln!(io::stderr(), "the watermarks cannot be written, retrying: {error}")));
+                report.call_once(|| {
+                    drop(writeln!(
+                        io::stderr(),
+                        "the watermarks cannot be written, retrying: {error}"
+                    ))
+                });
                 tokio::time::sleep(RETRY_PAUSE).await;
 
                 self.rewrite(file);
@@ -165,8 +213,10 @@ impl Watermarks {
     /// Writes every slot again: after a failed sync, the kernel may treat lost pages as clean.
     fn rewrite(&self, file: &File) {
         let mut state = self.lock();
-        let result =
-            state.histories.iter().try_for_each(|(key, (number, history))| write_slot(file, *number, key, history));
+        let result = state
+            .histories
+            .iter()
+            .try_for_each(|(key, (number, history))| write_slot(file, *number, key, history));
         state.failure = result.err();
     }
 
@@ -175,7 +225,12 @@ impl Watermarks {
     }
 }
 
-fn write_slot(file: &File, number: usize, public_key: &PublicKey, history: &History) -> io::Result<()> {
+fn write_slot(
+    file: &File,
+    number: usize,
+    public_key: &PublicKey,
+    history: &History,
+) -> io::Result<()> {
     file.write_all_at(&encode(public_key, history), (number * SLOT_BYTES) as u64)
 }
 
@@ -188,14 +243,23 @@ fn padded(bytes: &[u8]) -> [u8; SLOT_BYTES] {
 fn encode(public_key: &PublicKey, history: &History) -> [u8; SLOT_BYTES] {
     let record = codec::encode(&(public_key, history));
     let length = record.len().to_le_bytes()[0];
-    padded(&[&crc32fast::hash(&record).to_be_bytes()[..], &[length], &record].concat())
+    padded(
+        &[
+            &crc32fast::hash(&record).to_be_bytes()[..],
+            &[length],
+            &record,
+        ]
+        .concat(),
+    )
 }
 
 fn decode(slot: &[u8]) -> Option<(PublicKey, History)> {
     let (checksum, rest) = slot.split_first_chunk()?;
     let (length, rest) = rest.split_first()?;
     let record = rest.get(..usize::from(*length))?;
-    codec::decode(record).ok().filter(|_| crc32fast::hash(record) == u32::from_be_bytes(*checksum))
+    codec::decode(record)
+        .ok()
+        .filter(|_| crc32fast::hash(record) == u32::from_be_bytes(*checksum))
 }
 
 #[cfg(test)]
@@ -219,14 +283,25 @@ mod tests {
             source: (source, root),
             target: (target, root),
         };
-        Signable { object, domain: root }
+        Signable {
+            object,
+            domain: root,
+        }
     }
 
     fn block(slot: u64, root: u8) -> Signable {
         let root = Root([root; 32]);
-        let object =
-            SignedObject::Block { slot, proposer_index: 0, parent_root: root, state_root: root, body_root: root };
-        Signable { object, domain: root }
+        let object = SignedObject::Block {
+            slot,
+            proposer_index: 0,
+            parent_root: root,
+            state_root: root,
+            body_root: root,
+        };
+        Signable {
+            object,
+            domain: root,
+        }
     }
 
     /// The slashing conditions of the consensus specification.
@@ -236,8 +311,14 @@ mod tests {
         match (one.object.duty(), other.object.duty()) {
             _ if one == other => false,
             (
-                Some(Attestation { source_epoch: source, target_epoch: target }),
-                Some(Attestation { source_epoch: other_source, target_epoch: other_target }),
+                Some(Attestation {
+                    source_epoch: source,
+                    target_epoch: target,
+                }),
+                Some(Attestation {
+                    source_epoch: other_source,
+                    target_epoch: other_target,
+                }),
             ) => target == other_target || source.cmp(&other_source) == other_target.cmp(&target),
             (duty, other_duty) => duty == other_duty,
         }
@@ -245,8 +326,17 @@ mod tests {
 
     #[test]
     fn in_any_order_exactly_the_slashable_messages_are_refused() {
-        let votes = [(1, 2, 1), (1, 2, 2), (0, 3, 1), (2, 3, 1), (1, 4, 1), (3, 5, 1)];
-        let mut messages = votes.map(|(source, target, root)| vote_from(source, target, root)).to_vec();
+        let votes = [
+            (1, 2, 1),
+            (1, 2, 2),
+            (0, 3, 1),
+            (2, 3, 1),
+            (1, 4, 1),
+            (3, 5, 1),
+        ];
+        let mut messages = votes
+            .map(|(source, target, root)| vote_from(source, target, root))
+            .to_vec();
         messages.extend([block(1, 1), block(1, 2), block(2, 1)]);
 
         let count = messages.len();
@@ -256,7 +346,11 @@ mod tests {
             for position in 0..4 {
                 let message = messages[sequence / count.pow(position) % count];
                 let is_safe = !signed.iter().any(|earlier| is_slashable(earlier, &message));
-                assert_eq!(watermarks.judge(KEY, &message).is_ok(), is_safe, "{message:?} after {signed:?}");
+                assert_eq!(
+                    watermarks.judge(KEY, &message).is_ok(),
+                    is_safe,
+                    "{message:?} after {signed:?}"
+                );
                 signed.extend(is_safe.then_some(message));
             }
         }
@@ -268,18 +362,37 @@ mod tests {
         let path = dir.path().join("watermarks");
         let watermarks = Watermarks::open(&path).unwrap();
         assert!(
-            watermarks.judge(KEY, &vote(u64::MAX, 1)).is_ok() && watermarks.judge(KEY, &block(u64::MAX, 1)).is_ok()
+            watermarks.judge(KEY, &vote(u64::MAX, 1)).is_ok()
+                && watermarks.judge(KEY, &block(u64::MAX, 1)).is_ok()
         );
-        assert!(Watermarks::open(&path).err().unwrap().to_string().contains("another keyholder"));
+        assert!(
+            Watermarks::open(&path)
+                .err()
+                .unwrap()
+                .to_string()
+                .contains("another keyholder")
+        );
         drop(watermarks);
         let whole = std::fs::read(&path).unwrap();
         for tail in [&[][..], &[0; SLOT_BYTES], &[7; 100]] {
             std::fs::write(&path, [&whole, tail].concat()).unwrap();
             let other = PublicKey([2; 48]);
-            assert!(Watermarks::open(&path).unwrap().judge(other, &block(1, 1)).is_ok());
+            assert!(
+                Watermarks::open(&path)
+                    .unwrap()
+                    .judge(other, &block(1, 1))
+                    .is_ok()
+            );
             let watermarks = Watermarks::open(&path).unwrap();
-            assert!(watermarks.judge(KEY, &vote(u64::MAX, 1)).is_ok(), "a repeat");
-            for (key, conflict) in [(KEY, vote(u64::MAX, 2)), (KEY, block(u64::MAX, 2)), (other, block(1, 2))] {
+            assert!(
+                watermarks.judge(KEY, &vote(u64::MAX, 1)).is_ok(),
+                "a repeat"
+            );
+            for (key, conflict) in [
+                (KEY, vote(u64::MAX, 2)),
+                (KEY, block(u64::MAX, 2)),
+                (other, block(1, 2)),
+            ] {
                 assert!(watermarks.judge(key, &conflict).is_err());
             }
         }
@@ -289,10 +402,18 @@ mod tests {
     fn a_damaged_or_foreign_file_is_refused_and_left_alone() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("watermarks");
-        drop(Watermarks::open(&path).unwrap().judge(KEY, &vote(3, 1)).unwrap());
+        drop(
+            Watermarks::open(&path)
+                .unwrap()
+                .judge(KEY, &vote(3, 1))
+                .unwrap(),
+        );
         let mut damaged = std::fs::read(&path).unwrap();
         damaged[SLOT_BYTES + 20] ^= 1;
-        for (bytes, expected) in [(damaged, "slot 1 is damaged"), (b"notes".to_vec(), "holds something else")] {
+        for (bytes, expected) in [
+            (damaged, "slot 1 is damaged"),
+            (b"notes".to_vec(), "holds something else"),
+        ] {
             std::fs::write(&path, &bytes).unwrap();
             let error = Watermarks::open(&path).err().unwrap().to_string();
             assert!(error.contains(expected), "{error}");
@@ -327,6 +448,11 @@ mod tests {
             never = watermarks.keep_syncing() => match never {},
         }
         drop(watermarks);
-        assert!(Watermarks::open(&path).unwrap().judge(KEY, &vote(5, 2)).is_err());
+        assert!(
+            Watermarks::open(&path)
+                .unwrap()
+                .judge(KEY, &vote(5, 2))
+                .is_err()
+        );
     }
 }

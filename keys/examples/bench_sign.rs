@@ -1,7 +1,12 @@
-//! Measures the cost of signing: plain, with a hashed root, through the keyring, and with 10,000 sealed keys.
+//! Measures the cost of signing: plain, with a hashed root, through the keyring, and with 10,000
+//! sealed keys.
 //!
 //! `cargo run --release -p consigner-keys --example bench_sign [KEYS]`
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "an example that prints its results")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::print_stdout,
+    reason = "an example that prints its results"
+)]
 
 use consigner_keys::bls::hash_to_curve;
 use consigner_keys::development::{ReferenceSigner, interop_secret};
@@ -18,10 +23,15 @@ const ROUNDS: u32 = 500;
 const CLUSTER: ClusterId = ClusterId([1; 16]);
 
 fn main() {
-    let keys: u64 = std::env::args().nth(1).map_or(10_000, |number| number.parse().unwrap());
+    let keys: u64 = std::env::args()
+        .nth(1)
+        .map_or(10_000, |number| number.parse().unwrap());
     signatures();
     let (data_key, sealed) = sealed_keys(keys);
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .build()
+        .unwrap();
     runtime.block_on(keyring(data_key, &sealed));
 }
 
@@ -32,7 +42,9 @@ fn signatures() {
     let plain = per_round(|number| yardstick.sign_plain(&root(number)));
     let cached = per_round(|_| yardstick.sign_hashed(&hashed));
     let derive = per_round(|_| yardstick.public_key());
-    println!("CPU us: plain signature {plain:.1}, root hashed already {cached:.1}, public key {derive:.1}");
+    println!(
+        "CPU us: plain signature {plain:.1}, root hashed already {cached:.1}, public key {derive:.1}"
+    );
     println!("hashed root / plain: {:.3}", cached / plain);
 }
 
@@ -49,8 +61,13 @@ fn sealed_keys(keys: u64) -> (PlainDataKey, Vec<SealedKey>) {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("key");
     LocalSealer::create_key_file(&path).unwrap();
-    let (_, data_key) = LocalSealer::from_key_file(&path).unwrap().new_data_key(&CLUSTER).unwrap();
-    let sealed = (0..keys).map(|index| seal(&data_key, &CLUSTER, &interop_secret(index)).unwrap()).collect();
+    let (_, data_key) = LocalSealer::from_key_file(&path)
+        .unwrap()
+        .new_data_key(&CLUSTER)
+        .unwrap();
+    let sealed = (0..keys)
+        .map(|index| seal(&data_key, &CLUSTER, &interop_secret(index)).unwrap())
+        .collect();
     (data_key, sealed)
 }
 
@@ -69,10 +86,21 @@ async fn keyring(data_key: PlainDataKey, sealed: &[SealedKey]) {
         grown / sealed.len() as u64,
         keyring.is_memory_locked()
     );
-    let names: Vec<PublicKey> = sealed.iter().take(1000).map(|sealed| sealed.public_key).collect();
-    for (what, root) in [("first use of each key", 1), ("same root, keys checked", 2), ("once more", 3)] {
+    let names: Vec<PublicKey> = sealed
+        .iter()
+        .take(1000)
+        .map(|sealed| sealed.public_key)
+        .collect();
+    for (what, root) in [
+        ("first use of each key", 1),
+        ("same root, keys checked", 2),
+        ("once more", 3),
+    ] {
         let (start, cpu) = (Instant::now(), cpu_us());
-        let calls: Vec<_> = names.iter().map(|name| call(&keyring, *name, Root([root; 32]))).collect();
+        let calls: Vec<_> = names
+            .iter()
+            .map(|name| call(&keyring, *name, Root([root; 32])))
+            .collect();
         for call in calls {
             call.await.unwrap();
         }
@@ -85,8 +113,16 @@ async fn keyring(data_key: PlainDataKey, sealed: &[SealedKey]) {
     }
 }
 
-fn call(keyring: &Arc<Keyring>, public_key: PublicKey, signing_root: Root) -> JoinHandle<Signature> {
-    let request = Unslashable { public_key, signing_root, kind: UnslashableType::SyncCommitteeMessage };
+fn call(
+    keyring: &Arc<Keyring>,
+    public_key: PublicKey,
+    signing_root: Root,
+) -> JoinHandle<Signature> {
+    let request = Unslashable {
+        public_key,
+        signing_root,
+        kind: UnslashableType::SyncCommitteeMessage,
+    };
     let (keyring, permit) = (Arc::clone(keyring), SignPermit::unslashable(request));
     tokio::spawn(async move { keyring.sign(permit).await.unwrap() })
 }

@@ -1,7 +1,12 @@
-//! Measures the cost of an import: keystores decrypted on one core and on all, and keys derived from a mnemonic.
+//! Measures the cost of an import: keystores decrypted on one core and on all, and keys derived
+//! from a mnemonic.
 //!
 //! `cargo run --release -p consigner-keys --example keystore_rate [KEYSTORES]`
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "an example that prints its results")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::print_stdout,
+    reason = "an example that prints its results"
+)]
 
 use consigner_keys::DecryptPool;
 use consigner_keys::development::interop_secret;
@@ -16,11 +21,19 @@ const GIBIBYTE: u64 = 1 << 30;
 const DERIVED: u32 = 20;
 
 fn main() {
-    let keystores: u64 = std::env::args().nth(1).map_or(8, |number| number.parse().unwrap());
+    let keystores: u64 = std::env::args()
+        .nth(1)
+        .map_or(8, |number| number.parse().unwrap());
     let cores = available_parallelism().unwrap();
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .enable_all()
+        .build()
+        .unwrap();
     // PBKDF2 takes a fifteenth of scrypt's time.
-    for (name, kdf, count) in [("scrypt", Kdf::SCRYPT, keystores), ("pbkdf2", Kdf::PBKDF2, keystores * 15)] {
+    for (name, kdf, count) in [
+        ("scrypt", Kdf::SCRYPT, keystores),
+        ("pbkdf2", Kdf::PBKDF2, keystores * 15),
+    ] {
         for threads in [NonZeroUsize::MIN, cores] {
             runtime.block_on(import(name, kdf, count, threads));
         }
@@ -30,13 +43,17 @@ fn main() {
 
 async fn import(name: &str, kdf: Kdf, count: u64, threads: NonZeroUsize) {
     let password = Password::new("a password of usual length");
-    // One keystore serves for all: its content does not affect the cost, and encrypting is as slow as decrypting.
+    // One keystore serves for all: its content does not affect the cost, and encrypting is as slow
+    // as decrypting.
     let made = Keystore::encrypt(&interop_secret(0), &password, "m/12381/3600/0/0/0", kdf).unwrap();
     let mut unnamed: serde_json::Value = serde_json::from_str(&made.to_json()).unwrap();
     unnamed.as_object_mut().unwrap().remove("pubkey");
     let keystore = Keystore::parse(unnamed.to_string().as_bytes()).unwrap();
     let candidate = |index: u64| {
-        let material = Material::Keystore { keystore: Box::new(keystore.clone()), password: password.clone() };
+        let material = Material::Keystore {
+            keystore: Box::new(keystore.clone()),
+            password: password.clone(),
+        };
         Candidate::new(index.to_string(), None, material)
     };
     let pool = DecryptPool::new(threads, GIBIBYTE);
@@ -61,7 +78,10 @@ fn derive() {
     for index in 0..DERIVED {
         std::hint::black_box(seed.validator(index).unwrap());
     }
-    println!("keys of one validator from a mnemonic: {:.2} CPU ms", (cpu_s() - start) * 1e3 / f64::from(DERIVED));
+    println!(
+        "keys of one validator from a mnemonic: {:.2} CPU ms",
+        (cpu_s() - start) * 1e3 / f64::from(DERIVED)
+    );
 }
 
 /// User and system time of this process so far, in seconds.

@@ -1,10 +1,12 @@
-//! Publicly known keys for development clusters, tests and benchmarks. **Never use them for a funded validator.**
+//! Publicly known keys for development clusters, tests and benchmarks. **Never use them for a
+//! funded validator.**
 
 use crate::bls::{self, HashedRoot, SecretKey};
 use consigner_rules::{PublicKey, Root, Signature};
 use sha2::{Digest, Sha256};
 
-/// The interop secret `index`, insecure by construction: `little-endian(sha256(index as 32 bytes LE)) mod r`.
+/// The interop secret `index`, insecure by construction:
+/// `little-endian(sha256(index as 32 bytes LE)) mod r`.
 //= eth2.0-pm interop/mocked_start, "Pubkey/privkey generation"
 #[must_use]
 pub fn interop_secret(index: u64) -> SecretKey {
@@ -15,12 +17,14 @@ pub fn interop_secret(index: u64) -> SecretKey {
         if let Some(secret) = SecretKey::reduced(&hash) {
             return secret;
         }
-        // Reached only for a hash of 0, r or 2r. None is known, but the loop keeps the function total.
+        // Reached only for a hash of 0, r or 2r. None is known, but the loop keeps the function
+        // total.
         hash = Sha256::digest(hash).into();
     }
 }
 
-/// Signs with interop key 0 so that a benchmark can compare itself with one plain BLS signature in the same run.
+/// Signs with interop key 0 so that a benchmark can compare itself with one plain BLS signature in
+/// the same run.
 #[derive(Debug)]
 pub struct ReferenceSigner(SecretKey);
 

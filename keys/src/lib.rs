@@ -1,8 +1,9 @@
 //! Turns sealed keys into signatures, only for a permit.
 //!
-//! No public function signs a root without a [`SignPermit`](consigner_rules::SignPermit). The two exceptions sign nothing
-//! of the caller's choice with a real key: [`development::ReferenceSigner`] uses a key that everybody knows, and
-//! [`generate`] signs the deposit of a key that it has just derived.
+//! No public function signs a root without a [`SignPermit`](consigner_rules::SignPermit). The two
+//! exceptions sign nothing of the caller's choice with a real key: [`development::ReferenceSigner`]
+//! uses a key that everybody knows, and [`generate`] signs the deposit of a key that it has just
+//! derived.
 //!
 //! A permit cannot be built from its parts,
 //! ```compile_fail,E0451
@@ -68,5 +69,8 @@ pub use remote::{AwsKmsConfig, VaultTransitConfig};
 pub use sealing::AwsKmsSealer;
 #[cfg(feature = "vault")]
 pub use sealing::VaultTransitSealer;
-pub use sealing::{KeyholderSealer, LocalSealer, MasterKey, PlainDataKey, Sealer, SealerError, Sealers, seal, unseal};
+pub use sealing::{
+    KeyholderSealer, LocalSealer, MasterKey, PlainDataKey, Sealer, SealerError, Sealers, seal,
+    unseal,
+};
 pub use source::{Candidate, Material, SourceError};

@@ -1,6 +1,8 @@
-//! Memory for 32-byte secrets: page-aligned, locked into RAM where the system allows, and zeroed when freed.
+//! Memory for 32-byte secrets: page-aligned, locked into RAM where the system allows, and zeroed
+//! when freed.
 //!
-//! The words are atomics, so reading needs no lock and wiping cannot be optimised away. Chunks are never released.
+//! The words are atomics, so reading needs no lock and wiping cannot be optimised away. Chunks are
+//! never released.
 
 use region::LockGuard;
 use rustix::process::{Resource, getrlimit};
@@ -9,13 +11,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, compiler_fence};
 use std::sync::{Arc, Mutex, Once, PoisonError};
 use zeroize::Zeroizing;
 
-/// Slots per chunk: 64 KiB. That is the largest page size in use, so a chunk never shares a page (locks are per page
-/// and do not nest).
+/// Slots per chunk: 64 KiB. That is the largest page size in use, so a chunk never shares a page
+/// (locks are per page and do not nest).
 const SLOTS_PER_CHUNK: usize = 2048;
 const WORDS_PER_SLOT: usize = 4;
 
-/// The memory that a process locks for its validator keys, 32 bytes each, and for `other_secrets`: every data key and
-/// every secret of the local sealer has a page of its own.
+/// The memory that a process locks for its validator keys, 32 bytes each, and for `other_secrets`:
+/// every data key and every secret of the local sealer has a page of its own.
 #[must_use]
 pub fn locked_bytes(keys: usize, other_secrets: usize) -> u64 {
     ((keys.div_ceil(slots_per_page()) + other_secrets) * region::page::size()) as u64
@@ -47,7 +49,8 @@ struct Chunk {
     memory: Box<Chunk64K>,
 }
 
-/// The part of a chunk that is in use. It grows page by page, because some containers may lock only 64 KiB in all.
+/// The part of a chunk that is in use. It grows page by page, because some containers may lock only
+/// 64 KiB in all.
 #[derive(Default)]
 struct Pages {
     /// One for each page; `None` where locking was refused.
@@ -65,7 +68,11 @@ impl Arena {
 
     /// Locks the first page at once, so that a node without the right to lock says so at its start.
     fn with_locker(locker: Locker) -> Self {
-        let arena = Self { chunks: Mutex::new(Vec::new()), unlocked: AtomicBool::new(false), locker };
+        let arena = Self {
+            chunks: Mutex::new(Vec::new()),
+            unlocked: AtomicBool::new(false),
+            locker,
+        };
         drop(arena.free_slot());
         arena
     }
@@ -87,12 +94,18 @@ impl Arena {
     fn free_slot(&self) -> Slot {
         let mut chunks = self.chunks.lock().unwrap_or_else(PoisonError::into_inner);
         loop {
-            // The newest chunk is the likeliest to have room, and there are few: 49 for 100,000 keys.
+            // The newest chunk is the likeliest to have room, and there are few: 49 for 100,000
+            // keys.
             if let Some(slot) = chunks.iter().rev().find_map(|chunk| self.take(chunk)) {
                 return slot;
             }
-            let memory = Box::new(Chunk64K([const { [const { AtomicU64::new(0) }; WORDS_PER_SLOT] }; SLOTS_PER_CHUNK]));
-            chunks.push(Arc::new(Chunk { pages: Mutex::default(), memory }));
+            let memory = Box::new(Chunk64K(
+                [const { [const { AtomicU64::new(0) }; WORDS_PER_SLOT] }; SLOTS_PER_CHUNK],
+            ));
+            chunks.push(Arc::new(Chunk {
+                pages: Mutex::default(),
+                memory,
+            }));
         }
     }
 
@@ -101,7 +114,11 @@ impl Arena {
         let mut pages = chunk.pages.lock().unwrap_or_else(PoisonError::into_inner);
         if pages.free.is_empty() {
             let first = pages.locks.len() * slots_per_page();
-            let page = chunk.memory.0.chunks(slots_per_page()).nth(pages.locks.len())?;
+            let page = chunk
+                .memory
+                .0
+                .chunks(slots_per_page())
+                .nth(pages.locks.len())?;
             let lock = (self.locker)(page.as_ptr(), size_of_val(page)).inspect_err(|error| {
                 self.unlocked.store(true, Ordering::Relaxed);
                 warn_once(error);
@@ -109,7 +126,10 @@ impl Arena {
             pages.locks.push(lock.ok());
             pages.free.extend((first..first + page.len()).rev());
         }
-        Some(Slot { chunk: Arc::clone(chunk), index: pages.free.pop()? })
+        Some(Slot {
+            chunk: Arc::clone(chunk),
+            index: pages.free.pop()?,
+        })
     }
 }
 
@@ -134,7 +154,12 @@ impl Drop for Slot {
             word.store(0, Ordering::Relaxed);
         }
         compiler_fence(Ordering::SeqCst);
-        self.chunk.pages.lock().unwrap_or_else(PoisonError::into_inner).free.push(self.index);
+        self.chunk
+            .pages
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .free
+            .push(self.index);
     }
 }
 
@@ -144,7 +169,8 @@ impl fmt::Debug for Slot {
     }
 }
 
-/// Warns once per process: the cause is a process limit, and the operator needs the fix, not a count.
+/// Warns once per process: the cause is a process limit, and the operator needs the fix, not a
+/// count.
 fn warn_once(error: &region::Error) {
     static WARNED: Once = Once::new();
     // The sealing key is read before the log starts; the keyring, which comes after, then warns.
@@ -171,15 +197,28 @@ mod tests {
     #[test]
     fn slots_keep_their_secrets_apart_over_several_chunks() {
         let arena = Arena::new();
-        let secret =
-            |number: usize| -> [u8; 32] { std::array::from_fn(|index| (number >> (8 * (index % 4))).to_le_bytes()[0]) };
-        let slots: Vec<Slot> = (0..2 * SLOTS_PER_CHUNK + 1).map(|number| arena.store(&secret(number))).collect();
+        let secret = |number: usize| -> [u8; 32] {
+            std::array::from_fn(|index| (number >> (8 * (index % 4))).to_le_bytes()[0])
+        };
+        let slots: Vec<Slot> = (0..2 * SLOTS_PER_CHUNK + 1)
+            .map(|number| arena.store(&secret(number)))
+            .collect();
         for (number, slot) in slots.iter().enumerate() {
             assert_eq!(*slot.read(), secret(number), "slot {number}");
         }
-        let places: HashSet<*const Words> = slots.iter().map(|slot| std::ptr::from_ref(slot.words())).collect();
+        let places: HashSet<*const Words> = slots
+            .iter()
+            .map(|slot| std::ptr::from_ref(slot.words()))
+            .collect();
         assert_eq!(places.len(), slots.len());
-        assert_eq!(arena.chunks.lock().unwrap_or_else(PoisonError::into_inner).len(), 3);
+        assert_eq!(
+            arena
+                .chunks
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .len(),
+            3
+        );
     }
 
     #[test]
@@ -205,7 +244,11 @@ mod tests {
         let slot = arena.store(&[0xA5; 32]);
         let chunk = Arc::clone(&slot.chunk);
         let index = slot.index;
-        let words = || chunk.memory.0[index].each_ref().map(|word| word.load(Ordering::Relaxed));
+        let words = || {
+            chunk.memory.0[index]
+                .each_ref()
+                .map(|word| word.load(Ordering::Relaxed))
+        };
         assert_eq!(words(), [0xA5A5_A5A5_A5A5_A5A5; WORDS_PER_SLOT]);
         drop(slot);
         assert_eq!(words(), [0; WORDS_PER_SLOT]);
@@ -219,10 +262,17 @@ mod tests {
         let arena = Arena::new();
         let slot = arena.store(&[7; 32]);
         if !arena.is_locked() {
-            return assert_eq!(*slot.read(), [7; 32], "the limit of this machine forbids locking");
+            return assert_eq!(
+                *slot.read(),
+                [7; 32],
+                "the limit of this machine forbids locking"
+            );
         }
         let status = std::fs::read_to_string("/proc/self/status").unwrap();
-        let line = status.lines().find_map(|line| line.strip_prefix("VmLck:")).unwrap();
+        let line = status
+            .lines()
+            .find_map(|line| line.strip_prefix("VmLck:"))
+            .unwrap();
         let locked_kib: usize = line.trim().strip_suffix(" kB").unwrap().parse().unwrap();
         assert!(locked_kib >= region::page::size() / 1024, "{line}");
     }

@@ -7,9 +7,11 @@ use std::io;
 /// More than unwrapping or encrypting a key takes, also unoptimized.
 const SCRUBBED_STACK_BYTES: usize = 128 << 10;
 
-/// Runs `work` and overwrites the stack that it used: a move copies a secret, and only the last copy erases itself.
+/// Runs `work` and overwrites the stack that it used: a move copies a secret, and only the last
+/// copy erases itself.
 ///
-/// Keep `work` narrow: a value that is built on a used stack takes what lay there to the heap, in its unused bytes.
+/// Keep `work` narrow: a value that is built on a used stack takes what lay there to the heap, in
+/// its unused bytes.
 pub fn scrubbed<T>(work: impl FnOnce() -> T) -> T {
     #[inline(never)]
     fn apart<T>(work: impl FnOnce() -> T) -> T {
@@ -32,8 +34,8 @@ pub(crate) fn erase_stack<const BYTES: usize>() {
 pub struct Hardening {
     /// Core dumps limited to zero bytes, soft and hard (`RLIMIT_CORE`).
     pub core_limit: io::Result<()>,
-    /// Process marked as not dumpable (`PR_SET_DUMPABLE`): no core, and no `ptrace` or `/proc/PID/mem` for the same
-    /// user.
+    /// Process marked as not dumpable (`PR_SET_DUMPABLE`): no core, and no `ptrace` or
+    /// `/proc/PID/mem` for the same user.
     pub not_dumpable: io::Result<()>,
 }
 
@@ -53,14 +55,21 @@ impl fmt::Display for Hardening {
         }
         match &self.not_dumpable {
             Ok(()) => formatter.write_str(", the process cannot be dumped or traced"),
-            Err(error) => write!(formatter, ", the process could not be made undumpable ({error})"),
+            Err(error) => write!(
+                formatter,
+                ", the process could not be made undumpable ({error})"
+            ),
         }
     }
 }
 
-/// Turns core dumps off and forbids tracing. Call once, before the first secret is read. Undone by `execve`.
+/// Turns core dumps off and forbids tracing. Call once, before the first secret is read. Undone by
+/// `execve`.
 pub fn harden_process() -> Hardening {
-    let none = Rlimit { current: Some(0), maximum: Some(0) };
+    let none = Rlimit {
+        current: Some(0),
+        maximum: Some(0),
+    };
     Hardening {
         core_limit: rustix::process::setrlimit(Resource::Core, none).map_err(io::Error::from),
         not_dumpable: forbid_dumps(),
@@ -75,5 +84,8 @@ fn forbid_dumps() -> io::Result<()> {
 
 #[cfg(not(target_os = "linux"))]
 fn forbid_dumps() -> io::Result<()> {
-    Err(io::Error::new(io::ErrorKind::Unsupported, "to keep debuggers out, run this command on Linux"))
+    Err(io::Error::new(
+        io::ErrorKind::Unsupported,
+        "to keep debuggers out, run this command on Linux",
+    ))
 }

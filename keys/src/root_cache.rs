@@ -1,6 +1,8 @@
-//! Remembers what is known of recent signing roots: their curve points and, for those that many keys sign, tables.
+//! Remembers what is known of recent signing roots: their curve points and, for those that many
+//! keys sign, tables.
 //!
-//! The attesters of a slot share one root. The first computes, and those that arrive meanwhile wait for the result.
+//! The attesters of a slot share one root. The first computes, and those that arrive meanwhile wait
+//! for the result.
 
 use crate::bls::{HashedRoot, SecretKey, Table, hash_to_curve, sign_by_table, sign_hashed};
 use consigner_rules::{Root, Signature};
@@ -8,9 +10,9 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-/// Roots cached by default, in up to 4.2 MiB. A slot has a few shared roots (attestations, sync committee, selection
-/// proofs) among unique ones (aggregates). It takes 64 unique ones in a row to push a shared one out, and computing it
-/// again costs as much as two of them.
+/// Roots cached by default, in up to 4.2 MiB. A slot has a few shared roots (attestations, sync
+/// committee, selection proofs) among unique ones (aggregates). It takes 64 unique ones in a row to
+/// push a shared one out, and computing it again costs as much as two of them.
 pub(crate) const HASHED_ROOTS_DEFAULT: usize = 64;
 
 /// A root gets its table with this signature: about as many pay for it.
@@ -42,15 +44,22 @@ struct Known {
 
 impl RootCache {
     pub(crate) fn new(limit: usize) -> Self {
-        Self { recent: Mutex::new(Recent::default()), limit: limit.max(1) }
+        Self {
+            recent: Mutex::new(Recent::default()),
+            limit: limit.max(1),
+        }
     }
 
     /// Signs the root with each secret, in order.
     pub(crate) fn sign(&self, root: &Root, secrets: &[SecretKey]) -> Vec<Signature> {
         let known = self.known(root);
         let point = known.point.get_or_init(|| hash_to_curve(root));
-        if known.signatures.fetch_add(secrets.len(), Ordering::Relaxed) + secrets.len() < TABLE_FROM {
-            return secrets.iter().map(|secret| sign_hashed(secret, point)).collect();
+        if known.signatures.fetch_add(secrets.len(), Ordering::Relaxed) + secrets.len() < TABLE_FROM
+        {
+            return secrets
+                .iter()
+                .map(|secret| sign_hashed(secret, point))
+                .collect();
         }
         sign_by_table(secrets, known.table.get_or_init(|| Table::of(point)))
     }
@@ -63,11 +72,18 @@ impl RootCache {
 
     #[cfg(test)]
     pub(crate) fn knows(&self, root: &Root) -> bool {
-        self.recent.lock().unwrap_or_else(PoisonError::into_inner).entries.contains_key(root)
+        self.recent
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .entries
+            .contains_key(root)
     }
 
     fn known(&self, root: &Root) -> Arc<Known> {
-        self.recent.lock().unwrap_or_else(PoisonError::into_inner).known(root, self.limit)
+        self.recent
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .known(root, self.limit)
     }
 }
 
@@ -82,13 +98,23 @@ impl Recent {
             self.forget_oldest();
         }
         let known = Arc::default();
-        self.entries.insert(*root, Entry { known: Arc::clone(&known), last_use: self.uses });
+        self.entries.insert(
+            *root,
+            Entry {
+                known: Arc::clone(&known),
+                last_use: self.uses,
+            },
+        );
         known
     }
 
     /// A scan over a few dozen entries costs less than a thousandth of the hash that follows it.
     fn forget_oldest(&mut self) {
-        let oldest = self.entries.iter().min_by_key(|(_, entry)| entry.last_use).map(|(root, _)| *root);
+        let oldest = self
+            .entries
+            .iter()
+            .min_by_key(|(_, entry)| entry.last_use)
+            .map(|(root, _)| *root);
         if let Some(root) = oldest {
             self.entries.remove(&root);
         }
@@ -120,7 +146,10 @@ mod tests {
                 });
             }
         });
-        assert_eq!(cache.known(&root(1)).signatures.load(Ordering::Relaxed), SIGNERS);
+        assert_eq!(
+            cache.known(&root(1)).signatures.load(Ordering::Relaxed),
+            SIGNERS
+        );
     }
 
     #[test]
@@ -129,7 +158,10 @@ mod tests {
         let secrets: Vec<SecretKey> = (0..).map(interop_secret).take(TABLE_FROM).collect();
         for signatures in 1..=TABLE_FROM {
             cache.sign(&root(1), &secrets[..1]);
-            assert_eq!(cache.known(&root(1)).table.get().is_some(), signatures == TABLE_FROM);
+            assert_eq!(
+                cache.known(&root(1)).table.get().is_some(),
+                signatures == TABLE_FROM
+            );
         }
         cache.sign(&root(2), &secrets);
         assert!(cache.known(&root(2)).table.get().is_some());

@@ -1,4 +1,5 @@
-//! The variants of a password or passphrase file: what was typed, and what editors and other tools made of it.
+//! The variants of a password or passphrase file: what was typed, and what editors and other tools
+//! made of it.
 
 use consigner_base::text::{self, NotText, Text};
 use std::fmt;
@@ -19,7 +20,9 @@ pub enum AmbiguousSecret {
     #[error(transparent)]
     NotText(NotText),
     /// Some programs read the first line, others all of them.
-    #[error("line {0} is not empty, and may or may not belong to the secret: keep the secret alone in the first line")]
+    #[error(
+        "line {0} is not empty, and may or may not belong to the secret: keep the secret alone in the first line"
+    )]
     SecondLine(usize),
 }
 
@@ -27,13 +30,21 @@ impl SecretFile {
     /// Takes the bytes of a file.
     #[must_use]
     pub fn new(bytes: Zeroizing<Vec<u8>>) -> Self {
-        Self { text: text::decode(&bytes), bytes }
+        Self {
+            text: text::decode(&bytes),
+            bytes,
+        }
     }
 
     /// Takes a text that another program has read, perhaps with the file's byte-order mark.
     pub(crate) fn of_text(text: &str) -> Self {
         let bytes = Zeroizing::new(text.as_bytes().to_vec());
-        Self { bytes, text: Ok(Zeroizing::new(text.trim_start_matches(BYTE_ORDER_MARK).to_owned())) }
+        Self {
+            bytes,
+            text: Ok(Zeroizing::new(
+                text.trim_start_matches(BYTE_ORDER_MARK).to_owned(),
+            )),
+        }
     }
 
     /// The bytes as they were saved.
@@ -44,41 +55,57 @@ impl SecretFile {
 
     /// All lines.
     pub fn text(&self) -> Result<&str, NotText> {
-        self.text.as_ref().map(|text| text.as_str()).map_err(|why| *why)
+        self.text
+            .as_ref()
+            .map(|text| text.as_str())
+            .map_err(|why| *why)
     }
 
     /// The typed line. All new encryption uses this.
     pub fn typed(&self) -> Result<&str, AmbiguousSecret> {
         let text = self.text().map_err(AmbiguousSecret::NotText)?;
         let first = first_line(text);
-        match text[first.len()..].lines().position(|line| !line.trim().is_empty()) {
+        match text[first.len()..]
+            .lines()
+            .position(|line| !line.trim().is_empty())
+        {
             Some(index) => Err(AmbiguousSecret::SecondLine((index + 1).max(2))),
             None => Ok(first),
         }
     }
 
-    /// The variants of a passphrase, the `plain` one first. `saved` is the file's bytes after the caller has stripped
-    /// the line end.
+    /// The variants of a passphrase, the `plain` one first. `saved` is the file's bytes after the
+    /// caller has stripped the line end.
     pub(crate) fn passphrases(&self, plain: Option<&[u8]>, saved: &[u8]) -> Variants {
         let mut variants = Variants::default();
         if let Some(plain) = plain {
             variants.add(SecretVariant::Plain, plain);
         }
         variants.add(SecretVariant::Saved, saved);
-        let Ok(text) = self.text() else { return variants };
+        let Ok(text) = self.text() else {
+            return variants;
+        };
         let line = first_line(text);
         if self.typed().is_err() {
             variants.add(SecretVariant::FirstLine, line.as_bytes());
             let lines: Vec<&str> = text.trim_end_matches(['\r', '\n']).lines().collect();
-            variants.add(SecretVariant::AllLines, Zeroizing::new(lines.join("\n")).as_bytes());
+            variants.add(
+                SecretVariant::AllLines,
+                Zeroizing::new(lines.join("\n")).as_bytes(),
+            );
             return variants;
         }
         variants.add(SecretVariant::Typed, line.as_bytes());
         // The original file may be lost, and its passphrase retyped into a new one.
-        variants.add(SecretVariant::Marked, Zeroizing::new([BYTE_ORDER_MARK, line].concat()).as_bytes());
+        variants.add(
+            SecretVariant::Marked,
+            Zeroizing::new([BYTE_ORDER_MARK, line].concat()).as_bytes(),
+        );
         for line_end in ["\r\n", "", "\n"] {
             let mut bytes = Zeroizing::new(Vec::with_capacity(2 * line.len() + 6));
-            let units = [BYTE_ORDER_MARK, line, line_end].into_iter().flat_map(str::encode_utf16);
+            let units = [BYTE_ORDER_MARK, line, line_end]
+                .into_iter()
+                .flat_map(str::encode_utf16);
             bytes.extend(units.flat_map(u16::to_le_bytes));
             variants.add(SecretVariant::Utf16, &bytes);
         }
@@ -135,7 +162,8 @@ impl fmt::Display for SecretVariant {
     }
 }
 
-/// The distinct variants of one secret, in the order in which they are tried: each costs a key derivation.
+/// The distinct variants of one secret, in the order in which they are tried: each costs a key
+/// derivation.
 #[derive(Default)]
 pub(crate) struct Variants(Vec<(SecretVariant, Zeroizing<Vec<u8>>)>);
 
@@ -152,7 +180,9 @@ impl Variants {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (SecretVariant, &[u8])> {
-        self.0.iter().map(|(variant, bytes)| (*variant, bytes.as_slice()))
+        self.0
+            .iter()
+            .map(|(variant, bytes)| (*variant, bytes.as_slice()))
     }
 }
 
@@ -162,13 +192,39 @@ mod tests {
 
     #[test]
     fn what_was_typed_is_the_one_line_of_the_file() {
-        let utf16: Vec<u8> = "\u{feff} a ü \r\n".encode_utf16().flat_map(u16::to_be_bytes).collect();
-        let plain = [" a ü ", " a ü \n", " a ü \r", "\u{feff} a ü \r\n", " a ü \n\n \t\n"];
-        for bytes in plain.map(str::as_bytes).into_iter().chain([utf16.as_slice()]) {
-            assert_eq!(SecretFile::new(bytes.to_vec().into()).typed(), Ok(" a ü "), "{bytes:?}");
+        let utf16: Vec<u8> = "\u{feff} a ü \r\n"
+            .encode_utf16()
+            .flat_map(u16::to_be_bytes)
+            .collect();
+        let plain = [
+            " a ü ",
+            " a ü \n",
+            " a ü \r",
+            "\u{feff} a ü \r\n",
+            " a ü \n\n \t\n",
+        ];
+        for bytes in plain
+            .map(str::as_bytes)
+            .into_iter()
+            .chain([utf16.as_slice()])
+        {
+            assert_eq!(
+                SecretFile::new(bytes.to_vec().into()).typed(),
+                Ok(" a ü "),
+                "{bytes:?}"
+            );
         }
-        for (text, line) in [("a\nb", 2), ("a\rb", 2), ("\nb", 2), ("a\r\n\r\n# b\r\n", 3)] {
-            assert_eq!(SecretFile::of_text(text).typed(), Err(AmbiguousSecret::SecondLine(line)), "{text:?}");
+        for (text, line) in [
+            ("a\nb", 2),
+            ("a\rb", 2),
+            ("\nb", 2),
+            ("a\r\n\r\n# b\r\n", 3),
+        ] {
+            assert_eq!(
+                SecretFile::of_text(text).typed(),
+                Err(AmbiguousSecret::SecondLine(line)),
+                "{text:?}"
+            );
         }
     }
 }

@@ -11,12 +11,21 @@ pub(crate) fn load(folder: &str) -> Vec<(String, Value)> {
     let folder = need::vectors(folder);
     let read = |path: PathBuf| {
         let name = path.file_name().unwrap().to_string_lossy().into_owned();
-        (name, serde_json::from_slice(&fs::read(&path).unwrap()).unwrap())
+        (
+            name,
+            serde_json::from_slice(&fs::read(&path).unwrap()).unwrap(),
+        )
     };
-    fs::read_dir(folder).unwrap().map(|entry| read(entry.unwrap().path())).collect()
+    fs::read_dir(folder)
+        .unwrap()
+        .map(|entry| read(entry.unwrap().path()))
+        .collect()
 }
 
 /// A member that is text.
 pub(crate) fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {
-    value.pointer(pointer).and_then(Value::as_str).expect(pointer)
+    value
+        .pointer(pointer)
+        .and_then(Value::as_str)
+        .expect(pointer)
 }

@@ -9,7 +9,8 @@ use std::ops::Deref;
 use std::time::Duration;
 use zeroize::{Zeroize as _, Zeroizing};
 
-/// Bodies are charged for each full unit. So most duties cost nothing, and only the number of requests limits them.
+/// Bodies are charged for each full unit. So most duties cost nothing, and only the number of
+/// requests limits them.
 const UNIT_BYTES: usize = 4 << 10;
 
 /// Why the body of a request could not be read.
@@ -70,7 +71,8 @@ pub struct BodyReader<'a> {
     pub time_max: Duration,
     /// The bytes that all bodies may hold together, and the caller to charge.
     pub budget: Option<(&'a Budget, &'a str)>,
-    /// Whether the memory is erased afterwards. The copies that TLS and HTTP make on the way here are not.
+    /// Whether the memory is erased afterwards. The copies that TLS and HTTP make on the way here
+    /// are not.
     pub is_secret: bool,
 }
 
@@ -81,7 +83,9 @@ impl BodyReader<'_> {
         B: Body<Data = Bytes> + Unpin,
         B::Error: std::error::Error + Send + Sync + 'static,
     {
-        tokio::time::timeout(self.time_max, self.collect(body)).await.unwrap_or(Err(BodyError::Slow(self.time_max)))
+        tokio::time::timeout(self.time_max, self.collect(body))
+            .await
+            .unwrap_or(Err(BodyError::Slow(self.time_max)))
     }
 
     async fn collect<B>(self, mut body: B) -> Result<BufferedBody, BodyError>
@@ -89,17 +93,27 @@ impl BodyReader<'_> {
         B: Body<Data = Bytes> + Unpin,
         B::Error: std::error::Error + Send + Sync + 'static,
     {
-        let too_large = BodyError::TooLarge { bytes_max: self.bytes_max };
+        let too_large = BodyError::TooLarge {
+            bytes_max: self.bytes_max,
+        };
         // Refused before a byte is read, so `Expect: 100-continue` never continues.
         let declared = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
         if declared > self.bytes_max {
             return Err(too_large);
         }
-        let mut buffer =
-            if self.is_secret { Buffer::Secret(Zeroizing::new(Vec::with_capacity(declared))) } else { Buffer::Empty };
+        let mut buffer = if self.is_secret {
+            Buffer::Secret(Zeroizing::new(Vec::with_capacity(declared)))
+        } else {
+            Buffer::Empty
+        };
         let mut shares = Vec::new();
         while let Some(frame) = body.frame().await {
-            let Ok(data) = frame.map_err(|error| BodyError::Broken(error.into()))?.into_data() else { continue };
+            let Ok(data) = frame
+                .map_err(|error| BodyError::Broken(error.into()))?
+                .into_data()
+            else {
+                continue;
+            };
             let total = buffer.len() + data.len();
             if total > self.bytes_max {
                 return Err(too_large);
@@ -107,22 +121,35 @@ impl BodyReader<'_> {
 
             let units = total / UNIT_BYTES - buffer.len() / UNIT_BYTES;
             if let Some((budget, caller)) = self.budget.filter(|_| units > 0) {
-                shares.push(budget.take(caller, units * UNIT_BYTES).ok_or(BodyError::NoRoom)?);
+                shares.push(
+                    budget
+                        .take(caller, units * UNIT_BYTES)
+                        .ok_or(BodyError::NoRoom)?,
+                );
             }
             buffer.push(data);
         }
-        Ok(BufferedBody { bytes: buffer.into_bytes(), _shares: shares })
+        Ok(BufferedBody {
+            bytes: buffer.into_bytes(),
+            _shares: shares,
+        })
     }
 }
 
 /// The body of a response; `None` if it is longer than `limit`. Calls `on_data` for each frame.
-pub(crate) async fn read(mut body: Incoming, limit: usize, on_data: impl Fn()) -> hyper::Result<Option<Bytes>> {
+pub(crate) async fn read(
+    mut body: Incoming,
+    limit: usize,
+    on_data: impl Fn(),
+) -> hyper::Result<Option<Bytes>> {
     if body.size_hint().lower() > limit as u64 {
         return Ok(None);
     }
     let mut buffer = Buffer::Empty;
     while let Some(frame) = body.frame().await {
-        let Ok(data) = frame?.into_data() else { continue };
+        let Ok(data) = frame?.into_data() else {
+            continue;
+        };
         on_data();
         if buffer.len() + data.len() > limit {
             return Ok(None);
@@ -160,7 +187,8 @@ impl Buffer {
                 // Grown by hand: a vector that reallocates leaves its old memory unerased.
                 let needed = bytes.len() + data.len();
                 if needed > bytes.capacity() {
-                    let mut larger = Zeroizing::new(Vec::with_capacity(needed.max(2 * bytes.capacity())));
+                    let mut larger =
+                        Zeroizing::new(Vec::with_capacity(needed.max(2 * bytes.capacity())));
                     larger.extend_from_slice(bytes);
                     *bytes = larger;
                 }

@@ -3,7 +3,8 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// No caller may hold more than is free. So one gets half of the capacity, the next half of the rest, and so on.
+/// No caller may hold more than is free. So one gets half of the capacity, the next half of the
+/// rest, and so on.
 #[derive(Debug, Clone)]
 pub struct Budget(Arc<Mutex<Holdings>>);
 
@@ -25,13 +26,20 @@ pub struct Share {
 impl Budget {
     /// An unused budget.
     pub fn new(capacity: usize) -> Self {
-        Self(Arc::new(Mutex::new(Holdings { free: capacity, by_caller: HashMap::new() })))
+        Self(Arc::new(Mutex::new(Holdings {
+            free: capacity,
+            by_caller: HashMap::new(),
+        })))
     }
 
     /// Returns `None` if the caller may not have so much more.
     pub fn take(&self, caller: &str, amount: usize) -> Option<Share> {
         let mut holdings = self.lock();
-        let held = holdings.by_caller.get(caller).unwrap_or(&0).checked_add(amount)?;
+        let held = holdings
+            .by_caller
+            .get(caller)
+            .unwrap_or(&0)
+            .checked_add(amount)?;
         if held > holdings.free {
             return None;
         }
@@ -39,7 +47,11 @@ impl Budget {
         let caller = Arc::<str>::from(caller);
         holdings.free -= amount;
         holdings.by_caller.insert(Arc::clone(&caller), held);
-        Some(Share { budget: self.clone(), caller, amount })
+        Some(Share {
+            budget: self.clone(),
+            caller,
+            amount,
+        })
     }
 
     fn lock(&self) -> MutexGuard<'_, Holdings> {

@@ -13,18 +13,23 @@ use tokio_rustls::client::TlsStream;
 use crate::tls::capture;
 use crate::tls::outgoing::{SERVER_PROOF, ServerProof};
 
-/// Runs the client handshake and verifies the server as `server_name`. Pass the proof to [`while_trusted`].
+/// Runs the client handshake and verifies the server as `server_name`. Pass the proof to
+/// [`while_trusted`].
 pub(crate) async fn tls<I: AsyncRead + AsyncWrite + Unpin>(
     stream: I,
     server_name: ServerName<'static>,
     config: Arc<ClientConfig>,
 ) -> io::Result<(TlsStream<I>, Option<ServerProof>)> {
-    let (connected, proof) =
-        capture::during(&SERVER_PROOF, TlsConnector::from(config).connect(server_name, stream)).await;
+    let (connected, proof) = capture::during(
+        &SERVER_PROOF,
+        TlsConnector::from(config).connect(server_name, stream),
+    )
+    .await;
     Ok((connected?, proof))
 }
 
-/// Drives a connection to its end, or drops it once its server is no longer trusted. Requests in flight then fail.
+/// Drives a connection to its end, or drops it once its server is no longer trusted. Requests in
+/// flight then fail.
 pub(crate) async fn while_trusted<E: Display>(
     to: &str,
     proof: Option<ServerProof>,
@@ -57,14 +62,18 @@ pub(crate) fn with_alpn(config: &ClientConfig, protocol: &[u8]) -> Arc<ClientCon
 }
 
 /// The rustls error inside an I/O error, however deep hyper wrapped it.
-pub(crate) fn tls_error_in<'e>(error: &'e (dyn std::error::Error + 'static)) -> Option<&'e rustls::Error> {
+pub(crate) fn tls_error_in<'e>(
+    error: &'e (dyn std::error::Error + 'static),
+) -> Option<&'e rustls::Error> {
     let mut next = Some(error);
     while let Some(error) = next {
         if let Some(found) = error.downcast_ref::<rustls::Error>() {
             return Some(found);
         }
         // `io::Error::source` skips its own payload and gives the payload's source instead.
-        let payload = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
+        let payload = error
+            .downcast_ref::<io::Error>()
+            .and_then(io::Error::get_ref);
         next = match payload {
             Some(payload) => Some(payload as &(dyn std::error::Error + 'static)),
             None => error.source(),

@@ -1,17 +1,18 @@
 //! Notices changed files without reading them.
 //!
-//! Polled, because inotify sees nothing on network file systems and misses the symlink swap by which Kubernetes renews
-//! a mounted secret.
+//! Polled, because inotify sees nothing on network file systems and misses the symlink swap by
+//! which Kubernetes renews a mounted secret.
 
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// Unusable files are retried after this long even if unchanged: a certificate may have become valid, or descriptors
-/// available.
+/// Unusable files are retried after this long even if unchanged: a certificate may have become
+/// valid, or descriptors available.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Device and inode detect a replaced file, size and modification time a write, and the change time new permissions.
+/// Device and inode detect a replaced file, size and modification time a write, and the change time
+/// new permissions.
 #[derive(Clone, PartialEq)]
 struct Stamp {
     device: u64,
@@ -21,9 +22,12 @@ struct Stamp {
     changed: (i64, i64),
 }
 
-/// `None` also for a pipe: its times change while it is first read, and a second reading finds nothing or blocks.
+/// `None` also for a pipe: its times change while it is first read, and a second reading finds
+/// nothing or blocks.
 fn stamp(path: &Path) -> Option<Stamp> {
-    let data = std::fs::metadata(path).ok().filter(|data| !data.file_type().is_fifo())?;
+    let data = std::fs::metadata(path)
+        .ok()
+        .filter(|data| !data.file_type().is_fifo())?;
     Some(Stamp {
         device: data.dev(),
         inode: data.ino(),
@@ -47,16 +51,26 @@ pub(crate) struct FileWatch {
 impl FileWatch {
     /// Files that were never read.
     pub(crate) const fn new(files: Vec<PathBuf>) -> Self {
-        Self { files, tried: Vec::new(), polled: Vec::new(), failed_at: None }
+        Self {
+            files,
+            tried: Vec::new(),
+            polled: Vec::new(),
+            failed_at: None,
+        }
     }
 
-    /// Whether to read the files now. A change counts once it has been stable for a whole poll, so that a half-written
-    /// file is not read.
+    /// Whether to read the files now. A change counts once it has been stable for a whole poll, so
+    /// that a half-written file is not read.
     pub(crate) fn poll(&mut self) -> bool {
         let stamps = self.stamps();
         let is_stable = stamps == self.polled;
         self.polled = stamps;
-        if self.has_changed() { is_stable } else { self.failed_at.is_some_and(|at| at.elapsed() >= RETRY_INTERVAL) }
+        if self.has_changed() {
+            is_stable
+        } else {
+            self.failed_at
+                .is_some_and(|at| at.elapsed() >= RETRY_INTERVAL)
+        }
     }
 
     /// Whether the files at the last poll differ from those at the last read attempt.

@@ -1,6 +1,8 @@
-//! The entry points of `net/fuzz`: every parser of untrusted bytes, without the file or socket around it.
+//! The entry points of `net/fuzz`: every parser of untrusted bytes, without the file or socket
+//! around it.
 //!
-//! Each function must return quickly for any input. Programs are built without the feature `fuzzing`.
+//! Each function must return quickly for any input. Programs are built without the feature
+//! `fuzzing`.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -18,7 +20,8 @@ use crate::tls::{certificates, crl, pkcs12};
 /// 2030-01-01, when the certificates of the corpus are valid.
 const NOW: u64 = 1_893_456_000;
 
-/// Certificates, a CA bundle and revocation lists, all in one PEM text; the lists are checked against the bundle.
+/// Certificates, a CA bundle and revocation lists, all in one PEM text; the lists are checked
+/// against the bundle.
 pub fn pem_and_crl(text: &[u8]) {
     let path = Path::new("fuzz.pem");
     let provider = Arc::new(aws_lc_rs::default_provider());
@@ -26,7 +29,10 @@ pub fn pem_and_crl(text: &[u8]) {
     let chain = pem::certificates_in(path, text).unwrap_or_default();
     for certificate in &chain {
         let _names = PeerCertificate::parse(certificate);
-        assert!(!describe(certificate).contains(char::is_control), "a certificate could forge log lines");
+        assert!(
+            !describe(certificate).contains(char::is_control),
+            "a certificate could forge log lines"
+        );
     }
     let _expiries = certificates::chain_expiries(path, &chain);
     let authorities = certificates::authorities_in(path, chain);
@@ -42,15 +48,27 @@ pub fn pem_and_crl(text: &[u8]) {
 
 /// A known-clients file, and, behind a NUL byte, a certificate that is looked up in it.
 pub fn known_clients(bytes: &[u8]) {
-    let (text, leaf) = bytes.split_at(bytes.iter().position(|byte| *byte == 0).unwrap_or(bytes.len()));
-    let Ok(known) = KnownClients::parse(Path::new("fuzz.txt"), text) else { return };
+    let (text, leaf) = bytes.split_at(
+        bytes
+            .iter()
+            .position(|byte| *byte == 0)
+            .unwrap_or(bytes.len()),
+    );
+    let Ok(known) = KnownClients::parse(Path::new("fuzz.txt"), text) else {
+        return;
+    };
     let leaf = leaf.strip_prefix(&[0]).unwrap_or(leaf).into();
     let _verdict = known.check(&leaf);
 }
 
 /// A PKCS#12 file.
 pub fn pkcs12(bytes: &[u8]) {
-    let _key = pkcs12::certified_key_in(Path::new("fuzz.p12"), bytes, "changeit", &aws_lc_rs::default_provider());
+    let _key = pkcs12::certified_key_in(
+        Path::new("fuzz.p12"),
+        bytes,
+        "changeit",
+        &aws_lc_rs::default_provider(),
+    );
 }
 
 /// A PROXY header; true if it would be accepted.
@@ -74,15 +92,25 @@ impl Jwt {
             leeway: Duration::from_secs(60),
             refresh: REFRESH_MAX,
         };
-        Some(Self { keys: Keys::parse(key_set).ok()?, expected })
+        Some(Self {
+            keys: Keys::parse(key_set).ok()?,
+            expected,
+        })
     }
 
-    /// The same bytes as a token, as the claims of a verified one, and as a key set. True if the token is accepted.
+    /// The same bytes as a token, as the claims of a verified one, and as a key set. True if the
+    /// token is accepted.
     pub fn read(&self, bytes: &[u8]) -> bool {
         let now = i64::try_from(NOW).unwrap_or_default();
         if let Ok(claims) = crate::oauth::claims(bytes, &self.expected, now) {
-            assert!(claims.issuer == self.expected.issuer && claims.expires_unix > now - 60, "not what was expected");
-            assert!(!claims.subject.contains(char::is_control), "a subject could forge log lines");
+            assert!(
+                claims.issuer == self.expected.issuer && claims.expires_unix > now - 60,
+                "not what was expected"
+            );
+            assert!(
+                !claims.subject.contains(char::is_control),
+                "a subject could forge log lines"
+            );
         }
         let _other_keys = Keys::parse(bytes);
         std::str::from_utf8(bytes)

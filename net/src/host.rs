@@ -1,8 +1,8 @@
 //! The Host header allowlist.
 //!
-//! It defends against DNS rebinding and is no IP filter: a caller can send any Host. The rules are Web3Signer's
-//! (`--http-host-allowlist`): the port and case are ignored, `*` or `all` alone allows any host, `none` alone allows
-//! nothing.
+//! It defends against DNS rebinding and is no IP filter: a caller can send any Host. The rules are
+//! Web3Signer's (`--http-host-allowlist`): the port and case are ignored, `*` or `all` alone allows
+//! any host, `none` alone allows nothing.
 
 use crate::error::Invalid;
 use http::header::HOST;
@@ -55,7 +55,9 @@ impl HostAllowlist {
             let not_a_host = || invalid("is not a host name or address (no port, no scheme)");
             let word = entry.to_ascii_lowercase();
             match word.as_str() {
-                "*" | "all" | "none" if entries.len() > 1 => return Err(invalid("must be its only entry")),
+                "*" | "all" | "none" if entries.len() > 1 => {
+                    return Err(invalid("must be its only entry"));
+                }
                 "*" | "all" => return Ok(Self(None)),
                 "none" => {}
                 _ => hosts.push(Host::parse(entry).ok_or_else(not_a_host)?),
@@ -64,32 +66,44 @@ impl HostAllowlist {
         Ok(Self(Some(hosts)))
     }
 
-    /// Checks every host that a request names: in `:authority`, in `Host`, or in an absolute request target. Each must be
-    /// allowed, so that no part of the program and no proxy can go by another one.
+    /// Checks every host that a request names: in `:authority`, in `Host`, or in an absolute
+    /// request target. Each must be allowed, so that no part of the program and no proxy can go by
+    /// another one.
     pub fn check(&self, parts: &Parts) -> Result<(), HostProblem> {
         let mut headers = parts.headers.get_all(HOST).iter();
         let header = headers.next();
         if headers.next().is_some() {
             return Err(HostProblem::Several);
         }
-        let authority = parts.uri.authority().map(|authority| authority.as_str().as_bytes());
-        let mut named = authority.into_iter().chain(header.map(http::HeaderValue::as_bytes)).peekable();
+        let authority = parts
+            .uri
+            .authority()
+            .map(|authority| authority.as_str().as_bytes());
+        let mut named = authority
+            .into_iter()
+            .chain(header.map(http::HeaderValue::as_bytes))
+            .peekable();
         if named.peek().is_none() {
             return Err(HostProblem::Missing);
         }
         for host in named {
             if !std::str::from_utf8(host).is_ok_and(|host| self.allows(host)) {
-                let text: String = String::from_utf8_lossy(host).chars().take(HOST_LOGGED_MAX).collect();
+                let text: String = String::from_utf8_lossy(host)
+                    .chars()
+                    .take(HOST_LOGGED_MAX)
+                    .collect();
                 return Err(HostProblem::NotAllowed(text));
             }
         }
         Ok(())
     }
 
-    /// Whether a request with this `Host` header or `:authority` may pass. An empty host never does, not even under
-    /// `*` (Web3Signer answers it with 403 too).
+    /// Whether a request with this `Host` header or `:authority` may pass. An empty host never
+    /// does, not even under `*` (Web3Signer answers it with 403 too).
     pub fn allows(&self, host_header_or_authority: &str) -> bool {
-        let Some(host) = without_port(host_header_or_authority.trim()) else { return false };
+        let Some(host) = without_port(host_header_or_authority.trim()) else {
+            return false;
+        };
         match &self.0 {
             None => !host.is_empty(),
             Some(hosts) => Host::parse(host).is_some_and(|host| hosts.contains(&host)),
@@ -101,15 +115,23 @@ impl Host {
     fn parse(text: &str) -> Option<Self> {
         if let Some(inner) = text.strip_prefix('[') {
             // Brackets hold an IPv6 address and nothing else (RFC 3986, 3.2.2).
-            return inner.strip_suffix(']')?.parse().ok().map(|address| Self::Address(IpAddr::V6(address)));
+            return inner
+                .strip_suffix(']')?
+                .parse()
+                .ok()
+                .map(|address| Self::Address(IpAddr::V6(address)));
         }
         // A final dot only keeps the resolver from trying its search domains.
-        let text = text.strip_suffix('.').filter(|name| !name.is_empty()).unwrap_or(text);
+        let text = text
+            .strip_suffix('.')
+            .filter(|name| !name.is_empty())
+            .unwrap_or(text);
         if let Ok(address) = text.parse() {
             return Some(Self::Address(address));
         }
         let plausible = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '.' | '_');
-        (!text.is_empty() && text.chars().all(plausible)).then(|| Self::Name(text.to_ascii_lowercase()))
+        (!text.is_empty() && text.chars().all(plausible))
+            .then(|| Self::Name(text.to_ascii_lowercase()))
     }
 }
 

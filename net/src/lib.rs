@@ -40,9 +40,12 @@ pub use client::{ClientError, HttpsClient, Response};
 pub use error::Invalid;
 pub use host::{HostAllowlist, HostProblem};
 pub use listener::{
-    AddressRules, Balancers, BindError, Counter, HANDSHAKE_GRACE, HealthOnly, HttpListener, HttpService, IpAllowlist,
-    ListenerCounters, ListenerLimits, ListenerOptions, OnRefusal, Refusal, RefusalKind, TunnelAcceptor,
+    AddressRules, Balancers, BindError, Counter, HANDSHAKE_GRACE, HealthOnly, HttpListener,
+    HttpService, IpAllowlist, ListenerCounters, ListenerLimits, ListenerOptions, OnRefusal,
+    Refusal, RefusalKind, TunnelAcceptor,
 };
 pub use peer::{Peer, PeerCertificate};
 pub use throttle::LogThrottle;
-pub use tls::{ClientTls, ReloadableClientTls, ReloadableTls, ServerTls, TlsError, TlsReload, TlsWatcher};
+pub use tls::{
+    ClientTls, ReloadableClientTls, ReloadableTls, ServerTls, TlsError, TlsReload, TlsWatcher,
+};

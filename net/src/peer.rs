@@ -16,16 +16,17 @@ use crate::error::Invalid;
 /// The caller of a request. Cheap to clone.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Peer {
-    /// Address and port of the other end of the TCP connection; behind one of the listener's configured balancers, those
-    /// of the client that it named.
+    /// Address and port of the other end of the TCP connection; behind one of the listener's
+    /// configured balancers, those of the client that it named.
     pub addr: SocketAddr,
-    /// The verified client certificate; `None` without TLS, or if the client showed none where that is allowed.
+    /// The verified client certificate; `None` without TLS, or if the client showed none where that
+    /// is allowed.
     pub certificate: Option<Arc<PeerCertificate>>,
 }
 
 impl Peer {
-    /// The name for logs and records: the common name, else the certificate's SHA-256 fingerprint, or `anonymous`
-    /// without a certificate.
+    /// The name for logs and records: the common name, else the certificate's SHA-256 fingerprint,
+    /// or `anonymous` without a certificate.
     pub fn name(&self) -> String {
         match &self.certificate {
             None => "anonymous".to_owned(),
@@ -45,17 +46,21 @@ pub struct PeerCertificate {
     pub uris: Vec<String>,
     /// SHA-256 over the DER form.
     pub fingerprint_sha256: [u8; 32],
-    /// End of validity, in seconds since 1970; `i64::MAX` for a pinned certificate, whose dates do not count.
+    /// End of validity, in seconds since 1970; `i64::MAX` for a pinned certificate, whose dates do
+    /// not count.
     pub not_after_unix: i64,
-    /// Whether the listener's admin CA ([`crate::tls::ListenerTls::admin_ca`]) issued it; false if there is none. Checked
-    /// again after a reload: a connection that loses this is cut, one that gains it has it from its next request on.
+    /// Whether the listener's admin CA ([`crate::tls::ListenerTls::admin_ca`]) issued it; false if
+    /// there is none. Checked again after a reload: a connection that loses this is cut, one that
+    /// gains it has it from its next request on.
     pub from_admin_ca: bool,
 }
 
 impl PeerCertificate {
     /// The name for logs, records and memberships: the common name, else the SHA-256 fingerprint.
     pub fn name(&self) -> String {
-        self.common_name.clone().unwrap_or_else(|| hex::encode(self.fingerprint_sha256))
+        self.common_name
+            .clone()
+            .unwrap_or_else(|| hex::encode(self.fingerprint_sha256))
     }
 
     /// When the listener will stop accepting it, in seconds since 1970.
@@ -63,8 +68,9 @@ impl PeerCertificate {
         (self.not_after_unix != i64::MAX).then_some(self.not_after_unix)
     }
 
-    /// Extracts the names from a verified leaf. [`Self::from_admin_ca`] stays false, because a leaf alone does not
-    /// prove its issuer. Fails if the names are malformed or ambiguous; such a caller is refused.
+    /// Extracts the names from a verified leaf. [`Self::from_admin_ca`] stays false, because a leaf
+    /// alone does not prove its issuer. Fails if the names are malformed or ambiguous; such a
+    /// caller is refused.
     pub fn parse(leaf: &CertificateDer<'_>) -> Result<Self, Invalid> {
         let (_, parsed) = X509Certificate::from_der(leaf).map_err(|why| malformed(&why))?;
         let (dns_names, uris) = alternative_names(&parsed)?;
@@ -76,7 +82,11 @@ impl PeerCertificate {
             not_after_unix: parsed.validity().not_after.timestamp(),
             from_admin_ca: false,
         };
-        let mut names = certificate.common_name.iter().chain(&certificate.dns_names).chain(&certificate.uris);
+        let mut names = certificate
+            .common_name
+            .iter()
+            .chain(&certificate.dns_names)
+            .chain(&certificate.uris);
         // A control character could forge log lines and records.
         if names.any(|name| name.contains(char::is_control)) {
             return Err(Invalid("control character in a name".to_owned()));
@@ -114,16 +124,24 @@ fn text_of(name: &AttributeTypeAndValue<'_>) -> Result<String, Invalid> {
         (Tag::TeletexString, _) => Ok(bytes.iter().copied().map(char::from).collect()),
         (Tag::BmpString, (pairs, [])) => {
             let units = pairs.iter().copied().map(u16::from_be_bytes);
-            char::decode_utf16(units).collect::<Result<_, _>>().map_err(|why| malformed(&why))
+            char::decode_utf16(units)
+                .collect::<Result<_, _>>()
+                .map_err(|why| malformed(&why))
         }
-        _ => name.as_str().map(str::to_owned).map_err(|why| malformed(&why)),
+        _ => name
+            .as_str()
+            .map(str::to_owned)
+            .map_err(|why| malformed(&why)),
     }
 }
 
 fn alternative_names(parsed: &X509Certificate<'_>) -> Result<(Vec<String>, Vec<String>), Invalid> {
     let mut dns_names = Vec::new();
     let mut uris = Vec::new();
-    let Some(extension) = parsed.subject_alternative_name().map_err(|why| malformed(&why))? else {
+    let Some(extension) = parsed
+        .subject_alternative_name()
+        .map_err(|why| malformed(&why))?
+    else {
         return Ok((dns_names, uris));
     };
     for name in &extension.value.general_names {

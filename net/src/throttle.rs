@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 
 const WINDOW: Duration = Duration::from_secs(1);
 
-/// Enough to see every caller of a misconfigured cluster, few enough that a port scan costs nothing.
+/// Enough to see every caller of a misconfigured cluster, few enough that a port scan costs
+/// nothing.
 const LINES_PER_WINDOW: u32 = 10;
 
 /// Allows a few log lines of one kind per second and counts the rest. Clones share the allowance.
@@ -26,13 +27,20 @@ struct Window {
 }
 
 impl LogThrottle {
-    /// A throttle that logs how many lines about `what` it suppressed, a second after the first. Needs a runtime.
+    /// A throttle that logs how many lines about `what` it suppressed, a second after the first.
+    /// Needs a runtime.
     pub fn new(what: &'static str) -> Self {
-        Self { what: Some(what), ..Self::default() }
+        Self {
+            what: Some(what),
+            ..Self::default()
+        }
     }
 
     pub(crate) fn of_listener(what: &'static str, listener: &str) -> Self {
-        Self { listener: Some(listener.into()), ..Self::new(what) }
+        Self {
+            listener: Some(listener.into()),
+            ..Self::new(what)
+        }
     }
 
     /// Whether a line may be written now; one that may not is counted.
@@ -54,7 +62,12 @@ impl LogThrottle {
         tokio::time::sleep(WINDOW).await;
         let count = self.take_suppressed();
         let door = self.listener.as_deref().map(tracing::field::display);
-        tracing::warn!(door, count, what = self.what, "further events, not logged one by one");
+        tracing::warn!(
+            door,
+            count,
+            what = self.what,
+            "further events, not logged one by one"
+        );
     }
 
     fn window(&self) -> MutexGuard<'_, Window> {
@@ -64,7 +77,10 @@ impl LogThrottle {
 
 impl Window {
     fn allows(&mut self, now: Instant) -> bool {
-        if self.began.is_none_or(|began| now.duration_since(began) >= WINDOW) {
+        if self
+            .began
+            .is_none_or(|began| now.duration_since(began) >= WINDOW)
+        {
             self.began = Some(now);
             self.written = 0;
         }
@@ -86,8 +102,14 @@ mod tests {
         let start = Instant::now();
         let throttle = LogThrottle::default();
         let written = (0..100).filter(|_| throttle.window().allows(start)).count();
-        assert_eq!((written, throttle.take_suppressed()), (LINES_PER_WINDOW as usize, 90));
+        assert_eq!(
+            (written, throttle.take_suppressed()),
+            (LINES_PER_WINDOW as usize, 90)
+        );
         assert_eq!(throttle.take_suppressed(), 0, "counted once");
-        assert!(throttle.window().allows(start + WINDOW), "a new second, a new allowance");
+        assert!(
+            throttle.window().allows(start + WINDOW),
+            "a new second, a new allowance"
+        );
     }
 }

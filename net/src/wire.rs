@@ -6,20 +6,32 @@ use http_body_util::Full;
 use hyper::body::Bytes;
 use serde_json::{Value, json};
 
-/// Names the cluster instance: in every answer once there is one, and in requests meant for that instance only.
+/// Names the cluster instance: in every answer once there is one, and in requests meant for that
+/// instance only.
 pub const INSTANCE_HEADER: HeaderName = HeaderName::from_static("x-consigner-instance");
 
-/// Asks a node to refuse a client's request if the caller is an administrator. A sidecar sends it when its certificate
-/// comes from the environment, which may have been set up for the administrator's commands.
+/// Asks a node to refuse a client's request if the caller is an administrator. A sidecar sends it
+/// when its certificate comes from the environment, which may have been set up for the
+/// administrator's commands.
 pub const NOT_AS_ADMIN_HEADER: HeaderName = HeaderName::from_static("x-consigner-not-as-admin");
 
-/// Builds an error body from a message, or from an object that holds one. Web3Signer's tools read `code` and `message`,
-/// Nimbus and our commands read `error`. Existing fields are kept.
+/// Builds an error body from a message, or from an object that holds one. Web3Signer's tools read
+/// `code` and `message`, Nimbus and our commands read `error`. Existing fields are kept.
 pub fn error_body(status: StatusCode, detail: Value) -> Value {
-    let mut body = if detail.is_object() { detail } else { json!({"error": detail}) };
-    let sentence = [&body["error"], &body["message"]].into_iter().find_map(Value::as_str);
+    let mut body = if detail.is_object() {
+        detail
+    } else {
+        json!({"error": detail})
+    };
+    let sentence = [&body["error"], &body["message"]]
+        .into_iter()
+        .find_map(Value::as_str);
     let sentence = json!(sentence.or(status.canonical_reason()));
-    for (field, value) in [("code", json!(status.as_u16())), ("message", sentence.clone()), ("error", sentence)] {
+    for (field, value) in [
+        ("code", json!(status.as_u16())),
+        ("message", sentence.clone()),
+        ("error", sentence),
+    ] {
         if body[field].is_null() {
             body[field] = value;
         }
@@ -29,12 +41,22 @@ pub fn error_body(status: StatusCode, detail: Value) -> Value {
 
 /// A response with an [`error_body`].
 pub fn error_response(status: StatusCode, message: &str) -> Response<Full<Bytes>> {
-    response(status, "application/json", error_body(status, json!(message)).to_string())
+    response(
+        status,
+        "application/json",
+        error_body(status, json!(message)).to_string(),
+    )
 }
 
-pub(crate) fn response(status: StatusCode, content_type: &'static str, body: String) -> Response<Full<Bytes>> {
+pub(crate) fn response(
+    status: StatusCode,
+    content_type: &'static str,
+    body: String,
+) -> Response<Full<Bytes>> {
     let mut response = Response::new(Full::from(body));
     *response.status_mut() = status;
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     response
 }

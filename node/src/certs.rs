@@ -1,4 +1,5 @@
-//! Issues certificates: for `consigner init`, for a development cluster, and for a first node after Web3Signer.
+//! Issues certificates: for `consigner init`, for a development cluster, and for a first node after
+//! Web3Signer.
 
 use crate::files;
 use consigner_base::error::{Context as _, Result};
@@ -6,8 +7,9 @@ use consigner_base::{bail, pem, time};
 use consigner_net::tls::CertificateInfo;
 use p12_keystore::{Certificate, KeyStore, KeyStoreEntry, PrivateKey, PrivateKeyChain};
 use rcgen::{
-    BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams, date_time_ymd,
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType,
+    ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose,
+    RevokedCertParams, date_time_ymd,
 };
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -25,10 +27,15 @@ const AUTHORITY_NAME: &str = "Consigner development CA";
 /// The subjects of every node certificate: a development cluster runs on loopback.
 const NODE_SUBJECTS: [&str; 2] = ["127.0.0.1", "localhost"];
 
-/// From 2020 to the end of 2049: a development cluster must not stop because its certificates expired.
-const LASTING: Validity = Validity { from: 1_577_836_800, until: 2_524_521_600 };
+/// From 2020 to the end of 2049: a development cluster must not stop because its certificates
+/// expired.
+const LASTING: Validity = Validity {
+    from: 1_577_836_800,
+    until: 2_524_521_600,
+};
 
-/// A certificate is valid this many seconds before it is issued, for machines whose clocks are behind.
+/// A certificate is valid this many seconds before it is issued, for machines whose clocks are
+/// behind.
 const BACKDATING: u64 = 3600;
 
 /// When a certificate is valid, in seconds since 1970.
@@ -45,7 +52,10 @@ impl Validity {
     #[must_use]
     pub fn days(days: u16) -> Self {
         let now = time::now_secs();
-        Self { from: now.saturating_sub(BACKDATING), until: now + u64::from(days) * 86_400 }
+        Self {
+            from: now.saturating_sub(BACKDATING),
+            until: now + u64::from(days) * 86_400,
+        }
     }
 }
 
@@ -75,7 +85,11 @@ impl Subject {
     /// A caller, which has a name and no host.
     #[must_use]
     pub fn client(name: &str) -> Self {
-        Self { name: name.to_owned(), hosts: Vec::new(), usage: Usage::Client }
+        Self {
+            name: name.to_owned(),
+            hosts: Vec::new(),
+            usage: Usage::Client,
+        }
     }
 
     fn parameters(&self) -> Result<CertificateParams> {
@@ -84,7 +98,10 @@ impl Subject {
         params.extended_key_usages = match self.usage {
             Usage::Server => vec![ExtendedKeyUsagePurpose::ServerAuth],
             Usage::Client => vec![ExtendedKeyUsagePurpose::ClientAuth],
-            Usage::Peer => vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth],
+            Usage::Peer => vec![
+                ExtendedKeyUsagePurpose::ServerAuth,
+                ExtendedKeyUsagePurpose::ClientAuth,
+            ],
         };
         Ok(params)
     }
@@ -96,13 +113,17 @@ pub struct Key(KeyPair);
 impl Key {
     /// A new P-256 key.
     pub fn generate() -> Result<Self> {
-        KeyPair::generate().map(Self).context("no key can be generated")
+        KeyPair::generate()
+            .map(Self)
+            .context("no key can be generated")
     }
 
     /// Reads a PEM file.
     pub fn read(file: &Path) -> Result<Self> {
         let der = Zeroizing::new(pem::private_key(file)?);
-        KeyPair::try_from(&*der).map(Self).with_context(|| format!("the key in {} cannot be used", file.display()))
+        KeyPair::try_from(&*der)
+            .map(Self)
+            .with_context(|| format!("the key in {} cannot be used", file.display()))
     }
 
     /// The key as PEM.
@@ -122,11 +143,16 @@ impl Key {
         Ok(subject.parameters()?.serialize_request(&self.0)?.pem()?)
     }
 
-    /// The key and its chain (PEM, leaf first) as PKCS#12, which browsers and most validator clients read.
+    /// The key and its chain (PEM, leaf first) as PKCS#12, which browsers and most validator
+    /// clients read.
     pub fn pkcs12(&self, name: &str, chain: &str, password: &str) -> Result<Vec<u8>> {
         let chain = pem::certificates_in(Path::new(name), chain.as_bytes())?;
-        let chain = chain.iter().map(|der| Ok(Certificate::from_der(der)?)).collect::<Result<Vec<_>>>()?;
-        let entry = PrivateKeyChain::new(name, PrivateKey::from_der(self.0.serialized_der())?, chain);
+        let chain = chain
+            .iter()
+            .map(|der| Ok(Certificate::from_der(der)?))
+            .collect::<Result<Vec<_>>>()?;
+        let entry =
+            PrivateKeyChain::new(name, PrivateKey::from_der(self.0.serialized_der())?, chain);
         let mut store = KeyStore::new();
         store.add_entry(name, KeyStoreEntry::PrivateKeyChain(entry));
         Ok(store.writer(password).write()?)
@@ -135,7 +161,10 @@ impl Key {
 
 fn holds_key(certificate: &CertificateInfo, key: &KeyPair) -> bool {
     let public = key.public_key_raw();
-    certificate.der.windows(public.len()).any(|bytes| bytes == public)
+    certificate
+        .der
+        .windows(public.len())
+        .any(|bytes| bytes == public)
 }
 
 /// A CA that signs certificates, but no other CA.
@@ -149,46 +178,77 @@ impl Authority {
     /// A new CA, and its certificate as PEM.
     pub fn create(name: &str, key: Key, validity: Validity) -> Result<(Self, String)> {
         let params = dated(Self::parameters(name)?, validity)?;
-        let certificate = params.self_signed(&key.0).with_context(|| format!("certificate for {name}"))?.pem();
+        let certificate = params
+            .self_signed(&key.0)
+            .with_context(|| format!("certificate for {name}"))?
+            .pem();
         let key_id = params.key_identifier_method.clone();
-        Ok((Self { issuer: Issuer::new(params, key.0), key_id, until: validity.until }, certificate))
+        Ok((
+            Self {
+                issuer: Issuer::new(params, key.0),
+                key_id,
+                until: validity.until,
+            },
+            certificate,
+        ))
     }
 
-    /// An existing CA, whoever made it. The file may hold other certificates too, such as those of its own issuers.
+    /// An existing CA, whoever made it. The file may hold other certificates too, such as those of
+    /// its own issuers.
     pub fn open(cert_file: &Path, key_file: &Path) -> Result<Self> {
         let key = Key::read(key_file)?;
-        let mut all = pem::certificates(cert_file)?.into_iter().filter_map(|der| CertificateInfo::parse(&der));
+        let mut all = pem::certificates(cert_file)?
+            .into_iter()
+            .filter_map(|der| CertificateInfo::parse(&der));
         let Some(own) = all.find(|certificate| key.fits(certificate)) else {
-            bail!("{} is not the key of {}", key_file.display(), cert_file.display());
+            bail!(
+                "{} is not the key of {}",
+                key_file.display(),
+                cert_file.display()
+            );
         };
 
         let issuer = Issuer::from_ca_cert_der(&own.der.as_slice().into(), key.0);
         let authority = Self {
-            issuer: issuer.with_context(|| format!("{} cannot be used as a CA", cert_file.display()))?,
-            key_id: own.key_id.clone().map_or(KeyIdMethod::Sha256, KeyIdMethod::PreSpecified),
+            issuer: issuer
+                .with_context(|| format!("{} cannot be used as a CA", cert_file.display()))?,
+            key_id: own
+                .key_id
+                .clone()
+                .map_or(KeyIdMethod::Sha256, KeyIdMethod::PreSpecified),
             until: own.not_after.try_into().unwrap_or(0),
         };
-        authority.check_issues_for(&own).with_context(|| format!("{} cannot be used as a CA", cert_file.display()))?;
+        authority
+            .check_issues_for(&own)
+            .with_context(|| format!("{} cannot be used as a CA", cert_file.display()))?;
         Ok(authority)
     }
 
     /// Checks that others will accept what this CA signs as coming from its certificate.
     fn check_issues_for(&self, own: &CertificateInfo) -> Result<()> {
         if !own.may_issue {
-            bail!("its certificate needs basicConstraints CA:TRUE, and keyCertSign among its key usages");
+            bail!(
+                "its certificate needs basicConstraints CA:TRUE, and keyCertSign among its key usages"
+            );
         }
 
         // The library cannot write every name that it reads, and names are compared byte by byte.
-        let sample = Subject::client("sample").parameters()?.signed_by(&Key::generate()?.0, &self.issuer)?;
+        let sample = Subject::client("sample")
+            .parameters()?
+            .signed_by(&Key::generate()?.0, &self.issuer)?;
         if CertificateInfo::parse(sample.der()).is_none_or(|sample| sample.issuer != own.subject) {
-            bail!("its name repeats an attribute, such as DC or OU; make a CA whose name has each only once");
+            bail!(
+                "its name repeats an attribute, such as DC or OU; make a CA whose name has each only once"
+            );
         }
         Ok(())
     }
 
     /// Whether this CA's key is in one of the certificates of a PEM file.
     pub fn is_in(&self, file: &Path) -> Result<bool> {
-        let mut certificates = pem::certificates(file)?.into_iter().filter_map(|der| CertificateInfo::parse(&der));
+        let mut certificates = pem::certificates(file)?
+            .into_iter()
+            .filter_map(|der| CertificateInfo::parse(&der));
         Ok(certificates.any(|certificate| holds_key(&certificate, self.issuer.key())))
     }
 
@@ -200,13 +260,23 @@ impl Authority {
 
     /// A certificate as PEM. It ends with the CA at the latest.
     pub fn issue(&self, subject: &Subject, key: &Key, validity: Validity) -> Result<String> {
-        let mut params = dated(subject.parameters()?, Validity { until: validity.until.min(self.until), ..validity })?;
+        let mut params = dated(
+            subject.parameters()?,
+            Validity {
+                until: validity.until.min(self.until),
+                ..validity
+            },
+        )?;
         params.is_ca = IsCa::ExplicitNoCa;
         params.use_authority_key_identifier_extension = true;
-        Ok(params.signed_by(&key.0, &self.issuer).with_context(|| format!("certificate for {}", subject.name))?.pem())
+        Ok(params
+            .signed_by(&key.0, &self.issuer)
+            .with_context(|| format!("certificate for {}", subject.name))?
+            .pem())
     }
 
-    /// A revocation list as PEM. It lasts as long as the CA, since nobody is there to sign a new one every week.
+    /// A revocation list as PEM. It lasts as long as the CA, since nobody is there to sign a new
+    /// one every week.
     pub fn revocation_list(&self, revoked: &[CertificateInfo]) -> Result<String> {
         let date = |seconds| date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds);
         let issued = date(time::now_secs().saturating_sub(BACKDATING));
@@ -225,7 +295,10 @@ impl Authority {
             revoked_certs: revoked.iter().map(entry).collect(),
             key_identifier_method: self.key_id.clone(),
         };
-        Ok(params.signed_by(&self.issuer).context("its certificate needs cRLSign among its key usages")?.pem()?)
+        Ok(params
+            .signed_by(&self.issuer)
+            .context("its certificate needs cRLSign among its key usages")?
+            .pem()?)
     }
 
     fn parameters(name: &str) -> Result<CertificateParams> {
@@ -237,7 +310,8 @@ impl Authority {
 }
 
 fn named(name: &str, hosts: &[String]) -> Result<CertificateParams> {
-    let mut params = CertificateParams::new(hosts).with_context(|| format!("certificate for {name}"))?;
+    let mut params =
+        CertificateParams::new(hosts).with_context(|| format!("certificate for {name}"))?;
     params.distinguished_name = rcgen::DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
     Ok(params)
@@ -247,9 +321,12 @@ fn dated(mut params: CertificateParams, validity: Validity) -> Result<Certificat
     let date = |seconds| date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds);
     params.not_before = date(validity.from);
     params.not_after = date(validity.until);
-    // The default serial number follows from the key, which a renewal keeps; Firefox refuses a repeated one.
+    // The default serial number follows from the key, which a renewal keeps; Firefox refuses a
+    // repeated one.
     let mut serial = [0; 16];
-    getrandom::fill(&mut serial).ok().context("the system has no randomness")?;
+    getrandom::fill(&mut serial)
+        .ok()
+        .context("the system has no randomness")?;
     params.serial_number = Some(serial.to_vec().into());
     Ok(params)
 }
@@ -267,7 +344,8 @@ pub struct Names<'n> {
     pub hosts: &'n [String],
 }
 
-/// Certificates that need no renewal, all of one CA, as PEM files in one directory that is kept over restarts.
+/// Certificates that need no renewal, all of one CA, as PEM files in one directory that is kept
+/// over restarts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CertificateDir {
     dir: PathBuf,
@@ -295,22 +373,44 @@ impl CertificateDir {
     /// Creates the CA, `client`, `admin` and one certificate per node name, unless they exist.
     pub fn ensure<'n>(&self, nodes: impl Iterator<Item = &'n str>) -> Result<()> {
         self.ensure_named(
-            &Names { authority: AUTHORITY_NAME, client: CLIENT_NAME, admin: ADMIN_NAME, hosts: &[] },
+            &Names {
+                authority: AUTHORITY_NAME,
+                client: CLIENT_NAME,
+                admin: ADMIN_NAME,
+                hosts: &[],
+            },
             nodes,
         )
     }
 
     /// Like [`Self::ensure`], with the given names.
-    pub fn ensure_named<'n>(&self, names: &Names<'_>, nodes: impl Iterator<Item = &'n str>) -> Result<()> {
+    pub fn ensure_named<'n>(
+        &self,
+        names: &Names<'_>,
+        nodes: impl Iterator<Item = &'n str>,
+    ) -> Result<()> {
         let named = names.hosts.iter().map(|host| host.trim_matches(['[', ']']));
         let others = named.filter(|host| !NODE_SUBJECTS.contains(host));
-        let hosts: Vec<String> = NODE_SUBJECTS.into_iter().chain(others).map(str::to_owned).collect();
-        std::fs::create_dir_all(&self.dir).with_context(|| format!("{} cannot be made", self.dir.display()))?;
+        let hosts: Vec<String> = NODE_SUBJECTS
+            .into_iter()
+            .chain(others)
+            .map(str::to_owned)
+            .collect();
+        std::fs::create_dir_all(&self.dir)
+            .with_context(|| format!("{} cannot be made", self.dir.display()))?;
         let authority = self.authority(names.authority)?;
         self.leaf(&authority, "client", &Subject::client(names.client))?;
         self.leaf(&authority, "admin", &Subject::client(names.admin))?;
         for node in nodes {
-            self.leaf(&authority, node, &Subject { name: node.to_owned(), hosts: hosts.clone(), usage: Usage::Peer })?;
+            self.leaf(
+                &authority,
+                node,
+                &Subject {
+                    name: node.to_owned(),
+                    hosts: hosts.clone(),
+                    usage: Usage::Peer,
+                },
+            )?;
         }
         Ok(())
     }
@@ -341,7 +441,10 @@ impl CertificateDir {
 
     /// The certificate is written last, so that a crash in between leaves no mismatched pair.
     fn save(&self, stem: &str, key: &str, certificate: &str) -> Result<()> {
-        for (path, pem, mode) in [(self.key(stem), key, files::SECRET), (self.cert(stem), certificate, files::PUBLIC)] {
+        for (path, pem, mode) in [
+            (self.key(stem), key, files::SECRET),
+            (self.cert(stem), certificate, files::PUBLIC),
+        ] {
             files::replace(&path, pem.as_bytes(), mode)
                 .with_context(|| format!("{} cannot be written", path.display()))?;
         }

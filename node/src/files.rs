@@ -41,14 +41,19 @@ pub enum PrivateFileError {
     },
 }
 
-/// Opens a file that nobody but this process's user may read or change, by the rule of [`FileUser::loose_mode`]. The
-/// checks are made on the open file, so nobody can exchange it between check and use.
+/// Opens a file that nobody but this process's user may read or change, by the rule of
+/// [`FileUser::loose_mode`]. The checks are made on the open file, so nobody can exchange it
+/// between check and use.
 pub fn open_private(path: &Path) -> Result<File, PrivateFileError> {
     open_secret(path, LoosePermissions::Refuse).map(|(file, _)| file)
 }
 
-/// Like [`open_private`], but if `loose` allows it, a file that others can read is opened with a warning.
-pub fn open_secret(path: &Path, loose: LoosePermissions) -> Result<(File, Option<Warning>), PrivateFileError> {
+/// Like [`open_private`], but if `loose` allows it, a file that others can read is opened with a
+/// warning.
+pub fn open_secret(
+    path: &Path,
+    loose: LoosePermissions,
+) -> Result<(File, Option<Warning>), PrivateFileError> {
     open_secret_for(&FileUser::this_process(), path, loose)
 }
 
@@ -61,16 +66,33 @@ pub fn open_secret_for(
     let (file, metadata) = open(path)?;
     match (reader.loose_mode(path, &metadata), loose) {
         (None, _) => Ok((file, None)),
-        (Some(mode), LoosePermissions::Warn) => Ok((file, Some(Warning::OpenToOthers { path: path.to_owned(), mode }))),
-        (Some(mode), LoosePermissions::Refuse) => Err(PrivateFileError::Mode { path: path.to_owned(), mode }),
+        (Some(mode), LoosePermissions::Warn) => Ok((
+            file,
+            Some(Warning::OpenToOthers {
+                path: path.to_owned(),
+                mode,
+            }),
+        )),
+        (Some(mode), LoosePermissions::Refuse) => Err(PrivateFileError::Mode {
+            path: path.to_owned(),
+            mode,
+        }),
     }
 }
 
 fn open(path: &Path) -> Result<(File, Metadata), PrivateFileError> {
-    let failed = |source| PrivateFileError::Read { path: path.to_owned(), source };
-    // Without NONBLOCK, opening a pipe would wait for a writer for ever; for files it changes nothing.
+    let failed = |source| PrivateFileError::Read {
+        path: path.to_owned(),
+        source,
+    };
+    // Without NONBLOCK, opening a pipe would wait for a writer for ever; for files it changes
+    // nothing.
     let no_wait = OFlags::NONBLOCK.bits().cast_signed();
-    let file = OpenOptions::new().read(true).custom_flags(no_wait).open(path).map_err(failed)?;
+    let file = OpenOptions::new()
+        .read(true)
+        .custom_flags(no_wait)
+        .open(path)
+        .map_err(failed)?;
     let metadata = file.metadata().map_err(failed)?;
     if !metadata.is_file() {
         return Err(PrivateFileError::NotAFile(path.to_owned()));
@@ -78,12 +100,17 @@ fn open(path: &Path) -> Result<(File, Metadata), PrivateFileError> {
     Ok((file, metadata))
 }
 
-/// Replaces a file atomically: writes and syncs a temporary file, renames it, then syncs the directory.
+/// Replaces a file atomically: writes and syncs a temporary file, renames it, then syncs the
+/// directory.
 pub fn replace(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
-    let mut name = path.file_name().ok_or(io::ErrorKind::InvalidInput)?.to_owned();
+    let mut name = path
+        .file_name()
+        .ok_or(io::ErrorKind::InvalidInput)?
+        .to_owned();
     name.push(format!(".{}.tmp", std::process::id()));
     let temporary = path.with_file_name(name);
-    let written = write_new(&temporary, content, mode).and_then(|()| std::fs::rename(&temporary, path));
+    let written =
+        write_new(&temporary, content, mode).and_then(|()| std::fs::rename(&temporary, path));
     if written.is_err() {
         let _gone_or_never_there = std::fs::remove_file(&temporary);
     }
@@ -93,12 +120,22 @@ pub fn replace(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
 
 /// Writes a file that must not exist yet.
 pub fn create(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
-    write(OpenOptions::new().write(true).create_new(true), path, content, mode)?;
+    write(
+        OpenOptions::new().write(true).create_new(true),
+        path,
+        content,
+        mode,
+    )?;
     sync_directory(path)
 }
 
 fn write_new(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
-    write(OpenOptions::new().write(true).create(true).truncate(true), path, content, mode)
+    write(
+        OpenOptions::new().write(true).create(true).truncate(true),
+        path,
+        content,
+        mode,
+    )
 }
 
 fn write(options: &mut OpenOptions, path: &Path, content: &[u8], mode: u32) -> io::Result<()> {

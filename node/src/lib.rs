@@ -1,5 +1,5 @@
-//! One signer node as a library: its configuration, its key sources, the archive exporter, and the wiring that starts and
-//! stops them.
+//! One signer node as a library: its configuration, its key sources, the archive exporter, and the
+//! wiring that starts and stops them.
 
 #[cfg(feature = "postgres")]
 pub mod archive;

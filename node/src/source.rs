@@ -1,4 +1,5 @@
-//! Reads every configured source, for a node and for `consigner keys import`. One that fails does not stop the others.
+//! Reads every configured source, for a node and for `consigner keys import`. One that fails does
+//! not stop the others.
 
 use crate::config::SourceConfig;
 use consigner_keys::source::{
@@ -38,7 +39,11 @@ pub async fn gather(config: &SourceConfig, loose: LoosePermissions) -> Gathered 
 }
 
 /// As [`gather`], but without the files and secrets whose origins are in `skip`.
-pub(crate) async fn gather_except(config: &SourceConfig, loose: LoosePermissions, skip: &HashSet<String>) -> Gathered {
+pub(crate) async fn gather_except(
+    config: &SourceConfig,
+    loose: LoosePermissions,
+    skip: &HashSet<String>,
+) -> Gathered {
     let mut gathered = Gathered::default();
     if let Some(directory) = config.key_config.clone() {
         let source = directory.display().to_string();
@@ -52,14 +57,21 @@ pub(crate) async fn gather_except(config: &SourceConfig, loose: LoosePermissions
     }
 
     let search = LeftoverSearch::new(&gathered.candidates);
-    let keystores = config.keystores.as_ref().map(|source| source.keystores.clone());
+    let keystores = config
+        .keystores
+        .as_ref()
+        .map(|source| source.keystores.clone());
     let key_config = config.key_config.clone();
-    gathered.leftovers =
-        tokio::task::spawn_blocking(move || search.run(keystores, key_config)).await.unwrap_or_default();
+    gathered.leftovers = tokio::task::spawn_blocking(move || search.run(keystores, key_config))
+        .await
+        .unwrap_or_default();
 
-    // Boxed: the futures of the AWS SDK nest so deeply that every caller would reach the compiler's recursion limit.
+    // Boxed: the futures of the AWS SDK nest so deeply that every caller would reach the compiler's
+    // recursion limit.
     Box::pin(remote(config, skip, &mut gathered)).await;
-    gathered.candidates.retain(|candidate| !skip.contains(&candidate.origin));
+    gathered
+        .candidates
+        .retain(|candidate| !skip.contains(&candidate.origin));
     gathered
 }
 
@@ -70,7 +82,11 @@ pub(crate) async fn gather_except(config: &SourceConfig, loose: LoosePermissions
 async fn remote(config: &SourceConfig, skip: &HashSet<String>, gathered: &mut Gathered) {
     #[cfg(feature = "aws")]
     if let Some(source) = &config.aws_secrets {
-        gathered.take("AWS Secrets Manager".to_owned(), Some("aws-bulk-loading"), source.read(skip).await);
+        gathered.take(
+            "AWS Secrets Manager".to_owned(),
+            Some("aws-bulk-loading"),
+            source.read(skip).await,
+        );
     }
     #[cfg(feature = "azure")]
     if let Some(source) = &config.azure_vault {
@@ -89,34 +105,59 @@ async fn remote(config: &SourceConfig, skip: &HashSet<String>, gathered: &mut Ga
     }
 }
 
-/// The sources whose credentials are incomplete in this environment, each with its configuration key. Makes no network
-/// call.
+/// The sources whose credentials are incomplete in this environment, each with its configuration
+/// key. Makes no network call.
 #[must_use]
-#[cfg_attr(not(any(feature = "azure", feature = "gcp")), expect(unused_variables, reason = "no such source"))]
+#[cfg_attr(
+    not(any(feature = "azure", feature = "gcp")),
+    expect(unused_variables, reason = "no such source")
+)]
 pub fn unusable_logins(config: &SourceConfig) -> Vec<(&'static str, String)> {
     let checks: [(_, Option<consigner_base::error::Result<()>>); _] = [
         #[cfg(feature = "azure")]
-        ("keys.source.azure-vault.enabled", config.azure_vault.as_ref().map(|source| source.check())),
+        (
+            "keys.source.azure-vault.enabled",
+            config.azure_vault.as_ref().map(|source| source.check()),
+        ),
         #[cfg(feature = "gcp")]
-        ("keys.source.gcp-secrets.enabled", config.gcp_secrets.as_ref().map(|source| source.check())),
+        (
+            "keys.source.gcp-secrets.enabled",
+            config.gcp_secrets.as_ref().map(|source| source.check()),
+        ),
     ];
     let flaw = |error| format!("{error}; no key of this source is imported");
-    checks.into_iter().filter_map(|(key, check)| Some((key, flaw(check?.err()?)))).collect()
+    checks
+        .into_iter()
+        .filter_map(|(key, check)| Some((key, flaw(check?.err()?))))
+        .collect()
 }
 
 impl Gathered {
     /// The sources that could not be read at all, each with the reason.
     pub fn failures(&self) -> impl Iterator<Item = (&str, &SourceError)> {
-        self.reads.iter().filter_map(|read| Some((read.source.as_str(), read.error.as_ref()?)))
+        self.reads
+            .iter()
+            .filter_map(|read| Some((read.source.as_str(), read.error.as_ref()?)))
     }
 
-    fn take(&mut self, source: String, check_id: Option<&'static str>, read: Result<Vec<Candidate>, SourceError>) {
+    fn take(
+        &mut self,
+        source: String,
+        check_id: Option<&'static str>,
+        read: Result<Vec<Candidate>, SourceError>,
+    ) {
         let (candidates, error) = match read {
             Ok(candidates) => (candidates, None),
             Err(error) => (Vec::new(), Some(error)),
         };
         let loose = candidates.iter().filter_map(refused_as_loose).collect();
-        self.reads.push(SourceRead { source, check_id, offered: candidates.len(), loose, error });
+        self.reads.push(SourceRead {
+            source,
+            check_id,
+            offered: candidates.len(),
+            loose,
+            error,
+        });
         self.candidates.extend(candidates);
     }
 }
@@ -136,5 +177,9 @@ async fn blocking(
     read: impl FnOnce() -> Result<Vec<Candidate>, SourceError> + Send + 'static,
 ) -> Result<Vec<Candidate>, SourceError> {
     let read = tokio::task::spawn_blocking(read).await;
-    read.unwrap_or_else(|error| Err(SourceError::Invalid(format!("reading was interrupted: {error}"))))
+    read.unwrap_or_else(|error| {
+        Err(SourceError::Invalid(format!(
+            "reading was interrupted: {error}"
+        )))
+    })
 }

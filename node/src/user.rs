@@ -1,4 +1,5 @@
-//! The user that a node runs as, and what that user may read and write: root checks a configuration on its behalf.
+//! The user that a node runs as, and what that user may read and write: root checks a configuration
+//! on its behalf.
 
 use crate::config::settings::Settings;
 use consigner_keys::FileUser;
@@ -33,23 +34,40 @@ impl User {
     /// The user of this process.
     #[must_use]
     pub fn this_process() -> Self {
-        Self { reader: FileUser::this_process(), found_by: None }
+        Self {
+            reader: FileUser::this_process(),
+            found_by: None,
+        }
     }
 
     /// Reads `--user`: a name, `UID` or `UID:GID`.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let (user, group) = text.split_once(':').map_or((text, None), |(user, group)| (user, Some(group)));
+        let (user, group) = text
+            .split_once(':')
+            .map_or((text, None), |(user, group)| (user, Some(group)));
         let id = |file: &str, name: &str| {
-            let known = || entries(file).into_iter().find(|entry| entry[0] == name)?[2].parse().ok();
-            let unknown = || format!("{file} has no {name:?}: give a name from there, or a number (id {user})");
+            let known = || {
+                entries(file).into_iter().find(|entry| entry[0] == name)?[2]
+                    .parse()
+                    .ok()
+            };
+            let unknown = || {
+                format!("{file} has no {name:?}: give a name from there, or a number (id {user})")
+            };
             name.parse().ok().or_else(known).ok_or_else(unknown)
         };
         let mut reader = account(id(USERS, user)?);
-        reader.groups.extend(group.map(|group| id(GROUPS, group)).transpose()?);
-        Ok(Self { reader, found_by: Some("named by --user".to_owned()) })
+        reader
+            .groups
+            .extend(group.map(|group| id(GROUPS, group)).transpose()?);
+        Ok(Self {
+            reader,
+            found_by: Some("named by --user".to_owned()),
+        })
     }
 
-    /// For root: the user of the running node, else the owner of the data directory. Everybody else checks for themselves.
+    /// For root: the user of the running node, else the owner of the data directory. Everybody else
+    /// checks for themselves.
     #[must_use]
     pub fn of_node(settings: &Settings) -> Self {
         let own = Self::this_process();
@@ -57,7 +75,13 @@ impl User {
             return own;
         }
         let data_dir = settings.path("node.data-dir");
-        let written = || fs::read_to_string(settings.path("node.pid-file")?).ok()?.trim().parse().ok();
+        let written = || {
+            fs::read_to_string(settings.path("node.pid-file")?)
+                .ok()?
+                .trim()
+                .parse()
+                .ok()
+        };
         let holder = || lock_holder(&data_dir.as_ref()?.join("lock"));
         let owner = || {
             let dir = data_dir.as_ref()?;
@@ -66,9 +90,15 @@ impl User {
             if reader.groups.is_empty() {
                 reader.groups.push(metadata.gid());
             }
-            Some(Self { reader, found_by: Some(format!("the owner of {}", dir.display())) })
+            Some(Self {
+                reader,
+                found_by: Some(format!("the owner of {}", dir.display())),
+            })
         };
-        let found = written().and_then(running).or_else(|| holder().and_then(running)).or_else(owner);
+        let found = written()
+            .and_then(running)
+            .or_else(|| holder().and_then(running))
+            .or_else(owner);
         found.filter(|user| user.reader.uid != 0).unwrap_or(own)
     }
 
@@ -78,15 +108,19 @@ impl User {
         name_in(USERS, self.reader.uid)
     }
 
-    /// Why this user cannot access a file, as the end of "cannot be read ..". `None` for the user of this process,
-    /// which can simply try, and for a file that does not exist.
+    /// Why this user cannot access a file, as the end of "cannot be read ..". `None` for the user
+    /// of this process, which can simply try, and for a file that does not exist.
     #[must_use]
     pub fn obstacle(&self, path: &Path, needed: u32) -> Option<String> {
         let found_by = self.found_by.as_ref().filter(|_| self.reader.uid != 0)?;
         // A link and its target are reached through different directories.
         let written = std::path::absolute(path).ok()?;
         let real = fs::canonicalize(path).ok()?;
-        let above = written.ancestors().skip(1).chain(real.ancestors().skip(1)).map(|dir| (dir, ENTER));
+        let above = written
+            .ancestors()
+            .skip(1)
+            .chain(real.ancestors().skip(1))
+            .map(|dir| (dir, ENTER));
         above.chain([(real.as_path(), needed)]).find_map(|(path, needed)| {
             let metadata = fs::metadata(path).ok()?;
             let mode = metadata.mode() & 0o777;
@@ -113,12 +147,16 @@ const GROUPS: &str = "/etc/group";
 /// The lines of passwd(5) or group(5), each with at least four fields.
 fn entries(file: &str) -> Vec<Vec<String>> {
     let text = fs::read_to_string(file).unwrap_or_default();
-    let lines = text.lines().map(|line| line.split(':').map(str::to_owned).collect::<Vec<_>>());
+    let lines = text
+        .lines()
+        .map(|line| line.split(':').map(str::to_owned).collect::<Vec<_>>());
     lines.filter(|fields| fields.len() >= 4).collect()
 }
 
 fn entry_of(file: &str, id: u32) -> Option<Vec<String>> {
-    entries(file).into_iter().find(|entry| entry[2].parse() == Ok(id))
+    entries(file)
+        .into_iter()
+        .find(|entry| entry[2].parse() == Ok(id))
 }
 
 fn name_in(file: &str, id: u32) -> String {
@@ -127,34 +165,65 @@ fn name_in(file: &str, id: u32) -> String {
 
 /// A user with the groups that a login would give it.
 fn account(uid: u32) -> FileUser {
-    let Some(user) = entry_of(USERS, uid) else { return FileUser { uid, groups: Vec::new() } };
-    let listed = entries(GROUPS).into_iter().filter(|group| group[3].split(',').any(|member| member == user[0]));
+    let Some(user) = entry_of(USERS, uid) else {
+        return FileUser {
+            uid,
+            groups: Vec::new(),
+        };
+    };
+    let listed = entries(GROUPS)
+        .into_iter()
+        .filter(|group| group[3].split(',').any(|member| member == user[0]));
     let groups = std::iter::once(user[3].parse()).chain(listed.map(|group| group[2].parse()));
-    FileUser { uid, groups: groups.flatten().collect() }
+    FileUser {
+        uid,
+        groups: groups.flatten().collect(),
+    }
 }
 
 /// The user of a process, if it is a node.
 fn running(pid: u32) -> Option<User> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    let field = |name: &str| status.lines().find_map(|line| line.strip_prefix(name)).map(str::split_whitespace);
-    field("Name:")?.next().filter(|name| name.starts_with("consigner"))?;
+    let field = |name: &str| {
+        status
+            .lines()
+            .find_map(|line| line.strip_prefix(name))
+            .map(str::split_whitespace)
+    };
+    field("Name:")?
+        .next()
+        .filter(|name| name.starts_with("consigner"))?;
     // The second of each line is the effective id.
-    let groups = field("Gid:")?.nth(1).into_iter().chain(field("Groups:")?).filter_map(|id| id.parse().ok());
-    let reader = FileUser { uid: field("Uid:")?.nth(1)?.parse().ok()?, groups: groups.collect() };
-    Some(User { reader, found_by: Some(format!("who runs process {pid}")) })
+    let groups = field("Gid:")?
+        .nth(1)
+        .into_iter()
+        .chain(field("Groups:")?)
+        .filter_map(|id| id.parse().ok());
+    let reader = FileUser {
+        uid: field("Uid:")?.nth(1)?.parse().ok()?,
+        groups: groups.collect(),
+    };
+    Some(User {
+        reader,
+        found_by: Some(format!("who runs process {pid}")),
+    })
 }
 
-/// The process that holds the lock on a file, from lines like `1: FLOCK ADVISORY WRITE 812 fd:01:1311 0 EOF`.
+/// The process that holds the lock on a file, from lines like
+/// `1: FLOCK ADVISORY WRITE 812 fd:01:1311 0 EOF`.
 fn lock_holder(file: &Path) -> Option<u32> {
     let stat = rustix::fs::stat(file).ok()?;
     let major = rustix::fs::major(stat.st_dev);
     let minor = rustix::fs::minor(stat.st_dev);
     let wanted = format!("{major:02x}:{minor:02x}:{}", stat.st_ino);
-    fs::read_to_string("/proc/locks").ok()?.lines().find_map(|line| {
-        let mut fields = line.split_whitespace().skip(4);
-        let pid = fields.next()?.parse().ok()?;
-        (fields.next()? == wanted).then_some(pid)
-    })
+    fs::read_to_string("/proc/locks")
+        .ok()?
+        .lines()
+        .find_map(|line| {
+            let mut fields = line.split_whitespace().skip(4);
+            let pid = fields.next()?.parse().ok()?;
+            (fields.next()? == wanted).then_some(pid)
+        })
 }
 
 #[cfg(test)]
@@ -164,7 +233,17 @@ mod tests {
     #[test]
     fn users_are_named_or_numbered() {
         assert_eq!(User::parse("root").unwrap().reader.uid, 0);
-        assert_eq!(User::parse("54321:54322").unwrap().reader, FileUser { uid: 54321, groups: vec![54322] });
-        assert!(User::parse("no-such-user").unwrap_err().contains("/etc/passwd has no \"no-such-user\""));
+        assert_eq!(
+            User::parse("54321:54322").unwrap().reader,
+            FileUser {
+                uid: 54321,
+                groups: vec![54322]
+            }
+        );
+        assert!(
+            User::parse("no-such-user")
+                .unwrap_err()
+                .contains("/etc/passwd has no \"no-such-user\"")
+        );
     }
 }

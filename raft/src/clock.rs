@@ -4,8 +4,8 @@ use consigner_safety::clock::Moment;
 use rustix::time::{ClockId, clock_gettime};
 use std::time::Duration;
 
-// There is no default for other systems: whether a clock counts suspend must be looked up for each one. On macOS
-// `CLOCK_MONOTONIC` does, unlike on Linux.
+// There is no default for other systems: whether a clock counts suspend must be looked up for each
+// one. On macOS `CLOCK_MONOTONIC` does, unlike on Linux.
 #[cfg(target_os = "linux")]
 const SINCE_BOOT: ClockId = ClockId::Boottime;
 #[cfg(target_os = "macos")]
@@ -18,7 +18,10 @@ pub struct Instant(pub Moment);
 impl Instant {
     /// Now.
     pub fn now() -> Self {
-        Self(Moment { since_boot: since_boot(), wall: read(ClockId::Realtime) })
+        Self(Moment {
+            since_boot: since_boot(),
+            wall: read(ClockId::Realtime),
+        })
     }
 
     /// Time since this reading; zero if it is in the future.
@@ -33,13 +36,20 @@ impl Instant {
 
     /// An earlier reading.
     pub fn before(self, by: Duration) -> Self {
-        Self(Moment { since_boot: self.0.since_boot.saturating_sub(by), wall: self.0.wall.saturating_sub(by) })
+        Self(Moment {
+            since_boot: self.0.since_boot.saturating_sub(by),
+            wall: self.0.wall.saturating_sub(by),
+        })
     }
 
-    /// This reading as seen by a machine that was rolled back by `by`: only the wall clock has advanced.
+    /// This reading as seen by a machine that was rolled back by `by`: only the wall clock has
+    /// advanced.
     #[cfg(test)]
     pub fn put_back(self, by: Duration) -> Self {
-        Self(Moment { wall: self.0.wall.saturating_sub(by), ..self.0 })
+        Self(Moment {
+            wall: self.0.wall.saturating_sub(by),
+            ..self.0
+        })
     }
 }
 
@@ -52,10 +62,17 @@ thread_local! {
 fn read(clock: ClockId) -> Duration {
     #[cfg(test)]
     if let Some((since_boot, wall)) = SIMULATED.get() {
-        return if clock == ClockId::Realtime { wall } else { since_boot };
+        return if clock == ClockId::Realtime {
+            wall
+        } else {
+            since_boot
+        };
     }
     let now = clock_gettime(clock);
-    Duration::new(u64::try_from(now.tv_sec).unwrap_or(0), u32::try_from(now.tv_nsec).unwrap_or(0))
+    Duration::new(
+        u64::try_from(now.tv_sec).unwrap_or(0),
+        u32::try_from(now.tv_nsec).unwrap_or(0),
+    )
 }
 
 /// The monotonic clock.

@@ -1,4 +1,5 @@
-//! The cluster as the rest of the node sees it, and the one place where permits are minted from verdicts.
+//! The cluster as the rest of the node sees it, and the one place where permits are minted from
+//! verdicts.
 
 use crate::archive::guard::OutboxGuard;
 use crate::consensus::{Consensus, leadership};
@@ -26,7 +27,8 @@ use std::sync::{Arc, OnceLock};
 #[derive(Clone)]
 pub struct Cluster(pub(crate) Arc<Handles>);
 
-/// One handle for each concern. None of them knows [`Cluster`]; work that needs several is a method of it.
+/// One handle for each concern. None of them knows [`Cluster`]; work that needs several is a method
+/// of it.
 pub struct Handles {
     pub(crate) local: LocalNode,
     pub(crate) consensus: Consensus,
@@ -55,16 +57,20 @@ impl Deref for Cluster {
 }
 
 impl Cluster {
-    /// Gets a permit for each request, in order. `peer` is the authenticated client's name; `admit` checks that the
-    /// applied state allows it a signature. The requests, at most [`consigner_rules::SignBatch::KEYS_MAX`], share one
-    /// log entry.
+    /// Gets a permit for each request, in order. `peer` is the authenticated client's name; `admit`
+    /// checks that the applied state allows it a signature. The requests, at most
+    /// [`consigner_rules::SignBatch::KEYS_MAX`], share one log entry.
     ///
-    /// A request that needs consensus is admitted under the policy version that its record carries: a policy change
-    /// ordered before the record makes it stale, and `admit` runs again. Any other request is admitted by a node with a
-    /// live lease, before signing and again afterwards, in [`Cluster::may_release`].
+    /// A request that needs consensus is admitted under the policy version that its record carries:
+    /// a policy change ordered before the record makes it stale, and `admit` runs again. Any other
+    /// request is admitted by a node with a live lease, before signing and again afterwards, in
+    /// [`Cluster::may_release`].
     ///
     /// Of the errors, only `Refused` is permanent.
-    #[expect(clippy::disallowed_methods, reason = "the one place where permits are minted from committed verdicts")]
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the one place where permits are minted from committed verdicts"
+    )]
     pub async fn authorize(
         &self,
         requests: &[SignRequest],
@@ -78,8 +84,17 @@ impl Cluster {
                 .ok_or_else(|| AuthorizeError::unavailable("the verdict does not allow signing")),
             Authorization::Local(unslashable) => Ok(SignPermit::unslashable(unslashable)),
         };
-        let authorizations = self.obtain_authorizations(Asked { requests, peer, routing, admit }).await;
-        authorizations.map(|authorization| authorization.and_then(mint)).collect()
+        let authorizations = self
+            .obtain_authorizations(Asked {
+                requests,
+                peer,
+                routing,
+                admit,
+            })
+            .await;
+        authorizations
+            .map(|authorization| authorization.and_then(mint))
+            .collect()
     }
 
     /// Reads the applied state. Keep `read` short: it holds up `apply`.
@@ -92,10 +107,14 @@ impl Cluster {
     pub fn leadership(&self) -> Leadership {
         let metrics = self.consensus.raft.metrics();
         let now = metrics.borrow();
-        leadership(&now, self.liveness.is_stopping() || self.liveness.elections.is_suspended())
+        leadership(
+            &now,
+            self.liveness.is_stopping() || self.liveness.elections.is_suspended(),
+        )
     }
 
-    /// Like [`Cluster::leadership`], but according to Raft alone, even if this node leads without a quorum.
+    /// Like [`Cluster::leadership`], but according to Raft alone, even if this node leads without a
+    /// quorum.
     pub(crate) fn leadership_in_raft(&self) -> Leadership {
         let metrics = self.consensus.raft.metrics();
         let now = metrics.borrow();

@@ -1,6 +1,7 @@
 //! Brings all nodes to one order of commands, and mints permits from what was committed.
 //!
-//! This crate alone knows openraft. A file either defines a part of [`Cluster`] or adds methods to it, never both.
+//! This crate alone knows openraft. A file either defines a part of [`Cluster`] or adds methods to
+//! it, never both.
 //!
 //! | module | job |
 //! |---|---|
@@ -45,8 +46,8 @@ mod tests;
 mod types;
 
 pub use archive::{
-    AdvanceError, MemberRows, OutboxLevel, OutboxMode, OutboxOptions, OutboxStatus, PeerAnswers, PeerRows,
-    RepairStatus, Retention, SpillLimits,
+    AdvanceError, MemberRows, OutboxLevel, OutboxMode, OutboxOptions, OutboxStatus, PeerAnswers,
+    PeerRows, RepairStatus, Retention, SpillLimits,
 };
 pub use cluster::Cluster;
 pub use disk::guard::{DiskLevel, DiskOptions, DiskStatus};
@@ -56,8 +57,8 @@ pub use keyring::updates::{KeyringUpdate, OnKeys};
 pub use keyring::wait::Settlement;
 pub use keyring::{OnKeyholderCall, OnSettle};
 pub use membership::{
-    AddMember, Change, InitialiseError, MembershipChange, MembershipError, MembershipRefusal, NewJoinToken,
-    join_token_hash,
+    AddMember, Change, InitialiseError, MembershipChange, MembershipError, MembershipRefusal,
+    NewJoinToken, join_token_hash,
 };
 pub use options::ClusterOptions;
 pub use outbox::{Recorded, RecordedError};
@@ -71,9 +72,10 @@ pub use restore::take_backup::BackupError;
 pub use same_network::{WrongNetwork, check_noted_network};
 pub use status::activity;
 pub use status::description::{
-    CertificateEnd, DataKeyHealth, Describe, Description, DiskUse, JoinTokenHash, SealerHealth, Sealing, TimeStatus,
+    CertificateEnd, DataKeyHealth, Describe, Description, DiskUse, JoinTokenHash, SealerHealth,
+    Sealing, TimeStatus,
 };
 pub use types::{
-    Election, Leadership, Logged, Member, NodeStatus, OnAuditSearch, OnFatal, OnPolicy, Role, TimeSettings, Timing,
-    Unavailable,
+    Election, Leadership, Logged, Member, NodeStatus, OnAuditSearch, OnFatal, OnPolicy, Role,
+    TimeSettings, Timing, Unavailable,
 };

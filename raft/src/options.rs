@@ -19,7 +19,8 @@ pub struct ClusterOptions {
     pub node_id: u64,
     /// The cluster this node belongs to.
     pub cluster_id: ClusterId,
-    /// The network that it signs for. With `None` it neither reports nor compares one, like earlier versions.
+    /// The network that it signs for. With `None` it neither reports nor compares one, like earlier
+    /// versions.
     pub network: Option<NetworkSpec>,
     /// The version of this program, as the status shows it.
     pub version: &'static str,
@@ -39,28 +40,32 @@ pub struct ClusterOptions {
     pub outbox: OutboxOptions,
     /// Called synchronously with key changes, before their index is reported as applied.
     pub on_keys: OnKeys,
-    /// Resolves when this node's keyring holds what its applied state asks for and every signing call of removed keys
-    /// has ended. Called as often as somebody waits; dropped unfinished when that wait ends.
+    /// Resolves when this node's keyring holds what its applied state asks for and every signing
+    /// call of removed keys has ended. Called as often as somebody waits; dropped unfinished when
+    /// that wait ends.
     pub on_settle: OnSettle,
     /// Answers [`crate::Cluster::ask_keyholder`], if this node has a keyholder.
     pub on_keyholder_call: Option<OnKeyholderCall>,
-    /// Called with the policy and the tokens at startup, and after each change before its index is reported as applied.
-    /// Runs under the state lock: it must be short and must not take the lock again.
+    /// Called with the policy and the tokens at startup, and after each change before its index is
+    /// reported as applied. Runs under the state lock: it must be short and must not take the lock
+    /// again.
     pub on_policy: OnPolicy,
     /// Describes the surrounding process. Called for every status, so it must be quick.
     pub describe: Describe,
-    /// The SHA-256 of the join token that this node has now ([`crate::join_token_hash`]), if it has one. Asked when a
-    /// leader asks who this node is; it may read a file.
+    /// The SHA-256 of the join token that this node has now ([`crate::join_token_hash`]), if it has
+    /// one. Asked when a leader asks who this node is; it may read a file.
     pub join_token: JoinTokenHash,
-    /// The newest rules version to which this node lets the cluster upgrade; [`consigner_rules::RULES_VERSION`] unless
-    /// an operator holds it back.
+    /// The newest rules version to which this node lets the cluster upgrade;
+    /// [`consigner_rules::RULES_VERSION`] unless an operator holds it back.
     pub rules_max: u32,
-    /// The operator declares the local state correct up to this log index, although a proposer's digest differs.
+    /// The operator declares the local state correct up to this log index, although a proposer's
+    /// digest differs.
     pub accept_digest: Option<u64>,
     /// The settings of the ceiling and the gap rule.
     pub time: TimeSettings,
     /// Maps a time to a floor; see [`FloorAt`].
     pub floor_at: FloorAt,
-    /// Called when the node must stop. It should end the process; nothing is acknowledged afterwards in any case.
+    /// Called when the node must stop. It should end the process; nothing is acknowledged
+    /// afterwards in any case.
     pub on_fatal: OnFatal,
 }

@@ -40,20 +40,24 @@ pub enum RecordedError {
 }
 
 impl Cluster {
-    /// Up to `max` entries after log index `after`, in log order; empty only if there are no more. Skips entries that
-    /// changed nothing, and holes: see [`Cluster::recorded_range`]. Blocking.
+    /// Up to `max` entries after log index `after`, in log order; empty only if there are no more.
+    /// Skips entries that changed nothing, and holes: see [`Cluster::recorded_range`]. Blocking.
     pub fn recorded_after(&self, after: u64, max: usize) -> Result<Vec<Recorded>, RecordedError> {
         let rows = self.outbox()?.read_after(after, max)?;
-        rows.into_iter().map(|(index, row)| decoded(index, &row)).collect()
+        rows.into_iter()
+            .map(|(index, row)| decoded(index, &row))
+            .collect()
     }
 
-    /// The log index after which this node has every recorded change; `u64::MAX` if unknown. It is 0 until rows are
-    /// purged or a snapshot replaces entries, unless members supplied those rows again. Blocking.
+    /// The log index after which this node has every recorded change; `u64::MAX` if unknown. It is
+    /// 0 until rows are purged or a snapshot replaces entries, unless members supplied those rows
+    /// again. Blocking.
     pub fn recorded_since(&self) -> Result<u64, RecordedError> {
         Ok(self.outbox()?.since()?)
     }
 
-    /// The first range `(since, upto]` after log index `after` in which no row is missing here. Blocking.
+    /// The first range `(since, upto]` after log index `after` in which no row is missing here.
+    /// Blocking.
     pub fn recorded_range(&self, after: u64) -> Result<Option<(u64, u64)>, RecordedError> {
         Ok(self.outbox()?.covered_after(after)?)
     }
@@ -66,7 +70,11 @@ impl Cluster {
     /// Index of the last entry whose changes can be read from the outbox.
     #[must_use]
     pub fn applied_index(&self) -> u64 {
-        self.consensus.applied.watch_index().borrow().map_or(0, |position| position.index)
+        self.consensus
+            .applied
+            .watch_index()
+            .borrow()
+            .map_or(0, |position| position.index)
     }
 
     /// The outbox, until the node stops.
@@ -75,8 +83,8 @@ impl Cluster {
         outbox.ok_or_else(|| Unavailable::because("the node is stopping"))
     }
 
-    /// Rows waiting in the store and in segments, as the keeper last counted them. Cached because the outbox may block
-    /// on a hung disk, and statuses are built on async threads.
+    /// Rows waiting in the store and in segments, as the keeper last counted them. Cached because
+    /// the outbox may block on a hung disk, and statuses are built on async threads.
     pub(crate) fn outbox_rows(&self) -> u64 {
         self.outbox.status().rows
     }
@@ -89,13 +97,21 @@ impl Cluster {
 
     /// Reads from the open storage; `None` once it is closed.
     pub(crate) fn recovered<T>(&self, read: impl FnOnce(&Recovered) -> T) -> Option<T> {
-        let recovered = self.recovered.lock().unwrap_or_else(PoisonError::into_inner);
+        let recovered = self
+            .recovered
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         recovered.as_ref().map(read)
     }
 }
 
 /// Decodes a stored outbox row.
 pub(crate) fn decoded(index: u64, row: &[u8]) -> Result<Recorded, RecordedError> {
-    let (proposed_at_ms, changes) = codec::decode(row).map_err(|source| RecordedError::Row { index, source })?;
-    Ok(Recorded { index, proposed_at_ms, changes })
+    let (proposed_at_ms, changes) =
+        codec::decode(row).map_err(|source| RecordedError::Row { index, source })?;
+    Ok(Recorded {
+        index,
+        proposed_at_ms,
+        changes,
+    })
 }

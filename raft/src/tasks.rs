@@ -13,7 +13,10 @@ pub struct Tasks {
 
 impl Tasks {
     pub fn new(on_fatal: OnFatal) -> Self {
-        Self { on_fatal, cancellation: CancellationToken::new() }
+        Self {
+            on_fatal,
+            cancellation: CancellationToken::new(),
+        }
     }
 
     /// Runs `task` under [`supervise`] until [`Tasks::cancel`].
@@ -35,7 +38,11 @@ impl Tasks {
 }
 
 /// Runs a task without which the node must not live on: a panic in it stops the node.
-pub fn supervise(name: &'static str, on_fatal: &OnFatal, task: impl Future<Output = ()> + Send + 'static) {
+pub fn supervise(
+    name: &'static str,
+    on_fatal: &OnFatal,
+    task: impl Future<Output = ()> + Send + 'static,
+) {
     let on_fatal = OnFatal::clone(on_fatal);
     tokio::spawn(async move {
         if let Err(ended) = tokio::spawn(task).await

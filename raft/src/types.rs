@@ -11,30 +11,35 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Answers a search of this node's audit log. Question and answer are opaque to this crate.
-pub type OnAuditSearch = Box<dyn Fn(Vec<u8>) -> BoxFuture<'static, Result<Vec<u8>, String>> + Send + Sync>;
+pub type OnAuditSearch =
+    Box<dyn Fn(Vec<u8>) -> BoxFuture<'static, Result<Vec<u8>, String>> + Send + Sync>;
 
-/// A member of the cluster as it advertises itself to the others; part of the replicated membership.
+/// A member of the cluster as it advertises itself to the others; part of the replicated
+/// membership.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
     /// Name in the node's certificate (common name).
     pub name: String,
     /// Where the other nodes reach it, `host:port`.
     pub peer_addr: String,
-    /// Where clients reach it, `https://host:port`, without a trailing slash; empty if it must not be redirected to.
+    /// Where clients reach it, `https://host:port`, without a trailing slash; empty if it must not
+    /// be redirected to.
     pub api_url: String,
-    /// The admitted incarnation of its disk, 32 hexadecimal digits; empty in older memberships. Omitted from the
-    /// encoding when empty, so that old entries keep their bytes.
+    /// The admitted incarnation of its disk, 32 hexadecimal digits; empty in older memberships.
+    /// Omitted from the encoding when empty, so that old entries keep their bytes.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub incarnation: String,
 }
 
-/// Followers redirect clients only within half a lease of a renewal, so one renewal may be lost without a pause.
+/// Followers redirect clients only within half a lease of a renewal, so one renewal may be lost
+/// without a pause.
 pub(crate) const RENEWALS_PER_LEASE: u32 = 5;
 
 /// Raft timers and what follows from them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Timing {
-    /// Heartbeat interval of the leader while the cluster is not [stable](crate::Cluster::is_stable).
+    /// Heartbeat interval of the leader while the cluster is not
+    /// [stable](crate::Cluster::is_stable).
     pub heartbeat: Duration,
     /// Lower bound of the election timeout; for [`Election::Builtin`].
     pub election_min: Duration,
@@ -42,7 +47,8 @@ pub struct Timing {
     pub election_max: Duration,
     /// How long a node may release signatures after it last heard of a leader with a quorum.
     pub lease: Duration,
-    /// How long a request waits for a leader before it is answered "unavailable" (Nimbus gives up at 3 s).
+    /// How long a request waits for a leader before it is answered "unavailable" (Nimbus gives up
+    /// at 3 s).
     pub leader_wait: Duration,
     /// Deadline of one try to forward an intent.
     pub forward_try: Duration,
@@ -53,7 +59,8 @@ pub struct Timing {
 /// Who decides when a node stands for election.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Election {
-    /// This crate: a silent leader is suspected after [`Timing::lease`], a dead process at once; peers are asked first.
+    /// This crate: a silent leader is suspected after [`Timing::lease`], a dead process at once;
+    /// peers are asked first.
     #[default]
     Driver,
     /// openraft's timers, between [`Timing::election_min`] and [`Timing::election_max`].
@@ -67,7 +74,8 @@ impl Timing {
         self.lease / RENEWALS_PER_LEASE
     }
 
-    /// How long after a leader's last append a voter refuses other candidates: openraft's lease, its upper election timeout.
+    /// How long after a leader's last append a voter refuses other candidates: openraft's lease,
+    /// its upper election timeout.
     #[must_use]
     pub fn voter_lease(&self) -> Duration {
         match self.election {
@@ -101,7 +109,8 @@ impl Default for Timing {
     }
 }
 
-/// A node's settings for the ceiling and the gap rule. The leader's become part of the replicated state.
+/// A node's settings for the ceiling and the gap rule. The leader's become part of the replicated
+/// state.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct TimeSettings {
     /// Off in development clusters, and on test networks that opt out.
@@ -195,8 +204,8 @@ pub struct NodeStatus {
     /// The rules version of its applied state.
     #[serde(default)]
     pub rules: u32,
-    /// The newest rules version to which it lets the cluster upgrade: its binary's, unless an operator holds it back. 0
-    /// if the binary does not report one.
+    /// The newest rules version to which it lets the cluster upgrade: its binary's, unless an
+    /// operator holds it back. 0 if the binary does not report one.
     #[serde(default)]
     pub rules_max: u32,
     /// Which start of its data directory this is, counted from 1.
@@ -208,7 +217,8 @@ pub struct NodeStatus {
     /// Rows that wait for the archive.
     #[serde(default)]
     pub outbox_rows: u64,
-    /// Why it acknowledges nothing although it answers: it is not admitted yet, or its disk is full.
+    /// Why it acknowledges nothing although it answers: it is not admitted yet, or its disk is
+    /// full.
     #[serde(default)]
     pub agrees_to_nothing: Option<String>,
     /// The surrounding process's description.
@@ -223,12 +233,14 @@ impl NodeStatus {
     /// Whether leadership may move to this node: it is a voter that would sign.
     #[must_use]
     pub fn may_lead(&self) -> bool {
-        let would_sign = self.ready && self.agrees_to_nothing.is_none() && self.description.not_ready.is_none();
+        let would_sign =
+            self.ready && self.agrees_to_nothing.is_none() && self.description.not_ready.is_none();
         would_sign && self.voters.contains(&self.id)
     }
 }
 
-/// An answer of the replicated state, and the log index of the entry that it answers: for records, never for a decision.
+/// An answer of the replicated state, and the log index of the entry that it answers: for records,
+/// never for a decision.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Logged<T> {
     /// Log index.
@@ -253,6 +265,8 @@ pub struct Unavailable {
 
 impl Unavailable {
     pub(crate) fn because(reason: impl Into<String>) -> Self {
-        Self { reason: reason.into() }
+        Self {
+            reason: reason.into(),
+        }
     }
 }

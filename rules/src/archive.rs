@@ -1,8 +1,9 @@
 //! Archive rows and the hash chain over them.
 //!
-//! An [`ArchiveRow`] is identified by its log index and its position in the entry. The chain in the cursor
-//! ([`ArchiveCursor`]) proves that no row is missing, altered, duplicated or out of order. The hashed bytes are part of
-//! format 1 and must never change, or old archives could no longer be verified.
+//! An [`ArchiveRow`] is identified by its log index and its position in the entry. The chain in the
+//! cursor ([`ArchiveCursor`]) proves that no row is missing, altered, duplicated or out of order.
+//! The hashed bytes are part of format 1 and must never change, or old archives could no longer be
+//! verified.
 
 use crate::codec;
 pub use crate::command::ArchiveCursor;
@@ -34,15 +35,30 @@ pub struct ArchiveRow {
 }
 
 /// The rows of one entry, in the order in which its changes happened.
-pub fn archive_rows(index: u64, proposed_at_ms: u64, changes: Vec<Change>) -> impl Iterator<Item = ArchiveRow> {
-    (0_u32..).zip(changes).map(move |(ordinal, change)| ArchiveRow { index, ordinal, proposed_at_ms, change })
+pub fn archive_rows(
+    index: u64,
+    proposed_at_ms: u64,
+    changes: Vec<Change>,
+) -> impl Iterator<Item = ArchiveRow> {
+    (0_u32..)
+        .zip(changes)
+        .map(move |(ordinal, change)| ArchiveRow {
+            index,
+            ordinal,
+            proposed_at_ms,
+            change,
+        })
 }
 
 impl ArchiveCursor {
     /// The cursor of an empty archive.
     #[must_use]
     pub fn begin(cluster_id: &ClusterId) -> Self {
-        Self { index: 0, rows: 0, chain: Root(Sha256::digest([BEGIN, cluster_id.as_bytes()].concat()).into()) }
+        Self {
+            index: 0,
+            rows: 0,
+            chain: Root(Sha256::digest([BEGIN, cluster_id.as_bytes()].concat()).into()),
+        }
     }
 
     /// Advances over one row. Rows must come in order of log index, then ordinal.
@@ -61,13 +77,14 @@ impl ArchiveCursor {
         self.pass(row.index);
     }
 
-    /// Advances over entries without changes, up to and including `index`. Never moves the cursor back.
+    /// Advances over entries without changes, up to and including `index`. Never moves the cursor
+    /// back.
     pub fn pass(&mut self, index: u64) {
         self.index = self.index.max(index);
     }
 
-    /// Records a permanent gap in the chain for entries whose rows are lost, up to and including `upto`. Does nothing
-    /// if the cursor is already there.
+    /// Records a permanent gap in the chain for entries whose rows are lost, up to and including
+    /// `upto`. Does nothing if the cursor is already there.
     pub fn skip(&mut self, upto: u64) {
         if upto <= self.index {
             return;

@@ -1,4 +1,5 @@
-//! An entry of the audit log, as `api` produces it and `storage` writes it. The order of its fields is part of format 1.
+//! An entry of the audit log, as `api` produces it and `storage` writes it. The order of its fields
+//! is part of format 1.
 
 use crate::primitives::{Epoch, PublicKey, Slot};
 use serde::Serialize;

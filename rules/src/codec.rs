@@ -1,5 +1,6 @@
-//! Encoding of commands and records in the Raft log, on the wire and in the state store: one version byte, then
-//! MessagePack. Storage and the peer channel add their own checksums and framing.
+//! Encoding of commands and records in the Raft log, on the wire and in the state store: one
+//! version byte, then MessagePack. Storage and the peer channel add their own checksums and
+//! framing.
 //!
 //! | format version | written by | read by |
 //! |---|---|---|
@@ -12,8 +13,8 @@ pub const FORMAT_VERSION: u8 = 1;
 
 /// Maximum size of an encoded command or batch, in bytes.
 ///
-/// openraft 0.9 times out an append after one heartbeat interval and retries forever, so an entry must transfer quickly
-/// on any reasonable link.
+/// openraft 0.9 times out an append after one heartbeat interval and retries forever, so an entry
+/// must transfer quickly on any reasonable link.
 pub const COMMAND_BYTES_MAX: usize = 256 * 1024;
 
 /// Why bytes could not be decoded.
@@ -23,7 +24,9 @@ pub enum DecodeError {
     #[error("empty record")]
     Empty,
     /// The format version is not the one this binary reads.
-    #[error("record format {found} is not readable by this binary (it reads format {FORMAT_VERSION})")]
+    #[error(
+        "record format {found} is not readable by this binary (it reads format {FORMAT_VERSION})"
+    )]
     Version {
         /// The version byte found.
         found: u8,
@@ -64,21 +67,29 @@ impl DecodeError {
 /// Encodes a value: version byte, then MessagePack.
 ///
 /// # Panics
-/// On a sequence of unknown length, which MessagePack cannot express. No type of this crate has one.
+/// On a sequence of unknown length, which MessagePack cannot express. No type of this crate has
+/// one.
 #[must_use]
-#[expect(clippy::expect_used, reason = "writing plain data to memory cannot fail")]
+#[expect(
+    clippy::expect_used,
+    reason = "writing plain data to memory cannot fail"
+)]
 pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
     let mut bytes = vec![FORMAT_VERSION];
     rmp_serde::encode::write(&mut bytes, value).expect("plain data encodes");
     bytes
 }
 
-/// Like [`encode`], but with field names. Readers skip unknown fields, so fields can be added later.
+/// Like [`encode`], but with field names. Readers skip unknown fields, so fields can be added
+/// later.
 ///
 /// # Panics
 /// As [`encode`].
 #[must_use]
-#[expect(clippy::expect_used, reason = "writing plain data to memory cannot fail")]
+#[expect(
+    clippy::expect_used,
+    reason = "writing plain data to memory cannot fail"
+)]
 pub fn encode_named<T: Serialize>(value: &T) -> Vec<u8> {
     let mut bytes = vec![FORMAT_VERSION];
     rmp_serde::encode::write_named(&mut bytes, value).expect("plain data encodes");
@@ -104,7 +115,9 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
-    use crate::command::{Command, CommandBatch, HistoryImport, ImportedAttestation, ImportedBlock};
+    use crate::command::{
+        Command, CommandBatch, HistoryImport, ImportedAttestation, ImportedBlock,
+    };
     use crate::primitives::{PublicKey, Root};
     use crate::slashing::{AttestationMark, BlockMark, History, NewestAttestation};
 
@@ -113,10 +126,22 @@ mod tests {
         let bytes = encode(&7_u64);
         assert_eq!(decode::<u64>(&bytes).unwrap(), 7);
         assert!(matches!(decode::<u64>(&[]), Err(DecodeError::Empty)));
-        assert!(matches!(decode::<u64>(&[2, 7]), Err(DecodeError::Version { found: 2 })));
-        assert!(matches!(decode::<u64>(&[0, 7]), Err(DecodeError::Version { found: 0 })));
-        assert!(matches!(decode::<u64>(&bytes[..1]), Err(DecodeError::Malformed(_))));
-        assert!(matches!(decode::<u64>(&[1, 7, 7, 7]), Err(DecodeError::Trailing(2))));
+        assert!(matches!(
+            decode::<u64>(&[2, 7]),
+            Err(DecodeError::Version { found: 2 })
+        ));
+        assert!(matches!(
+            decode::<u64>(&[0, 7]),
+            Err(DecodeError::Version { found: 0 })
+        ));
+        assert!(matches!(
+            decode::<u64>(&bytes[..1]),
+            Err(DecodeError::Malformed(_))
+        ));
+        assert!(matches!(
+            decode::<u64>(&[1, 7, 7, 7]),
+            Err(DecodeError::Trailing(2))
+        ));
     }
 
     #[test]
@@ -134,28 +159,49 @@ mod tests {
         assert!(decode::<CommandBatch>(&deep).is_err());
     }
 
-    /// Format 1 is stored on disk: these bytes must stay readable as long as the table above lists it.
+    /// Format 1 is stored on disk: these bytes must stay readable as long as the table above lists
+    /// it.
     #[test]
     fn format_1_is_pinned() {
         let history = History {
-            block: Some(BlockMark { max_slot: 7, signed_root: None }),
+            block: Some(BlockMark {
+                max_slot: 7,
+                signed_root: None,
+            }),
             attestation: Some(AttestationMark {
                 max_source: 3,
                 max_target: 300,
-                newest: Some(NewestAttestation { source: 3, root: Root([0xaa; 32]) }),
+                newest: Some(NewestAttestation {
+                    source: 3,
+                    root: Root([0xaa; 32]),
+                }),
             }),
         };
         let expected = format!("01929207c09303cd012c9203c420{}", "aa".repeat(32));
         assert_eq!(hex::encode(encode(&history)), expected);
-        assert_eq!(decode::<History>(&hex::decode(expected).unwrap()).unwrap(), history);
+        assert_eq!(
+            decode::<History>(&hex::decode(expected).unwrap()).unwrap(),
+            history
+        );
 
         let import = HistoryImport {
             public_key: PublicKey([1; 48]),
-            block: Some(ImportedBlock { slot: 9, signing_root: Some(Root([0xbb; 32])) }),
-            attestation: Some(ImportedAttestation { max_source_epoch: 1, max_target_epoch: 2, at_max_target: None }),
+            block: Some(ImportedBlock {
+                slot: 9,
+                signing_root: Some(Root([0xbb; 32])),
+            }),
+            attestation: Some(ImportedAttestation {
+                max_source_epoch: 1,
+                max_target_epoch: 2,
+                at_max_target: None,
+            }),
         };
         let commands = vec![Command::ImportHistory(import), Command::RenewPolicy];
-        let batch = CommandBatch { proposed_at_ms: 1, checkpoint: None, commands };
+        let batch = CommandBatch {
+            proposed_at_ms: 1,
+            checkpoint: None,
+            commands,
+        };
         let name = hex::encode("ImportHistory");
         let key = "01".repeat(48);
         let root = "bb".repeat(32);

@@ -1,7 +1,8 @@
-//! The rules of Consigner: what a request means, whether it may be signed, and how the replicated state changes.
+//! The rules of Consigner: what a request means, whether it may be signed, and how the replicated
+//! state changes.
 //!
-//! The crate is deterministic: no I/O, clocks, randomness, logging, async or unordered maps. Two nodes that apply the
-//! same commands in the same order hold the same bytes.
+//! The crate is deterministic: no I/O, clocks, randomness, logging, async or unordered maps. Two
+//! nodes that apply the same commands in the same order hold the same bytes.
 
 pub mod archive;
 pub mod audit;
@@ -19,9 +20,13 @@ pub mod yaml;
 
 pub use archive::{ArchiveCursor, ArchiveRow, archive_rows};
 pub use audit::AuditEntry;
-pub use command::{Change, Command, CommandBatch, HistoryImport, Outcome, SealedKey, SignIntent, Verdict};
+pub use command::{
+    Change, Command, CommandBatch, HistoryImport, Outcome, SealedKey, SignIntent, Verdict,
+};
 pub use consigner_safety::{primitives, slashing, timeline};
-pub use message::{Moment, ParseError, Particulars, SignBatch, SignRequest, Signable, SignedObject, SigningType};
+pub use message::{
+    Moment, ParseError, Particulars, SignBatch, SignRequest, Signable, SignedObject, SigningType,
+};
 pub use network::Network;
 pub use permit::{SignPermit, Unslashable};
 pub use policy::{Policy, TokenRecord};

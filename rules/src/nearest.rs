@@ -13,7 +13,12 @@ pub fn nearest<'a>(word: &str, known: impl Iterator<Item = &'a str>) -> Option<&
     let limit = (word.chars().count() / 3).max(2);
     known
         .take(CANDIDATES_MAX)
-        .map(|candidate| (strsim::levenshtein(&word, &candidate.to_lowercase()), candidate))
+        .map(|candidate| {
+            (
+                strsim::levenshtein(&word, &candidate.to_lowercase()),
+                candidate,
+            )
+        })
         .min()
         .filter(|(far, _)| *far <= limit)
         .map(|(_, candidate)| candidate)
@@ -38,7 +43,10 @@ mod tests {
         ] {
             assert_eq!(nearest(word, known()), meant, "{word}");
         }
-        assert_eq!(nearest("abc", ["abd", "abc", "abe"].into_iter()), Some("abc"));
+        assert_eq!(
+            nearest("abc", ["abd", "abc", "abe"].into_iter()),
+            Some("abc")
+        );
         assert_eq!(nearest("kitten", ["sitting"].into_iter()), None);
         assert_eq!(nearest("sittin", ["sitting"].into_iter()), Some("sitting"));
     }

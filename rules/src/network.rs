@@ -1,4 +1,5 @@
-//! Fork schedule, preset and genesis of a [`Network`], built in or read from a consensus specification config file.
+//! Fork schedule, preset and genesis of a [`Network`], built in or read from a consensus
+//! specification config file.
 //!
 //! An unknown genesis validators root or genesis time is `None`, never guessed.
 
@@ -53,15 +54,20 @@ impl Network {
     /// A genesis validators root for messages, with the name of its network if that is built in.
     #[must_use]
     pub fn describe_root(root: &Root) -> String {
-        Self::by_root(root).map_or_else(|| root.to_string(), |network| format!("{root} ({})", network.name()))
+        Self::by_root(root).map_or_else(
+            || root.to_string(),
+            |network| format!("{root} ({})", network.name()),
+        )
     }
 
-    /// Reads a configuration file in the format of the consensus specification (`configs/mainnet.yaml`), or a beacon
-    /// node's response to `/eth/v1/config/spec`. Unknown keys are ignored and omitted forks are unscheduled.
-    /// `PRESET_BASE` selects the preset (mainnet, minimal, gnosis), and preset values in the file override it. The name
-    /// is `CONFIG_NAME`, else `name`. A file that schedules an unknown fork or another slot length is refused.
+    /// Reads a configuration file in the format of the consensus specification
+    /// (`configs/mainnet.yaml`), or a beacon node's response to `/eth/v1/config/spec`. Unknown keys
+    /// are ignored and omitted forks are unscheduled. `PRESET_BASE` selects the preset (mainnet,
+    /// minimal, gnosis), and preset values in the file override it. The name is `CONFIG_NAME`, else
+    /// `name`. A file that schedules an unknown fork or another slot length is refused.
     ///
-    /// The genesis validators root is not part of the format: see [`Self::with_genesis_validators_root`].
+    /// The genesis validators root is not part of the format: see
+    /// [`Self::with_genesis_validators_root`].
     pub fn from_yaml(text: &str, name: &str) -> Result<Self, NetworkError> {
         config::read(text, name)
     }
@@ -122,19 +128,22 @@ impl Network {
         slot / self.preset.slots_per_epoch
     }
 
-    /// The slot at a time in milliseconds since the Unix epoch; 0 before genesis, `None` without a genesis time.
+    /// The slot at a time in milliseconds since the Unix epoch; 0 before genesis, `None` without a
+    /// genesis time.
     #[must_use]
     pub fn slot_at_time(&self, unix_ms: u64) -> Option<Slot> {
         Some(self.clock()?.slot_at(unix_ms))
     }
 
-    /// The epoch at a time in milliseconds since the Unix epoch; 0 before genesis, `None` without a genesis time.
+    /// The epoch at a time in milliseconds since the Unix epoch; 0 before genesis, `None` without a
+    /// genesis time.
     #[must_use]
     pub fn epoch_at_time(&self, unix_ms: u64) -> Option<Epoch> {
         Some(self.clock()?.epoch_at(unix_ms))
     }
 
-    /// When an epoch begins, in milliseconds since the Unix epoch; at most `u64::MAX`, `None` without a genesis time.
+    /// When an epoch begins, in milliseconds since the Unix epoch; at most `u64::MAX`, `None`
+    /// without a genesis time.
     #[must_use]
     pub fn epoch_start_ms(&self, epoch: Epoch) -> Option<u64> {
         Some(self.clock()?.epoch_start_ms(epoch))
@@ -143,19 +152,26 @@ impl Network {
     /// The chain's clock; `None` without a genesis time.
     #[must_use]
     pub fn clock(&self) -> Option<SlotClock> {
-        SlotClock::new(self.genesis_time?, self.slot_duration_ms, self.slots_per_epoch())
+        SlotClock::new(
+            self.genesis_time?,
+            self.slot_duration_ms,
+            self.slots_per_epoch(),
+        )
     }
 
     /// Length of an epoch in milliseconds.
     #[must_use]
     pub const fn epoch_duration_ms(&self) -> u64 {
-        self.slot_duration_ms().saturating_mul(self.slots_per_epoch())
+        self.slot_duration_ms()
+            .saturating_mul(self.slots_per_epoch())
     }
 
     /// The fork version of genesis.
     #[must_use]
     pub fn genesis_fork_version(&self) -> Version {
-        self.forks[Fork::Phase0 as usize].version.unwrap_or_default()
+        self.forks[Fork::Phase0 as usize]
+            .version
+            .unwrap_or_default()
     }
 
     /// The fork's version, if this network has one.
@@ -180,7 +196,12 @@ impl Network {
     #[must_use]
     pub fn fork_at_epoch(&self, epoch: Epoch) -> Fork {
         let active = |fork: &&Fork| self.is_scheduled(**fork) && self.fork_epoch(**fork) <= epoch;
-        Fork::ALL.iter().rev().find(active).copied().unwrap_or(Fork::Phase0)
+        Fork::ALL
+            .iter()
+            .rev()
+            .find(active)
+            .copied()
+            .unwrap_or(Fork::Phase0)
     }
 
     /// The fork that is active at a slot.
@@ -189,9 +210,13 @@ impl Network {
         self.fork_at_epoch(self.epoch_at_slot(slot))
     }
 
-    /// The fork with this version; the first one if a network file gives several forks the same version.
+    /// The fork with this version; the first one if a network file gives several forks the same
+    /// version.
     #[must_use]
     pub fn fork_of_version(&self, version: Version) -> Option<Fork> {
-        Fork::ALL.iter().copied().find(|fork| self.fork_version(*fork) == Some(version))
+        Fork::ALL
+            .iter()
+            .copied()
+            .find(|fork| self.fork_version(*fork) == Some(version))
     }
 }

@@ -1,7 +1,8 @@
-//! Proof that a signature may be made. The keyring signs only a [`SignPermit`], which cannot be cloned.
+//! Proof that a signature may be made. The keyring signs only a [`SignPermit`], which cannot be
+//! cloned.
 //!
-//! A permit comes from a committed verdict or an unslashable request. There is no way to build one from a local request
-//! for a block, an attestation or an exit.
+//! A permit comes from a committed verdict or an unslashable request. There is no way to build one
+//! from a local request for a block, an attestation or an exit.
 
 use crate::message::Signable;
 pub use crate::message::{Unslashable, UnslashableType};
@@ -22,13 +23,18 @@ pub struct SignPermit {
 impl SignPermit {
     /// Mints a permit from a committed verdict, if its ruling allows signing.
     ///
-    /// `clippy.toml` forbids this call outside `raft/src/cluster.rs`, which passes the verdict that `apply` returned
-    /// for the committed record, never the local request.
+    /// `clippy.toml` forbids this call outside `raft/src/cluster.rs`, which passes the verdict that
+    /// `apply` returned for the committed record, never the local request.
     #[must_use]
     pub fn from_verdict(verdict: &Verdict) -> Option<Self> {
         match verdict.ruling {
-            Ruling::Safe | Ruling::Repeat => Some(Self::new(verdict.public_key, verdict.signing_root, true)),
-            Ruling::Refused(_) | Ruling::Stale { .. } | Ruling::UnknownKey | Ruling::AwaitingFloor => None,
+            Ruling::Safe | Ruling::Repeat => {
+                Some(Self::new(verdict.public_key, verdict.signing_root, true))
+            }
+            Ruling::Refused(_)
+            | Ruling::Stale { .. }
+            | Ruling::UnknownKey
+            | Ruling::AwaitingFloor => None,
         }
     }
 
@@ -37,8 +43,8 @@ impl SignPermit {
         Self::new(request.public_key, request.signing_root, false)
     }
 
-    /// Mints a permit in the keyholder, which goes by its own `history` of the key, and records the message there.
-    /// `clippy.toml` forbids this call elsewhere.
+    /// Mints a permit in the keyholder, which goes by its own `history` of the key, and records the
+    /// message there. `clippy.toml` forbids this call elsewhere.
     pub fn from_watermarks(
         public_key: PublicKey,
         signable: &Signable,
@@ -53,10 +59,17 @@ impl SignPermit {
     }
 
     const fn new(public_key: PublicKey, signing_root: Root, is_agreed: bool) -> Self {
-        Self { public_key, signing_root, is_agreed, signable: None, log_index: None }
+        Self {
+            public_key,
+            signing_root,
+            is_agreed,
+            signable: None,
+            log_index: None,
+        }
     }
 
-    /// Attaches what the signing root is made of. A keyholder signs nothing without it, and checks it.
+    /// Attaches what the signing root is made of. A keyholder signs nothing without it, and checks
+    /// it.
     pub const fn made_of(mut self, signable: Signable) -> Self {
         self.signable = Some(signable);
         self

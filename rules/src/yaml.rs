@@ -1,8 +1,11 @@
 //! YAML as a tree with source positions, for policies and configurations.
 //!
-//! Scalars stay text, so that a long id is never taken for a number. Anchors, aliases, tags, duplicate keys and further
-//! documents are refused.
-#![expect(clippy::wildcard_enum_match_arm, reason = "every event of YAML that is not named is refused")]
+//! Scalars stay text, so that a long id is never taken for a number. Anchors, aliases, tags,
+//! duplicate keys and further documents are refused.
+#![expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "every event of YAML that is not named is refused"
+)]
 
 use crate::text::quoted;
 use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, ScanError, Span, StrInput};
@@ -66,7 +69,11 @@ impl At {
 
     /// An error at this position.
     pub(crate) fn error(self, what: impl Into<String>) -> YamlError {
-        YamlError { line: self.line, column: self.column, what: what.into() }
+        YamlError {
+            line: self.line,
+            column: self.column,
+            what: what.into(),
+        }
     }
 
     /// The line, from 1.
@@ -77,25 +84,37 @@ impl At {
 
     fn of(span: &Span) -> Self {
         // The parser counts lines from 1 and columns from 0; before the first event both are 0.
-        Self { line: span.start.line().max(1), column: span.start.col() + 1 }
+        Self {
+            line: span.start.line().max(1),
+            column: span.start.col() + 1,
+        }
     }
 }
 
 impl Node {
-    /// Reads one document; an empty one is [`Value::Null`]. `depth_max` bounds the recursion over a hostile text.
+    /// Reads one document; an empty one is [`Value::Null`]. `depth_max` bounds the recursion over a
+    /// hostile text.
     pub fn parse(text: &str, depth_max: usize) -> Result<Self, YamlError> {
-        let mut reader = Reader { parser: Parser::new_from_str(text), depth_max };
+        let mut reader = Reader {
+            parser: Parser::new_from_str(text),
+            depth_max,
+        };
         let mut root = None;
         loop {
             let (event, at) = reader.next()?;
             match event {
                 Event::StreamEnd => break,
                 Event::StreamStart | Event::DocumentStart(..) | Event::DocumentEnd => {}
-                _ if root.is_some() => return Err(at.error("a second document starts here; only one is allowed")),
+                _ if root.is_some() => {
+                    return Err(at.error("a second document starts here; only one is allowed"));
+                }
                 event => root = Some(reader.node(event, at, 0)?),
             }
         }
-        Ok(root.unwrap_or(Self { at: At::TOP, value: Value::Null }))
+        Ok(root.unwrap_or(Self {
+            at: At::TOP,
+            value: Value::Null,
+        }))
     }
 }
 
@@ -124,8 +143,12 @@ impl<'t> Reader<'t> {
             Event::Scalar(text, style, 0, None) => scalar(&text, style),
             Event::SequenceStart(_, 0, None) => self.list(depth)?,
             Event::MappingStart(_, 0, None) => self.mapping(depth)?,
-            Event::Alias(..) => return Err(at.error("aliases are not accepted; write the value out")),
-            _ => return Err(at.error("anchors and YAML tags are not accepted; write the value out")),
+            Event::Alias(..) => {
+                return Err(at.error("aliases are not accepted; write the value out"));
+            }
+            _ => {
+                return Err(at.error("anchors and YAML tags are not accepted; write the value out"));
+            }
         };
         Ok(Node { at, value })
     }
@@ -172,6 +195,9 @@ fn scalar(text: &str, style: ScalarStyle) -> Value {
 
 fn scan_error(error: &ScanError) -> YamlError {
     let marker = error.marker();
-    let at = At { line: marker.line().max(1), column: marker.col() + 1 };
+    let at = At {
+        line: marker.line().max(1),
+        column: marker.col() + 1,
+    };
     at.error(format!("not YAML: {}", error.info()))
 }

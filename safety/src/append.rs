@@ -1,7 +1,8 @@
 //! What a follower checks before Raft sees an append or a snapshot.
 //!
-//! Raft assumes that no node forgets what it stored, and compares only the positions of entries. These checks keep a
-//! leader that was rolled back, or that is on another branch of the log, from replacing committed records.
+//! Raft assumes that no node forgets what it stored, and compares only the positions of entries.
+//! These checks keep a leader that was rolled back, or that is on another branch of the log, from
+//! replacing committed records.
 
 use crate::lineage::Lineage;
 use crate::primitives::LogPosition;
@@ -9,7 +10,8 @@ use crate::primitives::LogPosition;
 /// Why a leader must not be followed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Conflict {
-    /// The append names this entry, which is newer than its vote: the sender's log already follows its successor's.
+    /// The append names this entry, which is newer than its vote: the sender's log already follows
+    /// its successor's.
     Deposed(LogPosition),
     /// The leader's log ends before this entry, which it sent under the same vote.
     LostOwnEntry(LogPosition),
@@ -45,52 +47,82 @@ const fn author(position: LogPosition) -> (u64, u64) {
     (position.term, position.node)
 }
 
-/// Whether one log can hold both entries, the first of which is not at a higher index. Authors only rise along a log.
+/// Whether one log can hold both entries, the first of which is not at a higher index. Authors only
+/// rise along a log.
 fn can_lead_to(earlier: LogPosition, later: LogPosition) -> bool {
-    if earlier.index == later.index { earlier == later } else { author(earlier) <= author(later) }
+    if earlier.index == later.index {
+        earlier == later
+    } else {
+        author(earlier) <= author(later)
+    }
 }
 
 impl<C: PartialEq> Append<'_, C> {
-    /// Whether the follower has entries of a later leader. Such an append needs no check, because Raft refuses it.
+    /// Whether the follower has entries of a later leader. Such an append needs no check, because
+    /// Raft refuses it.
     pub fn is_outdated(&self, log: FollowerLog) -> bool {
-        log.last.max(log.committed).is_some_and(|newest| author(newest) > self.leader)
+        log.last
+            .max(log.committed)
+            .is_some_and(|newest| author(newest) > self.leader)
     }
 
     /// The positions at which [`Self::check`] needs the follower's entries, in log order.
     pub fn compared(&self, log: FollowerLog) -> impl Iterator<Item = (LogPosition, Option<&C>)> {
         // Past the committed entries, Raft's own comparison of the previous position is enough.
-        let previous = self.previous.filter(|at| log.commits(*at).is_some_and(|committed| committed != *at));
-        let entries = self.entries.iter().map(|(position, content)| (*position, Some(*content)));
-        previous.map(|position| (position, None)).into_iter().chain(entries)
+        let previous = self
+            .previous
+            .filter(|at| log.commits(*at).is_some_and(|committed| committed != *at));
+        let entries = self
+            .entries
+            .iter()
+            .map(|(position, content)| (*position, Some(*content)));
+        previous
+            .map(|position| (position, None))
+            .into_iter()
+            .chain(entries)
     }
 
-    /// `stored` holds the follower's entries, with `None` for content that it cannot read. An append that
-    /// `is_overtaken` by a later one does not show where the leader's log ends now.
+    /// `stored` holds the follower's entries, with `None` for content that it cannot read. An
+    /// append that `is_overtaken` by a later one does not show where the leader's log ends now.
     pub fn check(
         &self,
         log: FollowerLog,
         stored: &[(LogPosition, Option<C>)],
         is_overtaken: bool,
     ) -> Result<(), Conflict> {
-        let newest = self.leader_last.max(self.entries.last().map(|(position, _)| *position));
+        let newest = self
+            .leader_last
+            .max(self.entries.last().map(|(position, _)| *position));
         if let Some(newest) = newest.filter(|newest| author(*newest) > self.leader) {
             return Err(Conflict::Deposed(newest));
         }
 
-        let received = if is_overtaken { log.committed } else { log.last };
-        if let Some(lost) = received.filter(|at| author(*at) == self.leader && self.leader_last < Some(*at)) {
+        let received = if is_overtaken {
+            log.committed
+        } else {
+            log.last
+        };
+        if let Some(lost) =
+            received.filter(|at| author(*at) == self.leader && self.leader_last < Some(*at))
+        {
             return Err(Conflict::LostOwnEntry(lost));
         }
 
         // An elected leader holds every earlier committed entry, so its log cannot be shorter.
         let leader_end = self.leader_last.map(|last| last.index);
-        if let Some(committed) = log.committed.filter(|at| author(*at) != self.leader && leader_end < Some(at.index)) {
+        if let Some(committed) = log
+            .committed
+            .filter(|at| author(*at) != self.leader && leader_end < Some(at.index))
+        {
             return Err(Conflict::LacksCommitted(committed));
         }
 
         for (position, content) in self.compared(log) {
-            let Some((own, own_content)) = stored.iter().find(|(own, _)| own.index == position.index) else {
-                // The entry may have been purged, but the committed position still shows a leader of another branch.
+            let Some((own, own_content)) =
+                stored.iter().find(|(own, _)| own.index == position.index)
+            else {
+                // The entry may have been purged, but the committed position still shows a leader
+                // of another branch.
                 match log.commits(position) {
                     Some(committed) if !can_lead_to(position, committed) => {
                         return Err(Conflict::LacksCommitted(committed));
@@ -99,7 +131,10 @@ impl<C: PartialEq> Append<'_, C> {
                 }
             };
             if *own == position {
-                if content.zip(own_content.as_ref()).is_some_and(|(theirs, ours)| theirs != ours) {
+                if content
+                    .zip(own_content.as_ref())
+                    .is_some_and(|(theirs, ours)| theirs != ours)
+                {
                     return Err(Conflict::Rewritten(position));
                 }
             } else if let Some(committed) = log.commits(position) {
@@ -113,12 +148,17 @@ impl<C: PartialEq> Append<'_, C> {
 impl FollowerLog {
     /// The committed position, if it covers this one's index.
     fn commits(self, position: LogPosition) -> Option<LogPosition> {
-        self.committed.filter(|committed| position.index <= committed.index)
+        self.committed
+            .filter(|committed| position.index <= committed.index)
     }
 }
 
-/// Whether installing a snapshot keeps a follower's committed entries. Each is given by its end and its lineage.
-pub fn snapshot_keeps((end, lineage): (LogPosition, &Lineage), (committed, own): (LogPosition, &Lineage)) -> bool {
+/// Whether installing a snapshot keeps a follower's committed entries. Each is given by its end and
+/// its lineage.
+pub fn snapshot_keeps(
+    (end, lineage): (LogPosition, &Lineage),
+    (committed, own): (LogPosition, &Lineage),
+) -> bool {
     // Raft ignores a snapshot that is no newer.
     end <= committed || (end.index > committed.index && lineage.continues(own))
 }
@@ -128,14 +168,30 @@ mod tests {
     use super::*;
 
     const fn at(term: u64, index: u64) -> LogPosition {
-        LogPosition { term, node: 1, index }
+        LogPosition {
+            term,
+            node: 1,
+            index,
+        }
     }
 
-    const LOG: FollowerLog = FollowerLog { last: Some(at(2, 6)), committed: Some(at(2, 5)) };
-    const STORED: [(LogPosition, Option<char>); 3] = [(at(2, 4), None), (at(2, 5), Some('a')), (at(2, 6), Some('a'))];
+    const LOG: FollowerLog = FollowerLog {
+        last: Some(at(2, 6)),
+        committed: Some(at(2, 5)),
+    };
+    const STORED: [(LogPosition, Option<char>); 3] = [
+        (at(2, 4), None),
+        (at(2, 5), Some('a')),
+        (at(2, 6), Some('a')),
+    ];
 
     fn heartbeat(term: u64, last: LogPosition) -> Append<'static, char> {
-        Append { leader: (term, 1), leader_last: Some(last), previous: None, entries: Vec::new() }
+        Append {
+            leader: (term, 1),
+            leader_last: Some(last),
+            previous: None,
+            entries: Vec::new(),
+        }
     }
 
     #[test]
@@ -149,10 +205,17 @@ mod tests {
             (3, at(2, 5), false, Ok(())),
             (3, at(3, 4), false, Err(Conflict::LacksCommitted(at(2, 5)))),
         ] {
-            assert_eq!(heartbeat(term, last).check(LOG, &STORED, is_overtaken), expected, "{term} {last:?}");
+            assert_eq!(
+                heartbeat(term, last).check(LOG, &STORED, is_overtaken),
+                expected,
+                "{term} {last:?}"
+            );
         }
 
-        assert_eq!([1, 2, 3].map(|term| heartbeat(term, at(1, 1)).is_outdated(LOG)), [true, false, false]);
+        assert_eq!(
+            [1, 2, 3].map(|term| heartbeat(term, at(1, 1)).is_outdated(LOG)),
+            [true, false, false]
+        );
     }
 
     #[test]
@@ -161,18 +224,37 @@ mod tests {
             (at(2, 5), (at(2, 6), &'a'), Ok(())),
             (at(2, 5), (at(3, 6), &'b'), Ok(())),
             (at(2, 3), (at(2, 4), &'b'), Ok(())),
-            (at(2, 5), (at(2, 6), &'b'), Err(Conflict::Rewritten(at(2, 6)))),
-            (at(2, 4), (at(3, 5), &'a'), Err(Conflict::LacksCommitted(at(2, 5)))),
-            (at(3, 5), (at(3, 6), &'a'), Err(Conflict::LacksCommitted(at(2, 5)))),
+            (
+                at(2, 5),
+                (at(2, 6), &'b'),
+                Err(Conflict::Rewritten(at(2, 6))),
+            ),
+            (
+                at(2, 4),
+                (at(3, 5), &'a'),
+                Err(Conflict::LacksCommitted(at(2, 5))),
+            ),
+            (
+                at(3, 5),
+                (at(3, 6), &'a'),
+                Err(Conflict::LacksCommitted(at(2, 5))),
+            ),
         ] {
-            let append = Append { previous: Some(previous), entries: vec![entry], ..heartbeat(3, at(3, 9)) };
+            let append = Append {
+                previous: Some(previous),
+                entries: vec![entry],
+                ..heartbeat(3, at(3, 9))
+            };
             assert_eq!(append.check(LOG, &STORED, false), expected, "{append:?}");
         }
     }
 
     #[test]
     fn a_follower_that_has_purged_its_log_still_keeps_what_was_committed() {
-        let log = FollowerLog { last: Some(at(2, 5)), committed: Some(at(2, 5)) };
+        let log = FollowerLog {
+            last: Some(at(2, 5)),
+            committed: Some(at(2, 5)),
+        };
         let lacks_committed = Err(Conflict::LacksCommitted(at(2, 5)));
         for (previous, entry, expected) in [
             (at(1, 3), at(2, 4), Ok(())),
@@ -183,7 +265,11 @@ mod tests {
             (at(1, 4), at(1, 5), lacks_committed),
             (at(3, 5), at(3, 6), lacks_committed),
         ] {
-            let append = Append { previous: Some(previous), entries: vec![(entry, &'a')], ..heartbeat(3, at(3, 9)) };
+            let append = Append {
+                previous: Some(previous),
+                entries: vec![(entry, &'a')],
+                ..heartbeat(3, at(3, 9))
+            };
             assert_eq!(append.check(log, &[], false), expected, "{append:?}");
         }
     }

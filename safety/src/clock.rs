@@ -22,14 +22,18 @@ pub struct Moment {
 }
 
 impl Moment {
-    /// Time since an earlier reading, by whichever clock says more. A machine that was reverted with its memory goes on
-    /// where its monotonic clock stood, and only the wall clock tells how long ago that was.
+    /// Time since an earlier reading, by whichever clock says more. A machine that was reverted
+    /// with its memory goes on where its monotonic clock stood, and only the wall clock tells how
+    /// long ago that was.
     pub fn since(self, earlier: Self) -> Duration {
-        self.since_boot.saturating_sub(earlier.since_boot).max(self.wall.saturating_sub(earlier.wall))
+        self.since_boot
+            .saturating_sub(earlier.since_boot)
+            .max(self.wall.saturating_sub(earlier.wall))
     }
 }
 
-/// The clock of a chain whose slots all have the same length. Times are milliseconds since the Unix epoch.
+/// The clock of a chain whose slots all have the same length. Times are milliseconds since the Unix
+/// epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SlotClock {
     genesis_ms: u64,
@@ -41,10 +45,15 @@ impl SlotClock {
     /// Returns `None` if slots or epochs have no length.
     pub fn new(genesis_seconds: u64, slot_duration_ms: u64, slots_per_epoch: u64) -> Option<Self> {
         let genesis_ms = genesis_seconds.saturating_mul(1000);
-        (slot_duration_ms > 0 && slots_per_epoch > 0).then_some(Self { genesis_ms, slot_duration_ms, slots_per_epoch })
+        (slot_duration_ms > 0 && slots_per_epoch > 0).then_some(Self {
+            genesis_ms,
+            slot_duration_ms,
+            slots_per_epoch,
+        })
     }
 
-    /// How far ahead of a node's clock a duty may be: a slot, and no less than correct clocks may differ.
+    /// How far ahead of a node's clock a duty may be: a slot, and no less than correct clocks may
+    /// differ.
     pub fn margin_ms(self) -> u64 {
         self.slot_duration_ms.max(CLOCKS_APART_MAX_MS)
     }
@@ -62,7 +71,8 @@ impl SlotClock {
     /// Saturates at `u64::MAX`.
     pub const fn epoch_start_ms(self, epoch: Epoch) -> u64 {
         let first_slot = epoch.saturating_mul(self.slots_per_epoch);
-        self.genesis_ms.saturating_add(first_slot.saturating_mul(self.slot_duration_ms))
+        self.genesis_ms
+            .saturating_add(first_slot.saturating_mul(self.slot_duration_ms))
     }
 }
 
@@ -72,7 +82,13 @@ mod tests {
 
     #[test]
     fn epochs_start_after_genesis_and_must_have_a_length() {
-        assert_eq!(SlotClock::new(7, 12_000, 32).map(|clock| clock.epoch_start_ms(2)), Some(775_000));
-        assert_eq!([SlotClock::new(7, 0, 32), SlotClock::new(7, 12_000, 0)], [None, None]);
+        assert_eq!(
+            SlotClock::new(7, 12_000, 32).map(|clock| clock.epoch_start_ms(2)),
+            Some(775_000)
+        );
+        assert_eq!(
+            [SlotClock::new(7, 0, 32), SlotClock::new(7, 12_000, 0)],
+            [None, None]
+        );
     }
 }

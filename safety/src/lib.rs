@@ -1,4 +1,5 @@
-//! The decisions that keep a validator from signing twice. docs/concepts/safety.md gives the argument and the reading order.
+//! The decisions that keep a validator from signing twice. docs/concepts/safety.md gives the
+//! argument and the reading order.
 //!
 //! The crate has no I/O, clocks, locks or async code: times and messages are arguments.
 

@@ -1,11 +1,14 @@
-//! Forks of the log. A quorum that goes on after losing records starts a branch, which Raft does not provide for.
+//! Forks of the log. A quorum that goes on after losing records starts a branch, which Raft does
+//! not provide for.
 
 use serde::{Deserialize, Serialize};
 
-/// Branch points that are remembered. A node that was away for more outages than this cannot be checked.
+/// Branch points that are remembered. A node that was away for more outages than this cannot be
+/// checked.
 const BRANCHES_MAX: usize = 16;
 
-/// A branch follows a gap, so its term is higher by about as many seconds at least. Failed elections add fewer.
+/// A branch follows a gap, so its term is higher by about as many seconds at least. Failed
+/// elections add fewer.
 const BRANCH_LEAP_MIN: u64 = 8;
 
 /// The points at which a log went on although records may have been lost.
@@ -14,7 +17,8 @@ pub struct Lineage {
     entries: u64,
     /// Number and time of the first entry of each branch, oldest first.
     branches: Vec<(u64, u64)>,
-    /// By how much terms have run ahead of the clock. Fast clocks can be set back, but the term that they gave cannot.
+    /// By how much terms have run ahead of the clock. Fast clocks can be set back, but the term
+    /// that they gave cannot.
     term_lead: u64,
 }
 
@@ -35,29 +39,36 @@ impl Lineage {
     }
 
     pub(crate) const fn note_term(&mut self, now_ms: u64, term: u64) {
-        self.term_lead = self.term_lead.saturating_add(term.saturating_sub(self.branch_term(now_ms)));
+        self.term_lead = self
+            .term_lead
+            .saturating_add(term.saturating_sub(self.branch_term(now_ms)));
     }
 
     /// The term in which a quorum goes on without a voter that may have more records.
     ///
-    /// That voter may also know later terms. Elections are rarer than seconds, so the clock outranks them all.
+    /// That voter may also know later terms. Elections are rarer than seconds, so the clock
+    /// outranks them all.
     pub const fn branch_term(&self, now_ms: u64) -> u64 {
         self.term_lead.saturating_add(now_ms / 1_000)
     }
 
     /// Whether this log holds every entry of `earlier`, as far as the branch points show.
     pub fn continues(&self, earlier: &Self) -> bool {
-        let branch = self.branches.iter().rfind(|(entry, _)| *entry <= earlier.entries);
+        let branch = self
+            .branches
+            .iter()
+            .rfind(|(entry, _)| *entry <= earlier.entries);
         let is_forgotten = branch.is_none() && self.branches.len() == BRANCHES_MAX;
         self.entries >= earlier.entries && (branch == earlier.branches.last() || is_forgotten)
     }
 }
 
-/// Whether a node must believe a peer which says that it was rolled back. Logs are given by the term of their last entry.
+/// Whether a node must believe a peer which says that it was rolled back. Logs are given by the
+/// term of their last entry.
 ///
-/// A peer whose log ends earlier may speak for a branch that the cluster has left. The same holds from the moment that
-/// this node has voted in a branch term: the leader may hold the first entry of the branch already. A peer that is
-/// only behind says the same again once it has caught up.
+/// A peer whose log ends earlier may speak for a branch that the cluster has left. The same holds
+/// from the moment that this node has voted in a branch term: the leader may hold the first entry
+/// of the branch already. A peer that is only behind says the same again once it has caught up.
 pub const fn must_believe(own_log: u64, own_vote: u64, peer_log: u64) -> bool {
     peer_log >= own_log && own_vote.saturating_sub(peer_log) < BRANCH_LEAP_MIN
 }
@@ -82,10 +93,22 @@ mod tests {
     fn a_log_continues_its_own_past_and_no_other_branch() {
         let entries = [0, 0, 50, 0, 70, 0];
         for length in 0..=entries.len() {
-            assert!(log(entries).continues(&log(entries.into_iter().take(length))), "{length}");
+            assert!(
+                log(entries).continues(&log(entries.into_iter().take(length))),
+                "{length}"
+            );
         }
-        for other in [&[0, 0, 0][..], &[0, 50], &[0, 0, 51], &[0, 0, 50, 0, 0], &[0, 0, 50, 0, 70, 0, 0]] {
-            assert!(!log(entries).continues(&log(other.iter().copied())), "{other:?}");
+        for other in [
+            &[0, 0, 0][..],
+            &[0, 50],
+            &[0, 0, 51],
+            &[0, 0, 50, 0, 0],
+            &[0, 0, 50, 0, 70, 0, 0],
+        ] {
+            assert!(
+                !log(entries).continues(&log(other.iter().copied())),
+                "{other:?}"
+            );
         }
     }
 

@@ -26,11 +26,18 @@ pub enum HexError {
     Digit,
 }
 
-/// Decodes hexadecimal of exactly `N` bytes; the prefix `0x` is optional and letters may have either case.
+/// Decodes hexadecimal of exactly `N` bytes; the prefix `0x` is optional and letters may have
+/// either case.
 pub fn decode_fixed<const N: usize>(text: &str) -> Result<[u8; N], HexError> {
-    let digits = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")).unwrap_or(text);
+    let digits = text
+        .strip_prefix("0x")
+        .or_else(|| text.strip_prefix("0X"))
+        .unwrap_or(text);
     if digits.len() != 2 * N {
-        return Err(HexError::Length { expected: N, got: digits.len() });
+        return Err(HexError::Length {
+            expected: N,
+            got: digits.len(),
+        });
     }
     let mut bytes = [0_u8; N];
     hex::decode_to_slice(digits, &mut bytes).map_err(|_| HexError::Digit)?;
@@ -122,7 +129,8 @@ byte_string!(
     48
 );
 byte_string!(
-    /// A 32-byte hash: signing root, block root, genesis validators root (consensus specification: `Root`).
+    /// A 32-byte hash: signing root, block root, genesis validators root (consensus specification:
+    /// `Root`).
     Root,
     32
 );
@@ -132,7 +140,8 @@ byte_string!(
     96
 );
 byte_string!(
-    /// An address of the execution layer, e.g. a fee recipient (consensus specification: `ExecutionAddress`).
+    /// An address of the execution layer, e.g. a fee recipient (consensus specification:
+    /// `ExecutionAddress`).
     Address,
     20
 );
@@ -142,8 +151,8 @@ byte_string!(
     16
 );
 byte_string!(
-    /// A random id generated after `cluster init` and after every restore. Distinguishes two clusters that share a
-    /// [`ClusterId`] by mistake.
+    /// A random id generated after `cluster init` and after every restore. Distinguishes two
+    /// clusters that share a [`ClusterId`] by mistake.
     InstanceId,
     16
 );
@@ -154,7 +163,8 @@ byte_string!(
 );
 
 impl RequestId {
-    /// Eight random bytes, then the id of the receiving node (big-endian), so that the record can name that node.
+    /// Eight random bytes, then the id of the receiving node (big-endian), so that the record can
+    /// name that node.
     #[must_use]
     pub fn new(node: u64, random: [u8; 8]) -> Self {
         let mut bytes = [0; Self::LENGTH];
@@ -163,7 +173,8 @@ impl RequestId {
         Self(bytes)
     }
 
-    /// The node that received the request. Meaningless before rules version 3, when ids were fully random.
+    /// The node that received the request. Meaningless before rules version 3, when ids were fully
+    /// random.
     #[must_use]
     pub const fn node(&self) -> u64 {
         let [.., a, b, c, d, e, f, g, h] = self.0;
@@ -200,10 +211,17 @@ mod tests {
 
     #[test]
     fn hexadecimal_with_and_without_prefix_and_in_either_case() {
-        let root: Root = "0xAb00000000000000000000000000000000000000000000000000000000000001".parse().unwrap();
-        let same: Root = "aB00000000000000000000000000000000000000000000000000000000000001".parse().unwrap();
+        let root: Root = "0xAb00000000000000000000000000000000000000000000000000000000000001"
+            .parse()
+            .unwrap();
+        let same: Root = "aB00000000000000000000000000000000000000000000000000000000000001"
+            .parse()
+            .unwrap();
         assert_eq!(root, same);
-        assert_eq!(root.to_string(), "0xab00000000000000000000000000000000000000000000000000000000000001");
+        assert_eq!(
+            root.to_string(),
+            "0xab00000000000000000000000000000000000000000000000000000000000001"
+        );
     }
 
     #[test]
@@ -213,7 +231,13 @@ mod tests {
 
     #[test]
     fn wrong_length_and_alphabet_are_named() {
-        assert_eq!("0x00".parse::<Root>(), Err(HexError::Length { expected: 32, got: 2 }));
+        assert_eq!(
+            "0x00".parse::<Root>(),
+            Err(HexError::Length {
+                expected: 32,
+                got: 2
+            })
+        );
         assert_eq!("zz".repeat(32).parse::<Root>(), Err(HexError::Digit));
         // A multi-byte character must not split inside a code point.
         assert_eq!("é".repeat(32).parse::<Root>(), Err(HexError::Digit));

@@ -6,8 +6,8 @@ use crate::witness::{Report, quiet_since};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How long the entry after a gap waits for absent voters. Links heal one by one, and a voter that ran throughout can
-/// save the rest of an epoch.
+/// How long the entry after a gap waits for absent voters. Links heal one by one, and a voter that
+/// ran throughout can save the rest of an epoch.
 pub const VOTERS_WAIT: Duration = Duration::from_secs(2);
 
 /// What a leader knows when it wants to write an entry.
@@ -46,34 +46,65 @@ pub struct Proposer {
 }
 
 impl Proposer {
-    /// Returns the note that must go with the entry, if it needs one. `now` is a reading of the monotonic clock.
+    /// Returns the note that must go with the entry, if it needs one. `now` is a reading of the
+    /// monotonic clock.
     pub fn step(&mut self, now: Duration, view: LeaderView<'_>) -> Result<Option<TimeNote>, Delay> {
-        let LeaderView { now_ms, term, rules, timeline, voters, reports } = view;
+        let LeaderView {
+            now_ms,
+            term,
+            rules,
+            timeline,
+            voters,
+            reports,
+        } = view;
         if rules.is_none() {
-            return Ok(timeline.rules().map(|_| TimeNote { rules, quiet_since_ms: None, term }));
+            return Ok(timeline.rules().map(|_| TimeNote {
+                rules,
+                quiet_since_ms: None,
+                term,
+            }));
         }
 
         let quiet_since_ms = quiet_since(voters, reports, now_ms);
         if quiet_since_ms.is_none() {
-            // An upgrade must not stop a cluster whose clocks differ. It goes on without the rules, and doctor says so.
-            return if timeline.rules().is_none() { Ok(None) } else { Err(Delay::UnconfirmedClock) };
+            // An upgrade must not stop a cluster whose clocks differ. It goes on without the rules,
+            // and doctor says so.
+            return if timeline.rules().is_none() {
+                Ok(None)
+            } else {
+                Err(Delay::UnconfirmedClock)
+            };
         }
 
-        let is_present = |voter| reports.get(voter).is_some_and(|report| clocks_agree(report.clock_ms, now_ms));
+        let is_present = |voter| {
+            reports
+                .get(voter)
+                .is_some_and(|report| clocks_agree(report.clock_ms, now_ms))
+        };
         if timeline.is_gap(now_ms, quiet_since_ms) && !voters.iter().flatten().all(is_present) {
-            self.waiting.take_if(|(gap_start_ms, _)| *gap_start_ms != timeline.newest_ms());
+            self.waiting
+                .take_if(|(gap_start_ms, _)| *gap_start_ms != timeline.newest_ms());
             let (_, since) = *self.waiting.get_or_insert((timeline.newest_ms(), now));
             if now.saturating_sub(since) < VOTERS_WAIT {
                 return Err(Delay::AbsentVoters);
             }
-            if term < timeline.lineage().branch_term(now_ms.saturating_sub(GAP_MS)) {
+            if term
+                < timeline
+                    .lineage()
+                    .branch_term(now_ms.saturating_sub(GAP_MS))
+            {
                 return Err(Delay::LowTerm);
             }
         }
 
-        let needs_note =
-            rules != timeline.rules() || timeline.is_gap(now_ms, None) || term > timeline.lineage().branch_term(now_ms);
-        Ok(needs_note.then_some(TimeNote { rules, quiet_since_ms, term }))
+        let needs_note = rules != timeline.rules()
+            || timeline.is_gap(now_ms, None)
+            || term > timeline.lineage().branch_term(now_ms);
+        Ok(needs_note.then_some(TimeNote {
+            rules,
+            quiet_since_ms,
+            term,
+        }))
     }
 }
 
@@ -84,16 +115,37 @@ mod tests {
 
     #[test]
     fn an_entry_needs_a_confirmed_clock_and_after_a_gap_all_voters_or_a_branch_term() {
-        let rules = SlotClock::new(0, 12_000, 32).map(|clock| TimeRules { clock, pauses: false });
+        let rules = SlotClock::new(0, 12_000, 32).map(|clock| TimeRules {
+            clock,
+            pauses: false,
+        });
         let log_until = |newest_ms| {
             let mut timeline = Timeline::default();
-            timeline.advance(newest_ms, Some(TimeNote { rules, quiet_since_ms: None, term: 2 }), |_| None);
+            timeline.advance(
+                newest_ms,
+                Some(TimeNote {
+                    rules,
+                    quiet_since_ms: None,
+                    term: 2,
+                }),
+                |_| None,
+            );
             timeline
         };
         let [recent, old, older] = [99_000, 50_000, 40_000].map(log_until);
         let upgraded = Timeline::default();
-        let report = Report { clock_ms: 100_000, running_since_ms: 90_000, quiet_since_ms: 90_000 };
-        let with_note = |term| Ok(Some(TimeNote { rules, quiet_since_ms: Some(90_000), term }));
+        let report = Report {
+            clock_ms: 100_000,
+            running_since_ms: 90_000,
+            quiet_since_ms: 90_000,
+        };
+        let with_note = |term| {
+            Ok(Some(TimeNote {
+                rules,
+                quiet_since_ms: Some(90_000),
+                term,
+            }))
+        };
 
         let mut proposer = Proposer::default();
         for (second, timeline, present, term, expected) in [
@@ -109,8 +161,19 @@ mod tests {
             (9, &older, 2, 88, Err(Delay::AbsentVoters)),
         ] {
             let reports = &(1..=present).map(|node| (node, report)).collect();
-            let view = LeaderView { now_ms: 100_000, term, rules, timeline, voters: &[[1, 2, 3].into()], reports };
-            assert_eq!(proposer.step(Duration::from_secs(second), view), expected, "second {second}");
+            let view = LeaderView {
+                now_ms: 100_000,
+                term,
+                rules,
+                timeline,
+                voters: &[[1, 2, 3].into()],
+                reports,
+            };
+            assert_eq!(
+                proposer.step(Duration::from_secs(second), view),
+                expected,
+                "second {second}"
+            );
         }
     }
 }

@@ -5,13 +5,29 @@ use std::time::Duration;
 
 /// Whether `granted` holds a majority of every set; there are two while the membership changes.
 pub fn is_quorum(sets: &[BTreeSet<u64>], granted: &BTreeSet<u64>) -> bool {
-    !sets.is_empty() && sets.iter().all(|set| set.intersection(granted).count() > set.len() / 2)
+    !sets.is_empty()
+        && sets
+            .iter()
+            .all(|set| set.intersection(granted).count() > set.len() / 2)
 }
 
-/// The longest round trip to a member of the nearest quorum with `me`. Voters of which none is known do not count.
-pub fn distance(sets: &[BTreeSet<u64>], me: u64, round_trip: impl Fn(u64) -> Option<Duration>) -> Duration {
-    let others: BTreeSet<u64> = sets.iter().flatten().copied().filter(|node| *node != me).collect();
-    let mut trips: Vec<_> = others.into_iter().filter_map(|node| Some((round_trip(node)?, node))).collect();
+/// The longest round trip to a member of the nearest quorum with `me`. Voters of which none is
+/// known do not count.
+pub fn distance(
+    sets: &[BTreeSet<u64>],
+    me: u64,
+    round_trip: impl Fn(u64) -> Option<Duration>,
+) -> Duration {
+    let others: BTreeSet<u64> = sets
+        .iter()
+        .flatten()
+        .copied()
+        .filter(|node| *node != me)
+        .collect();
+    let mut trips: Vec<_> = others
+        .into_iter()
+        .filter_map(|node| Some((round_trip(node)?, node)))
+        .collect();
     trips.sort_unstable();
     let mut reached = BTreeSet::from([me]);
     let mut farthest = Duration::ZERO;
@@ -33,7 +49,12 @@ mod tests {
     fn the_nearest_quorum_counts() {
         let sets = [BTreeSet::from([1, 2, 3, 4, 5])];
         let trips = [(2, 290), (3, 20), (4, 90), (5, 180)];
-        let trip = |node| trips.iter().find(|(peer, _)| *peer == node).map(|(_, trip)| Duration::from_millis(*trip));
+        let trip = |node| {
+            trips
+                .iter()
+                .find(|(peer, _)| *peer == node)
+                .map(|(_, trip)| Duration::from_millis(*trip))
+        };
         assert_eq!(distance(&sets, 1, trip), Duration::from_millis(90));
         assert_eq!(distance(&sets, 1, |_| None), Duration::ZERO);
         assert_eq!(distance(&[BTreeSet::from([1])], 1, trip), Duration::ZERO);

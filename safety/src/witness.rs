@@ -1,21 +1,25 @@
 //! Proof that a silence in the log hides no record.
 //!
-//! Every record is stored by a quorum, and any two quorums share a node. So if a quorum has been running since the
-//! newest entry and has stored nothing later, nothing later was committed. And if all voters have been running since then,
-//! none was rolled back, so Raft has lost nothing, whatever entries failed elections have left behind.
+//! Every record is stored by a quorum, and any two quorums share a node. So if a quorum has been
+//! running since the newest entry and has stored nothing later, nothing later was committed. And if
+//! all voters have been running since then, none was rolled back, so Raft has lost nothing,
+//! whatever entries failed elections have left behind.
 
 use crate::clock::clocks_agree;
 use crate::quorum::is_quorum;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Time services slew the wall clock and the monotonic clock alike, so a larger difference is a step.
+/// Time services slew the wall clock and the monotonic clock alike, so a larger difference is a
+/// step.
 const STEP_MIN_MS: u64 = 1_000;
 
-/// A process that has not read its clocks for longer was frozen, or comes from a snapshot. It cannot tell which, because
-/// the monotonic clock of a restored machine may count the time in between. Shorter than a gap.
+/// A process that has not read its clocks for longer was frozen, or comes from a snapshot. It
+/// cannot tell which, because the monotonic clock of a restored machine may count the time in
+/// between. Shorter than a gap.
 pub const PAUSE_MAX_MS: u64 = 8_000;
 
-/// What one process knows about its own past. It is never stored: a disk could be rolled back with it.
+/// What one process knows about its own past. It is never stored: a disk could be rolled back with
+/// it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Witness {
     running_since_ms: u64,
@@ -48,12 +52,14 @@ impl Witness {
         }
     }
 
-    /// Must be called before an entry is acknowledged. The entry counts even if a leader truncates it later.
+    /// Must be called before an entry is acknowledged. The entry counts even if a leader truncates
+    /// it later.
     pub fn stored(&mut self, entry_ms: u64) {
         self.quiet_since_ms = self.quiet_since_ms.max(entry_ms);
     }
 
-    /// Starts over if the clocks have jumped, or if the last call is more than [`PAUSE_MAX_MS`] ago.
+    /// Starts over if the clocks have jumped, or if the last call is more than [`PAUSE_MAX_MS`]
+    /// ago.
     pub const fn report(&mut self, wall_ms: u64, monotonic_ms: u64) -> Report {
         let fresh = Self::new(wall_ms, monotonic_ms);
         let has_paused = monotonic_ms.abs_diff(self.awake_at_ms) > PAUSE_MAX_MS;
@@ -62,19 +68,37 @@ impl Witness {
         }
 
         self.awake_at_ms = monotonic_ms;
-        Report { clock_ms: wall_ms, running_since_ms: self.running_since_ms, quiet_since_ms: self.quiet_since_ms }
+        Report {
+            clock_ms: wall_ms,
+            running_since_ms: self.running_since_ms,
+            quiet_since_ms: self.quiet_since_ms,
+        }
     }
 }
 
 /// The earliest time since which a whole quorum has been quiet, or all voters have been running.
 ///
-/// A report counts only if its clock agrees with `now_ms`, which also rules out an old report. Without a quorum of those
-/// the result is `None`, and the leader must not propose: its own clock may be the wrong one.
-pub fn quiet_since(voters: &[BTreeSet<u64>], reports: &BTreeMap<u64, Report>, now_ms: u64) -> Option<u64> {
-    let current = |node: &u64| reports.get(node).filter(|report| clocks_agree(report.clock_ms, now_ms));
-    let by_time: BTreeSet<(u64, u64)> =
-        reports.keys().filter_map(|node| Some((current(node)?.quiet_since_ms, *node))).collect();
-    let starts = voters.iter().flatten().map(|node| current(node).map_or(u64::MAX, |report| report.running_since_ms));
+/// A report counts only if its clock agrees with `now_ms`, which also rules out an old report.
+/// Without a quorum of those the result is `None`, and the leader must not propose: its own clock
+/// may be the wrong one.
+pub fn quiet_since(
+    voters: &[BTreeSet<u64>],
+    reports: &BTreeMap<u64, Report>,
+    now_ms: u64,
+) -> Option<u64> {
+    let current = |node: &u64| {
+        reports
+            .get(node)
+            .filter(|report| clocks_agree(report.clock_ms, now_ms))
+    };
+    let by_time: BTreeSet<(u64, u64)> = reports
+        .keys()
+        .filter_map(|node| Some((current(node)?.quiet_since_ms, *node)))
+        .collect();
+    let starts = voters
+        .iter()
+        .flatten()
+        .map(|node| current(node).map_or(u64::MAX, |report| report.running_since_ms));
     let all_running_since_ms = starts.max()?;
 
     let mut quiet = BTreeSet::new();
@@ -112,18 +136,34 @@ mod tests {
         assert_eq!(report_after(16_000).running_since_ms, 100_000);
         assert_eq!(
             report_after(24_001),
-            Report { clock_ms: 124_001, running_since_ms: 124_001, quiet_since_ms: 124_001 }
+            Report {
+                clock_ms: 124_001,
+                running_since_ms: 124_001,
+                quiet_since_ms: 124_001
+            }
         );
     }
 
     #[test]
     fn only_a_quorum_of_current_reports_counts() {
         let voters = [BTreeSet::from([1, 2, 3])];
-        let reports = [(1, 100_000, 30), (2, 96_000, 10), (3, 100_000, 20), (9, 104_000, 0)]
-            .map(|(node, clock_ms, quiet_since_ms)| {
-                (node, Report { clock_ms, running_since_ms: quiet_since_ms, quiet_since_ms })
-            })
-            .into();
+        let reports = [
+            (1, 100_000, 30),
+            (2, 96_000, 10),
+            (3, 100_000, 20),
+            (9, 104_000, 0),
+        ]
+        .map(|(node, clock_ms, quiet_since_ms)| {
+            (
+                node,
+                Report {
+                    clock_ms,
+                    running_since_ms: quiet_since_ms,
+                    quiet_since_ms,
+                },
+            )
+        })
+        .into();
 
         assert_eq!(quiet_since(&voters, &reports, 100_000), Some(20));
         assert_eq!(quiet_since(&voters, &reports, 100_001), Some(30));
@@ -133,11 +173,32 @@ mod tests {
     #[test]
     fn entries_that_were_never_committed_are_harmless_if_every_voter_kept_running() {
         let voters = [BTreeSet::from([1, 2, 3])];
-        let report = Report { clock_ms: 100_000, running_since_ms: 10_000, quiet_since_ms: 50_000 };
-        let with_third = |third| quiet_since(&voters, &[(1, report), (2, report), (3, third)].into(), 100_000);
+        let report = Report {
+            clock_ms: 100_000,
+            running_since_ms: 10_000,
+            quiet_since_ms: 50_000,
+        };
+        let with_third = |third| {
+            quiet_since(
+                &voters,
+                &[(1, report), (2, report), (3, third)].into(),
+                100_000,
+            )
+        };
 
         assert_eq!(with_third(report), Some(10_000));
-        assert_eq!(with_third(Report { clock_ms: 60_000, ..report }), Some(50_000), "absent");
-        assert_eq!(with_third(Witness::new(100_000, 0).report(100_000, 0)), Some(50_000), "restarted");
+        assert_eq!(
+            with_third(Report {
+                clock_ms: 60_000,
+                ..report
+            }),
+            Some(50_000),
+            "absent"
+        );
+        assert_eq!(
+            with_third(Witness::new(100_000, 0).report(100_000, 0)),
+            Some(50_000),
+            "restarted"
+        );
     }
 }

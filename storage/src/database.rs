@@ -1,18 +1,22 @@
-//! Options of a connection to Postgres. Configuration and flags use them also in a build without Postgres.
+//! Options of a connection to Postgres. Configuration and flags use them also in a build without
+//! Postgres.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The address and credentials of the archive's database. Files and variables are read on every connect.
+/// The address and credentials of the archive's database. Files and variables are read on every
+/// connect.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ArchiveDb {
-    /// `postgres://USER@HOST:PORT/DATABASE`, without a password, which would show in the process list.
+    /// `postgres://USER@HOST:PORT/DATABASE`, without a password, which would show in the process
+    /// list.
     pub url: String,
     /// Where the password comes from.
     pub password: PasswordSource,
     /// The CA that the server is checked against, and the client certificate.
     pub server: ServerProof,
-    /// Whether SCRAM must be bound to the TLS channel, so that a proxy with a valid certificate cannot relay it.
+    /// Whether SCRAM must be bound to the TLS channel, so that a proxy with a valid certificate
+    /// cannot relay it.
     pub channel_binding: ChannelBinding,
     /// The time limit of each call; the server gets the same limit.
     pub deadline: Duration,
@@ -27,9 +31,14 @@ impl ArchiveDb {
     /// The URL without the user: `HOST:PORT/NAME`.
     #[must_use]
     pub fn address(&self) -> String {
-        let rest = self.url.split_once("://").map_or(self.url.as_str(), |(_, rest)| rest);
+        let rest = self
+            .url
+            .split_once("://")
+            .map_or(self.url.as_str(), |(_, rest)| rest);
         let rest = rest.split('?').next().unwrap_or_default();
-        rest.rsplit_once('@').map_or(rest, |(_, address)| address).to_owned()
+        rest.rsplit_once('@')
+            .map_or(rest, |(_, address)| address)
+            .to_owned()
     }
 }
 
@@ -47,7 +56,8 @@ pub enum PasswordSource {
 /// How the server proves who it is.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ServerProof {
-    /// TLS: a certificate of one of these CAs for the host of the URL, or for any if the URL has `sslmode=verify-ca`.
+    /// TLS: a certificate of one of these CAs for the host of the URL, or for any if the URL has
+    /// `sslmode=verify-ca`.
     Tls {
         /// CA certificates, PEM.
         ca: PathBuf,
@@ -71,6 +81,10 @@ impl ChannelBinding {
     /// The strictest that can work: binding needs TLS and a password.
     #[must_use]
     pub fn strictest(server: &ServerProof, password: &PasswordSource) -> Self {
-        if *server == ServerProof::None || *password == PasswordSource::None { Self::Prefer } else { Self::Require }
+        if *server == ServerProof::None || *password == PasswordSource::None {
+            Self::Prefer
+        } else {
+            Self::Require
+        }
     }
 }

@@ -51,7 +51,8 @@ pub fn disk_space(dir: &Path) -> io::Result<DiskSpace> {
 }
 
 impl DiskSpace {
-    /// Usage in percent, as `df` prints it: relative to what this process could use at most, rounded up.
+    /// Usage in percent, as `df` prints it: relative to what this process could use at most,
+    /// rounded up.
     #[must_use]
     pub fn used_percent(&self) -> u8 {
         let all = u128::from(self.used) + u128::from(self.free);
@@ -102,7 +103,10 @@ impl DataUse {
     /// The sum of all parts.
     #[must_use]
     pub const fn total(&self) -> u64 {
-        let live = self.log.saturating_add(self.state).saturating_add(self.snapshots);
+        let live = self
+            .log
+            .saturating_add(self.state)
+            .saturating_add(self.snapshots);
         live.saturating_add(self.archive).saturating_add(self.other)
     }
 }
@@ -117,10 +121,21 @@ mod tests {
 
     #[test]
     fn percent_is_what_df_prints() {
-        let percent = |used, free| DiskSpace { total: 1000, free, used }.used_percent();
+        let percent = |used, free| {
+            DiskSpace {
+                total: 1000,
+                free,
+                used,
+            }
+            .used_percent()
+        };
         assert_eq!(percent(0, 1000), 0);
         assert_eq!(percent(1, 999), 1, "rounded up");
-        assert_eq!(percent(475, 475), 50, "what is reserved for root counts for neither");
+        assert_eq!(
+            percent(475, 475),
+            50,
+            "what is reserved for root counts for neither"
+        );
         assert_eq!(percent(950, 0), 100);
         assert_eq!(percent(0, 0), 0, "a file system without blocks is not full");
         assert_eq!(percent(u64::MAX, u64::MAX), 50);
@@ -129,18 +144,35 @@ mod tests {
     #[test]
     fn the_parts_of_a_directory_are_told_apart() {
         let dir = tempfile::tempdir().unwrap();
-        let parts = [("log/1.wal", 40_000), ("state/sled/db", 20_000), ("snapshots/1", 10_000), ("lock", 5_000)];
+        let parts = [
+            ("log/1.wal", 40_000),
+            ("state/sled/db", 20_000),
+            ("snapshots/1", 10_000),
+            ("lock", 5_000),
+        ];
         for (name, bytes) in parts.into_iter().chain([("archive/1.seg", 30_000)]) {
             let path = dir.path().join(name);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, vec![1; bytes]).unwrap();
         }
         let found = data_use(dir.path()).unwrap();
-        assert!(found.log >= 40_000 && found.log > found.state && found.state > found.snapshots, "{found:?}");
-        assert!(found.archive >= 30_000 && found.other < found.archive, "{found:?}");
-        assert!(found.other >= 5_000 && found.total() >= 105_000, "{found:?}");
+        assert!(
+            found.log >= 40_000 && found.log > found.state && found.state > found.snapshots,
+            "{found:?}"
+        );
+        assert!(
+            found.archive >= 30_000 && found.other < found.archive,
+            "{found:?}"
+        );
+        assert!(
+            found.other >= 5_000 && found.total() >= 105_000,
+            "{found:?}"
+        );
         let space = disk_space(dir.path()).unwrap();
-        assert!(space.total >= space.used && space.total >= space.free && space.total > 0, "{space:?}");
+        assert!(
+            space.total >= space.used && space.total >= space.free && space.total > 0,
+            "{space:?}"
+        );
         assert!(data_use(&dir.path().join("nothing")).is_err());
     }
 }

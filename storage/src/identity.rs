@@ -45,15 +45,21 @@ pub struct DataDir {
 
 impl fmt::Debug for DataDir {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("DataDir").field("dir", &self.dir).finish_non_exhaustive()
+        f.debug_struct("DataDir")
+            .field("dir", &self.dir)
+            .finish_non_exhaustive()
     }
 }
 
 impl DataDir {
-    /// Locks `dir` and checks that it is ours. A fresh one is initialized durably, including its empty log.
+    /// Locks `dir` and checks that it is ours. A fresh one is initialized durably, including its
+    /// empty log.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path, identity: NodeIdentity) -> Result<DataDir, Error> {
         disk::create_dir_durably(&*disk, dir).with_context(failed(dir, "creating it"))?;
-        let Some(lock) = disk.lock(&dir.join(LOCK)).with_context(failed(dir, "locking it"))? else {
+        let Some(lock) = disk
+            .lock(&dir.join(LOCK))
+            .with_context(failed(dir, "locking it"))?
+        else {
             bail!(
                 "{} is in use by another process (its lock file is held); two nodes must never share a data directory",
                 dir.display()
@@ -64,10 +70,19 @@ impl DataDir {
         let fresh = !marker.exists()?;
         check_no_unfinished_restore(&*disk, dir)?;
         let boot = BootFiles::new(&disk, dir);
-        let mut data = DataDir { disk, dir: dir.to_path_buf(), boot, fresh, incarnation: [0; 16], _lock: lock };
+        let mut data = DataDir {
+            disk,
+            dir: dir.to_path_buf(),
+            boot,
+            fresh,
+            incarnation: [0; 16],
+            _lock: lock,
+        };
         if fresh {
             data.incarnation = data.initialize(has_log)?;
-            marker.write(&marker_body(identity)).with_context(failed(dir, "writing the marker"))?;
+            marker
+                .write(&marker_body(identity))
+                .with_context(failed(dir, "writing the marker"))?;
         } else {
             check_initialized(&data.disk, dir, identity)?;
             data.make_dirs()?;
@@ -76,7 +91,8 @@ impl DataDir {
         Ok(data)
     }
 
-    /// Checks whether [`Self::open`] would accept `dir`, without locking or changing it. The log is not read.
+    /// Checks whether [`Self::open`] would accept `dir`, without locking or changing it. The log is
+    /// not read.
     pub fn inspect(dir: &Path, identity: NodeIdentity) -> Result<(), Error> {
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
         check_no_unfinished_restore(&*disk, dir)?;
@@ -85,20 +101,31 @@ impl DataDir {
         if marker(&disk, dir).exists()? {
             return check_initialized(&disk, dir, identity);
         }
-        if has_started { Err(marker_missing(dir)) } else { Ok(()) }
+        if has_started {
+            Err(marker_missing(dir))
+        } else {
+            Ok(())
+        }
     }
 
-    /// Creates everything that the marker implies, unless the directory holds data. Returns the new incarnation.
+    /// Creates everything that the marker implies, unless the directory holds data. Returns the new
+    /// incarnation.
     fn initialize(&self, has_log: bool) -> Result<[u8; 16], Error> {
         self.make_dirs()?;
         let wal = self.wal(WalOptions::default(), true)?;
-        // A crash may have come between the log and the marker: an empty log is still a fresh start.
+        // A crash may have come between the log and the marker: an empty log is still a fresh
+        // start.
         if has_log && (wal.vote().is_some() || wal.last().is_some() || wal.committed().is_some()) {
             return Err(marker_missing(&self.dir));
         }
         drop(wal);
         for name in [SNAPSHOTS, STATE] {
-            if !self.disk.list(&self.dir.join(name)).with_context(failed(&self.dir, "looking for data"))?.is_empty() {
+            if !self
+                .disk
+                .list(&self.dir.join(name))
+                .with_context(failed(&self.dir, "looking for data"))?
+                .is_empty()
+            {
                 return Err(marker_missing(&self.dir));
             }
         }
@@ -127,8 +154,8 @@ impl DataDir {
         self.incarnation
     }
 
-    /// Counts this start; durable on return. Call it once per start, after the directory's content is checked and
-    /// before a socket opens.
+    /// Counts this start; durable on return. Call it once per start, after the directory's content
+    /// is checked and before a socket opens.
     pub fn next_boot(&self) -> Result<Boot, Error> {
         self.boot.next(self.incarnation)
     }
@@ -143,13 +170,18 @@ impl DataDir {
         Note::new(Arc::clone(&self.disk), &self.dir, name)
     }
 
-    /// Opens the log. An `initialized` directory without one is refused, regardless of `options.create`.
+    /// Opens the log. An `initialized` directory without one is refused, regardless of
+    /// `options.create`.
     pub fn open_wal(&self, options: WalOptions) -> Result<Wal, WalError> {
         self.wal(options, false)
     }
 
     fn wal(&self, options: WalOptions, create: bool) -> Result<Wal, WalError> {
-        Wal::open(Arc::clone(&self.disk), &self.dir.join(LOG), WalOptions { create, ..options })
+        Wal::open(
+            Arc::clone(&self.disk),
+            &self.dir.join(LOG),
+            WalOptions { create, ..options },
+        )
     }
 
     /// Opens the snapshots.
@@ -165,8 +197,16 @@ impl DataDir {
     /// The marker that shows whether the log ever held a record.
     pub fn past(&self) -> Result<PastMarker, Error> {
         let path = self.dir.join(PAST);
-        let written = self.disk.exists(&path).with_context(failed(&self.dir, "looking for the file `past`"))?.into();
-        Ok(PastMarker { disk: Arc::clone(&self.disk), path, written })
+        let written = self
+            .disk
+            .exists(&path)
+            .with_context(failed(&self.dir, "looking for the file `past`"))?
+            .into();
+        Ok(PastMarker {
+            disk: Arc::clone(&self.disk),
+            path,
+            written,
+        })
     }
 
     /// The directory itself.
@@ -177,8 +217,8 @@ impl DataDir {
 
 /// Records, outside the log, whether this node ever voted or accepted an entry (S5).
 ///
-/// Without it, an emptied log beside a state that has applied nothing looks fresh. The node could then vote twice in a
-/// term, and acknowledge again what it had acknowledged and lost.
+/// Without it, an emptied log beside a state that has applied nothing looks fresh. The node could
+/// then vote twice in a term, and acknowledge again what it had acknowledged and lost.
 pub struct PastMarker {
     disk: Arc<dyn Disk>,
     path: PathBuf,
@@ -191,8 +231,8 @@ impl PastMarker {
         self.written.load(Ordering::Acquire)
     }
 
-    /// Records durably that the log holds a record; free after the first call. On an error the record must not be
-    /// acknowledged.
+    /// Records durably that the log holds a record; free after the first call. On an error the
+    /// record must not be acknowledged.
     pub fn write(&self) -> io::Result<()> {
         if !self.is_written() {
             disk::write_file_durably(&*self.disk, &self.path, PAST_TEXT)?;
@@ -202,10 +242,14 @@ impl PastMarker {
     }
 }
 
-/// Fails if `cluster restore` was interrupted in `dir`. Leftovers of a finished restore in [`RESTORING`] hold no marker
-/// and have snapshots beside them; such a directory must not be emptied even if it has lost its own marker.
+/// Fails if `cluster restore` was interrupted in `dir`. Leftovers of a finished restore in
+/// [`RESTORING`] hold no marker and have snapshots beside them; such a directory must not be
+/// emptied even if it has lost its own marker.
 pub fn check_no_unfinished_restore(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
-    let exists = |path: &Path| disk.exists(path).with_context(failed(dir, "looking for an unfinished restore"));
+    let exists = |path: &Path| {
+        disk.exists(path)
+            .with_context(failed(dir, "looking for an unfinished restore"))
+    };
     let restoring = dir.join(RESTORING);
     if exists(&restoring)?
         && !exists(&dir.join(INITIALIZED))?
@@ -220,7 +264,8 @@ pub fn check_no_unfinished_restore(disk: &dyn Disk, dir: &Path) -> Result<(), Er
     Ok(())
 }
 
-/// Reads the owner of `dir` without locking or changing it, so it works beside a running node or on a copy.
+/// Reads the owner of `dir` without locking or changing it, so it works beside a running node or on
+/// a copy.
 pub fn identity_of(dir: &Path) -> Result<NodeIdentity, Error> {
     read_marker(&(Arc::new(RealDisk) as Arc<dyn Disk>), dir)
 }
@@ -239,10 +284,16 @@ fn check_initialized(disk: &Arc<dyn Disk>, dir: &Path, wanted: NodeIdentity) -> 
         bail!("{shown} holds another cluster's data: cluster {found}, configured {wanted}");
     }
     if found.node_id != wanted.node_id {
-        bail!("{shown} holds another node's data: node {}, configured {}", found.node_id, wanted.node_id);
+        bail!(
+            "{shown} holds another node's data: node {}, configured {}",
+            found.node_id,
+            wanted.node_id
+        );
     }
     if !has_log(&**disk, dir)? {
-        bail!("{shown} is initialized but its log is missing: the disk lost data; replace this node");
+        bail!(
+            "{shown} is initialized but its log is missing: the disk lost data; replace this node"
+        );
     }
     Ok(())
 }
@@ -256,27 +307,51 @@ fn marker(disk: &Arc<dyn Disk>, dir: &Path) -> Note {
 }
 
 fn marker_body(identity: NodeIdentity) -> String {
-    format!("node {}\ncluster {}\n", identity.node_id, hex::encode(identity.cluster_id))
+    format!(
+        "node {}\ncluster {}\n",
+        identity.node_id,
+        hex::encode(identity.cluster_id)
+    )
 }
 
 fn read_marker(disk: &Arc<dyn Disk>, dir: &Path) -> Result<NodeIdentity, Error> {
     let parse = |body: String| {
-        let (node, cluster) = body.strip_prefix("node ")?.strip_suffix('\n')?.split_once("\ncluster ")?;
-        let identity = NodeIdentity { node_id: node.parse().ok()?, cluster_id: unhex(cluster)? };
+        let (node, cluster) = body
+            .strip_prefix("node ")?
+            .strip_suffix('\n')?
+            .split_once("\ncluster ")?;
+        let identity = NodeIdentity {
+            node_id: node.parse().ok()?,
+            cluster_id: unhex(cluster)?,
+        };
         (body == marker_body(identity)).then_some(identity)
     };
-    let unusable = || format!("the `initialized` marker of {} cannot be used", dir.display());
-    let Some(body) = marker(disk, dir).read().with_context(unusable)? else {
-        bail!("{} is not the data directory of a node: it has no `initialized` marker", dir.display());
+    let unusable = || {
+        format!(
+            "the `initialized` marker of {} cannot be used",
+            dir.display()
+        )
     };
-    parse(body).context("its content is malformed").with_context(unusable)
+    let Some(body) = marker(disk, dir).read().with_context(unusable)? else {
+        bail!(
+            "{} is not the data directory of a node: it has no `initialized` marker",
+            dir.display()
+        );
+    };
+    parse(body)
+        .context("its content is malformed")
+        .with_context(unusable)
 }
 
 fn marker_missing(dir: &Path) -> Error {
-    Error::new(format!("{} holds data but no `initialized` marker, so its owner is unknown", dir.display()))
+    Error::new(format!(
+        "{} holds data but no `initialized` marker, so its owner is unknown",
+        dir.display()
+    ))
 }
 
-/// `cluster restore` builds a data directory in this subdirectory and then moves it up, the marker last.
+/// `cluster restore` builds a data directory in this subdirectory and then moves it up, the marker
+/// last.
 pub const RESTORING: &str = "restoring";
 /// The file that a running process locks.
 pub const LOCK: &str = "lock";
@@ -288,4 +363,5 @@ pub(crate) const LOG: &str = "log";
 pub(crate) const SNAPSHOTS: &str = "snapshots";
 pub(crate) const STATE: &str = "state";
 const PAST: &str = "past";
-const PAST_TEXT: &[u8] = b"this node has voted or taken entries; without its log it must not start\n";
+const PAST_TEXT: &[u8] =
+    b"this node has voted or taken entries; without its log it must not start\n";

@@ -1,7 +1,7 @@
 //! Durable storage for the log, state, snapshots, outbox and audit log.
 //!
-//! Nothing is reported as done before it would survive a power cut. After the first failed write or fsync the Raft log
-//! poisons itself and tells the node to stop.
+//! Nothing is reported as done before it would survive a power cut. After the first failed write or
+//! fsync the Raft log poisons itself and tells the node to stop.
 
 #[cfg(feature = "postgres")]
 pub mod archive;

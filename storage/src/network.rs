@@ -11,7 +11,8 @@ fn note(dir: &Path) -> Note {
     Note::new(Arc::new(RealDisk), dir, "network")
 }
 
-/// Reads the recorded network; `None` until the node has been a member under a version that records it.
+/// Reads the recorded network; `None` until the node has been a member under a version that records
+/// it.
 pub fn read(dir: &Path) -> io::Result<Option<NetworkSpec>> {
     note(dir).read_json()
 }

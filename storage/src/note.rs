@@ -1,4 +1,5 @@
-//! The small text files of a data directory: readable with `cat`, checksummed, and replaced atomically.
+//! The small text files of a data directory: readable with `cat`, checksummed, and replaced
+//! atomically.
 //!
 //! ```text
 //! consigner-KIND
@@ -31,14 +32,22 @@ pub struct Note {
 impl Note {
     /// A file whose kind is its name.
     pub(crate) fn new(disk: Arc<dyn Disk>, dir: &Path, name: &str) -> Self {
-        Self { disk, path: dir.join(name), kind: name.to_owned() }
+        Self {
+            disk,
+            path: dir.join(name),
+            kind: name.to_owned(),
+        }
     }
 
     pub(crate) fn of_kind(self, kind: &str) -> Self {
-        Self { kind: kind.to_owned(), ..self }
+        Self {
+            kind: kind.to_owned(),
+            ..self
+        }
     }
 
-    /// The body, if the file exists. A damaged or unreadable file is an error and must not be treated as absent.
+    /// The body, if the file exists. A damaged or unreadable file is an error and must not be
+    /// treated as absent.
     pub fn read(&self) -> io::Result<Option<String>> {
         if !self.disk.exists(&self.path)? {
             return Ok(None);
@@ -46,16 +55,26 @@ impl Note {
         let bytes = disk::read_file(&*self.disk, &self.path)?;
         let text = String::from_utf8(bytes).map_err(|_| damaged("it is not text"))?;
         let rest = text.strip_prefix(&format!("consigner-{}\nformat ", self.kind));
-        let (format, rest) = rest.and_then(|rest| rest.split_once('\n')).ok_or(damaged("its header is damaged"))?;
+        let (format, rest) = rest
+            .and_then(|rest| rest.split_once('\n'))
+            .ok_or(damaged("its header is damaged"))?;
         // The version is read before the checksum: another version may have another layout.
         let format: u32 = format.parse().map_err(|_| damaged("it names no format"))?;
         if format != FORMAT {
-            let why =
-                format!("it has format {format}; this program reads format {FORMAT}: use the version that wrote it");
+            let why = format!(
+                "it has format {format}; this program reads format {FORMAT}: use the version that wrote it"
+            );
             return Err(io::Error::new(ErrorKind::Unsupported, why));
         }
-        let body = rest.rfind("crc ").and_then(|at| rest.get(..at)).ok_or(damaged("it is cut short"))?;
-        if text == self.render(body) { Ok(Some(body.to_owned())) } else { Err(damaged("its checksum is wrong")) }
+        let body = rest
+            .rfind("crc ")
+            .and_then(|at| rest.get(..at))
+            .ok_or(damaged("it is cut short"))?;
+        if text == self.render(body) {
+            Ok(Some(body.to_owned()))
+        } else {
+            Err(damaged("its checksum is wrong"))
+        }
     }
 
     /// Replaces the body with whole lines; durable on return.
@@ -73,7 +92,10 @@ impl Note {
     }
 
     pub(crate) fn read_json<T: DeserializeOwned>(&self) -> io::Result<Option<T>> {
-        Ok(self.read()?.map(|body| serde_json::from_str(&body)).transpose()?)
+        Ok(self
+            .read()?
+            .map(|body| serde_json::from_str(&body))
+            .transpose()?)
     }
 
     pub(crate) fn write_json(&self, value: &impl Serialize) -> io::Result<()> {
@@ -81,12 +103,17 @@ impl Note {
     }
 
     pub(crate) fn exists(&self) -> Result<bool, Error> {
-        self.disk.exists(&self.path).map_err(|error| self.unusable(&error))
+        self.disk
+            .exists(&self.path)
+            .map_err(|error| self.unusable(&error))
     }
 
     /// Reads a file that a node cannot do without.
     pub(crate) fn require<T>(&self, parse: impl FnOnce(&str) -> Option<T>) -> Result<T, Error> {
-        let body = self.read().map_err(|error| self.unusable(&error))?.ok_or_else(|| self.missing())?;
+        let body = self
+            .read()
+            .map_err(|error| self.unusable(&error))?
+            .ok_or_else(|| self.missing())?;
         parse(&body).ok_or_else(|| self.unusable(&damaged("its content is malformed")))
     }
 
@@ -97,8 +124,15 @@ impl Note {
     /// Only lost data calls for a new node; a failed system call or another version does not.
     pub(crate) fn unusable(&self, error: &io::Error) -> Error {
         let is_lost = error.kind() == ErrorKind::InvalidData;
-        let cure = if is_lost { "; replace this node (`consigner cluster replace`)" } else { "" };
-        Error::new(format!("`{}` cannot be used: {error}{cure}", self.path.display()))
+        let cure = if is_lost {
+            "; replace this node (`consigner cluster replace`)"
+        } else {
+            ""
+        };
+        Error::new(format!(
+            "`{}` cannot be used: {error}{cure}",
+            self.path.display()
+        ))
     }
 
     fn render(&self, body: &str) -> String {
@@ -125,7 +159,11 @@ mod tests {
 
     #[test]
     fn the_text_is_that_of_earlier_releases() {
-        let note = Note::new(Arc::new(SimDisk::new(1)), Path::new("/"), "initialized").of_kind("data");
-        assert_eq!(note.render("node 2\n"), "consigner-data\nformat 1\nnode 2\ncrc d4f3af52\n");
+        let note =
+            Note::new(Arc::new(SimDisk::new(1)), Path::new("/"), "initialized").of_kind("data");
+        assert_eq!(
+            note.render("node 2\n"),
+            "consigner-data\nformat 1\nnode 2\ncrc d4f3af52\n"
+        );
     }
 }

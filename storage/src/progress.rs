@@ -1,11 +1,16 @@
 //! How far this process has come in its start, for its log, its probes and its watchdog.
 //!
-//! Like the log and the metrics it is one for the process, so that the code that reads files needs no handle.
+//! Like the log and the metrics it is one for the process, so that the code that reads files needs
+//! no handle.
 
 use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-static NOW: Mutex<Progress> = Mutex::new(Progress { phase: Phase::Files, done: 0, total: None });
+static NOW: Mutex<Progress> = Mutex::new(Progress {
+    phase: Phase::Files,
+    done: 0,
+    total: None,
+});
 
 /// The phases of a start, in order. None of them waits for a peer or a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,7 +49,11 @@ pub struct Progress {
 impl Phase {
     /// Makes this the current phase.
     pub fn begin(self, total: Option<u64>) {
-        *lock() = Progress { phase: self, done: 0, total };
+        *lock() = Progress {
+            phase: self,
+            done: 0,
+            total,
+        };
     }
 
     /// Counts a step, if this is the current phase.

@@ -1,14 +1,15 @@
-//! Snapshots of the state, one file each: `NNNNNNNNNNNNNNNNNNNN.snapshot`, numbered in the order they were written.
+//! Snapshots of the state, one file each: `NNNNNNNNNNNNNNNNNNNN.snapshot`, numbered in the order
+//! they were written.
 //!
 //! ```text
 //! 0..8 magic | 8..12 version | 12..16 zero | 16..24 number | 24 has position | 25..32 zero | 32..40 term | 40..48 node
 //! 48..56 index | 56..64 meta length | 64..72 body length | 72..76 CRC32 of meta and body | 76..80 CRC32 of 0..76
 //! meta | body
 //! ```
-//! Meta and body are opaque, and not streamed: the state is O(validators) and in memory anyway. A snapshot is written
-//! with temporary file, fdatasync, rename and fsync of the directory. The newest two are kept. A damaged one is never
-//! served: [`SnapshotStore::latest`] returns the newest good one, and [`crate::check_start`] refuses to start if the
-//! log does not continue from there.
+//! Meta and body are opaque, and not streamed: the state is O(validators) and in memory anyway. A
+//! snapshot is written with temporary file, fdatasync, rename and fsync of the directory. The
+//! newest two are kept. A damaged one is never served: [`SnapshotStore::latest`] returns the newest
+//! good one, and [`crate::check_start`] refuses to start if the log does not continue from there.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -48,7 +49,9 @@ pub struct Snapshot {
 
 impl fmt::Debug for Snapshot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Snapshot").field("info", &self.info).finish_non_exhaustive()
+        f.debug_struct("Snapshot")
+            .field("info", &self.info)
+            .finish_non_exhaustive()
     }
 }
 
@@ -66,8 +69,9 @@ struct Inner {
 }
 
 impl SnapshotStore {
-    /// Opens the snapshots in the existing `dir`. Removes half-written ones, checks every byte of the others and syncs
-    /// them, since a crash may have left them in the page cache only. A damaged file is logged and ignored.
+    /// Opens the snapshots in the existing `dir`. Removes half-written ones, checks every byte of
+    /// the others and syncs them, since a crash may have left them in the page cache only. A
+    /// damaged file is logged and ignored.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path) -> Result<SnapshotStore, Error> {
         let names = disk.list(dir).with_context(failed("listing", dir))?;
         let mut good = Vec::new();
@@ -78,7 +82,10 @@ impl SnapshotStore {
                 disk.remove(&path).with_context(failed("removing", &path))?;
                 continue;
             }
-            let Some(number) = name.strip_suffix(SUFFIX).and_then(|number| number.parse::<u64>().ok()) else {
+            let Some(number) = name
+                .strip_suffix(SUFFIX)
+                .and_then(|number| number.parse::<u64>().ok())
+            else {
                 continue;
             };
             next = next.max(number.saturating_add(1));
@@ -89,22 +96,39 @@ impl SnapshotStore {
                     disk::sync_file(&*disk, &path).with_context(failed("syncing", &path))?;
                     good.push(info);
                 }
-                Err(why) => tracing::error!(name, why, "a snapshot is damaged and will not be used"),
+                Err(why) => {
+                    tracing::error!(name, why, "a snapshot is damaged and will not be used")
+                }
             }
         }
         disk.sync_dir(dir).with_context(failed("syncing", dir))?;
-        Ok(SnapshotStore { disk, dir: dir.to_path_buf(), inner: Mutex::new(Inner { good, next }) })
+        Ok(SnapshotStore {
+            disk,
+            dir: dir.to_path_buf(),
+            inner: Mutex::new(Inner { good, next }),
+        })
     }
 
-    /// Writes a snapshot durably, then removes all but the newest two. After an error the earlier snapshots are intact,
-    /// but the node should stop, because an fsync may have failed.
-    pub fn write(&self, position: Option<LogPosition>, meta: &[u8], body: &[u8]) -> Result<SnapshotInfo, Error> {
+    /// Writes a snapshot durably, then removes all but the newest two. After an error the earlier
+    /// snapshots are intact, but the node should stop, because an fsync may have failed.
+    pub fn write(
+        &self,
+        position: Option<LogPosition>,
+        meta: &[u8],
+        body: &[u8],
+    ) -> Result<SnapshotInfo, Error> {
         let mut inner = self.lock();
         let number = inner.next;
-        let info = SnapshotInfo { number, position, meta_len: meta.len() as u64, body_len: body.len() as u64 };
+        let info = SnapshotInfo {
+            number,
+            position,
+            meta_len: meta.len() as u64,
+            body_len: body.len() as u64,
+        };
         let path = self.path(number);
         let bytes = encode(&info, meta, body);
-        disk::write_file_durably(&*self.disk, &path, &bytes).with_context(failed("writing", &path))?;
+        disk::write_file_durably(&*self.disk, &path, &bytes)
+            .with_context(failed("writing", &path))?;
         inner.next = number.saturating_add(1);
         inner.good.push(info);
         self.remove_old(&mut inner)?;
@@ -115,25 +139,40 @@ impl SnapshotStore {
         while inner.good.len() > KEPT {
             let oldest = inner.good.remove(0);
             let path = self.path(oldest.number);
-            self.disk.remove(&path).with_context(failed("removing", &path))?;
+            self.disk
+                .remove(&path)
+                .with_context(failed("removing", &path))?;
         }
-        // An old snapshot that reappears after a crash is harmless, but keep the directory in sync anyway.
-        self.disk.sync_dir(&self.dir).with_context(failed("syncing", &self.dir))
+        // An old snapshot that reappears after a crash is harmless, but keep the directory in sync
+        // anyway.
+        self.disk
+            .sync_dir(&self.dir)
+            .with_context(failed("syncing", &self.dir))
     }
 
     /// Removes every snapshot file but the newest good one, durably. Damaged files go too.
     pub fn keep_only_latest(&self) -> Result<(), Error> {
         let mut inner = self.lock();
-        let Some(latest) = inner.good.last().copied() else { return Ok(()) };
+        let Some(latest) = inner.good.last().copied() else {
+            return Ok(());
+        };
         inner.good = vec![latest];
 
-        for name in self.disk.list(&self.dir).with_context(failed("listing", &self.dir))? {
+        for name in self
+            .disk
+            .list(&self.dir)
+            .with_context(failed("listing", &self.dir))?
+        {
             let path = self.dir.join(&name);
             if name.ends_with(SUFFIX) && path != self.path(latest.number) {
-                self.disk.remove(&path).with_context(failed("removing", &path))?;
+                self.disk
+                    .remove(&path)
+                    .with_context(failed("removing", &path))?;
             }
         }
-        self.disk.sync_dir(&self.dir).with_context(failed("syncing", &self.dir))
+        self.disk
+            .sync_dir(&self.dir)
+            .with_context(failed("syncing", &self.dir))
     }
 
     /// Reads the newest good snapshot.
@@ -155,16 +194,24 @@ impl SnapshotStore {
 
     fn read(&self, info: SnapshotInfo) -> Result<Snapshot, Error> {
         let path = self.path(info.number);
-        let mut bytes = disk::read_file(&*self.disk, &path).with_context(failed("reading", &path))?;
+        let mut bytes =
+            disk::read_file(&*self.disk, &path).with_context(failed("reading", &path))?;
         match decode(&bytes, info.number) {
             Ok(found) if found == info => {}
             Ok(_) => bail!("{} was replaced by another snapshot", path.display()),
             Err(why) => bail!("{} is damaged: {why}", path.display()),
         }
         // In place: the body may have tens of megabytes.
-        let body_at = usize::try_from(info.meta_len).unwrap_or(usize::MAX).saturating_add(HEADER).min(bytes.len());
+        let body_at = usize::try_from(info.meta_len)
+            .unwrap_or(usize::MAX)
+            .saturating_add(HEADER)
+            .min(bytes.len());
         let meta = bytes.drain(..body_at).skip(HEADER).collect();
-        Ok(Snapshot { info, meta, body: bytes })
+        Ok(Snapshot {
+            info,
+            meta,
+            body: bytes,
+        })
     }
 
     fn path(&self, number: u64) -> PathBuf {
@@ -181,9 +228,20 @@ fn failed(action: &str, path: &Path) -> impl FnOnce() -> String {
 }
 
 fn encode(info: &SnapshotInfo, meta: &[u8], body: &[u8]) -> Vec<u8> {
-    let LogPosition { term, node, index } = info.position.unwrap_or(LogPosition { term: 0, node: 0, index: 0 });
+    let LogPosition { term, node, index } = info.position.unwrap_or(LogPosition {
+        term: 0,
+        node: 0,
+        index: 0,
+    });
     let mut bytes = MAGIC.to_vec();
-    for word in [VERSION.into(), info.number, info.position.is_some().into(), term, node, index] {
+    for word in [
+        VERSION.into(),
+        info.number,
+        info.position.is_some().into(),
+        term,
+        node,
+        index,
+    ] {
         bytes.put_u64_le(word);
     }
     bytes.put_u64_le(info.meta_len);
@@ -213,8 +271,17 @@ fn decode(bytes: &[u8], number: u64) -> Result<SnapshotInfo, &'static str> {
     if word(16) != number {
         return Err("its number is not its name");
     }
-    let position = (header[24] == 1).then(|| LogPosition { term: word(32), node: word(40), index: word(48) });
-    let info = SnapshotInfo { number, position, meta_len: word(56), body_len: word(64) };
+    let position = (header[24] == 1).then(|| LogPosition {
+        term: word(32),
+        node: word(40),
+        index: word(48),
+    });
+    let info = SnapshotInfo {
+        number,
+        position,
+        meta_len: word(56),
+        body_len: word(64),
+    };
     let content = bytes.get(HEADER..).unwrap_or_default();
     if info.meta_len.checked_add(info.body_len) != Some(content.len() as u64) {
         return Err("length");
@@ -230,5 +297,6 @@ const MAGIC: [u8; 8] = *b"CNSGNsnp";
 /// Version of the file layout; the only one that is read or written.
 const VERSION: u32 = 1;
 const SUFFIX: &str = ".snapshot";
-/// The newest, and the one before in case the newest turns out damaged while the log still continues from there.
+/// The newest, and the one before in case the newest turns out damaged while the log still
+/// continues from there.
 const KEPT: usize = 2;

@@ -1,4 +1,5 @@
-//! The body of a snapshot or backup: the state's records, each as length, key, length, value (u32 little-endian).
+//! The body of a snapshot or backup: the state's records, each as length, key, length, value (u32
+//! little-endian).
 //!
 //! Version, checksum and total length belong to the file around it.
 
@@ -58,7 +59,10 @@ mod tests {
 
     #[test]
     fn every_cut_is_noticed() {
-        let record = |byte: u8| Record { key: vec![byte; 3], value: vec![byte; 200] };
+        let record = |byte: u8| Record {
+            key: vec![byte; 3],
+            value: vec![byte; 200],
+        };
         let body = encode([record(1), record(2)].into_iter());
         assert_eq!(decode(&body).unwrap().len(), 2);
         let whole = body.len() / 2;

@@ -1,6 +1,7 @@
 //! Checks that the positions of a node's log, snapshot and state are consistent.
 //!
-//! A missing or empty log ([`crate::DataDir`]) and damage inside it ([`crate::Wal`]) are refused earlier.
+//! A missing or empty log ([`crate::DataDir`]) and damage inside it ([`crate::Wal`]) are refused
+//! earlier.
 
 use consigner_base::bail;
 use consigner_base::error::Error;
@@ -31,7 +32,8 @@ pub fn check_start(facts: &StartFacts) -> Result<(), Error> {
     let snapshot = index(facts.snapshot);
     let state = index(facts.state);
     let log = index(facts.log_last);
-    let shown = |index: Option<u64>| index.map_or_else(|| "none".to_owned(), |index| index.to_string());
+    let shown =
+        |index: Option<u64>| index.map_or_else(|| "none".to_owned(), |index| index.to_string());
     let ends = format!(
         "last indexes: purged {}, log {}, snapshot {}, state {}",
         shown(purged),
@@ -59,13 +61,20 @@ pub fn check_start(facts: &StartFacts) -> Result<(), Error> {
     agree("the committed position", facts.committed, facts)
 }
 
-/// Committed positions with the same index must be equal. The end of the log is exempt: after a snapshot is installed,
-/// the log may hold a superseded entry until the purge.
+/// Committed positions with the same index must be equal. The end of the log is exempt: after a
+/// snapshot is installed, the log may hold a superseded entry until the purge.
 fn agree(what: &'static str, part: Option<LogPosition>, facts: &StartFacts) -> Result<(), Error> {
     let Some(part) = part else { return Ok(()) };
     let known = [facts.purged, facts.snapshot, facts.state, facts.committed];
-    if known.iter().flatten().any(|known| known.index == part.index && *known != part) {
-        bail!("{what} and another part disagree on index {}: they come from different histories", part.index);
+    if known
+        .iter()
+        .flatten()
+        .any(|known| known.index == part.index && *known != part)
+    {
+        bail!(
+            "{what} and another part disagree on index {}: they come from different histories",
+            part.index
+        );
     }
     Ok(())
 }

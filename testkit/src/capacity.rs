@@ -1,7 +1,8 @@
 //! Limits how many tests of one process run a cluster at the same time.
 //!
-//! A cluster's heartbeats need processor time at a fixed rate. If the machine cannot keep up with them, tests do not
-//! merely slow down: calls time out, nodes reconnect and hold elections, and that adds still more load.
+//! A cluster's heartbeats need processor time at a fixed rate. If the machine cannot keep up with
+//! them, tests do not merely slow down: calls time out, nodes reconnect and hold elections, and
+//! that adds still more load.
 
 use std::sync::{Condvar, Mutex};
 
@@ -11,8 +12,8 @@ const CLUSTERS_MAX: usize = 3;
 static RUNNING: Mutex<usize> = Mutex::new(0);
 static ENDED: Condvar = Condvar::new();
 
-/// Blocks until the calling test may start clusters. Call it on the test's own thread: the place is held until that
-/// thread ends, so a test that starts several clusters never waits for itself.
+/// Blocks until the calling test may start clusters. Call it on the test's own thread: the place is
+/// held until that thread ends, so a test that starts several clusters never waits for itself.
 pub fn wait_for_room() {
     thread_local! {
         static PLACE: Place = Place::take();
@@ -24,7 +25,9 @@ struct Place;
 
 impl Place {
     fn take() -> Self {
-        let mut running = ENDED.wait_while(RUNNING.lock().unwrap(), |running| *running >= CLUSTERS_MAX).unwrap();
+        let mut running = ENDED
+            .wait_while(RUNNING.lock().unwrap(), |running| *running >= CLUSTERS_MAX)
+            .unwrap();
         *running += 1;
         Self
     }

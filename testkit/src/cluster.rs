@@ -19,7 +19,8 @@ pub const PROGRAM_IS_BUILT: bool = cfg!(feature = "program");
 /// A cluster starts in a second or two, but takes much longer on a busy machine.
 const START: Duration = Duration::from_secs(120);
 
-/// A running `consigner dev`. It is killed with its nodes on drop, and prints their logs if the test has failed.
+/// A running `consigner dev`. It is killed with its nodes on drop, and prints their logs if the
+/// test has failed.
 #[derive(Debug)]
 pub struct Dev {
     supervisor: Process,
@@ -32,33 +33,61 @@ pub struct Dev {
 }
 
 impl Dev {
-    /// Runs `consigner dev --dir DIR ARGUMENTS`, with [the tests' defaults](with_test_defaults) added to the overlay.
+    /// Runs `consigner dev --dir DIR ARGUMENTS`, with [the tests' defaults](with_test_defaults)
+    /// added to the overlay.
     pub fn spawn(mut consigner: Command, dir: &Path, arguments: &[&str]) -> std::io::Result<Self> {
         let mut arguments = arguments.to_vec();
         let mut settings = String::new();
-        if let Some(flag) = arguments.iter().position(|argument| *argument == "--config-overlay") {
+        if let Some(flag) = arguments
+            .iter()
+            .position(|argument| *argument == "--config-overlay")
+        {
             settings = std::fs::read_to_string(arguments[flag + 1])?;
             arguments.drain(flag..flag + 2);
         }
         let overlay = NamedTempFile::new()?;
         std::fs::write(&overlay, with_test_defaults(&settings))?;
 
-        consigner.arg("dev").arg("--dir").arg(dir).args(arguments).arg("--config-overlay").arg(overlay.path());
-        let mut supervisor = Process(consigner.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?);
+        consigner
+            .arg("dev")
+            .arg("--dir")
+            .arg(dir)
+            .args(arguments)
+            .arg("--config-overlay")
+            .arg(overlay.path());
+        let mut supervisor = Process(
+            consigner
+                .stdin(Stdio::null())
+                .stdout(Stdio::piped())
+                .spawn()?,
+        );
 
         let stdout = BufReader::new(supervisor.stdout.take().unwrap());
         let (sender, lines) = channel();
-        std::thread::spawn(move || stdout.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
+        std::thread::spawn(move || {
+            stdout
+                .lines()
+                .map_while(Result::ok)
+                .try_for_each(|line| sender.send(line))
+        });
 
-        Ok(Self { supervisor, lines: Mutex::new(lines), printed: Vec::new(), dir: dir.to_owned(), _overlay: overlay })
+        Ok(Self {
+            supervisor,
+            lines: Mutex::new(lines),
+            printed: Vec::new(),
+            dir: dir.to_owned(),
+            _overlay: overlay,
+        })
     }
 
-    /// Waits for the line that begins with `ready`. Returns `false` if the cluster ends or takes too long.
+    /// Waits for the line that begins with `ready`. Returns `false` if the cluster ends or takes
+    /// too long.
     #[must_use]
     pub fn becomes_ready(&mut self) -> bool {
         let deadline = Instant::now() + START;
         let lines = self.lines.get_mut().unwrap();
-        while let Ok(line) = lines.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
+        while let Ok(line) = lines.recv_timeout(deadline.saturating_duration_since(Instant::now()))
+        {
             let is_ready = line.starts_with("ready");
             self.printed.push(line);
             if is_ready {
@@ -87,22 +116,34 @@ impl Dev {
     /// Waits for the supervisor to end.
     #[track_caller]
     pub fn ended(&mut self, limit: Duration) -> ExitStatus {
-        let status = Deadline::after(limit).eventually("the end of dev", || self.supervisor.try_wait().unwrap());
+        let status = Deadline::after(limit)
+            .eventually("the end of dev", || self.supervisor.try_wait().unwrap());
         self.printed.extend(self.lines.get_mut().unwrap().iter());
         status
     }
 
     /// Its output and its nodes' logs, to explain a failure.
     pub fn diagnostics(&mut self) -> String {
-        self.printed.extend(self.lines.get_mut().unwrap().try_iter());
+        self.printed
+            .extend(self.lines.get_mut().unwrap().try_iter());
         let mut text = format!("--- output of dev\n{}\n", self.printed.join("\n"));
 
         for node in 1..=7 {
-            let Ok(log) = std::fs::read_to_string(self.dir.join(format!("node{node}/log"))) else { continue };
+            let Ok(log) = std::fs::read_to_string(self.dir.join(format!("node{node}/log"))) else {
+                continue;
+            };
             // openraft repeats itself while nodes are slow.
-            let lines: Vec<&str> = log.lines().filter(|line| !line.contains(" openraft::")).collect();
+            let lines: Vec<&str> = log
+                .lines()
+                .filter(|line| !line.contains(" openraft::"))
+                .collect();
             let tail = &lines[lines.len().saturating_sub(100)..];
-            writeln!(text, "--- end of the log of node {node}, without openraft\n{}", tail.join("\n")).unwrap();
+            writeln!(
+                text,
+                "--- end of the log of node {node}, without openraft\n{}",
+                tail.join("\n")
+            )
+            .unwrap();
         }
         text
     }

@@ -1,8 +1,14 @@
-//! What all tests share: one way to get ports, to wait, to run a program, to make certificates and to start a cluster.
+//! What all tests share: one way to get ports, to wait, to run a program, to make certificates and
+//! to start a cluster.
 //!
-//! This crate depends on no other crate of the workspace, so every test can use it, and the oracle of the chaos tests
-//! shares no code with the product through it.
-#![expect(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic is how a test fails")]
+//! This crate depends on no other crate of the workspace, so every test can use it, and the oracle
+//! of the chaos tests shares no code with the product through it.
+#![expect(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "a panic is how a test fails"
+)]
 
 pub mod capacity;
 pub mod cluster;

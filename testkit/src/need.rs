@@ -1,7 +1,8 @@
 //! Prerequisites of the full suite: root, other programs, and the official vectors.
 //!
-//! A test that has one is marked `#[ignore = "needs ..."]` and asks for it here. If it is missing, the test fails with
-//! a line that `.ci/full-suite` recognizes and reports as the reason for ignoring it. It never passes.
+//! A test that has one is marked `#[ignore = "needs ..."]` and asks for it here. If it is missing,
+//! the test fails with a line that `.ci/full-suite` recognizes and reports as the reason for
+//! ignoring it. It never passes.
 
 use crate::is_full_suite;
 use std::fmt::Display;
@@ -25,13 +26,21 @@ pub fn missing(name: &str, advice: impl Display) -> ! {
 /// Requires that the test runs as root.
 #[track_caller]
 pub fn root() {
-    require("root", rustix::process::geteuid().is_root().then_some(()), "run the full suite as root");
+    require(
+        "root",
+        rustix::process::geteuid().is_root().then_some(()),
+        "run the full suite as root",
+    );
 }
 
 /// Requires an installed program.
 #[track_caller]
 pub fn program(name: &str) -> PathBuf {
-    require(name, find_program(name), "it is not on PATH; .ci/install installs it")
+    require(
+        name,
+        find_program(name),
+        "it is not on PATH; .ci/install installs it",
+    )
 }
 
 /// Requires an installed program, and returns a [command](crate::process::command) that runs it.
@@ -50,40 +59,67 @@ pub fn bao() -> PathBuf {
     std::env::var_os(BAO).map_or_else(|| program("bao"), PathBuf::from)
 }
 
-/// Requires a package that `.ci/components` has installed. Returns the directory from which Node.js finds it.
+/// Requires a package that `.ci/components` has installed. Returns the directory from which Node.js
+/// finds it.
 #[track_caller]
 pub fn npm_package(name: &str) -> PathBuf {
     let directory = components().join("npm");
     let is_installed = directory.join("node_modules").join(name).is_dir();
-    require(name, is_installed.then_some(directory), ".ci/components installs it with npm")
+    require(
+        name,
+        is_installed.then_some(directory),
+        ".ci/components installs it with npm",
+    )
 }
 
 /// Requires a file or folder of the test vectors, which are not part of the repository.
 #[track_caller]
 pub fn vectors(relative: &str) -> PathBuf {
-    let default = if workspace().join(SHARED_VECTORS).is_dir() { SHARED_VECTORS } else { "target/vectors" };
+    let default = if workspace().join(SHARED_VECTORS).is_dir() {
+        SHARED_VECTORS
+    } else {
+        "target/vectors"
+    };
     let root = std::env::var_os(VECTORS).unwrap_or_else(|| default.into());
     let path = workspace().join(root).join(relative);
 
-    let has_content = path.is_file() || path.read_dir().is_ok_and(|mut entries| entries.next().is_some());
-    let advice = format!("{} is not there; run `.ci/fetch-vectors target/vectors` or set {VECTORS}", path.display());
-    require(&format!("vectors/{relative}"), has_content.then_some(path), advice)
+    let has_content = path.is_file()
+        || path
+            .read_dir()
+            .is_ok_and(|mut entries| entries.next().is_some());
+    let advice = format!(
+        "{} is not there; run `.ci/fetch-vectors target/vectors` or set {VECTORS}",
+        path.display()
+    );
+    require(
+        &format!("vectors/{relative}"),
+        has_content.then_some(path),
+        advice,
+    )
 }
 
 /// Requires something that the caller has looked for.
 #[track_caller]
 pub fn require<T>(name: &str, found: Option<T>, advice: impl Display) -> T {
     assert_full_suite(name);
-    let Some(found) = found else { missing(name, advice) };
+    let Some(found) = found else {
+        missing(name, advice)
+    };
     found
 }
 
-/// Searches what `.ci/components` has installed, `PATH`, and the directories that only root has in its `PATH`.
+/// Searches what `.ci/components` has installed, `PATH`, and the directories that only root has in
+/// its `PATH`.
 pub fn find_program(name: &str) -> Option<PathBuf> {
     let mut directories = vec![components().join("bin")];
-    directories.extend(std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()));
+    directories.extend(std::env::split_paths(
+        &std::env::var_os("PATH").unwrap_or_default(),
+    ));
     directories.extend(["/usr/sbin".into(), "/sbin".into()]);
-    directories.iter().map(|directory| directory.join(name)).find(|file| file.is_file())
+    directories
+        .iter()
+        .map(|directory| directory.join(name))
+        .find(|file| file.is_file())
 }
 
 /// Where `.ci/components` installs.
@@ -98,7 +134,10 @@ fn workspace() -> &'static Path {
 /// Keeps prerequisites out of the quick suite even on machines that happen to have them.
 #[track_caller]
 fn assert_full_suite(name: &str) {
-    assert!(is_full_suite(), "the quick suite has no prerequisites; mark this test #[ignore = \"needs {name}\"]");
+    assert!(
+        is_full_suite(),
+        "the quick suite has no prerequisites; mark this test #[ignore = \"needs {name}\"]"
+    );
 }
 
 #[cfg(test)]
@@ -106,7 +145,10 @@ mod tests {
     use super::*;
 
     fn failure(test: fn() -> PathBuf) -> String {
-        *std::panic::catch_unwind(test).unwrap_err().downcast().unwrap()
+        *std::panic::catch_unwind(test)
+            .unwrap_err()
+            .downcast()
+            .unwrap()
     }
 
     #[test]

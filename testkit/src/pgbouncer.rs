@@ -1,4 +1,5 @@
-//! A PgBouncer in front of a test's Postgres: TLS with verified certificates on both sides, transaction pooling, SCRAM.
+//! A PgBouncer in front of a test's Postgres: TLS with verified certificates on both sides,
+//! transaction pooling, SCRAM.
 
 use crate::need;
 use crate::ports::reserve_port;
@@ -37,13 +38,23 @@ impl PgBouncer {
 
         let port = reserve_port();
         configure(postgres, &dir, role, port);
-        let server = Server::start(postgres::as_user(program, postgres.user()).arg(dir.join("pgbouncer.ini")), port);
-        Self { _server: server, role: role.to_owned(), port }
+        let server = Server::start(
+            postgres::as_user(program, postgres.user()).arg(dir.join("pgbouncer.ini")),
+            port,
+        );
+        Self {
+            _server: server,
+            role: role.to_owned(),
+            port,
+        }
     }
 
     /// `postgres://ROLE@localhost:PORT/DATABASE`.
     pub fn url(&self, database: &str) -> String {
-        format!("postgres://{}@localhost:{}/{database}", self.role, self.port)
+        format!(
+            "postgres://{}@localhost:{}/{database}",
+            self.role, self.port
+        )
     }
 }
 

@@ -1,10 +1,10 @@
-//! Test CAs and their certificates: valid, expired, not yet valid, for the wrong usage, revoked. All are generated for
-//! each run.
+//! Test CAs and their certificates: valid, expired, not yet valid, for the wrong usage, revoked.
+//! All are generated for each run.
 
 use rcgen::{
-    BasicConstraints, CertificateParams, CertificateRevocationListParams, DistinguishedName, DnType,
-    ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams, SanType,
-    SerialNumber, date_time_ymd,
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, DistinguishedName,
+    DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose,
+    RevokedCertParams, SanType, SerialNumber, date_time_ymd,
 };
 use sha2::{Digest as _, Sha256};
 use std::io::Write as _;
@@ -63,21 +63,38 @@ impl Leaf {
         Self::new(subject, None, change)
     }
 
-    fn new(subject: &Subject, issuer: Option<&Authority>, change: impl FnOnce(&mut CertificateParams)) -> Self {
+    fn new(
+        subject: &Subject,
+        issuer: Option<&Authority>,
+        change: impl FnOnce(&mut CertificateParams),
+    ) -> Self {
         let mut params = subject.parameters();
         params.use_authority_key_identifier_extension = issuer.is_some();
         change(&mut params);
 
         let key = KeyPair::generate().unwrap();
         let cert = certify(&params, &key, issuer);
-        let serial = params.serial_number.unwrap().as_ref().iter().fold(0, |high, byte| high << 8 | u64::from(*byte));
+        let serial = params
+            .serial_number
+            .unwrap()
+            .as_ref()
+            .iter()
+            .fold(0, |high, byte| high << 8 | u64::from(*byte));
         let fingerprint = hex::encode(Sha256::digest(cert.der()));
-        Self { cert: cert.pem(), key: key.serialize_pem(), serial, fingerprint }
+        Self {
+            cert: cert.pem(),
+            key: key.serialize_pem(),
+            serial,
+            fingerprint,
+        }
     }
 
     /// Writes `STEM.pem`, and `STEM-key.pem` for its owner only.
     pub fn write(&self, dir: &Path, stem: &str) -> Identity {
-        let files = Identity { cert: dir.join(format!("{stem}.pem")), key: dir.join(format!("{stem}-key.pem")) };
+        let files = Identity {
+            cert: dir.join(format!("{stem}.pem")),
+            key: dir.join(format!("{stem}-key.pem")),
+        };
         std::fs::write(&files.cert, &self.cert).unwrap();
         write_secret(&files.key, &self.key);
         files
@@ -88,20 +105,33 @@ impl Subject {
     /// Valid for every usage and for no host.
     #[must_use]
     pub fn named(name: &str) -> Self {
-        Self { name: name.to_owned(), ..Self::default() }
+        Self {
+            name: name.to_owned(),
+            ..Self::default()
+        }
     }
 
     /// A client.
     #[must_use]
     pub fn client(name: &str) -> Self {
-        Self { usages: vec![ExtendedKeyUsagePurpose::ClientAuth], ..Self::named(name) }
+        Self {
+            usages: vec![ExtendedKeyUsagePurpose::ClientAuth],
+            ..Self::named(name)
+        }
     }
 
     /// A node: a server on its listeners, and a client of the other nodes.
     #[must_use]
     pub fn node(name: &str) -> Self {
-        let usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        Self { dns: NODE_NAMES.map(str::to_owned).to_vec(), usages, ..Self::client(name) }
+        let usages = vec![
+            ExtendedKeyUsagePurpose::ServerAuth,
+            ExtendedKeyUsagePurpose::ClientAuth,
+        ];
+        Self {
+            dns: NODE_NAMES.map(str::to_owned).to_vec(),
+            usages,
+            ..Self::client(name)
+        }
     }
 
     /// With a DNS name.
@@ -142,7 +172,9 @@ impl Subject {
     fn parameters(&self) -> CertificateParams {
         let mut params = CertificateParams::new(self.dns.clone()).unwrap();
         for uri in &self.uris {
-            params.subject_alt_names.push(SanType::URI(uri.as_str().try_into().unwrap()));
+            params
+                .subject_alt_names
+                .push(SanType::URI(uri.as_str().try_into().unwrap()));
         }
         params.distinguished_name = named(&self.name);
         params.is_ca = IsCa::ExplicitNoCa;
@@ -163,7 +195,11 @@ impl Authority {
     }
 
     /// Creates a root CA, or one that `parent` certifies. `change` may alter its parameters.
-    pub fn new_with(name: &str, parent: Option<&Self>, change: impl FnOnce(&mut CertificateParams)) -> Self {
+    pub fn new_with(
+        name: &str,
+        parent: Option<&Self>,
+        change: impl FnOnce(&mut CertificateParams),
+    ) -> Self {
         Self::with_key(name, KeyPair::generate().unwrap(), parent, change)
     }
 
@@ -173,14 +209,22 @@ impl Authority {
         Self::with_key(name, key, None, |_| {})
     }
 
-    fn with_key(name: &str, key: KeyPair, parent: Option<&Self>, change: impl FnOnce(&mut CertificateParams)) -> Self {
+    fn with_key(
+        name: &str,
+        key: KeyPair,
+        parent: Option<&Self>,
+        change: impl FnOnce(&mut CertificateParams),
+    ) -> Self {
         let mut params = Subject::named(name).parameters();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         change(&mut params);
 
         let pem = certify(&params, &key, parent).pem();
-        Self { issuer: Issuer::new(params, key), pem }
+        Self {
+            issuer: Issuer::new(params, key),
+            pem,
+        }
     }
 
     /// Its certificate, PEM.
@@ -208,7 +252,11 @@ impl Authority {
     }
 
     /// Like [`Self::issue`]; `change` may alter the certificate's parameters.
-    pub fn issue_with(&self, subject: &Subject, change: impl FnOnce(&mut CertificateParams)) -> Leaf {
+    pub fn issue_with(
+        &self,
+        subject: &Subject,
+        change: impl FnOnce(&mut CertificateParams),
+    ) -> Leaf {
         Leaf::new(subject, Some(self), change)
     }
 
@@ -218,7 +266,11 @@ impl Authority {
     }
 
     /// Like [`Self::revoked`]; `change` may alter the list's parameters.
-    pub fn revoked_with(&self, serials: &[u64], change: impl FnOnce(&mut CertificateRevocationListParams)) -> String {
+    pub fn revoked_with(
+        &self,
+        serials: &[u64],
+        change: impl FnOnce(&mut CertificateRevocationListParams),
+    ) -> String {
         let issued = date_time_ymd(2020, 1, 1);
         let entry = |serial: &u64| RevokedCertParams {
             serial_number: SerialNumber::from(*serial),
@@ -243,7 +295,10 @@ impl Authority {
 /// Omits the key.
 impl std::fmt::Debug for Authority {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.debug_struct("Authority").field("pem", &self.pem).finish_non_exhaustive()
+        formatter
+            .debug_struct("Authority")
+            .field("pem", &self.pem)
+            .finish_non_exhaustive()
     }
 }
 
@@ -253,7 +308,11 @@ fn named(name: &str) -> DistinguishedName {
     distinguished
 }
 
-fn certify(params: &CertificateParams, key: &KeyPair, issuer: Option<&Authority>) -> rcgen::Certificate {
+fn certify(
+    params: &CertificateParams,
+    key: &KeyPair,
+    issuer: Option<&Authority>,
+) -> rcgen::Certificate {
     match issuer {
         Some(authority) => params.signed_by(key, &authority.issuer).unwrap(),
         None => params.self_signed(key).unwrap(),
@@ -261,6 +320,12 @@ fn certify(params: &CertificateParams, key: &KeyPair, issuer: Option<&Authority>
 }
 
 pub(crate) fn write_secret(path: &Path, text: &str) {
-    let mut file = std::fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(path).unwrap();
+    let mut file = std::fs::File::options()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(path)
+        .unwrap();
     file.write_all(text.as_bytes()).unwrap();
 }

@@ -1,10 +1,10 @@
 //! Reserves TCP ports on loopback.
 //!
-//! A server that binds port 0 and keeps its socket needs none of this. Reserve a port if it must be known beforehand,
-//! or must stay unused while its server is down.
+//! A server that binds port 0 and keeps its socket needs none of this. Reserve a port if it must be
+//! known beforehand, or must stay unused while its server is down.
 //!
-//! Ports are reserved in blocks. The lock of a block is a UDP socket on its first port: every process of every user
-//! sees it, and the kernel releases it however the test ends.
+//! Ports are reserved in blocks. The lock of a block is a UDP socket on its first port: every
+//! process of every user sees it, and the kernel releases it however the test ends.
 
 use crate::wait::Deadline;
 use socket2::{Domain, Socket, Type};
@@ -35,7 +35,9 @@ impl Reservation {
     fn try_new(base: u16, nodes: u16) -> Option<Self> {
         let mut ports = base..base + nodes * PORTS_PER_NODE;
         let blocks = ports.clone().step_by(PORTS_PER_NODE.into());
-        let locks = blocks.map(|port| UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).ok()).collect::<Option<_>>()?;
+        let locks = blocks
+            .map(|port| UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).ok())
+            .collect::<Option<_>>()?;
 
         ports.all(is_unused).then_some(Self { _locks: locks })
     }
@@ -45,9 +47,11 @@ impl Reservation {
 pub fn reserve_nodes(nodes: u16) -> u16 {
     static HELD: Mutex<Vec<Reservation>> = Mutex::new(Vec::new());
 
-    // Each process starts elsewhere, so that a client that outlives its test does not meet the next test's server.
-    let mut bases: Vec<u16> =
-        (PORTS.start..PORTS.end - nodes * PORTS_PER_NODE).step_by(PORTS_PER_NODE.into()).collect();
+    // Each process starts elsewhere, so that a client that outlives its test does not meet the next
+    // test's server.
+    let mut bases: Vec<u16> = (PORTS.start..PORTS.end - nodes * PORTS_PER_NODE)
+        .step_by(PORTS_PER_NODE.into())
+        .collect();
     let start = std::process::id() as usize * 31 % bases.len();
     bases.rotate_left(start);
 
@@ -57,7 +61,9 @@ pub fn reserve_nodes(nodes: u16) -> u16 {
             return base;
         }
     }
-    panic!("no ports for {nodes} nodes are free in {PORTS:?}; stop other test runs, or raise `ulimit -n`");
+    panic!(
+        "no ports for {nodes} nodes are free in {PORTS:?}; stop other test runs, or raise `ulimit -n`"
+    );
 }
 
 /// Reserves one port until this process ends.
@@ -72,12 +78,14 @@ pub fn reserve_port() -> u16 {
     spare.next().unwrap()
 }
 
-/// Binds without listening. A child that another thread forks meanwhile holds a copy of the socket for a moment, and a
-/// listening copy would keep the real server out.
+/// Binds without listening. A child that another thread forks meanwhile holds a copy of the socket
+/// for a moment, and a listening copy would keep the real server out.
 fn is_unused(port: u16) -> bool {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
     socket.set_reuse_address(true).unwrap();
-    socket.bind(&SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)).into()).is_ok()
+    socket
+        .bind(&SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)).into())
+        .is_ok()
 }
 
 #[cfg(test)]
@@ -90,7 +98,10 @@ mod tests {
     fn every_block_of_a_reservation_is_locked() {
         let base = reserve_nodes(3);
         for node in 0..3 {
-            assert!(Reservation::try_new(base + node * PORTS_PER_NODE, 1).is_none(), "node {node}");
+            assert!(
+                Reservation::try_new(base + node * PORTS_PER_NODE, 1).is_none(),
+                "node {node}"
+            );
         }
     }
 

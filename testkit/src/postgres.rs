@@ -1,4 +1,5 @@
-//! A Postgres server of this test: TLS 1.3, passwords and client certificates, in a temporary directory.
+//! A Postgres server of this test: TLS 1.3, passwords and client certificates, in a temporary
+//! directory.
 
 use crate::need;
 use crate::pki::{Authority, Subject, write_secret};
@@ -14,7 +15,8 @@ use std::sync::Mutex;
 
 /// A role that reads, and the common name of its certificate.
 pub const ROLE: &str = "signer";
-/// The role that owns the archive. Like the next two, it gets a certificate from [`Postgres::archive`].
+/// The role that owns the archive. Like the next two, it gets a certificate from
+/// [`Postgres::archive`].
 pub const OWNER: &str = "archive_owner";
 /// The role that writes the archive.
 pub const WRITER: &str = "archive_writer";
@@ -55,7 +57,11 @@ pub enum ServerCertificate {
 impl Postgres {
     /// Starts a server in this directory, for a test that needs Postgres.
     pub fn start(dir: &Path) -> Self {
-        need::require("postgres", Self::start_if_installed(dir), "no initdb was found; .ci/install installs it")
+        need::require(
+            "postgres",
+            Self::start_if_installed(dir),
+            "no initdb was found; .ci/install installs it",
+        )
     }
 
     /// Starts a server in this directory, or returns `None` if Postgres is not installed.
@@ -71,19 +77,44 @@ impl Postgres {
         give(&data, user);
         std::fs::set_permissions(&data, std::fs::Permissions::from_mode(0o700)).unwrap();
         let mut initdb = as_user(&bin.join("initdb"), user);
-        // Not by the locale of whoever runs the tests: it may not exist here, and messages would be in its language.
-        initdb.args(["-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync", "-D"]).arg(&data);
+        // Not by the locale of whoever runs the tests: it may not exist here, and messages would be
+        // in its language.
+        initdb
+            .args([
+                "-U",
+                "postgres",
+                "-A",
+                "trust",
+                "-E",
+                "UTF8",
+                "--locale=C",
+                "--no-sync",
+                "-D",
+            ])
+            .arg(&data);
         let made = initdb.output().unwrap();
-        assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
+        assert!(
+            made.status.success(),
+            "{}",
+            String::from_utf8_lossy(&made.stderr)
+        );
 
-        let postgres = Self { child: Mutex::new(None), bin, dir: dir.to_owned(), port: reserve_port(), user, issuer };
+        let postgres = Self {
+            child: Mutex::new(None),
+            bin,
+            dir: dir.to_owned(),
+            port: reserve_port(),
+            user,
+            issuer,
+        };
         postgres.certificates();
         configure(dir, postgres.port, user);
         postgres.go();
         Some(postgres)
     }
 
-    /// Starts an asynchronous standby of this server on a port of its own, with the same certificates.
+    /// Starts an asynchronous standby of this server on a port of its own, with the same
+    /// certificates.
     pub fn standby(&self) -> Self {
         let dir = self.path("standby");
         let data = dir.join("data");
@@ -92,17 +123,49 @@ impl Postgres {
         give(&data, self.user);
         std::fs::set_permissions(&data, std::fs::Permissions::from_mode(0o700)).unwrap();
         let mut copy = as_user(&self.bin.join("pg_basebackup"), self.user);
-        copy.args(["-U", "postgres", "-p", &self.port.to_string(), "-R", "--checkpoint=fast", "--no-sync"]);
-        let copied = copy.arg("-h").arg(self.path("data")).arg("-D").arg(&data).output().unwrap();
-        assert!(copied.status.success(), "{}", String::from_utf8_lossy(&copied.stderr));
+        copy.args([
+            "-U",
+            "postgres",
+            "-p",
+            &self.port.to_string(),
+            "-R",
+            "--checkpoint=fast",
+            "--no-sync",
+        ]);
+        let copied = copy
+            .arg("-h")
+            .arg(self.path("data"))
+            .arg("-D")
+            .arg(&data)
+            .output()
+            .unwrap();
+        assert!(
+            copied.status.success(),
+            "{}",
+            String::from_utf8_lossy(&copied.stderr)
+        );
         let issuer = Authority::new("issues nothing");
         let bin = self.bin.clone();
-        let standby = Self { child: Mutex::new(None), bin, dir, port: reserve_port(), user: self.user, issuer };
+        let standby = Self {
+            child: Mutex::new(None),
+            bin,
+            dir,
+            port: reserve_port(),
+            user: self.user,
+            issuer,
+        };
 
         // Read after the primary's `test.conf`.
         let own = data.join("conf.d/the-standby.conf");
-        std::fs::write(&own, format!("port = {}\nunix_socket_directories = '{}'\n", standby.port, data.display()))
-            .unwrap();
+        std::fs::write(
+            &own,
+            format!(
+                "port = {}\nunix_socket_directories = '{}'\n",
+                standby.port,
+                data.display()
+            ),
+        )
+        .unwrap();
         give(&own, self.user);
         standby.go();
         standby
@@ -122,10 +185,24 @@ impl Postgres {
     fn try_go(&self) -> bool {
         let log = std::fs::File::create(self.dir.join("postgres.log")).unwrap();
         let mut server = as_user(&self.bin.join("postgres"), self.user);
-        let child = server.arg("-D").arg(self.dir.join("data")).stdout(Stdio::null()).stderr(log).spawn().unwrap();
+        let child = server
+            .arg("-D")
+            .arg(self.dir.join("data"))
+            .stdout(Stdio::null())
+            .stderr(log)
+            .spawn()
+            .unwrap();
         *self.child.lock().unwrap() = Some(Process(child));
         eventually("the start of Postgres", || {
-            let over = self.child.lock().unwrap().as_mut().unwrap().try_wait().unwrap().is_some();
+            let over = self
+                .child
+                .lock()
+                .unwrap()
+                .as_mut()
+                .unwrap()
+                .try_wait()
+                .unwrap()
+                .is_some();
             // The socket lies in its own directory, so an answer is its own.
             (over || self.try_sql("postgres", "SELECT 1").is_ok()).then_some(!over)
         })
@@ -133,16 +210,21 @@ impl Postgres {
 
     /// A fast stop: sessions are ended, everything is written.
     pub fn stop(&self) {
-        let Some(mut child) = self.child.lock().unwrap().take() else { return };
+        let Some(mut child) = self.child.lock().unwrap().take() else {
+            return;
+        };
         if child.try_wait().unwrap().is_none() {
             child.signal(Signal::INT);
             child.ended();
         }
     }
 
-    /// `kill -9`, of all its processes: one that serves a session could otherwise still answer once.
+    /// `kill -9`, of all its processes: one that serves a session could otherwise still answer
+    /// once.
     pub fn kill(&self) {
-        let Some(mut child) = self.child.lock().unwrap().take() else { return };
+        let Some(mut child) = self.child.lock().unwrap().take() else {
+            return;
+        };
         kill_with_children(&mut child);
     }
 
@@ -154,20 +236,34 @@ impl Postgres {
 
     /// Restarts the server so that it also serves this address and its network.
     pub fn serve_on(&self, address: &str) {
-        self.issuer.issue(&Subject::node("localhost").dns(address).for_servers_only()).write(&self.dir, "server");
+        self.issuer
+            .issue(&Subject::node("localhost").dns(address).for_servers_only())
+            .write(&self.dir, "server");
         give(&self.path("server-key.pem"), self.user);
-        self.sql("postgres", &format!("ALTER SYSTEM SET listen_addresses = '127.0.0.1,{address}'"));
+        self.sql(
+            "postgres",
+            &format!("ALTER SYSTEM SET listen_addresses = '127.0.0.1,{address}'"),
+        );
 
         let access = self.path("data/pg_hba.conf");
-        std::fs::write(&access, std::fs::read_to_string(&access).unwrap().replace("127.0.0.0/8", "samenet")).unwrap();
+        std::fs::write(
+            &access,
+            std::fs::read_to_string(&access)
+                .unwrap()
+                .replace("127.0.0.0/8", "samenet"),
+        )
+        .unwrap();
         self.restart();
     }
 
-    /// From now on nothing can be written to this database (or, again, it can); sessions end so that all notice.
+    /// From now on nothing can be written to this database (or, again, it can); sessions end so
+    /// that all notice.
     pub fn read_only(&self, database: &str, on: bool) {
         // The superuser's own session is spared, else it could not be turned off again.
-        let set =
-            format!("ALTER DATABASE {database} SET default_transaction_read_only = {}", if on { "on" } else { "off" });
+        let set = format!(
+            "ALTER DATABASE {database} SET default_transaction_read_only = {}",
+            if on { "on" } else { "off" }
+        );
         self.sql("postgres", &set);
         self.end_sessions();
     }
@@ -185,23 +281,37 @@ impl Postgres {
     pub fn show(&self, certificate: ServerCertificate) {
         self.issue_server("server", certificate);
         give(&self.path("server-key.pem"), self.user);
-        let reloads = || self.log().matches("received SIGHUP, reloading configuration files").count();
+        let reloads = || {
+            self.log()
+                .matches("received SIGHUP, reloading configuration files")
+                .count()
+        };
         let before = reloads();
         self.sql("postgres", "SELECT pg_reload_conf()");
         eventually("the reload", || (reloads() > before).then_some(()));
         // A process that is forked after the line in the log has the new certificate.
     }
 
-    /// Roles and a database as `archive migrate` expects them: an owner, a writer, a reader. Answers its name.
+    /// Roles and a database as `archive migrate` expects them: an owner, a writer, a reader.
+    /// Answers its name.
     pub fn archive(&self, database: &'static str) -> &'static str {
         for role in [OWNER, WRITER, READER] {
-            let known = self.sql("postgres", &format!("SELECT 1 FROM pg_roles WHERE rolname = '{role}'"));
+            let known = self.sql(
+                "postgres",
+                &format!("SELECT 1 FROM pg_roles WHERE rolname = '{role}'"),
+            );
             if known.trim().is_empty() {
-                self.sql("postgres", &format!("CREATE ROLE {role} LOGIN PASSWORD '{PASSWORD}'"));
+                self.sql(
+                    "postgres",
+                    &format!("CREATE ROLE {role} LOGIN PASSWORD '{PASSWORD}'"),
+                );
                 self.issue(role, role);
             }
         }
-        self.sql("postgres", &format!("CREATE DATABASE {database} OWNER {OWNER}"));
+        self.sql(
+            "postgres",
+            &format!("CREATE DATABASE {database} OWNER {OWNER}"),
+        );
         database
     }
 
@@ -210,7 +320,8 @@ impl Postgres {
         format!("postgres://{role}@localhost:{}/{database}", self.port)
     }
 
-    /// A file of its directory: `ca.pem`, `password`, `wrong-password`, `NAME.pem` and `NAME-key.pem`.
+    /// A file of its directory: `ca.pem`, `password`, `wrong-password`, `NAME.pem` and
+    /// `NAME-key.pem`.
     pub fn path(&self, file: &str) -> PathBuf {
         self.dir.join(file)
     }
@@ -222,7 +333,8 @@ impl Postgres {
 
     /// Runs SQL as the superuser over the local socket; the rows, columns apart by commas.
     pub fn sql(&self, database: &str, text: &str) -> String {
-        self.try_sql(database, text).unwrap_or_else(|why| panic!("{why}"))
+        self.try_sql(database, text)
+            .unwrap_or_else(|why| panic!("{why}"))
     }
 
     /// As [`Postgres::sql`]; what psql complained about.
@@ -230,41 +342,79 @@ impl Postgres {
         let mut psql = command(self.bin.join("psql"));
         // Not bound by what `read_only` set.
         psql.env("PGOPTIONS", "-c default_transaction_read_only=off");
-        psql.args(["-X", "-q", "-A", "-t", "-F", ",", "-v", "ON_ERROR_STOP=1", "-U", "postgres"]);
-        psql.arg("-h").arg(self.dir.join("data")).args(["-p", &self.port.to_string(), "-d", database, "-c", text]);
+        psql.args([
+            "-X",
+            "-q",
+            "-A",
+            "-t",
+            "-F",
+            ",",
+            "-v",
+            "ON_ERROR_STOP=1",
+            "-U",
+            "postgres",
+        ]);
+        psql.arg("-h").arg(self.dir.join("data")).args([
+            "-p",
+            &self.port.to_string(),
+            "-d",
+            database,
+            "-c",
+            text,
+        ]);
         let output = psql.stdin(Stdio::null()).output().unwrap();
         let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
-        if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
+        if output.status.success() {
+            Ok(text(output.stdout))
+        } else {
+            Err(text(output.stderr))
+        }
     }
 
-    /// Writes `FILE.pem` and `FILE-key.pem`: a client certificate of this common name, of the right CA.
+    /// Writes `FILE.pem` and `FILE-key.pem`: a client certificate of this common name, of the right
+    /// CA.
     pub fn issue(&self, file: &str, common_name: &str) {
-        self.issuer.issue(&Subject::client(common_name)).write(&self.dir, file);
+        self.issuer
+            .issue(&Subject::client(common_name))
+            .write(&self.dir, file);
     }
 
     /// A client certificate of a CA that the server does not know.
     pub fn issue_foreign(&self, file: &str, common_name: &str) {
-        self.other_authority().issue(&Subject::client(common_name)).write(&self.dir, file);
+        self.other_authority()
+            .issue(&Subject::client(common_name))
+            .write(&self.dir, file);
     }
 
     /// A client certificate whose time is over.
     pub fn issue_expired(&self, file: &str, common_name: &str) {
-        self.issuer.issue(&Subject::client(common_name).expired()).write(&self.dir, file);
+        self.issuer
+            .issue(&Subject::client(common_name).expired())
+            .write(&self.dir, file);
     }
 
-    /// Writes `FILE.pem` and `FILE-key.pem` for a server (of this machine, unless it is to be wrong).
+    /// Writes `FILE.pem` and `FILE-key.pem` for a server (of this machine, unless it is to be
+    /// wrong).
     pub fn issue_server(&self, file: &str, certificate: ServerCertificate) {
         let localhost = Subject::node("localhost");
         let subject = match certificate {
             ServerCertificate::Right | ServerCertificate::UnknownCa => localhost,
             ServerCertificate::Expired => localhost.expired(),
             ServerCertificate::NotYet => localhost.early(),
-            ServerCertificate::OtherName => Subject::named("elsewhere.example").dns("elsewhere.example"),
+            ServerCertificate::OtherName => {
+                Subject::named("elsewhere.example").dns("elsewhere.example")
+            }
             ServerCertificate::CommonNameOnly => Subject::named("localhost"),
         };
 
-        let issuer = if certificate == ServerCertificate::UnknownCa { &self.other_authority() } else { &self.issuer };
-        issuer.issue(&subject.for_servers_only()).write(&self.dir, file);
+        let issuer = if certificate == ServerCertificate::UnknownCa {
+            &self.other_authority()
+        } else {
+            &self.issuer
+        };
+        issuer
+            .issue(&subject.for_servers_only())
+            .write(&self.dir, file);
     }
 
     fn other_authority(&self) -> Authority {
@@ -301,16 +451,27 @@ impl Drop for Postgres {
 /// The newest version that is installed.
 /// The directory of the server's programs, for a test that starts it in its own way.
 pub fn programs() -> PathBuf {
-    need::require("postgres", installed(), "no initdb was found; .ci/install installs it")
+    need::require(
+        "postgres",
+        installed(),
+        "no initdb was found; .ci/install installs it",
+    )
 }
 
 fn installed() -> Option<PathBuf> {
-    let versions = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
+    let versions = std::fs::read_dir("/usr/lib/postgresql")
+        .into_iter()
+        .flatten()
+        .flatten();
     let mut found: Vec<PathBuf> = versions.map(|version| version.path().join("bin")).collect();
     found.sort();
     let path = std::env::var_os("PATH").unwrap_or_default();
     let places = found.into_iter().rev().chain(std::env::split_paths(&path));
-    let mut places = places.filter(|bin| ["initdb", "postgres", "psql"].iter().all(|tool| bin.join(tool).is_file()));
+    let mut places = places.filter(|bin| {
+        ["initdb", "postgres", "psql"]
+            .iter()
+            .all(|tool| bin.join(tool).is_file())
+    });
     places.next()
 }
 
@@ -321,11 +482,20 @@ fn user() -> Option<(u32, u32)> {
     }
     let users = std::fs::read_to_string("/etc/passwd").unwrap();
     let of = |name: &str| {
-        let line = users.lines().find(|line| line.split(':').next() == Some(name))?;
-        let mut numbers = line.split(':').skip(2).map(|number| number.parse().unwrap());
+        let line = users
+            .lines()
+            .find(|line| line.split(':').next() == Some(name))?;
+        let mut numbers = line
+            .split(':')
+            .skip(2)
+            .map(|number| number.parse().unwrap());
         Some((numbers.next()?, numbers.next()?))
     };
-    Some(of("postgres").or_else(|| of("nobody")).expect("a user without rights"))
+    Some(
+        of("postgres")
+            .or_else(|| of("nobody"))
+            .expect("a user without rights"),
+    )
 }
 
 /// Makes it that user's own.

@@ -9,12 +9,18 @@ use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 use tempfile::{NamedTempFile, TempDir};
 
-/// The only variables that children inherit. Profiles, credentials and proxies would lead them to real services.
+/// The only variables that children inherit. Profiles, credentials and proxies would lead them to
+/// real services.
 const INHERITED: [&str; 4] = ["PATH", "TMPDIR", "RUST_BACKTRACE", "LLVM_PROFILE_FILE"];
 
 /// What a test that runs itself again inherits in addition.
-const TEST_SETTINGS: [&str; 5] =
-    ["CONSIGNER_TEST_SEED", "CONSIGNER_BIN", "CONSIGNER_VECTORS", "CONSIGNER_MOTO", "CONSIGNER_BAO"];
+const TEST_SETTINGS: [&str; 5] = [
+    "CONSIGNER_TEST_SEED",
+    "CONSIGNER_BIN",
+    "CONSIGNER_VECTORS",
+    "CONSIGNER_MOTO",
+    "CONSIGNER_BAO",
+];
 
 /// The time limit of [`output`].
 const RUN_TIME_MAX: Duration = Duration::from_secs(180);
@@ -45,25 +51,37 @@ pub fn async_command(program: impl AsRef<OsStr>) -> tokio::process::Command {
     command
 }
 
-/// Like [`Command::output`], but a command that hangs fails the test instead of holding up the suite.
+/// Like [`Command::output`], but a command that hangs fails the test instead of holding up the
+/// suite.
 #[track_caller]
 pub fn output(command: &mut Command) -> Output {
     let [stdout, stderr] = [(); 2].map(|()| NamedTempFile::new().unwrap());
-    command.stdin(Stdio::null()).stdout(stdout.reopen().unwrap()).stderr(stderr.reopen().unwrap());
+    command
+        .stdin(Stdio::null())
+        .stdout(stdout.reopen().unwrap())
+        .stderr(stderr.reopen().unwrap());
     let mut process = Process(command.spawn().unwrap());
 
     let what = format!("the end of {command:?}");
     let status = Deadline::after(RUN_TIME_MAX).eventually(&what, || process.try_wait().unwrap());
-    Output { status, stdout: std::fs::read(stdout).unwrap(), stderr: std::fs::read(stderr).unwrap() }
+    Output {
+        status,
+        stdout: std::fs::read(stdout).unwrap(),
+        stderr: std::fs::read(stderr).unwrap(),
+    }
 }
 
 /// A command that runs the calling test again, alone in a process.
 pub fn this_test() -> Command {
     let thread = std::thread::current();
-    let name = thread.name().expect("the harness names each thread after its test");
+    let name = thread
+        .name()
+        .expect("the harness names each thread after its test");
 
     let mut command = command(std::env::current_exe().unwrap());
-    command.args([name, "--exact", "--nocapture"]).env(CHILD, "1");
+    command
+        .args([name, "--exact", "--nocapture"])
+        .env(CHILD, "1");
     command.args(is_full_suite().then_some("--include-ignored"));
     inherit(&mut command, TEST_SETTINGS);
     command
@@ -78,11 +96,14 @@ pub fn is_child() -> bool {
 pub fn assert_passes(test: &mut Command) {
     let output = output(test);
     let printed = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success() && printed.contains(" 1 passed;"), "the test failed in its child:\n{printed}");
+    assert!(
+        output.status.success() && printed.contains(" 1 passed;"),
+        "the test failed in its child:\n{printed}"
+    );
 }
 
-/// For tests of code that reads the environment, which all tests of a process share. Runs the calling test again with
-/// these variables, and returns `true` only there.
+/// For tests of code that reads the environment, which all tests of a process share. Runs the
+/// calling test again with these variables, and returns `true` only there.
 pub fn in_child<K: AsRef<OsStr>, V: AsRef<OsStr>>(environment: &[(K, V)]) -> bool {
     if !is_child() {
         assert_passes(this_test().envs(environment.iter().map(|(name, value)| (name, value))));
@@ -95,14 +116,26 @@ pub fn in_clean_child() -> bool {
     in_child::<&str, &str>(&[])
 }
 
-/// For tests with hundreds of connections: the tests of a process share a soft limit, which is usually 1,024.
+/// For tests with hundreds of connections: the tests of a process share a soft limit, which is
+/// usually 1,024.
 pub fn raise_open_file_limit() {
     let limit = getrlimit(Resource::Nofile);
-    setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }).unwrap();
+    setrlimit(
+        Resource::Nofile,
+        Rlimit {
+            current: limit.maximum,
+            ..limit
+        },
+    )
+    .unwrap();
 }
 
 fn inherit<'a>(command: &mut Command, names: impl IntoIterator<Item = &'a str>) {
-    command.envs(names.into_iter().filter_map(|name| Some((name, std::env::var_os(name)?))));
+    command.envs(
+        names
+            .into_iter()
+            .filter_map(|name| Some((name, std::env::var_os(name)?))),
+    );
 }
 
 /// A child that is killed when this is dropped, even if it is frozen or the test has failed.
@@ -110,7 +143,8 @@ fn inherit<'a>(command: &mut Command, names: impl IntoIterator<Item = &'a str>) 
 pub struct Process(pub Child);
 
 impl Process {
-    /// Sends a signal. Must not be called after the process has been waited for, as its id may have been reused.
+    /// Sends a signal. Must not be called after the process has been waited for, as its id may have
+    /// been reused.
     pub fn signal(&self, signal: Signal) {
         kill_process(Pid::from_child(self), signal).unwrap();
     }
@@ -158,7 +192,11 @@ pub fn alive(pid: u32) -> bool {
 fn parent(pid: u32) -> Option<u32> {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let mut fields = stat.rsplit(')').next()?.split_whitespace();
-    if fields.next()? == "Z" { None } else { fields.next()?.parse().ok() }
+    if fields.next()? == "Z" {
+        None
+    } else {
+        fields.next()?.parse().ok()
+    }
 }
 
 /// Kills a supervisor together with its children, and waits until all are gone.
@@ -171,15 +209,20 @@ pub(crate) fn kill_with_children(supervisor: &mut Process) {
     supervisor.signal(Signal::STOP);
     let children = children(supervisor.id());
     for child in &children {
-        let _already_ended = kill_process(Pid::from_raw(child.cast_signed()).unwrap(), Signal::KILL);
+        let _already_ended =
+            kill_process(Pid::from_raw(child.cast_signed()).unwrap(), Signal::KILL);
     }
     supervisor.kill().unwrap();
     supervisor.wait().unwrap();
 
-    // A process keeps its files and ports until its last thread has ended, which may be after the first is a zombie.
-    let threads = |pid: u32| std::fs::read_dir(format!("/proc/{pid}/task")).map_or(0, Iterator::count);
+    // A process keeps its files and ports until its last thread has ended, which may be after the
+    // first is a zombie.
+    let threads =
+        |pid: u32| std::fs::read_dir(format!("/proc/{pid}/task")).map_or(0, Iterator::count);
     let is_gone = |pid: &u32| !alive(*pid) && threads(*pid) <= 1;
-    eventually("the end of all children", || children.iter().all(is_gone).then_some(()));
+    eventually("the end of all children", || {
+        children.iter().all(is_gone).then_some(())
+    });
 }
 
 #[cfg(test)]
@@ -188,13 +231,21 @@ mod tests {
 
     #[test]
     fn a_child_sees_neither_the_variables_nor_the_home_of_the_developer() {
-        let developer = [("CONSIGNER_PROFILE", "mainnet.yaml"), ("VAULT_TOKEN", "secret"), ("HOME", "/developer")];
+        let developer = [
+            ("CONSIGNER_PROFILE", "mainnet.yaml"),
+            ("VAULT_TOKEN", "secret"),
+            ("HOME", "/developer"),
+        ];
         if !in_child(&developer) {
             return;
         }
 
         let script = r#"printf %s "$CONSIGNER_PROFILE$VAULT_TOKEN$HOME""#;
-        let printed = command("/bin/sh").args(["-c", script]).output().unwrap().stdout;
+        let printed = command("/bin/sh")
+            .args(["-c", script])
+            .output()
+            .unwrap()
+            .stdout;
         let home = HOME.with(|home| home.path().to_owned());
         assert_eq!(String::from_utf8(printed).unwrap(), home.to_str().unwrap());
         assert_eq!(home.read_dir().unwrap().count(), 0);

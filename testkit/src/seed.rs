@@ -1,5 +1,5 @@
-//! The seed of property and chaos tests. It is fixed, so a commit that passed once passes again; the scheduled run chooses
-//! another each time.
+//! The seed of property and chaos tests. It is fixed, so a commit that passed once passes again;
+//! the scheduled run chooses another each time.
 
 use proptest::test_runner::{Config, RngSeed};
 use std::ops::Range;
@@ -8,11 +8,18 @@ use std::ops::Range;
 const VARIABLES: [&str; 2] = ["CONSIGNER_TEST_SEED", "CONSIGNER_CHAOS_SEED"];
 
 /// The seed of this run. It is printed, so the output of a failed test says how to repeat it.
-#[expect(clippy::print_stdout, reason = "the harness shows it if the test fails")]
+#[expect(
+    clippy::print_stdout,
+    reason = "the harness shows it if the test fails"
+)]
 pub fn seed() -> u64 {
-    let chosen = VARIABLES.iter().find_map(|name| Some((name, std::env::var(name).ok()?)));
+    let chosen = VARIABLES
+        .iter()
+        .find_map(|name| Some((name, std::env::var(name).ok()?)));
     let seed = match chosen {
-        Some((name, text)) => text.parse().unwrap_or_else(|_| panic!("{name} must be a number, not {text:?}")),
+        Some((name, text)) => text
+            .parse()
+            .unwrap_or_else(|_| panic!("{name} must be a number, not {text:?}")),
         None => 1,
     };
 
@@ -20,7 +27,8 @@ pub fn seed() -> u64 {
     seed
 }
 
-/// One seed for each of `runs` runs of a test: `0..runs` by default. They stay small enough to calculate with.
+/// One seed for each of `runs` runs of a test: `0..runs` by default. They stay small enough to
+/// calculate with.
 pub fn series(runs: u64) -> Range<u64> {
     let first = seed().wrapping_sub(1) % (1 << 32) * runs;
     first..first + runs
@@ -28,5 +36,10 @@ pub fn series(runs: u64) -> Range<u64> {
 
 /// The configuration of a property test with this many cases.
 pub fn cases(cases: u32) -> Config {
-    Config { cases, rng_seed: RngSeed::Fixed(seed()), failure_persistence: None, ..Config::default() }
+    Config {
+        cases,
+        rng_seed: RngSeed::Fixed(seed()),
+        failure_persistence: None,
+        ..Config::default()
+    }
 }

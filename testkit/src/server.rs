@@ -22,18 +22,31 @@ impl Server {
     /// Starts moto, which offers KMS, Secrets Manager and STS.
     pub fn moto() -> Self {
         let port = reserve_port();
-        Self::start(command(need::moto()).args(["-H", "127.0.0.1", "-p", &port.to_string()]), port)
+        Self::start(
+            command(need::moto()).args(["-H", "127.0.0.1", "-p", &port.to_string()]),
+            port,
+        )
     }
 
-    /// Starts OpenBao in development mode, with the token `root`. It listens on `port` and on the next port.
+    /// Starts OpenBao in development mode, with the token `root`. It listens on `port` and on the
+    /// next port.
     pub fn bao(port: u16, flags: &[&str]) -> Self {
         let mut command = command(need::bao());
-        command.args(["server", "-dev", "-dev-root-token-id=root", "-dev-no-store-token"]);
-        command.arg(format!("-dev-listen-address=127.0.0.1:{port}")).args(flags);
+        command.args([
+            "server",
+            "-dev",
+            "-dev-root-token-id=root",
+            "-dev-no-store-token",
+        ]);
+        command
+            .arg(format!("-dev-listen-address=127.0.0.1:{port}"))
+            .args(flags);
 
         // It accepts connections while it is still setting up the token and its mounts.
         let server = Self::start(&mut command, port);
-        eventually("OpenBao to be set up", || server.log().contains("Root Token:").then_some(()));
+        eventually("OpenBao to be set up", || {
+            server.log().contains("Root Token:").then_some(())
+        });
         server
     }
 
@@ -41,11 +54,22 @@ impl Server {
     pub fn start(command: &mut Command, port: u16) -> Self {
         let log = NamedTempFile::new().unwrap();
         let output = || log.as_file().try_clone().unwrap();
-        let process = Process(command.stdin(Stdio::null()).stdout(output()).stderr(output()).spawn().unwrap());
+        let process = Process(
+            command
+                .stdin(Stdio::null())
+                .stdout(output())
+                .stderr(output())
+                .spawn()
+                .unwrap(),
+        );
 
         let mut server = Self { process, log, port };
         eventually("the server to listen", || {
-            assert_eq!(server.process.try_wait().unwrap(), None, "{command:?} has ended");
+            assert_eq!(
+                server.process.try_wait().unwrap(),
+                None,
+                "{command:?} has ended"
+            );
             TcpStream::connect((Ipv4Addr::LOCALHOST, port)).ok()
         });
         server
@@ -71,7 +95,11 @@ impl Drop for Server {
     #[expect(clippy::print_stderr, reason = "a failed test explains itself")]
     fn drop(&mut self) {
         if std::thread::panicking() {
-            eprintln!("the log of the server on port {}:\n{}", self.port, self.log());
+            eprintln!(
+                "the log of the server on port {}:\n{}",
+                self.port,
+                self.log()
+            );
         }
     }
 }

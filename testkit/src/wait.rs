@@ -3,7 +3,8 @@
 use std::fmt::Display;
 use std::time::{Duration, Instant};
 
-/// The default time limit in the quick suite: far more than a busy machine needs, so that reaching it means a fault.
+/// The default time limit in the quick suite: far more than a busy machine needs, so that reaching
+/// it means a fault.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Waits until `condition` holds.
@@ -27,14 +28,21 @@ pub struct Deadline {
 impl Default for Deadline {
     fn default() -> Self {
         // Tests of the full suite wait out long timers, beside a cluster under heavy load.
-        Self::after(if crate::is_full_suite() { 4 * PATIENCE } else { PATIENCE })
+        Self::after(if crate::is_full_suite() {
+            4 * PATIENCE
+        } else {
+            PATIENCE
+        })
     }
 }
 
 impl Deadline {
     /// Starts a wait of at most `limit`.
     pub fn after(limit: Duration) -> Self {
-        Self { start: Instant::now(), limit }
+        Self {
+            start: Instant::now(),
+            limit,
+        }
     }
 
     /// Waits until `condition` holds.
@@ -46,7 +54,10 @@ impl Deadline {
 
     /// Blocks until `poll` returns a value.
     #[track_caller]
-    #[expect(clippy::disallowed_methods, reason = "the pause between two polls, in a plain thread")]
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the pause between two polls, in a plain thread"
+    )]
     pub fn eventually<T>(self, what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
         loop {
             if let Some(value) = poll() {
@@ -56,17 +67,23 @@ impl Deadline {
         }
     }
 
-    /// Pauses before the next round of the caller's own loop. If the time is up, fails and shows `last_seen`.
+    /// Pauses before the next round of the caller's own loop. If the time is up, fails and shows
+    /// `last_seen`.
     #[track_caller]
     pub fn pause(self, last_seen: impl Display) -> tokio::time::Sleep {
         tokio::time::sleep(self.next_pause(last_seen))
     }
 
-    /// Pauses grow with the wait, so that a short wait ends promptly and a long one leaves the CPU to other tests.
+    /// Pauses grow with the wait, so that a short wait ends promptly and a long one leaves the CPU
+    /// to other tests.
     #[track_caller]
     fn next_pause(self, what: impl Display) -> Duration {
         let waited = self.start.elapsed();
-        assert!(waited < self.limit, "timed out after {:?}: {what}", self.limit);
+        assert!(
+            waited < self.limit,
+            "timed out after {:?}: {what}",
+            self.limit
+        );
         (waited / 10).clamp(Duration::from_millis(2), Duration::from_millis(100))
     }
 }
@@ -84,7 +101,11 @@ mod tests {
     #[test]
     fn a_wait_that_times_out_says_for_what() {
         let deadline = Deadline::after(Duration::from_millis(5));
-        let panic = std::panic::catch_unwind(|| deadline.eventually("a leader", || None::<()>)).unwrap_err();
-        assert_eq!(panic.downcast_ref::<String>().unwrap(), "timed out after 5ms: a leader");
+        let panic = std::panic::catch_unwind(|| deadline.eventually("a leader", || None::<()>))
+            .unwrap_err();
+        assert_eq!(
+            panic.downcast_ref::<String>().unwrap(),
+            "timed out after 5ms: a leader"
+        );
     }
 }

@@ -1,6 +1,7 @@
 //! `GET /admin/v1/archive`: the archive's progress as this node sees it; changes nothing.
 //!
-//! `POST /admin/v1/archive/backfill`, on the leader: refills a database that lost rows it had confirmed.
+//! `POST /admin/v1/archive/backfill`, on the leader: refills a database that lost rows it had
+//! confirmed.
 
 use crate::admission::{Admin, Audited, BodyLimits, read_body};
 use crate::archive::ArchiveAccessError;
@@ -13,7 +14,10 @@ use consigner_raft::Leadership;
 use std::time::Duration;
 
 /// The body is a single flag.
-const BODY: BodyLimits = BodyLimits { bytes_max: 1 << 10, time_max: Duration::from_secs(10) };
+const BODY: BodyLimits = BodyLimits {
+    bytes_max: 1 << 10,
+    time_max: Duration::from_secs(10),
+};
 
 pub(crate) async fn show(admin: Admin) -> Json<ArchiveView> {
     let cluster = &admin.app.cluster;
@@ -22,7 +26,12 @@ pub(crate) async fn show(admin: Admin) -> Json<ArchiveView> {
         node: cluster.node_id(),
         cluster_id: Some(cluster.cluster_id().to_string()),
         leader: matches!(cluster.leadership(), Leadership::This),
-        mode: if exporter.is_some() { "postgres" } else { "embedded" }.to_owned(),
+        mode: if exporter.is_some() {
+            "postgres"
+        } else {
+            "embedded"
+        }
+        .to_owned(),
         mark: cluster.archive_cursor().as_ref().map(CursorView::from),
         applied_index: cluster.applied_index(),
         outbox: cluster.outbox_status(),
@@ -30,14 +39,23 @@ pub(crate) async fn show(admin: Admin) -> Json<ArchiveView> {
     })
 }
 
-pub(crate) async fn backfill(admin: Admin, request: Request) -> Result<Json<BackfillReport>, ApiError> {
+pub(crate) async fn backfill(
+    admin: Admin,
+    request: Request,
+) -> Result<Json<BackfillReport>, ApiError> {
     let body = read_body(request, BODY, None).await?;
-    let BackfillRequest { accept_gap } = serde_json::from_slice(&body)
-        .map_err(|why| ApiError::BadRequest(format!("expected {{\"accept_gap\": true or false}}: {why}")))?;
+    let BackfillRequest { accept_gap } = serde_json::from_slice(&body).map_err(|why| {
+        ApiError::BadRequest(format!("expected {{\"accept_gap\": true or false}}: {why}"))
+    })?;
     admin.recheck_authorization().await?;
     let archive = admin.app.archive.clone();
-    let archive = archive.ok_or_else(|| ApiError::Conflict("this node has no archive in a database".to_owned()))?;
-    let intent = if accept_gap { "what is lost may become a gap" } else { "a gap only if all members answer" };
+    let archive = archive
+        .ok_or_else(|| ApiError::Conflict("this node has no archive in a database".to_owned()))?;
+    let intent = if accept_gap {
+        "what is lost may become a gap"
+    } else {
+        "a gap only if all members answer"
+    };
     let done = admin.audited(Operation::ArchiveBackfill, intent.to_owned(), move |_| async move {
         let done = archive.backfill(accept_gap).await?;
         let gaps: Vec<String> = done.gaps.iter().map(|(after, upto)| format!("({after}, {upto}]")).collect();
@@ -55,7 +73,9 @@ pub(crate) async fn backfill(admin: Admin, request: Request) -> Result<Json<Back
 impl From<ArchiveAccessError> for ApiError {
     fn from(fault: ArchiveAccessError) -> Self {
         match fault {
-            ArchiveAccessError::Away(_) | ArchiveAccessError::NotLeader(_) => Self::Unavailable(fault.to_string()),
+            ArchiveAccessError::Away(_) | ArchiveAccessError::NotLeader(_) => {
+                Self::Unavailable(fault.to_string())
+            }
             ArchiveAccessError::Refused(_) => Self::Conflict(fault.to_string()),
         }
     }

@@ -1,5 +1,5 @@
-//! `GET /admin/v1/audit/anchors`: the newest line of each node's audit log that the cluster remembers. With these,
-//! `consigner audit verify` detects a log that was truncated or rewritten.
+//! `GET /admin/v1/audit/anchors`: the newest line of each node's audit log that the cluster
+//! remembers. With these, `consigner audit verify` detects a log that was truncated or rewritten.
 
 use crate::admission::Admin;
 use crate::error::ApiError;
@@ -15,7 +15,10 @@ pub(crate) async fn get(admin: Admin) -> Result<Json<Data<AnchorEntry>>, ApiErro
         sequence: anchor.sequence,
         hash: hex::encode(anchor.hash),
     };
-    let data = admin.app.cluster.read(|state| state.audit_anchors().map(line).collect());
+    let data = admin
+        .app
+        .cluster
+        .read(|state| state.audit_anchors().map(line).collect());
     admin.recheck_locally()?;
     Ok(Json(Data { data }))
 }

@@ -1,4 +1,5 @@
-//! `GET /admin/v1/cluster/backup`: sealed keys, histories and policy, with everything acknowledged before the call.
+//! `GET /admin/v1/cluster/backup`: sealed keys, histories and policy, with everything acknowledged
+//! before the call.
 //!
 //! The caller encrypts it, so that the nodes never learn the passphrase.
 
@@ -18,12 +19,23 @@ const OCTETS: HeaderValue = HeaderValue::from_static("application/octet-stream")
 pub(crate) async fn get(mut admin: Admin) -> Result<Response, ApiError> {
     admin.take_history_permit()?;
     admin.key_access()?.every_key()?;
-    let (summary, content) = admin.app.cluster.backup(now_ms(), BARRIER_DEADLINE).await.map_err(refusal)?;
+    let (summary, content) = admin
+        .app
+        .cluster
+        .backup(now_ms(), BARRIER_DEADLINE)
+        .await
+        .map_err(refusal)?;
     admin.recheck_locally()?;
     let validators = summary.maxima.validators;
-    let reason =
-        &format!("{} sealed keys, histories of {validators} validators, digest {}", summary.keys, summary.digest);
-    admin.app.audit.record_outcome(&admin.event(Operation::ClusterBackup, Outcome::Done, reason)).await?;
+    let reason = &format!(
+        "{} sealed keys, histories of {validators} validators, digest {}",
+        summary.keys, summary.digest
+    );
+    admin
+        .app
+        .audit
+        .record_outcome(&admin.event(Operation::ClusterBackup, Outcome::Done, reason))
+        .await?;
 
     metrics::backed_up(summary.taken_at_ms);
     Ok(([(CONTENT_TYPE, OCTETS)], content).into_response())

@@ -1,6 +1,8 @@
-//! `/admin/v1/keys/data-keys`: lists and creates data keys, removes unused ones, and erases those from the disk.
+//! `/admin/v1/keys/data-keys`: lists and creates data keys, removes unused ones, and erases those
+//! from the disk.
 //!
-//! The list shows only this node's view of which are open, waiting or failed, so a rewrap must ask every member.
+//! The list shows only this node's view of which are open, waiting or failed, so a rewrap must ask
+//! every member.
 
 use crate::admission::{Admin, Audited, BodyLimits, read_body};
 use crate::app::App;
@@ -12,7 +14,8 @@ use crate::json::Json;
 use crate::offload::run_to_completion;
 use crate::secrets;
 use crate::wire::{
-    CreateDataKey, Data, DataKeyEntry, DataKeys, NewDataKey, RemoveDataKeys, RemovedDataKey, SealerEntry,
+    CreateDataKey, Data, DataKeyEntry, DataKeys, NewDataKey, RemoveDataKeys, RemovedDataKey,
+    SealerEntry,
 };
 use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
@@ -24,22 +27,28 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The most data keys that one call removes. For each, the state machine scans all keys while signing waits. A cluster
-/// has only a handful.
+/// The most data keys that one call removes. For each, the state machine scans all keys while
+/// signing waits. A cluster has only a handful.
 const REMOVED_MAX: usize = 16;
 
-/// Timeout for asking a sealer for its current master key; a healthy service answers in milliseconds.
+/// Timeout for asking a sealer for its current master key; a healthy service answers in
+/// milliseconds.
 const REFRESH_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Time for a node to catch up and write a snapshot, which takes seconds with 100,000 validators.
 const ERASE_DEADLINE: Duration = Duration::from_secs(60);
 
-/// Asks the remote sealers for their current master key: an alias may have been moved, or a key rotated. Returns the
-/// errors by sealer kind; such a sealer keeps its previous answer.
+/// Asks the remote sealers for their current master key: an alias may have been moved, or a key
+/// rotated. Returns the errors by sealer kind; such a sealer keeps its previous answer.
 async fn refresh(app: &App) -> BTreeMap<&'static str, String> {
-    let elsewhere = app.key_loader.sealers().iter().filter(|sealer| sealer.kind() != LOCAL_SEALER);
+    let elsewhere = app
+        .key_loader
+        .sealers()
+        .iter()
+        .filter(|sealer| sealer.kind() != LOCAL_SEALER);
     let asked = elsewhere.map(|sealer| async move {
-        let why = match tokio::time::timeout(REFRESH_DEADLINE, app.key_loader.refresh(sealer)).await {
+        let why = match tokio::time::timeout(REFRESH_DEADLINE, app.key_loader.refresh(sealer)).await
+        {
             Ok(Ok(())) => return None,
             Ok(Err(why)) => one_line(&why),
             Err(_late) => format!("no answer within {} s", REFRESH_DEADLINE.as_secs()),
@@ -52,13 +61,24 @@ async fn refresh(app: &App) -> BTreeMap<&'static str, String> {
 pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
     let app = &admin.app;
     // The caller is about to act on the answer, so a probe from 20 s ago is too old.
-    let trials = join_all(app.key_loader.sealers().iter().map(|sealer| app.key_loader.probe_sealer(sealer)));
-    let (unknown, _late) = futures::join!(refresh(app), tokio::time::timeout(REFRESH_DEADLINE, trials));
+    let trials = join_all(
+        app.key_loader
+            .sealers()
+            .iter()
+            .map(|sealer| app.key_loader.probe_sealer(sealer)),
+    );
+    let (unknown, _late) =
+        futures::join!(refresh(app), tokio::time::timeout(REFRESH_DEADLINE, trials));
     app.barrier().await?;
     let keys = app.cluster.read(consigner_rules::State::keys_by_data_key);
     admin.recheck_locally()?;
     // Leaves out data keys that were created here but are not in the replicated state.
-    let known = app.key_loader.status().data_keys.into_iter().filter(|data_key| keys.contains_key(&data_key.id));
+    let known = app
+        .key_loader
+        .status()
+        .data_keys
+        .into_iter()
+        .filter(|data_key| keys.contains_key(&data_key.id));
     let data = known.map(|data_key| DataKeyEntry {
         id: hex::encode(data_key.id),
         sealer: data_key.sealer,
@@ -74,28 +94,63 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
         error: unknown.get(sealer.kind()).cloned(),
     });
     let in_use = app.key_loader.sealers().in_use().kind().to_owned();
-    Ok(Json(DataKeys { in_use, sealers: sealers.collect(), data: data.collect() }).into_response())
+    Ok(Json(DataKeys {
+        in_use,
+        sealers: sealers.collect(),
+        data: data.collect(),
+    })
+    .into_response())
 }
 
 pub(crate) async fn create(mut admin: Admin, request: Request) -> Result<Response, ApiError> {
     admin.take_key_call_permit().await?;
     let body = read_body(request, BodyLimits::PUBLIC_KEYS, None).await?;
-    let asked =
-        if body.is_empty() { CreateDataKey::default() } else { secrets::parse(&body, "{\"sealer\": kind or absent}")? };
+    let asked = if body.is_empty() {
+        CreateDataKey::default()
+    } else {
+        secrets::parse(&body, "{\"sealer\": kind or absent}")?
+    };
     let app = &admin.app;
-    let configured: Vec<&str> = app.key_loader.sealers().iter().map(|sealer| sealer.kind()).collect();
-    if let Some(kind) = asked.sealer.as_deref().filter(|kind| !configured.contains(kind)) {
+    let configured: Vec<&str> = app
+        .key_loader
+        .sealers()
+        .iter()
+        .map(|sealer| sealer.kind())
+        .collect();
+    if let Some(kind) = asked
+        .sealer
+        .as_deref()
+        .filter(|kind| !configured.contains(kind))
+    {
         let kinds = configured.join(", ");
-        return Err(ApiError::BadRequest(format!("sealer: {kind:?} is not configured on this node, only {kinds}")));
+        return Err(ApiError::BadRequest(format!(
+            "sealer: {kind:?} is not configured on this node, only {kinds}"
+        )));
     }
     for (kind, why) in refresh(app).await {
-        tracing::warn!(sealer = kind, why, "a sealer does not say which of its master keys is current");
+        tracing::warn!(
+            sealer = kind,
+            why,
+            "a sealer does not say which of its master keys is current"
+        );
     }
     admin.recheck_authorization().await?;
-    let intent = asked.sealer.as_deref().unwrap_or("by the sealer in use").to_owned();
+    let intent = asked
+        .sealer
+        .as_deref()
+        .unwrap_or("by the sealer in use")
+        .to_owned();
     let id = admin.audited(Operation::DataKeyAdd, intent, |admin| async move {
-        let added = add_data_key(&admin.app.cluster, &admin.app.key_loader, asked.sealer.as_deref()).await;
-        let id = hex::encode(added.map_err(|why| ApiError::Unavailable(format!("no data key could be made: {why}")))?);
+        let added = add_data_key(
+            &admin.app.cluster,
+            &admin.app.key_loader,
+            asked.sealer.as_deref(),
+        )
+        .await;
+        let id =
+            hex::encode(added.map_err(|why| {
+                ApiError::Unavailable(format!("no data key could be made: {why}"))
+            })?);
         let reason = format!("data key {id}");
         Ok(Audited::done(id).reason(reason))
     });
@@ -104,13 +159,21 @@ pub(crate) async fn create(mut admin: Admin, request: Request) -> Result<Respons
 
 pub(crate) async fn remove(mut admin: Admin, request: Request) -> Result<Response, ApiError> {
     admin.take_key_call_permit().await?;
-    let RemoveDataKeys { ids } =
-        secrets::parse(&read_body(request, BodyLimits::PUBLIC_KEYS, None).await?, "{\"ids\": [\"..\", ..]}")?;
-    let mut ids: Vec<[u8; 16]> = ids.iter().map(|text| parse_id("ids", text)).collect::<Result<_, _>>()?;
+    let RemoveDataKeys { ids } = secrets::parse(
+        &read_body(request, BodyLimits::PUBLIC_KEYS, None).await?,
+        "{\"ids\": [\"..\", ..]}",
+    )?;
+    let mut ids: Vec<[u8; 16]> = ids
+        .iter()
+        .map(|text| parse_id("ids", text))
+        .collect::<Result<_, _>>()?;
     let mut seen = BTreeSet::new();
     ids.retain(|id| seen.insert(*id));
     if ids.len() > REMOVED_MAX {
-        return Err(ApiError::BadRequest(format!("ids: {} data keys, more than {REMOVED_MAX}", ids.len())));
+        return Err(ApiError::BadRequest(format!(
+            "ids: {} data keys, more than {REMOVED_MAX}",
+            ids.len()
+        )));
     }
     admin.recheck_authorization().await?;
     let data = run_to_completion(async move { remove_all(&admin, &ids).await }).await?;
@@ -121,15 +184,26 @@ pub(crate) async fn remove(mut admin: Admin, request: Request) -> Result<Respons
 async fn remove_all(admin: &Admin, ids: &[[u8; 16]]) -> Result<Vec<RemovedDataKey>, ApiError> {
     let App { cluster, audit, .. } = &*admin.app;
     let event = |outcome, reason| admin.event(Operation::DataKeyRemove, outcome, reason);
-    let names: Vec<String> = ids.iter().map(|id| format!("data key {}", hex::encode(id))).collect();
-    audit.record_intents(names.iter().map(|name| event(Outcome::Begun, name))).await?;
-    let held: Vec<bool> = cluster.read(|state| ids.iter().map(|id| state.data_key(id).is_some()).collect());
+    let names: Vec<String> = ids
+        .iter()
+        .map(|id| format!("data key {}", hex::encode(id)))
+        .collect();
+    audit
+        .record_intents(names.iter().map(|name| event(Outcome::Begun, name)))
+        .await?;
+    let held: Vec<bool> =
+        cluster.read(|state| ids.iter().map(|id| state.data_key(id).is_some()).collect());
     let proposals = ids.iter().copied().map(proposal::remove_data_key).collect();
     let answers = match cluster.commit_all(proposals, COMMIT_DEADLINE).await {
         Ok(answers) => answers,
         Err(why) => {
-            let why = format!("whether all data keys are removed is not known, repeat the call: {}", one_line(&why));
-            audit.record_outcome(&admin.event(Operation::DataKeyRemove, Outcome::Failed, &why)).await?;
+            let why = format!(
+                "whether all data keys are removed is not known, repeat the call: {}",
+                one_line(&why)
+            );
+            audit
+                .record_outcome(&admin.event(Operation::DataKeyRemove, Outcome::Failed, &why))
+                .await?;
             return Err(ApiError::Unavailable(why));
         }
     };
@@ -140,14 +214,33 @@ async fn remove_all(admin: &Admin, ids: &[[u8; 16]]) -> Result<Vec<RemovedDataKe
             // A proposal is repeated if its answer is lost, and then finds nothing to remove.
             Ok(was_held) if was_held || was_held_before => ("removed", None),
             Ok(_) => ("not_found", None),
-            Err(rejection @ Rejection::DataKeyInUse { .. }) => ("in_use", Some(rejection.to_string())),
+            Err(rejection @ Rejection::DataKeyInUse { .. }) => {
+                ("in_use", Some(rejection.to_string()))
+            }
             Err(rejection) => ("error", Some(rejection.to_string())),
         };
-        let outcome = if status == "removed" { Outcome::Done } else { Outcome::Unchanged };
-        records.push((outcome, format!("{name}: {}", message.as_deref().unwrap_or(status))));
-        results.push(RemovedDataKey { id: hex::encode(id), status: status.to_owned(), message });
+        let outcome = if status == "removed" {
+            Outcome::Done
+        } else {
+            Outcome::Unchanged
+        };
+        records.push((
+            outcome,
+            format!("{name}: {}", message.as_deref().unwrap_or(status)),
+        ));
+        results.push(RemovedDataKey {
+            id: hex::encode(id),
+            status: status.to_owned(),
+            message,
+        });
     }
-    audit.record_outcomes(records.iter().map(|(outcome, reason)| event(*outcome, reason))).await?;
+    audit
+        .record_outcomes(
+            records
+                .iter()
+                .map(|(outcome, reason)| event(*outcome, reason)),
+        )
+        .await?;
     Ok(results)
 }
 
@@ -158,7 +251,11 @@ pub(crate) async fn erase(mut admin: Admin) -> Result<Json<Value>, ApiError> {
 
     let intent = "erase removed data keys from this node's disk".to_owned();
     let erased = admin.audited(Operation::DataKeyRemove, intent, |admin| async move {
-        admin.app.cluster.erase_earlier_states(ERASE_DEADLINE).await?;
+        admin
+            .app
+            .cluster
+            .erase_earlier_states(ERASE_DEADLINE)
+            .await?;
         Ok(Audited::done(Json(json!({}))))
     });
     erased.await
@@ -166,6 +263,9 @@ pub(crate) async fn erase(mut admin: Admin) -> Result<Json<Value>, ApiError> {
 
 /// The id of a data key: 32 hexadecimal digits.
 pub(super) fn parse_id(field: &str, text: &str) -> Result<[u8; 16], ApiError> {
-    consigner_rules::primitives::decode_fixed(text)
-        .map_err(|why| ApiError::BadRequest(format!("{field}: {text:?} is not the id of a data key: {why}")))
+    consigner_rules::primitives::decode_fixed(text).map_err(|why| {
+        ApiError::BadRequest(format!(
+            "{field}: {text:?} is not the id of a data key: {why}"
+        ))
+    })
 }

@@ -12,7 +12,10 @@ use axum::response::Response;
 use consigner_rules::PublicKey;
 use consigner_rules::policy::{AdminVerb, Operation};
 
-pub(crate) async fn get(admin: Admin, RawQuery(query): RawQuery) -> Result<Json<DutyReport>, ApiError> {
+pub(crate) async fn get(
+    admin: Admin,
+    RawQuery(query): RawQuery,
+) -> Result<Json<DutyReport>, ApiError> {
     Ok(Json(report(admin, query).await?))
 }
 
@@ -21,7 +24,8 @@ pub(crate) async fn page(admin: Admin, RawQuery(query): RawQuery) -> Result<Resp
 }
 
 async fn report(admin: Admin, query: Option<String>) -> Result<DutyReport, ApiError> {
-    let (pubkey, when) = parse(query.as_deref().unwrap_or_default()).map_err(ApiError::BadRequest)?;
+    let (pubkey, when) =
+        parse(query.as_deref().unwrap_or_default()).map_err(ApiError::BadRequest)?;
     check_permissions(&admin, pubkey)?;
 
     let report = duty::explain(&admin.app, pubkey, when).await?;
@@ -46,13 +50,22 @@ fn parse(query: &str) -> Result<(PublicKey, When), String> {
         match name {
             "pubkey" if pubkey.is_none() => {
                 pubkey =
-                    Some(value.parse().map_err(|why| format!("pubkey: {value:?} is not a BLS public key: {why}"))?);
+                    Some(value.parse().map_err(|why| {
+                        format!("pubkey: {value:?} is not a BLS public key: {why}")
+                    })?);
             }
             "slot" if when.is_none() => when = Some(When::Slot(decimal(name, value)?)),
             "epoch" if when.is_none() => when = Some(When::Epoch(decimal(name, value)?)),
-            _ => return Err(format!("unexpected query parameter {name:?}: give one pubkey, and one slot or epoch")),
+            _ => {
+                return Err(format!(
+                    "unexpected query parameter {name:?}: give one pubkey, and one slot or epoch"
+                ));
+            }
         }
     }
 
-    Ok((pubkey.ok_or("the query parameter pubkey is missing")?, when.unwrap_or(When::LastEpoch)))
+    Ok((
+        pubkey.ok_or("the query parameter pubkey is missing")?,
+        when.unwrap_or(When::LastEpoch),
+    ))
 }

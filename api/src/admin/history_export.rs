@@ -1,4 +1,5 @@
-//! `GET /admin/v1/history/export`: the minimal interchange (EIP-3076) of everything applied when it was asked for.
+//! `GET /admin/v1/history/export`: the minimal interchange (EIP-3076) of everything applied when it
+//! was asked for.
 //!
 //! `?pubkeys=0x..,0x..` limits it to these validators; one that signed nothing is left out.
 
@@ -16,7 +17,8 @@ use consigner_rules::HistoryImport;
 use http::header::CONTENT_TYPE;
 
 pub(crate) async fn get(mut admin: Admin, RawQuery(query): RawQuery) -> Result<Response, ApiError> {
-    let only = history_query::only_keys(query.as_deref().unwrap_or_default()).map_err(ApiError::BadRequest)?;
+    let only = history_query::only_keys(query.as_deref().unwrap_or_default())
+        .map_err(ApiError::BadRequest)?;
     admin.take_history_permit()?;
     let cluster = &admin.app.cluster;
     // The export must contain everything acknowledged before the request (invariant S2).
@@ -24,11 +26,19 @@ pub(crate) async fn get(mut admin: Admin, RawQuery(query): RawQuery) -> Result<R
     admin.key_access()?.only(only.as_ref())?;
     check_records_complete(cluster)?;
     let root = genesis_root(cluster, ApiError::Conflict)?;
-    let wanted = |history: &HistoryImport| only.as_ref().is_none_or(|keys| keys.contains(&history.public_key));
-    let histories: Vec<HistoryImport> = cluster.read(|state| state.covered_histories().filter(wanted).collect());
+    let wanted = |history: &HistoryImport| {
+        only.as_ref()
+            .is_none_or(|keys| keys.contains(&history.public_key))
+    };
+    let histories: Vec<HistoryImport> =
+        cluster.read(|state| state.covered_histories().filter(wanted).collect());
     admin.recheck_locally()?;
     let reason = format!("{} validators", histories.len());
     let text = compute(move || interchange(root, histories)).await?;
-    admin.app.audit.record_outcome(&admin.event(Operation::HistoryExport, Outcome::Done, &reason)).await?;
+    admin
+        .app
+        .audit
+        .record_outcome(&admin.event(Operation::HistoryExport, Outcome::Done, &reason))
+        .await?;
     Ok(([(CONTENT_TYPE, JSON)], text).into_response())
 }

@@ -1,6 +1,8 @@
-//! `POST /admin/v1/history/import`: merges an interchange file (EIP-3076) into the history of the cluster.
+//! `POST /admin/v1/history/import`: merges an interchange file (EIP-3076) into the history of the
+//! cluster.
 //!
-//! A file with any error is refused as a whole. Merging takes maxima, so a request that broke off is simply sent again.
+//! A file with any error is refused as a whole. Merging takes maxima, so a request that broke off
+//! is simply sent again.
 
 use super::history_query;
 use crate::admission::{Admin, Audited, BodyLimits, read_body};
@@ -19,10 +21,13 @@ use consigner_rules::{HistoryImport, Root};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Fits a complete history of 6,000 validators over the 250 epochs that Web3Signer keeps, or the minimal history of
-/// 500,000. Half the limit of `rules`, because here the text comes over the network and is in memory beside its parsed
-/// form.
-const BODY: BodyLimits = BodyLimits { bytes_max: 256 << 20, time_max: Duration::from_secs(120) };
+/// Fits a complete history of 6,000 validators over the 250 epochs that Web3Signer keeps, or the
+/// minimal history of 500,000. Half the limit of `rules`, because here the text comes over the
+/// network and is in memory beside its parsed form.
+const BODY: BodyLimits = BodyLimits {
+    bytes_max: 256 << 20,
+    time_max: Duration::from_secs(120),
+};
 
 /// The query parameter that allows a history to end far ahead of the clock.
 const ALLOW_FUTURE: (&str, &str) = ("allow-future", "true");
@@ -32,30 +37,46 @@ pub(crate) async fn post(
     RawQuery(query): RawQuery,
     request: Request,
 ) -> Result<Json<Data<ImportedHistory>>, ApiError> {
-    let allow_future = history_query::pairs(query.as_deref().unwrap_or_default()).any(|pair| pair == ALLOW_FUTURE);
+    let allow_future =
+        history_query::pairs(query.as_deref().unwrap_or_default()).any(|pair| pair == ALLOW_FUTURE);
     admin.take_history_permit()?;
     let root = genesis_root(&admin.app.cluster, ApiError::Conflict)?;
     let body = read_body(request, BODY, None).await?;
     let (file, histories, reports) = compute(move || parse_file(&body, &root)).await??;
     if !allow_future {
         check_future(&admin.app, &histories).map_err(|why| {
-            let advice = "if that is meant: consigner history import --allow-future (?allow-future=true)";
+            let advice =
+                "if that is meant: consigner history import --allow-future (?allow-future=true)";
             ApiError::BadRequest(format!("{why}; {advice}"))
         })?;
     }
     admin.recheck_authorization().await?;
-    admin.key_access()?.all_of(&histories.iter().map(|history| history.public_key).collect::<Vec<_>>())?;
+    admin.key_access()?.all_of(
+        &histories
+            .iter()
+            .map(|history| history.public_key)
+            .collect::<Vec<_>>(),
+    )?;
 
     let cluster = admin.app.cluster.clone();
     let contradicted = compute(move || contradicted(&cluster, &file)).await?;
 
     let intent = format!("{} validators", histories.len());
     let data = admin.audited(Operation::HistoryImport, intent, |admin| async move {
-        let maxima: BTreeMap<_, _> = histories.iter().map(|history| (history.public_key, history.clone())).collect();
+        let maxima: BTreeMap<_, _> = histories
+            .iter()
+            .map(|history| (history.public_key, history.clone()))
+            .collect();
         let mut merged = merge(&admin, histories).await?;
         let line = |report: &ValidatorReport| {
             let key = &report.public_key;
-            line(&admin.app, report, maxima.get(key), merged.remove(key), contradicted.contains(key))
+            line(
+                &admin.app,
+                report,
+                maxima.get(key),
+                merged.remove(key),
+                contradicted.contains(key),
+            )
         };
         let lines: Vec<ImportedHistory> = reports.iter().map(line).collect();
         let (outcome, reason) = tally("merged", lines.iter().map(|line| line.status.as_str()));
@@ -64,7 +85,10 @@ pub(crate) async fn post(
     Ok(Json(Data { data: data.await? }))
 }
 
-fn parse_file(body: &[u8], root: &Root) -> Result<(Interchange, Vec<HistoryImport>, Vec<ValidatorReport>), ApiError> {
+fn parse_file(
+    body: &[u8],
+    root: &Root,
+) -> Result<(Interchange, Vec<HistoryImport>, Vec<ValidatorReport>), ApiError> {
     let decoded = secrets::decode(body)?;
     let file = Interchange::parse(decoded.as_ref().map_or(body, |text| text.as_bytes()))?;
     file.check_genesis(root)?;
@@ -83,11 +107,15 @@ fn line(
 ) -> ImportedHistory {
     let (status, mut message) = match result {
         Some(Ok(true)) => ("merged", counts(report)),
-        Some(Ok(false)) => ("unchanged", format!("{}: nothing newer than what is known", counts(report))),
+        Some(Ok(false)) => (
+            "unchanged",
+            format!("{}: nothing newer than what is known", counts(report)),
+        ),
         Some(Err(why)) => ("error", why),
-        None if report.blocks + report.attestations == 0 => {
-            ("unchanged", "no records: the file says nothing of what it signed".to_owned())
-        }
+        None if report.blocks + report.attestations == 0 => (
+            "unchanged",
+            "no records: the file says nothing of what it signed".to_owned(),
+        ),
         None => ("error", "no outcome".to_owned()),
     };
     for warning in &report.warnings {
@@ -99,7 +127,9 @@ fn line(
         message.push_str(&warning);
     }
     if is_contradicted {
-        message.push_str("; warning: it holds a message that is slashable together with one signed here");
+        message.push_str(
+            "; warning: it holds a message that is slashable together with one signed here",
+        );
     }
     let two_signers = report.two_signers || is_contradicted;
     if two_signers {
@@ -109,7 +139,9 @@ fn line(
     ImportedHistory {
         pubkey: report.public_key.to_string(),
         status: status.to_owned(),
-        slot: maxima.and_then(|maxima| maxima.block).map(|block| block.slot.to_string()),
+        slot: maxima
+            .and_then(|maxima| maxima.block)
+            .map(|block| block.slot.to_string()),
         source_epoch: votes.map(|votes| votes.max_source_epoch.to_string()),
         target_epoch: votes.map(|votes| votes.max_target_epoch.to_string()),
         message,
@@ -118,5 +150,8 @@ fn line(
 }
 
 fn counts(report: &ValidatorReport) -> String {
-    format!("blocks {}, attestations {}", report.blocks, report.attestations)
+    format!(
+        "blocks {}, attestations {}",
+        report.blocks, report.attestations
+    )
 }

@@ -1,13 +1,13 @@
-//! `GET /admin/v1/history/recorded`: the pages of a complete export, read from this node's outbox and, for rows purged
-//! from it, from the archive database.
+//! `GET /admin/v1/history/recorded`: the pages of a complete export, read from this node's outbox
+//! and, for rows purged from it, from the archive database.
 //!
-//! Parameters: `after=INDEX` (a log index; 0 to start), `upto=INDEX` (taken from the first page, so that the export
-//! ends while the cluster keeps signing) and `pubkeys=0x..,0x..`. Each page has a bounded size. It holds an
-//! interchange, the start of the next page, and the log index from which no record is missing. A page that needs the
-//! database is 503 while that is unreachable.
+//! Parameters: `after=INDEX` (a log index; 0 to start), `upto=INDEX` (taken from the first page, so
+//! that the export ends while the cluster keeps signing) and `pubkeys=0x..,0x..`. Each page has a
+//! bounded size. It holds an interchange, the start of the next page, and the log index from which
+//! no record is missing. A page that needs the database is 503 while that is unreachable.
 //!
-//! Imported histories appear as their maxima. The client joins the pages and adds the minimal export, which covers
-//! every gap.
+//! Imported histories appear as their maxima. The client joins the pages and adds the minimal
+//! export, which covers every gap.
 
 use super::history_query;
 use crate::admission::Admin;
@@ -27,36 +27,59 @@ use consigner_rules::{Change, PublicKey, Root};
 use http::header::CONTENT_TYPE;
 use std::collections::BTreeSet;
 
-/// A page ends after this many records, about 10 MB of text. Its last log entry may add about a thousand more.
+/// A page ends after this many records, about 10 MB of text. Its last log entry may add about a
+/// thousand more.
 const PAGE_RECORDS: usize = 50_000;
 
 /// Rows read at one time; a row holds one entry of the log, at most 256 KiB.
 const ROWS_AT_ONCE: usize = 128;
 
-/// The most entries that one page scans, so that a query for one validator in a long log ends in time.
+/// The most entries that one page scans, so that a query for one validator in a long log ends in
+/// time.
 const PAGE_ROWS: usize = 20_000;
 
 pub(crate) async fn get(mut admin: Admin, RawQuery(query): RawQuery) -> Result<Response, ApiError> {
     let asked = Asked::read(query.as_deref().unwrap_or_default()).map_err(ApiError::BadRequest)?;
     admin.take_history_permit()?;
     let cluster = &admin.app.cluster;
-    // The export must contain everything acknowledged before the request (invariant S2). The barrier also reveals a
-    // permission that was revoked meanwhile.
+    // The export must contain everything acknowledged before the request (invariant S2). The
+    // barrier also reveals a permission that was revoked meanwhile.
     admin.app.barrier().await?;
     admin.key_access()?.only(asked.only.as_ref())?;
     check_records_complete(cluster)?;
     let upto = asked.upto.unwrap_or_else(|| cluster.applied_index());
-    let root = cluster.read(|state| state.identity().map(|identity| identity.genesis_validators_root));
-    let root = root.ok_or_else(|| ApiError::Conflict("the cluster is not initialised yet".to_owned()))?;
+    let root = cluster.read(|state| {
+        state
+            .identity()
+            .map(|identity| identity.genesis_validators_root)
+    });
+    let root =
+        root.ok_or_else(|| ApiError::Conflict("the cluster is not initialised yet".to_owned()))?;
     let after = asked.after;
     let page = Page::read(&admin.app, root, asked, upto).await?;
     admin.recheck_locally()?;
     let until = page.next.unwrap_or(upto);
-    let reason = &format!("{} records of the log indexes after {after} up to {until}", page.records);
+    let reason = &format!(
+        "{} records of the log indexes after {after} up to {until}",
+        page.records
+    );
     let actor = &admin.actor;
     let operation = audit::Operation::HistoryExport;
-    admin.app.audit.record_outcome(&audit::Event::new(actor, operation, audit::Outcome::Done, reason)).await?;
-    Ok(([(CONTENT_TYPE, JSON)], page.to_json(cluster.node_id(), upto)).into_response())
+    admin
+        .app
+        .audit
+        .record_outcome(&audit::Event::new(
+            actor,
+            operation,
+            audit::Outcome::Done,
+            reason,
+        ))
+        .await?;
+    Ok((
+        [(CONTENT_TYPE, JSON)],
+        page.to_json(cluster.node_id(), upto),
+    )
+        .into_response())
 }
 
 /// The parsed query.
@@ -75,7 +98,11 @@ impl Asked {
                 "after" => asked.after = history_query::decimal(name, value)?,
                 "upto" => asked.upto = Some(history_query::decimal(name, value)?),
                 "pubkeys" => history_query::add_keys(&mut asked.only, value)?,
-                _ => return Err(format!("query parameter {name:?} is unknown; there are after, upto and pubkeys")),
+                _ => {
+                    return Err(format!(
+                        "query parameter {name:?} is unknown; there are after, upto and pubkeys"
+                    ));
+                }
             }
         }
         Ok(asked)
@@ -92,8 +119,8 @@ struct Page {
     /// The last log index of this page, if more follow.
     next: Option<u64>,
     since: u64,
-    /// The end of the last hole that the read skipped. Even if it is filled before the page ends, the page lacks its
-    /// rows.
+    /// The end of the last hole that the read skipped. Even if it is filled before the page ends,
+    /// the page lacks its rows.
     passed: u64,
 }
 
@@ -101,7 +128,16 @@ impl Page {
     async fn read(app: &App, root: Root, asked: Asked, upto: u64) -> Result<Self, ApiError> {
         let mut after = asked.after;
         let file = Interchange::new(root);
-        let mut page = Self { asked, upto, file, records: 0, rows_read: 0, next: None, since: u64::MAX, passed: 0 };
+        let mut page = Self {
+            asked,
+            upto,
+            file,
+            records: 0,
+            rows_read: 0,
+            next: None,
+            since: u64::MAX,
+            passed: 0,
+        };
         let mut used_archive = false;
         while after < upto {
             if page.is_full() {
@@ -114,12 +150,19 @@ impl Page {
                     used_archive = true;
                     let last = mark.min(upto);
                     let rows = archive.recorded(after, last, PAGE_RECORDS).await?;
-                    let is_all = rows.iter().map(|row| row.changes.len()).sum::<usize>() < PAGE_RECORDS;
-                    let reached = if is_all { last } else { rows.last().map_or(last, |row| row.index) };
+                    let is_all =
+                        rows.iter().map(|row| row.changes.len()).sum::<usize>() < PAGE_RECORDS;
+                    let reached = if is_all {
+                        last
+                    } else {
+                        rows.last().map_or(last, |row| row.index)
+                    };
                     (rows, reached)
                 }
                 None => {
-                    let Some(rows) = kept(app, after).await? else { continue };
+                    let Some(rows) = kept(app, after).await? else {
+                        continue;
+                    };
                     if since > after {
                         page.passed = page.passed.max(since);
                     }
@@ -130,7 +173,10 @@ impl Page {
             page = compute(move || page.with(rows)).await?;
             after = reached;
         }
-        page.since = page.complete_after(app, used_archive).await?.max(page.passed);
+        page.since = page
+            .complete_after(app, used_archive)
+            .await?
+            .max(page.passed);
         Ok(page)
     }
 
@@ -142,7 +188,9 @@ impl Page {
         self.rows_read += rows.len();
         for row in rows.iter().take_while(|row| row.index <= self.upto) {
             let wanted = row.changes.iter().filter(|change| self.asked.wants(change));
-            self.records += wanted.map(|change| add_change(&mut self.file, change)).sum::<usize>();
+            self.records += wanted
+                .map(|change| add_change(&mut self.file, change))
+                .sum::<usize>();
         }
         self
     }
@@ -164,7 +212,9 @@ impl Page {
 
     /// The numbers as text, as in the interchange.
     fn to_json(&self, node: u64, upto: u64) -> String {
-        let next = self.next.map_or_else(|| "null".to_owned(), |next| format!("\"{next}\""));
+        let next = self
+            .next
+            .map_or_else(|| "null".to_owned(), |next| format!("\"{next}\""));
         // If `since` is the maximum, no completeness is claimed.
         let from = self.since.saturating_add(1);
         let file = self.file.to_json();
@@ -183,24 +233,32 @@ fn archived(app: &App, after: u64, since: u64) -> Option<(&dyn ArchiveAccess, u6
     (after < mark).then_some((archive, mark))
 }
 
-/// The rows in this node's outbox; `None` if they were purged meanwhile and are now in the database.
+/// The rows in this node's outbox; `None` if they were purged meanwhile and are now in the
+/// database.
 async fn kept(app: &App, after: u64) -> Result<Option<Vec<Recorded>>, ApiError> {
     let reader = app.cluster.clone();
-    let rows = compute(move || reader.recorded_after(after, ROWS_AT_ONCE)).await?.map_err(failed)?;
+    let rows = compute(move || reader.recorded_after(after, ROWS_AT_ONCE))
+        .await?
+        .map_err(failed)?;
     let since = since(&app.cluster).await?;
     Ok(archived(app, after, since).is_none().then_some(rows))
 }
 
 async fn since(cluster: &Cluster) -> Result<u64, ApiError> {
     let reader = cluster.clone();
-    compute(move || reader.recorded_since()).await?.map_err(failed)
+    compute(move || reader.recorded_since())
+        .await?
+        .map_err(failed)
 }
 
 impl Asked {
     fn wants(&self, change: &Change) -> bool {
         let Some(only) = &self.only else { return true };
-        let of_signed = change.signed().is_some_and(|record| only.contains(&record.public_key));
-        of_signed || matches!(change, Change::HistoryMerged(import) if only.contains(&import.public_key))
+        let of_signed = change
+            .signed()
+            .is_some_and(|record| only.contains(&record.public_key));
+        of_signed
+            || matches!(change, Change::HistoryMerged(import) if only.contains(&import.public_key))
     }
 }
 

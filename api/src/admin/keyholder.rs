@@ -1,4 +1,5 @@
-//! `GET /admin/v1/keyholder` and `POST /admin/v1/keyholder/unlock`: an operator speaks to the keyholder through its node.
+//! `GET /admin/v1/keyholder` and `POST /admin/v1/keyholder/unlock`: an operator speaks to the
+//! keyholder through its node.
 //!
 //! Neither needs a quorum or a cluster: a node is not ready before its keyholder is unlocked.
 
@@ -20,15 +21,25 @@ use std::time::Duration;
 /// How long an unlock waits for the keys to open; 100,000 take a few seconds.
 const OPENING_DEADLINE: Duration = Duration::from_secs(60);
 
-pub(crate) async fn get(admin: Admin, RawQuery(query): RawQuery) -> Result<Json<KeyholderReport>, ApiError> {
-    let nonce = query.as_deref().and_then(|query| query.strip_prefix("nonce=")?.parse::<Root>().ok());
+pub(crate) async fn get(
+    admin: Admin,
+    RawQuery(query): RawQuery,
+) -> Result<Json<KeyholderReport>, ApiError> {
+    let nonce = query
+        .as_deref()
+        .and_then(|query| query.strip_prefix("nonce=")?.parse::<Root>().ok());
     let why = "the query is not ?nonce=0x.. with 32 random bytes in hexadecimal";
     let nonce = nonce.ok_or_else(|| ApiError::BadRequest(why.to_owned()))?;
     let app = &admin.app;
     let keyholder = app.keyring.keyholder();
     let node = app.cluster.node_id();
-    let mut report =
-        KeyholderReport { node, configured: keyholder.is_some(), error: None, identity: None, status: None };
+    let mut report = KeyholderReport {
+        node,
+        configured: keyholder.is_some(),
+        error: None,
+        identity: None,
+        status: None,
+    };
     if let Some(keyholder) = keyholder {
         match futures::try_join!(keyholder.attest(nonce), status(app, keyholder)) {
             Ok((identity, status)) => {
@@ -41,34 +52,59 @@ pub(crate) async fn get(admin: Admin, RawQuery(query): RawQuery) -> Result<Json<
     Ok(Json(report))
 }
 
-pub(crate) async fn unlock(admin: Admin, request: Request) -> Result<Json<KeyholderStatus>, ApiError> {
-    let Unlock { recipient, parcel } = read_json(request, "{\"recipient\": \"0x..\", \"parcel\": \"0x..\"}").await?;
+pub(crate) async fn unlock(
+    admin: Admin,
+    request: Request,
+) -> Result<Json<KeyholderStatus>, ApiError> {
+    let Unlock { recipient, parcel } =
+        read_json(request, "{\"recipient\": \"0x..\", \"parcel\": \"0x..\"}").await?;
     let parcel = parcel.parse().map_err(ApiError::BadRequest)?;
     check_recipient(&admin.app, &recipient)?;
     admin.recheck_locally()?;
-    let unlocked = admin.audited(Operation::KeyholderUnlock, "a master key".to_owned(), |admin| async move {
-        let App { keyring, key_loader, .. } = &*admin.app;
-        let keyholder = keyring.keyholder().ok_or(ApiError::Internal)?;
-        let failed = |error| match error {
-            KeyholderError::Gone | KeyholderError::Silent => ApiError::Unavailable(explain(keyholder, error)),
-            KeyholderError::Refused(Refusal::OtherRecipient) => ApiError::OtherKeyholder(error.to_string()),
-            KeyholderError::Refused(Refusal::Overloaded) => {
-                ApiError::Conflict("the keyholder has as many master keys as it takes; restart it".to_owned())
+    let unlocked = admin.audited(
+        Operation::KeyholderUnlock,
+        "a master key".to_owned(),
+        |admin| async move {
+            let App {
+                keyring,
+                key_loader,
+                ..
+            } = &*admin.app;
+            let keyholder = keyring.keyholder().ok_or(ApiError::Internal)?;
+            let failed = |error| match error {
+                KeyholderError::Gone | KeyholderError::Silent => {
+                    ApiError::Unavailable(explain(keyholder, error))
+                }
+                KeyholderError::Refused(Refusal::OtherRecipient) => {
+                    ApiError::OtherKeyholder(error.to_string())
+                }
+                KeyholderError::Refused(Refusal::Overloaded) => ApiError::Conflict(
+                    "the keyholder has as many master keys as it takes; restart it".to_owned(),
+                ),
+                KeyholderError::Refused(_) | KeyholderError::Unexpected => {
+                    ApiError::Conflict(error.to_string())
+                }
+            };
+            key_loader.unlock(parcel).await.map_err(failed)?;
+            let _status_tells = tokio::time::timeout(OPENING_DEADLINE, key_loader.settled()).await;
+            let status = status(&admin.app, keyholder).await.map_err(failed)?;
+            // Until its next probe the sealer would count as failing, and imports would be refused.
+            if let Some(local) = key_loader.sealers().get(LOCAL_SEALER) {
+                key_loader.probe_sealer(local).await;
             }
-            KeyholderError::Refused(_) | KeyholderError::Unexpected => ApiError::Conflict(error.to_string()),
-        };
-        key_loader.unlock(parcel).await.map_err(failed)?;
-        let _status_tells = tokio::time::timeout(OPENING_DEADLINE, key_loader.settled()).await;
-        let status = status(&admin.app, keyholder).await.map_err(failed)?;
-        // Until its next probe the sealer would count as failing, and imports would be refused.
-        if let Some(local) = key_loader.sealers().get(LOCAL_SEALER) {
-            key_loader.probe_sealer(local).await;
-        }
-        let KeyholderStatus { master_keys, keys, closed_keys, .. } = &status;
-        let reason =
-            format!("it has master keys {}; {keys} keys are open, {closed_keys} closed", master_keys.join(" "));
-        Ok(Audited::done(status).reason(reason))
-    });
+            let KeyholderStatus {
+                master_keys,
+                keys,
+                closed_keys,
+                ..
+            } = &status;
+            let reason = format!(
+                "it has master keys {}; {keys} keys are open, {closed_keys} closed",
+                master_keys.join(" ")
+            );
+            Ok(Audited::done(status).reason(reason))
+        },
+    );
     unlocked.await.map(Json)
 }
 
@@ -76,11 +112,16 @@ pub(crate) async fn unlock(admin: Admin, request: Request) -> Result<Json<Keyhol
 pub(super) fn check_recipient(app: &App, recipient: &Recipient) -> Result<(), ApiError> {
     let node = app.cluster.node_id();
     let Some(keyholder) = app.keyring.keyholder() else {
-        return Err(ApiError::OtherKeyholder(format!("the request is for a keyholder, and node {node} has none")));
+        return Err(ApiError::OtherKeyholder(format!(
+            "the request is for a keyholder, and node {node} has none"
+        )));
     };
     match keyholder.recipient() {
         Ok(own) if own == *recipient => Ok(()),
-        Ok(_) => Err(ApiError::OtherKeyholder(format!("node {node}: {}", Refusal::OtherRecipient))),
+        Ok(_) => Err(ApiError::OtherKeyholder(format!(
+            "node {node}: {}",
+            Refusal::OtherRecipient
+        ))),
         Err(error) => Err(ApiError::Unavailable(explain(keyholder, error))),
     }
 }
@@ -90,8 +131,13 @@ async fn status(app: &App, keyholder: &Keyholder) -> Result<KeyholderStatus, Key
     let status = keyholder.status().ok_or(KeyholderError::Gone)?;
     let loader = app.key_loader.status();
     let needed: BTreeSet<String> = app.cluster.read(|state| {
-        let local = state.data_keys().filter(|data_key| data_key.sealer == LOCAL_SEALER);
-        local.filter_map(|data_key| MasterKey::fingerprint_in(data_key).ok()).map(hex::encode).collect()
+        let local = state
+            .data_keys()
+            .filter(|data_key| data_key.sealer == LOCAL_SEALER);
+        local
+            .filter_map(|data_key| MasterKey::fingerprint_in(data_key).ok())
+            .map(hex::encode)
+            .collect()
     });
     Ok(KeyholderStatus {
         keys: status.keys,
@@ -102,7 +148,11 @@ async fn status(app: &App, keyholder: &Keyholder) -> Result<KeyholderStatus, Key
         master_keys: status.master_keys.iter().map(hex::encode).collect(),
         own_master_key: status.own_master_key.map(hex::encode),
         needed_master_keys: needed.into_iter().collect(),
-        node_has_master_key: app.key_loader.sealers().iter().any(|sealer| sealer.gives_master_key()),
+        node_has_master_key: app
+            .key_loader
+            .sealers()
+            .iter()
+            .any(|sealer| sealer.gives_master_key()),
     })
 }
 

@@ -1,7 +1,7 @@
 //! `GET /admin/v1/keys` and `POST /admin/v1/keys/import`.
 //!
-//! The import takes secrets that the operator's machine has decrypted, so that scrypt does not slow a signing node. They
-//! are plain, or encrypted for the node's keyholder.
+//! The import takes secrets that the operator's machine has decrypted, so that scrypt does not slow
+//! a signing node. They are plain, or encrypted for the node's keyholder.
 
 use super::keyholder::check_recipient;
 use crate::admission::{Admin, BodyLimits, read_secret_body};
@@ -27,10 +27,14 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
     let app = &admin.app;
     app.barrier().await?;
     let (keys, sealers) = app.cluster.read(|state| {
-        let keys: BTreeMap<PublicKey, [u8; 16]> =
-            state.keys().map(|sealed| (sealed.public_key, sealed.data_key)).collect();
-        let sealers: BTreeMap<[u8; 16], String> =
-            state.data_keys().map(|data_key| (data_key.id, data_key.sealer.clone())).collect();
+        let keys: BTreeMap<PublicKey, [u8; 16]> = state
+            .keys()
+            .map(|sealed| (sealed.public_key, sealed.data_key))
+            .collect();
+        let sealers: BTreeMap<[u8; 16], String> = state
+            .data_keys()
+            .map(|data_key| (data_key.id, data_key.sealer.clone()))
+            .collect();
         (keys, sealers)
     });
     admin.recheck_locally()?;
@@ -46,7 +50,10 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
                 open: admin.app.keyring.contains(&pubkey),
             })
         };
-        Ok(Json(Data { data: reached.into_iter().filter_map(held).collect() }).into_response())
+        Ok(Json(Data {
+            data: reached.into_iter().filter_map(held).collect(),
+        })
+        .into_response())
     })
     .await?
 }
@@ -54,11 +61,19 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
 const SHAPE: &str = "{\"keys\": [{\"secret\": \"0x..\"}, ..], \"slashing_protection\": \"..\" or absent, \"accept\": \
                      [\"0x..\"] or absent}";
 
-pub(crate) async fn import(mut admin: Admin, request: Request) -> Result<Json<Data<KeyResult>>, ApiError> {
+pub(crate) async fn import(
+    mut admin: Admin,
+    request: Request,
+) -> Result<Json<Data<KeyResult>>, ApiError> {
     admin.take_key_call_permit().await?;
     let body = read_secret_body(request, BodyLimits::SECRET_KEYS).await?;
     let root = genesis_root(&admin.app.cluster, ApiError::Unavailable)?;
-    let ParsedImport { items, recipient, protection, to_check } = compute(move || parse_import(&body, &root)).await??;
+    let ParsedImport {
+        items,
+        recipient,
+        protection,
+        to_check,
+    } = compute(move || parse_import(&body, &root)).await??;
     if let Some(recipient) = &recipient {
         check_recipient(&admin.app, recipient)?;
     }
@@ -97,7 +112,11 @@ async fn import_all(
 }
 
 /// Those of `keys` that an import would refuse, or that would not sign after it.
-async fn check(admin: &Admin, protection: Protection, keys: Vec<PublicKey>) -> Result<Vec<KeyResult>, ApiError> {
+async fn check(
+    admin: &Admin,
+    protection: Protection,
+    keys: Vec<PublicKey>,
+) -> Result<Vec<KeyResult>, ApiError> {
     admin.recheck_authorization().await?;
     if let Some(why) = data_key::objection(&admin.app.cluster, &admin.app.key_loader).await {
         return Err(ApiError::Conflict(why));
@@ -108,12 +127,18 @@ async fn check(admin: &Admin, protection: Protection, keys: Vec<PublicKey>) -> R
     objections.extend(protection.objections(admin, &keys)?);
     admin.app.cluster.read(|state| {
         let why = "the cluster signs nothing until `consigner cluster resume` has run";
-        for key in keys.iter().filter(|key| state.awaiting_floor() && !state.holds(key)) {
+        for key in keys
+            .iter()
+            .filter(|key| state.awaiting_floor() && !state.holds(key))
+        {
             objections.entry(*key).or_insert_with(|| why.to_owned());
         }
     });
 
-    Ok(keys.into_iter().filter_map(|key| Some(KeyResult::error(Some(key), objections.get(&key)?.clone()))).collect())
+    Ok(keys
+        .into_iter()
+        .filter_map(|key| Some(KeyResult::error(Some(key), objections.get(&key)?.clone())))
+        .collect())
 }
 
 /// The body of an import.
@@ -127,16 +152,25 @@ pub(crate) struct ParsedImport {
 
 /// Slow: deriving each public key takes 100 us.
 pub(crate) fn parse_import(body: &[u8], root: &Root) -> Result<ParsedImport, ApiError> {
-    let ImportKeys { keys, encrypted, slashing_protection, accept, justified_epoch, check } =
-        secrets::parse(body, SHAPE)?;
+    let ImportKeys {
+        keys,
+        encrypted,
+        slashing_protection,
+        accept,
+        justified_epoch,
+        check,
+    } = secrets::parse(body, SHAPE)?;
     if encrypted.is_some() && !(keys.is_empty() && check.is_empty()) {
-        return Err(ApiError::BadRequest("encrypted: beside it, \"keys\" and \"check\" must be empty".to_owned()));
+        return Err(ApiError::BadRequest(
+            "encrypted: beside it, \"keys\" and \"check\" must be empty".to_owned(),
+        ));
     }
     if !keys.is_empty() && !check.is_empty() {
         let why = "check: nothing is imported in a call that asks, so \"keys\" must be empty";
         return Err(ApiError::BadRequest(why.to_owned()));
     }
-    let protection = Protection::parse(slashing_protection.as_deref(), accept, root)?.with_justified(justified_epoch);
+    let protection = Protection::parse(slashing_protection.as_deref(), accept, root)?
+        .with_justified(justified_epoch);
     let item = |PlainKey::<SecretText> { secret }| match secret.expose().parse::<SecretKey>() {
         Ok(secret) => Item::Secret(secret.public_key(), secret.into()),
         Err(why) => Item::Unreadable(None, why.to_string()),
@@ -146,8 +180,16 @@ pub(crate) fn parse_import(body: &[u8], root: &Root) -> Result<ParsedImport, Api
         Err(why) => Item::Unreadable(Some(pubkey), why),
     };
     let (items, recipient) = match encrypted {
-        Some(encrypted) => (encrypted.keys.into_iter().map(encrypted_item).collect(), Some(encrypted.recipient)),
+        Some(encrypted) => (
+            encrypted.keys.into_iter().map(encrypted_item).collect(),
+            Some(encrypted.recipient),
+        ),
         None => (keys.into_iter().map(item).collect(), None),
     };
-    Ok(ParsedImport { items, recipient, protection, to_check: check })
+    Ok(ParsedImport {
+        items,
+        recipient,
+        protection,
+        to_check: check,
+    })
 }

@@ -1,4 +1,5 @@
-//! `GET /admin/v1/keys/idle[?epochs=N|?seconds=N]`: validators that have not attested for that long.
+//! `GET /admin/v1/keys/idle[?epochs=N|?seconds=N]`: validators that have not attested for that
+//! long.
 
 use super::history_query::pairs;
 use crate::admission::Admin;
@@ -12,7 +13,9 @@ use axum::response::{IntoResponse as _, Response};
 pub(crate) async fn get(admin: Admin, RawQuery(query): RawQuery) -> Result<Response, ApiError> {
     let query = query.unwrap_or_default();
     let epochs = epochs(&query, admin.app.network.epoch_duration_ms().max(1)).ok_or_else(|| {
-        ApiError::BadRequest("the query must be empty, epochs=N or seconds=N, with N from 1 up".to_owned())
+        ApiError::BadRequest(
+            "the query must be empty, epochs=N or seconds=N, with N from 1 up".to_owned(),
+        )
     })?;
     admin.app.barrier().await?;
     admin.recheck_locally()?;
@@ -28,7 +31,11 @@ fn epochs(query: &str, epoch_ms: u64) -> Option<u64> {
     let epochs = match pairs(query).collect::<Vec<_>>()[..] {
         [] => IDLE_EPOCHS,
         [("epochs", count)] => count.parse().ok()?,
-        [("seconds", count)] => count.parse::<u64>().ok()?.saturating_mul(1000).div_ceil(epoch_ms),
+        [("seconds", count)] => count
+            .parse::<u64>()
+            .ok()?
+            .saturating_mul(1000)
+            .div_ceil(epoch_ms),
         _ => return None,
     };
     (epochs > 0).then_some(epochs)
@@ -40,7 +47,13 @@ mod tests {
 
     #[test]
     fn a_time_is_rounded_up_to_epochs() {
-        for (query, expected) in [("", 3), ("epochs=7", 7), ("seconds=1", 1), ("seconds=384", 1), ("seconds=385", 2)] {
+        for (query, expected) in [
+            ("", 3),
+            ("epochs=7", 7),
+            ("seconds=1", 1),
+            ("seconds=384", 1),
+            ("seconds=385", 2),
+        ] {
             assert_eq!(epochs(query, 384_000), Some(expected), "{query}");
         }
         for query in ["epochs=0", "seconds=-1", "epochs=1&seconds=1", "days=1"] {

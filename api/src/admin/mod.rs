@@ -1,4 +1,5 @@
-//! `/admin/v1` and `/reload`: the endpoints for operators. `endpoints` lists the permission that each needs.
+//! `/admin/v1` and `/reload`: the endpoints for operators. `endpoints` lists the permission that
+//! each needs.
 
 pub(crate) mod archive;
 pub(crate) mod audit_anchors;

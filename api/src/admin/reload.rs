@@ -1,4 +1,5 @@
-//! `/reload`, as Web3Signer has it: imports what is new in the key sources, and never disables a key.
+//! `/reload`, as Web3Signer has it: imports what is new in the key sources, and never disables a
+//! key.
 
 use crate::admission::{Admin, Audited, Client};
 use crate::audit::Operation;
@@ -12,23 +13,46 @@ use serde_json::{Value, json};
 const NO_SOURCES: &str = "this node has no key sources to read again: set keys.source";
 
 pub(crate) async fn post(admin: Admin) -> Result<(StatusCode, Json<Value>), ApiError> {
-    let reloader = admin.app.reload.clone().ok_or(ApiError::NotOffered(NO_SOURCES))?;
+    let reloader = admin
+        .app
+        .reload
+        .clone()
+        .ok_or(ApiError::NotOffered(NO_SOURCES))?;
     let started = admin.audited(Operation::Reload, "asked for".to_owned(), |_| async move {
         let is_started = reloader.start().is_ok();
-        let reason = if is_started { "accepted" } else { "one is running already" };
-        Ok(Audited::done(is_started).unchanged_if(!is_started).reason(reason.to_owned()))
+        let reason = if is_started {
+            "accepted"
+        } else {
+            "one is running already"
+        };
+        Ok(Audited::done(is_started)
+            .unchanged_if(!is_started)
+            .reason(reason.to_owned()))
     });
     if !started.await? {
-        let body = json!({"status": "error", "message": "a reload is running already; try again later"});
-        return Ok((StatusCode::CONFLICT, Json(error_body(StatusCode::CONFLICT, body))));
+        let body =
+            json!({"status": "error", "message": "a reload is running already; try again later"});
+        return Ok((
+            StatusCode::CONFLICT,
+            Json(error_body(StatusCode::CONFLICT, body)),
+        ));
     }
     let message = "the key sources are read in the background; GET /reload tells how it went";
     let status = StatusCode::ACCEPTED;
-    Ok((status, Json(json!({"code": status.as_u16(), "status": "accepted", "message": message}))))
+    Ok((
+        status,
+        Json(json!({"code": status.as_u16(), "status": "accepted", "message": message})),
+    ))
 }
 
 pub(crate) async fn get(client: Client) -> Json<Value> {
-    let status = client.shared.app.reload.as_ref().map(|reloader| reloader.status()).unwrap_or_default();
+    let status = client
+        .shared
+        .app
+        .reload
+        .as_ref()
+        .map(|reloader| reloader.status())
+        .unwrap_or_default();
     Json(to_json(&status))
 }
 

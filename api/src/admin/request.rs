@@ -7,10 +7,14 @@ use serde::de::DeserializeOwned;
 
 /// Parses a body; `shape` is how a refusal describes what is expected.
 pub(super) fn parse<T: DeserializeOwned>(body: &[u8], shape: &str) -> Result<T, ApiError> {
-    serde_json::from_slice(body).map_err(|why| ApiError::BadRequest(format!("the body is not {shape}: {why}")))
+    serde_json::from_slice(body)
+        .map_err(|why| ApiError::BadRequest(format!("the body is not {shape}: {why}")))
 }
 
 /// Reads and parses a body of a few fields.
-pub(super) async fn read_json<T: DeserializeOwned>(request: Request, shape: &str) -> Result<T, ApiError> {
+pub(super) async fn read_json<T: DeserializeOwned>(
+    request: Request,
+    shape: &str,
+) -> Result<T, ApiError> {
     parse(&read_body(request, BodyLimits::SMALL, None).await?, shape)
 }

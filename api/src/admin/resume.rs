@@ -1,8 +1,8 @@
-//! `POST /admin/v1/cluster/resume`: lets a restored or paused cluster sign again above a floor, or corrects the floors of
-//! one that signs.
+//! `POST /admin/v1/cluster/resume`: lets a restored or paused cluster sign again above a floor, or
+//! corrects the floors of one that signs.
 //!
-//! Refused for a floor too near to the clock or too far from it, while the clock is behind the sources of the restore,
-//! and while a node of the old cluster answers.
+//! Refused for a floor too near to the clock or too far from it, while the clock is behind the
+//! sources of the restore, and while a node of the old cluster answers.
 
 use crate::admission::{Admin, Audited, BodyLimits, read_body};
 use crate::audit::Operation;
@@ -18,7 +18,10 @@ use consigner_rules::{Epoch, State};
 use std::time::Duration;
 
 /// The body is two numbers and a flag.
-const BODY: BodyLimits = BodyLimits { bytes_max: 1 << 10, time_max: Duration::from_secs(10) };
+const BODY: BodyLimits = BodyLimits {
+    bytes_max: 1 << 10,
+    time_max: Duration::from_secs(10),
+};
 
 /// For one command, an election included.
 const DEADLINE: Duration = Duration::from_secs(20);
@@ -34,39 +37,70 @@ pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<Resumed>
     let asked_at_ms = now_ms();
     let (floor, wait, ahead) = plan(&admin, at, allow_future).await?;
     let is_needless = |state: &State| {
-        !state.awaiting_floor() && justified.is_none() && highest_floor(state).is_some_and(|held| floor.reaches(&held))
+        !state.awaiting_floor()
+            && justified.is_none()
+            && highest_floor(state).is_some_and(|held| floor.reaches(&held))
     };
     if cluster.read(is_needless) {
         return Err(Rejection::NotAwaitingFloor.into());
     }
 
     let epoch = floor.target.saturating_add(1);
-    let limit = Floor { source: justified.unwrap_or(floor.source), ..floor };
+    let limit = Floor {
+        source: justified.unwrap_or(floor.source),
+        ..floor
+    };
     let proposal = if cluster.supports_rules(RULES_WITH_TIMELINE).await {
-        proposal::correct_floors(Correction { asked_at_ms, limit, justified })
+        proposal::correct_floors(Correction {
+            asked_at_ms,
+            limit,
+            justified,
+        })
     } else {
         if !ahead.is_empty() {
-            cluster.may_resume_below_histories().await.map_err(|why| ApiError::Conflict(why.to_string()))?;
+            cluster
+                .may_resume_below_histories()
+                .await
+                .map_err(|why| ApiError::Conflict(why.to_string()))?;
         }
         proposal::resume(limit)
     };
 
-    let intent =
-        format!("from epoch {epoch} on: floor slot {}, source {}, target {}", limit.slot, limit.source, limit.target);
+    let intent = format!(
+        "from epoch {epoch} on: floor slot {}, source {}, target {}",
+        limit.slot, limit.source, limit.target
+    );
     let raised = admin.audited(Operation::ClusterResume, intent, move |admin| async move {
-        Ok(Audited::done(admin.app.cluster.commit(proposal, DEADLINE).await?.answer))
+        Ok(Audited::done(
+            admin.app.cluster.commit(proposal, DEADLINE).await?.answer,
+        ))
     });
     let raised = raised.await?;
 
     // A correction leaves a lower floor where it is.
     admin.app.barrier().await?;
-    let Floor { slot, source, target } = cluster.read(highest_floor).unwrap_or(limit);
+    let Floor {
+        slot,
+        source,
+        target,
+    } = cluster.read(highest_floor).unwrap_or(limit);
     let first_epoch = target.saturating_add(1);
-    let floor = ResumeFloor { slot, source_epoch: source, target_epoch: target };
-    Ok(Json(Resumed { epoch: first_epoch, floor, raised, wait: wait.filter(|_| first_epoch == epoch), ahead }))
+    let floor = ResumeFloor {
+        slot,
+        source_epoch: source,
+        target_epoch: target,
+    };
+    Ok(Json(Resumed {
+        epoch: first_epoch,
+        floor,
+        raised,
+        wait: wait.filter(|_| first_epoch == epoch),
+        ahead,
+    }))
 }
 
-/// The highest floor that is to remain, the wait until it ends, and the validators with records above it.
+/// The highest floor that is to remain, the wait until it ends, and the validators with records
+/// above it.
 async fn plan(
     admin: &Admin,
     at: Option<ResumeAt>,
@@ -74,7 +108,10 @@ async fn plan(
 ) -> Result<(Floor, Option<Wait>, Vec<Ahead>), ApiError> {
     let cluster = &admin.app.cluster;
     if cluster.read(State::awaits_first_resume) {
-        cluster.may_resume(now_ms()).await.map_err(|why| ApiError::Conflict(why.to_string()))?;
+        cluster
+            .may_resume(now_ms())
+            .await
+            .map_err(|why| ApiError::Conflict(why.to_string()))?;
     } else if let Some(reason) = cluster.lacks_records() {
         // The next entry may bring a pause, which must not be ended unseen.
         return Err(ApiError::Unavailable(reason.to_owned()));
@@ -99,18 +136,31 @@ async fn plan(
 
 /// Covers every floor that can be corrected.
 fn highest_floor(state: &State) -> Option<Floor> {
-    let of_keys = state.validators().filter_map(|(_, validator)| validator.floor);
-    of_keys.chain(state.timeline().floor()).map(|floor| floor.marks).reduce(Floor::max)
+    let of_keys = state
+        .validators()
+        .filter_map(|(_, validator)| validator.floor);
+    of_keys
+        .chain(state.timeline().floor())
+        .map(|floor| floor.marks)
+        .reduce(Floor::max)
 }
 
 fn parse_resume(body: &[u8]) -> Result<(Option<ResumeAt>, bool, Option<Epoch>), String> {
-    let Resume { at, allow_future, justified_epoch } =
-        serde_json::from_slice(body).map_err(|why| format!("expected {{\"at\": epoch or \"now\"}}: {why}"))?;
+    let Resume {
+        at,
+        allow_future,
+        justified_epoch,
+    } = serde_json::from_slice(body)
+        .map_err(|why| format!("expected {{\"at\": epoch or \"now\"}}: {why}"))?;
     let at = match at {
         Some(Number::Whole(epoch)) => Some(ResumeAt::Epoch(epoch)),
         Some(Number::Text(word)) => Some(word.parse().map_err(|why| format!("at: {why}"))?),
         None if justified_epoch.is_some() => None,
-        None => return Err("expected \"at\" (an epoch or \"now\"), \"justified_epoch\" or both".to_owned()),
+        None => {
+            return Err(
+                "expected \"at\" (an epoch or \"now\"), \"justified_epoch\" or both".to_owned(),
+            );
+        }
     };
     Ok((at, allow_future, justified_epoch))
 }
@@ -121,10 +171,25 @@ mod tests {
 
     #[test]
     fn an_epoch_or_now_and_nothing_else() {
-        assert_eq!(parse_resume(br#"{"at": 12}"#).unwrap(), (Some(ResumeAt::Epoch(12)), false, None));
-        assert_eq!(parse_resume(br#"{"at": "12"}"#).unwrap(), (Some(ResumeAt::Epoch(12)), false, None));
-        assert_eq!(parse_resume(br#"{"at": "now", "allow_future": true}"#).unwrap(), (Some(ResumeAt::Now), true, None));
-        for bad in [r#"{}"#, r#"{"at": -1}"#, r#"{"at": "soon"}"#, r#"{"at": 1, "force": true}"#, "7"] {
+        assert_eq!(
+            parse_resume(br#"{"at": 12}"#).unwrap(),
+            (Some(ResumeAt::Epoch(12)), false, None)
+        );
+        assert_eq!(
+            parse_resume(br#"{"at": "12"}"#).unwrap(),
+            (Some(ResumeAt::Epoch(12)), false, None)
+        );
+        assert_eq!(
+            parse_resume(br#"{"at": "now", "allow_future": true}"#).unwrap(),
+            (Some(ResumeAt::Now), true, None)
+        );
+        for bad in [
+            r#"{}"#,
+            r#"{"at": -1}"#,
+            r#"{"at": "soon"}"#,
+            r#"{"at": 1, "force": true}"#,
+            "7",
+        ] {
             assert!(parse_resume(bad.as_bytes()).is_err(), "{bad}");
         }
     }

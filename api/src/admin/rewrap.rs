@@ -1,6 +1,8 @@
-//! `POST /admin/v1/keys/rewrap`: seals a bounded number of keys under another data key, while they keep signing.
+//! `POST /admin/v1/keys/rewrap`: seals a bounded number of keys under another data key, while they
+//! keep signing.
 //!
-//! The caller creates the data key, waits until every member has it open, and repeats the call until no key remains.
+//! The caller creates the data key, waits until every member has it open, and repeats the call
+//! until no key remains.
 
 use super::data_keys::parse_id;
 use crate::admission::{Admin, Audited, BodyLimits, read_body};
@@ -26,7 +28,8 @@ const MOVED_DEFAULT: usize = 500;
 /// Keys moved by one call at most: a second of computation.
 const MOVED_MAX: usize = 5000;
 
-/// Keys in one command: about 200 bytes each, so a command is less than half of what an entry may hold.
+/// Keys in one command: about 200 bytes each, so a command is less than half of what an entry may
+/// hold.
 const BATCH: usize = 500;
 
 pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Rewrapped>, ApiError> {
@@ -38,17 +41,31 @@ pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Rewr
     let to = parse_id("data_key", &asked.data_key)?;
     let max = asked.max.unwrap_or(MOVED_DEFAULT);
     if !(1..=MOVED_MAX).contains(&max) {
-        return Err(ApiError::BadRequest(format!("max: must be from 1 to {MOVED_MAX}")));
+        return Err(ApiError::BadRequest(format!(
+            "max: must be from 1 to {MOVED_MAX}"
+        )));
     }
     admin.recheck_authorization().await?;
     admin.key_access()?.every_key()?;
     let target = format!("to data key {}", hex::encode(to));
-    let report = admin.audited(Operation::Rewrap, format!("{target}, at most {max} keys"), move |admin| async move {
-        let report = rewrap(&admin.app, to, max).await?;
-        let Rewrapped { moved, skipped, remaining, .. } = report;
-        let reason = format!("{target}: moved {moved}, skipped {skipped}, remaining {remaining}");
-        Ok(Audited::done(report).unchanged_if(moved == 0).reason(reason))
-    });
+    let report = admin.audited(
+        Operation::Rewrap,
+        format!("{target}, at most {max} keys"),
+        move |admin| async move {
+            let report = rewrap(&admin.app, to, max).await?;
+            let Rewrapped {
+                moved,
+                skipped,
+                remaining,
+                ..
+            } = report;
+            let reason =
+                format!("{target}: moved {moved}, skipped {skipped}, remaining {remaining}");
+            Ok(Audited::done(report)
+                .unchanged_if(moved == 0)
+                .reason(reason))
+        },
+    );
     report.await.map(Json)
 }
 
@@ -56,44 +73,80 @@ async fn rewrap(app: &Arc<App>, to: [u8; 16], max: usize) -> Result<Rewrapped, A
     app.barrier().await?;
     open(app, to).await?;
     let mut report = Rewrapped::default();
-    let (movable, blocked) = app.cluster.read(|state| candidates(state, &app.key_loader, &to));
+    let (movable, blocked) = app
+        .cluster
+        .read(|state| candidates(state, &app.key_loader, &to));
     for (data_key, keys) in blocked {
         report.skipped += keys;
-        report.why.insert(format!("data key {} is not open on this node: {keys} keys", hex::encode(data_key)));
+        report.why.insert(format!(
+            "data key {} is not open on this node: {keys} keys",
+            hex::encode(data_key)
+        ));
     }
     let mut movable = movable.into_iter().peekable();
     while report.moved < max && movable.peek().is_some() {
-        let batch: Vec<Arc<SealedKey>> = movable.by_ref().take(BATCH.min(max - report.moved)).collect();
+        let batch: Vec<Arc<SealedKey>> = movable
+            .by_ref()
+            .take(BATCH.min(max - report.moved))
+            .collect();
         let (moved, why) = reseal(app, batch.clone(), to).await?;
         report.skipped += why.len();
         report.why.extend(why);
         if !moved.is_empty() {
-            app.cluster.commit(proposal::reseal(moved), COMMIT_DEADLINE).await?;
+            app.cluster
+                .commit(proposal::reseal(moved), COMMIT_DEADLINE)
+                .await?;
         }
         app.barrier().await?;
-        report.moved += app.cluster.read(|state| batch.iter().filter(|key| is_sealed_under(state, key, &to)).count());
+        report.moved += app.cluster.read(|state| {
+            batch
+                .iter()
+                .filter(|key| is_sealed_under(state, key, &to))
+                .count()
+        });
     }
-    report.remaining = app.cluster.read(|state| state.keys().filter(|sealed| sealed.data_key != to).count());
+    report.remaining = app
+        .cluster
+        .read(|state| state.keys().filter(|sealed| sealed.data_key != to).count());
     Ok(report)
 }
 
-/// The data key must be held by the cluster and open here; it may have been made a moment ago elsewhere.
+/// The data key must be held by the cluster and open here; it may have been made a moment ago
+/// elsewhere.
 async fn open(app: &App, to: [u8; 16]) -> Result<(), ApiError> {
     let data_key: Option<DataKey> = app.cluster.read(|state| state.data_key(&to).cloned());
     let Some(data_key) = data_key else {
-        return Err(ApiError::Conflict(format!("the cluster holds no data key {}", hex::encode(to))));
+        return Err(ApiError::Conflict(format!(
+            "the cluster holds no data key {}",
+            hex::encode(to)
+        )));
     };
-    app.key_loader.open_data_key(&data_key).await.map_err(|why| {
-        ApiError::Conflict(format!("data key {} is not open on this node: {}", hex::encode(to), one_line(&why)))
-    })
+    app.key_loader
+        .open_data_key(&data_key)
+        .await
+        .map_err(|why| {
+            ApiError::Conflict(format!(
+                "data key {} is not open on this node: {}",
+                hex::encode(to),
+                one_line(&why)
+            ))
+        })
 }
 
 type Blocked = std::collections::BTreeMap<[u8; 16], usize>;
 
-/// The keys that this node can move, and the number of the others per data key that is not open here.
-fn candidates(state: &Agreed, key_loader: &KeyLoader, to: &[u8; 16]) -> (Vec<Arc<SealedKey>>, Blocked) {
-    let open: BTreeSet<[u8; 16]> =
-        state.data_keys().map(|data_key| data_key.id).filter(|id| key_loader.is_open(id)).collect();
+/// The keys that this node can move, and the number of the others per data key that is not open
+/// here.
+fn candidates(
+    state: &Agreed,
+    key_loader: &KeyLoader,
+    to: &[u8; 16],
+) -> (Vec<Arc<SealedKey>>, Blocked) {
+    let open: BTreeSet<[u8; 16]> = state
+        .data_keys()
+        .map(|data_key| data_key.id)
+        .filter(|id| key_loader.is_open(id))
+        .collect();
     let mut movable = Vec::new();
     let mut blocked = Blocked::new();
     for sealed in state.keys().filter(|sealed| sealed.data_key != *to) {
@@ -107,7 +160,9 @@ fn candidates(state: &Agreed, key_loader: &KeyLoader, to: &[u8; 16]) -> (Vec<Arc
 }
 
 fn is_sealed_under(state: &Agreed, key: &SealedKey, data_key: &[u8; 16]) -> bool {
-    let held = state.validator(&key.public_key).and_then(|known| known.key.as_ref());
+    let held = state
+        .validator(&key.public_key)
+        .and_then(|known| known.key.as_ref());
     held.is_some_and(|sealed| sealed.data_key == *data_key)
 }
 
@@ -119,15 +174,24 @@ async fn reseal(
 ) -> Result<(Vec<ResealedKey>, Vec<String>), ApiError> {
     let key_loader = Arc::clone(&app.key_loader);
     compute(move || {
-        let mut whole = key_loader.reseal(&batch, &to).unwrap_or_default().into_iter();
+        let mut whole = key_loader
+            .reseal(&batch, &to)
+            .unwrap_or_default()
+            .into_iter();
         let alone = |key| {
-            key_loader.reseal(std::slice::from_ref(key), &to)?.pop().ok_or(KeyLoaderError::NotOpen { data_key: to })
+            key_loader
+                .reseal(std::slice::from_ref(key), &to)?
+                .pop()
+                .ok_or(KeyLoaderError::NotOpen { data_key: to })
         };
         let mut moved = Vec::new();
         let mut why = Vec::new();
         for key in &batch {
             match whole.next().map_or_else(|| alone(key), Ok) {
-                Ok(sealed) => moved.push(ResealedKey { from: key.data_key, sealed }),
+                Ok(sealed) => moved.push(ResealedKey {
+                    from: key.data_key,
+                    sealed,
+                }),
                 Err(error) => why.push(one_line(&error)),
             }
         }

@@ -17,7 +17,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 
-const ADMIN_ELSEWHERE: &str = "administration has a listener of its own on this node: ask admin.listen";
+const ADMIN_ELSEWHERE: &str =
+    "administration has a listener of its own on this node: ask admin.listen";
 
 const TOKEN_FILE_WITH_POLICY: &str = "beside a policy the token of keymanager.token-file grants nothing by itself: make \
                                       a token of the cluster (consigner policy token create), or use an access token or \
@@ -41,7 +42,10 @@ pub(crate) struct Admin {
 impl FromRequestParts<Arc<ListenerState>> for Admin {
     type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, shared: &Arc<ListenerState>) -> Result<Self, ApiError> {
+    async fn from_request_parts(
+        parts: &mut Parts,
+        shared: &Arc<ListenerState>,
+    ) -> Result<Self, ApiError> {
         if shared.listener == ListenerKind::Api && !shared.app.admin_on_api {
             return Err(ApiError::NotOffered(ADMIN_ELSEWHERE));
         }
@@ -53,15 +57,27 @@ impl FromRequestParts<Arc<ListenerState>> for Admin {
 impl Admin {
     pub(super) fn new(shared: &Arc<ListenerState>, caller: Caller, needs: Requirement) -> Self {
         let app = Arc::clone(&shared.app);
-        Self { shared: Arc::clone(shared), app, actor: caller.actor(), caller, needs, permit: None }
+        Self {
+            shared: Arc::clone(shared),
+            app,
+            actor: caller.actor(),
+            caller,
+            needs,
+            permit: None,
+        }
     }
 
     /// Waits for a permit to hold a body with keys in memory and to change keys.
     pub(crate) async fn take_key_call_permit(&mut self) -> Result<(), ApiError> {
-        let waiting = tokio::time::timeout(KEY_CALL_WAIT, Arc::clone(&self.shared.key_calls).acquire_owned());
+        let waiting = tokio::time::timeout(
+            KEY_CALL_WAIT,
+            Arc::clone(&self.shared.key_calls).acquire_owned(),
+        );
         let Ok(Ok(permit)) = waiting.await else {
             metrics::shed("key_calls");
-            return Err(ApiError::Unavailable("other calls that change keys are running on this node".to_owned()));
+            return Err(ApiError::Unavailable(
+                "other calls that change keys are running on this node".to_owned(),
+            ));
         };
         self.permit = Some(Arc::new(permit));
         Ok(())
@@ -71,14 +87,16 @@ impl Admin {
     pub(crate) fn take_history_permit(&mut self) -> Result<(), ApiError> {
         let Ok(permit) = Arc::clone(&self.shared.history_files).try_acquire_owned() else {
             metrics::shed("history_files");
-            return Err(ApiError::Unavailable("another history import or export is running on this node".to_owned()));
+            return Err(ApiError::Unavailable(
+                "another history import or export is running on this node".to_owned(),
+            ));
         };
         self.permit = Some(Arc::new(permit));
         Ok(())
     }
 
-    /// Checks the permission again, behind a barrier: it may have been revoked while the body arrived or the call waited.
-    /// To be called before anything is changed (invariant S9).
+    /// Checks the permission again, behind a barrier: it may have been revoked while the body
+    /// arrived or the call waited. To be called before anything is changed (invariant S9).
     pub(crate) async fn recheck_authorization(&self) -> Result<(), ApiError> {
         self.app.barrier().await?;
         self.recheck_locally()
@@ -87,32 +105,46 @@ impl Admin {
     /// [`Self::recheck_authorization`] without the barrier, for handlers that have just passed one.
     pub(crate) fn recheck_locally(&self) -> Result<(), ApiError> {
         let by_policy = || authorize_locally(&self.shared, &self.caller, self.needs).map(drop);
-        by_token_file(&self.shared, &self.caller).unwrap_or_else(by_policy).inspect_err(|error| {
-            let access = Operation::access_to(self.needs.operation());
-            self.app.audit.record_refusal(
-                AuditRateLimit::Denied,
-                &self.actor,
-                access,
-                &format!("not any more: {error}"),
-            );
-        })
+        by_token_file(&self.shared, &self.caller)
+            .unwrap_or_else(by_policy)
+            .inspect_err(|error| {
+                let access = Operation::access_to(self.needs.operation());
+                self.app.audit.record_refusal(
+                    AuditRateLimit::Denied,
+                    &self.actor,
+                    access,
+                    &format!("not any more: {error}"),
+                );
+            })
     }
 
     pub(crate) fn authorizer(&self) -> Authorizer<'_> {
-        Authorizer { shared: &self.shared, caller: &self.caller }
+        Authorizer {
+            shared: &self.shared,
+            caller: &self.caller,
+        }
     }
 
     /// The keys that it may use this endpoint for.
     pub(crate) fn key_access(&self) -> Result<KeyAccess<'_>, ApiError> {
-        Ok(KeyAccess::new(self.authorizer(), self.needs.operation().ok_or(ApiError::Internal)?))
+        Ok(KeyAccess::new(
+            self.authorizer(),
+            self.needs.operation().ok_or(ApiError::Internal)?,
+        ))
     }
 
     /// An audit event that names this caller.
-    pub(crate) const fn event<'a>(&'a self, operation: Operation, outcome: Outcome, reason: &'a str) -> Event<'a> {
+    pub(crate) const fn event<'a>(
+        &'a self,
+        operation: Operation,
+        outcome: Outcome,
+        reason: &'a str,
+    ) -> Event<'a> {
         Event::new(&self.actor, operation, outcome, reason)
     }
 
-    /// Records `intent` durably, runs `action`, and records its outcome, even if the request is dropped meanwhile.
+    /// Records `intent` durably, runs `action`, and records its outcome, even if the request is
+    /// dropped meanwhile.
     pub(crate) async fn audited<T, F>(
         &self,
         operation: Operation,
@@ -126,14 +158,23 @@ impl Admin {
         let admin = self.clone();
         run_to_completion(async move {
             let audit = &admin.app.audit;
-            audit.record_intent(&admin.event(operation, Outcome::Begun, &intent)).await?;
-            let audited = action(admin.clone()).await.unwrap_or_else(|error| Audited::of(Err(error)));
+            audit
+                .record_intent(&admin.event(operation, Outcome::Begun, &intent))
+                .await?;
+            let audited = action(admin.clone())
+                .await
+                .unwrap_or_else(|error| Audited::of(Err(error)));
             let reason = match &audited.result {
                 Ok(_) => audited.reason.unwrap_or(intent),
                 Err(error) => format!("{intent}: {error}"),
             };
             let event = admin.event(operation, audited.outcome, &reason);
-            audit.record_outcome(&Event { log_index: audited.log_index, ..event }).await?;
+            audit
+                .record_outcome(&Event {
+                    log_index: audited.log_index,
+                    ..event
+                })
+                .await?;
             audited.result
         })
         .await
@@ -156,13 +197,25 @@ impl<T> Audited<T> {
 
     /// Recorded as done or as failed.
     pub(crate) const fn of(result: Result<T, ApiError>) -> Self {
-        let outcome = if result.is_ok() { Outcome::Done } else { Outcome::Failed };
-        Self { result, outcome, reason: None, log_index: None }
+        let outcome = if result.is_ok() {
+            Outcome::Done
+        } else {
+            Outcome::Failed
+        };
+        Self {
+            result,
+            outcome,
+            reason: None,
+            log_index: None,
+        }
     }
 
     /// Records a success with this reason instead of the intent.
     pub(crate) fn reason(self, reason: String) -> Self {
-        Self { reason: Some(reason), ..self }
+        Self {
+            reason: Some(reason),
+            ..self
+        }
     }
 
     pub(crate) fn outcome(self, outcome: Outcome) -> Self {
@@ -171,7 +224,11 @@ impl<T> Audited<T> {
 
     /// Records a success as unchanged if there was nothing to do.
     pub(crate) fn unchanged_if(self, is_unchanged: bool) -> Self {
-        if is_unchanged && self.result.is_ok() { self.outcome(Outcome::Unchanged) } else { self }
+        if is_unchanged && self.result.is_ok() {
+            self.outcome(Outcome::Unchanged)
+        } else {
+            self
+        }
     }
 
     pub(crate) fn log_index(self, log_index: Option<u64>) -> Self {
@@ -180,12 +237,19 @@ impl<T> Audited<T> {
 }
 
 /// The decision by the key manager's token file alone; `None` if the policy decides.
-pub(super) fn by_token_file(shared: &ListenerState, caller: &Caller) -> Option<Result<(), ApiError>> {
-    let KeyManagerProof::Token(_) = shared.keymanager.as_ref()?.proof else { return None };
+pub(super) fn by_token_file(
+    shared: &ListenerState,
+    caller: &Caller,
+) -> Option<Result<(), ApiError>> {
+    let KeyManagerProof::Token(_) = shared.keymanager.as_ref()?.proof else {
+        return None;
+    };
     let has_policy = shared.app.cluster.read(|state| state.policy().is_some());
     match (caller.has_node_token, has_policy) {
         (true, false) => Some(Ok(())),
-        (true, true) if !caller.is_named() => Some(Err(ApiError::Unauthorized(TOKEN_FILE_WITH_POLICY.to_owned()))),
+        (true, true) if !caller.is_named() => Some(Err(ApiError::Unauthorized(
+            TOKEN_FILE_WITH_POLICY.to_owned(),
+        ))),
         (true, true) | (false, _) => None,
     }
 }

@@ -1,6 +1,7 @@
 //! Verifies the credentials of a request.
 //!
-//! An invalid credential is refused even if another one would suffice. Errors never repeat the credential.
+//! An invalid credential is refused even if another one would suffice. Errors never repeat the
+//! credential.
 
 use super::caller::Caller;
 use super::credentials::{self, Credential};
@@ -16,12 +17,14 @@ use http::request::Parts;
 use std::sync::Arc;
 use subtle::ConstantTimeEq as _;
 
-const NO_POLICY: &str = "tokens count for nothing before a policy is applied: consigner policy apply";
+const NO_POLICY: &str =
+    "tokens count for nothing before a policy is applied: consigner policy apply";
 
-/// Identifies the caller, if its address may request `operation`. `node_token` is the token file's, on listeners that
-/// accept it.
+/// Identifies the caller, if its address may request `operation`. `node_token` is the token file's,
+/// on listeners that accept it.
 ///
-/// Only a node in contact with a quorum refuses an address or an unknown token; any other answers 503.
+/// Only a node in contact with a quorum refuses an address or an unknown token; any other answers
+/// 503.
 pub(super) async fn authenticate(
     parts: &Parts,
     shared: &ListenerState,
@@ -32,7 +35,9 @@ pub(super) async fn authenticate(
         return Err(ApiError::Forbidden("the caller is not known".to_owned()));
     };
     if shared.listener.requires_certificate() && peer.certificate.is_none() {
-        return Err(ApiError::Forbidden("a client certificate is required".to_owned()));
+        return Err(ApiError::Forbidden(
+            "a client certificate is required".to_owned(),
+        ));
     }
     if let Some(operation) = operation
         && let Err(why) = shared.bounds.now().check_address(operation, peer.addr.ip())
@@ -41,7 +46,8 @@ pub(super) async fn authenticate(
         return Err(ApiError::Forbidden(why));
     }
     shared.limiter.before_credentials(peer)?;
-    let shown = credentials::read(&parts.headers).map_err(|problem| ApiError::BadRequest(problem.to_string()))?;
+    let shown = credentials::read(&parts.headers)
+        .map_err(|problem| ApiError::BadRequest(problem.to_string()))?;
     let verifier = Verifier { shared, peer };
     let mut caller = Caller::without_credentials(shared.listener, peer.clone(), parts);
     match shown {
@@ -49,17 +55,27 @@ pub(super) async fn authenticate(
         Credential::Basic(_) if shared.listener != ListenerKind::Token => {
             // Proxies add such headers, so they are ignored as long as there is no policy.
             if verifier.has_policy() {
-                return refused("Basic credentials are taken on the token listener only (token-door.listen)");
+                return refused(
+                    "Basic credentials are taken on the token listener only (token-door.listen)",
+                );
             }
         }
-        Credential::Bearer(text) if node_token.is_some_and(|expected| expected.matches(text.as_bytes())) => {
+        Credential::Bearer(text)
+            if node_token.is_some_and(|expected| expected.matches(text.as_bytes())) =>
+        {
             caller.has_node_token = true;
         }
-        Credential::Basic(text) | Credential::Bearer(text) if credentials::is_cluster_token(&text) => {
+        Credential::Basic(text) | Credential::Bearer(text)
+            if credentials::is_cluster_token(&text) =>
+        {
             caller.token = Some(verifier.cluster_token(&text)?);
         }
-        Credential::Basic(_) => return verifier.wrong("the password is no token of this cluster (cst_..)"),
-        Credential::Bearer(text) => caller.claims = verifier.access_token(&text, node_token.is_some()).await?,
+        Credential::Basic(_) => {
+            return verifier.wrong("the password is no token of this cluster (cst_..)");
+        }
+        Credential::Bearer(text) => {
+            caller.claims = verifier.access_token(&text, node_token.is_some()).await?
+        }
     }
     Ok(caller)
 }
@@ -73,17 +89,23 @@ impl Verifier<'_> {
     fn cluster_token(&self, text: &str) -> Result<Arc<TokenRecord>, ApiError> {
         let cluster = &self.shared.app.cluster;
         let Some(claim) = credentials::token_claim(text) else {
-            return self.wrong("the token is not whole: cst_, 16 hexadecimal digits, _ and 64 hexadecimal digits");
+            return self.wrong(
+                "the token is not whole: cst_, 16 hexadecimal digits, _ and 64 hexadecimal digits",
+            );
         };
         let id = || hex::encode(claim.id);
-        let (has_policy, known) = cluster.read(|state| (state.policy().is_some(), state.token(&claim.id).cloned()));
+        let (has_policy, known) =
+            cluster.read(|state| (state.policy().is_some(), state.token(&claim.id).cloned()));
         let Some(known) = known.filter(|_| has_policy) else {
             // A node out of contact may have missed a new token.
             cluster.ready()?;
             if !has_policy {
                 return refused(NO_POLICY);
             }
-            return self.wrong(&format!("unknown token {}: it was revoked, or never made in this cluster", id()));
+            return self.wrong(&format!(
+                "unknown token {}: it was revoked, or never made in this cluster",
+                id()
+            ));
         };
         if !bool::from(known.hash.ct_eq(&claim.hash)) {
             return self.wrong(&format!("the secret of token {} is another one", id()));
@@ -95,7 +117,11 @@ impl Verifier<'_> {
     }
 
     /// `None`: the text is ignored, as it is on a node with neither a policy nor an issuer.
-    async fn access_token(&self, text: &str, wants_node_token: bool) -> Result<Option<Arc<Claims>>, ApiError> {
+    async fn access_token(
+        &self,
+        text: &str,
+        wants_node_token: bool,
+    ) -> Result<Option<Arc<Claims>>, ApiError> {
         let app = &self.shared.app;
         let has_policy = self.has_policy();
         match &app.oauth {
@@ -108,13 +134,25 @@ impl Verifier<'_> {
             }
             Some(oauth) if has_policy => match oauth.verify(text).await {
                 Ok(claims) => {
-                    let claims = Claims { issuer: claims.issuer, subject: claims.subject, values: claims.values };
+                    let claims = Claims {
+                        issuer: claims.issuer,
+                        subject: claims.subject,
+                        values: claims.values,
+                    };
                     Ok(Some(Arc::new(claims)))
                 }
                 Err(why) => {
-                    let neither = if wants_node_token { "this is not the token of this node; as an " } else { "" };
+                    let neither = if wants_node_token {
+                        "this is not the token of this node; as an "
+                    } else {
+                        ""
+                    };
                     let reason = format!("{neither}access token: {}", one_line(&why));
-                    if why.is_unavailable() { Err(ApiError::Unavailable(reason)) } else { self.wrong(&reason) }
+                    if why.is_unavailable() {
+                        Err(ApiError::Unavailable(reason))
+                    } else {
+                        self.wrong(&reason)
+                    }
                 }
             },
             _ if wants_node_token => self.wrong("this is not the token of this node"),
@@ -126,7 +164,10 @@ impl Verifier<'_> {
     }
 
     fn has_policy(&self) -> bool {
-        self.shared.app.cluster.read(|state| state.policy().is_some())
+        self.shared
+            .app
+            .cluster
+            .read(|state| state.policy().is_some())
     }
 
     /// Refuses what may be a guess, and counts it against the caller's address.

@@ -1,4 +1,5 @@
-//! Admits the caller of a route: authenticated, permitted by a policy that is fresh enough, and within its rate.
+//! Admits the caller of a route: authenticated, permitted by a policy that is fresh enough, and
+//! within its rate.
 
 use super::authenticate::authenticate;
 use super::caller::{Caller, unauthenticated};
@@ -11,9 +12,11 @@ use consigner_rules::policy::{AdminVerb, Operation, Permission, Rate};
 use http::request::Parts;
 
 /// The answer to a caller without any credential, on a listener that requires no certificate.
-pub(super) const NO_CREDENTIALS: &str = "a client certificate or a bearer token is required: Authorization: Bearer ..";
+pub(super) const NO_CREDENTIALS: &str =
+    "a client certificate or a bearer token is required: Authorization: Bearer ..";
 
-/// The permission that an endpoint requires. The router puts it into the extensions of each request.
+/// The permission that an endpoint requires. The router puts it into the extensions of each
+/// request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Requirement {
     /// None beyond what the listener checks.
@@ -24,7 +27,8 @@ pub(crate) enum Requirement {
     Operation(Operation),
     /// This operation, checked against local state only: the endpoint must work without a quorum.
     WithoutQuorum(Operation),
-    /// `admin.status`, for an endpoint that is polled: it has a rate of its own, and leaves the caller's alone.
+    /// `admin.status`, for an endpoint that is polled: it has a rate of its own, and leaves the
+    /// caller's alone.
     Overview,
     /// One of these operations, each from its own allowed addresses.
     AnyOf(&'static [Operation]),
@@ -54,48 +58,67 @@ impl Requirement {
         match self.operation() {
             None | Some(Operation::Sign(_) | Operation::ListKeys) => false,
             Some(Operation::KeyManager(_)) => true,
-            Some(Operation::Admin(verb)) => {
-                !matches!(verb, AdminVerb::Status | AdminVerb::PolicyRead | AdminVerb::Audit)
-            }
+            Some(Operation::Admin(verb)) => !matches!(
+                verb,
+                AdminVerb::Status | AdminVerb::PolicyRead | AdminVerb::Audit
+            ),
         }
     }
 }
 
 /// The caller, if it may use the route. A refusal is recorded in the audit as `access`.
-pub(super) async fn admit(parts: &Parts, shared: &ListenerState, access: audit::Operation) -> Result<Caller, ApiError> {
+pub(super) async fn admit(
+    parts: &Parts,
+    shared: &ListenerState,
+    access: audit::Operation,
+) -> Result<Caller, ApiError> {
     let needs = Requirement::of(parts)?;
-    let record = |actor: Actor, error: &ApiError| record_refusal(parts, shared, &actor, access, error);
+    let record =
+        |actor: Actor, error: &ApiError| record_refusal(parts, shared, &actor, access, error);
     let authenticated = authenticate(parts, shared, needs.operation(), None).await;
-    let caller = authenticated.inspect_err(|error| record(unauthenticated(parts, shared.listener), error))?;
-    authorize(shared, &caller, needs).await.inspect_err(|error| record(caller.actor(), error))?;
+    let caller = authenticated
+        .inspect_err(|error| record(unauthenticated(parts, shared.listener), error))?;
+    authorize(shared, &caller, needs)
+        .await
+        .inspect_err(|error| record(caller.actor(), error))?;
     Ok(caller)
 }
 
 /// Checks the caller's rate and permission.
 ///
-/// Only a node in contact with a quorum denies: any other may have an outdated policy. A change is permitted after a
-/// barrier; a signature is checked again under the lease, in `raft`.
-pub(super) async fn authorize(shared: &ListenerState, caller: &Caller, needs: Requirement) -> Result<(), ApiError> {
+/// Only a node in contact with a quorum denies: any other may have an outdated policy. A change is
+/// permitted after a barrier; a signature is checked again under the lease, in `raft`.
+pub(super) async fn authorize(
+    shared: &ListenerState,
+    caller: &Caller,
+    needs: Requirement,
+) -> Result<(), ApiError> {
     let cluster = &shared.app.cluster;
     let permission = authorize_locally(shared, caller, needs);
     let needs_no_quorum = permission.is_ok() && matches!(needs, Requirement::WithoutQuorum(_));
     let decision = permission.and_then(|permission| {
-        let rate = permission.rate.map(|Rate { per_second, burst }| RateLimit { burst, per_second });
+        let rate = permission
+            .rate
+            .map(|Rate { per_second, burst }| RateLimit { burst, per_second });
         if needs == Requirement::Overview {
             return shared.limiter.admit_poll(&permission.client);
         }
         shared.limiter.admit(&permission.client, rate)
     });
-    // Cluster calls must work before a cluster exists. But a node without state may also have lost it, so its own
-    // configuration permits nothing else: the cluster's policy might forbid it.
+    // Cluster calls must work before a cluster exists. But a node without state may also have lost
+    // it, so its own configuration permits nothing else: the cluster's policy might forbid it.
     let manages_cluster = needs.operation() == Some(Operation::Admin(AdminVerb::Cluster));
     let is_empty = cluster.read(|state| state.identity().is_none());
     if needs_no_quorum || (is_empty && (manages_cluster || decision.is_err())) {
         return decision;
     }
     match decision {
-        // A node that waits to rejoin has no quorum to ask, and may have to be told where the others are.
-        Ok(()) if needs.wants_barrier() && !(manages_cluster && cluster.rejoin_waits_for().is_some()) => {
+        // A node that waits to rejoin has no quorum to ask, and may have to be told where the
+        // others are.
+        Ok(())
+            if needs.wants_barrier()
+                && !(manages_cluster && cluster.rejoin_waits_for().is_some()) =>
+        {
             shared.app.barrier().await?;
             authorize_locally(shared, caller, needs).map(drop)
         }
@@ -119,7 +142,9 @@ pub(super) fn authorize_locally(
             authorizer.may(state, operation, None)
         }
         Requirement::AnyOf(operations) => {
-            let decisions = operations.iter().map(|operation| authorizer.may(state, *operation, None));
+            let decisions = operations
+                .iter()
+                .map(|operation| authorizer.may(state, *operation, None));
             let best = decisions.reduce(|first, next| first.or_else(|why| next.map_err(|_| why)));
             best.unwrap_or_else(|| Err("the endpoint names no operation".to_owned()))
         }
@@ -152,5 +177,8 @@ pub(super) fn record_refusal(
         _ => return,
     };
     let reason = format!("{} {}: {error}", parts.method, parts.uri.path());
-    shared.app.audit.record_refusal(limit, actor, access, &reason);
+    shared
+        .app
+        .audit
+        .record_refusal(limit, actor, access, &reason);
 }

@@ -15,31 +15,60 @@ pub(crate) struct BodyLimits {
 
 impl BodyLimits {
     /// A few fields.
-    pub(crate) const SMALL: Self = Self { bytes_max: 64 << 10, time_max: Duration::from_secs(10) };
+    pub(crate) const SMALL: Self = Self {
+        bytes_max: 64 << 10,
+        time_max: Duration::from_secs(10),
+    };
 
     /// 100,000 public keys have 10 MiB.
-    pub(crate) const PUBLIC_KEYS: Self = Self { bytes_max: 16 << 20, time_max: Duration::from_secs(30) };
+    pub(crate) const PUBLIC_KEYS: Self = Self {
+        bytes_max: 16 << 20,
+        time_max: Duration::from_secs(30),
+    };
 
-    /// A hundred keystores have 100 KiB, the complete history of a few hundred validators some MiB. Anything larger is
-    /// imported in parts, or its history through `/admin/v1/history/import`.
-    pub(crate) const SECRET_KEYS: Self = Self { bytes_max: 32 << 20, time_max: Duration::from_secs(60) };
+    /// A hundred keystores have 100 KiB, the complete history of a few hundred validators some MiB.
+    /// Anything larger is imported in parts, or its history through `/admin/v1/history/import`.
+    pub(crate) const SECRET_KEYS: Self = Self {
+        bytes_max: 32 << 20,
+        time_max: Duration::from_secs(60),
+    };
 }
 
 /// Reads the whole body, charging a caller in `budget`. After an error, `drain` discards the rest.
 pub(crate) async fn read(
     request: Request,
-    BodyLimits { bytes_max, time_max }: BodyLimits,
+    BodyLimits {
+        bytes_max,
+        time_max,
+    }: BodyLimits,
     budget: Option<(&Budget, &str)>,
 ) -> Result<BufferedBody, BodyError> {
-    BodyReader { bytes_max, time_max, budget, is_secret: false }.read(request.into_body()).await
+    BodyReader {
+        bytes_max,
+        time_max,
+        budget,
+        is_secret: false,
+    }
+    .read(request.into_body())
+    .await
 }
 
 /// [`read`] into memory that is erased when dropped.
 pub(crate) async fn read_secret(
     request: Request,
-    BodyLimits { bytes_max, time_max }: BodyLimits,
+    BodyLimits {
+        bytes_max,
+        time_max,
+    }: BodyLimits,
 ) -> Result<BufferedBody, BodyError> {
-    BodyReader { bytes_max, time_max, budget: None, is_secret: true }.read(request.into_body()).await
+    BodyReader {
+        bytes_max,
+        time_max,
+        budget: None,
+        is_secret: true,
+    }
+    .read(request.into_body())
+    .await
 }
 
 #[cfg(test)]

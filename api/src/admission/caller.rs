@@ -25,7 +25,14 @@ pub(crate) struct Caller {
 impl Caller {
     /// The caller as the connection and `Host` show it, whatever its `Authorization` header says.
     pub(super) fn without_credentials(listener: ListenerKind, peer: Peer, parts: &Parts) -> Self {
-        Self { peer, hosts: named_hosts(parts).into(), listener, token: None, claims: None, has_node_token: false }
+        Self {
+            peer,
+            hosts: named_hosts(parts).into(),
+            listener,
+            token: None,
+            claims: None,
+            has_node_token: false,
+        }
     }
 
     pub(super) fn certificate(&self) -> Option<&PeerCertificate> {
@@ -54,8 +61,16 @@ impl Caller {
             return actor;
         }
         match (&self.token, &self.claims) {
-            (Some(token), _) => Actor { identity: token.name.clone(), proof: Proof::Token, ..actor },
-            (None, Some(claims)) => Actor { identity: claims.subject.clone(), proof: Proof::Jwt, ..actor },
+            (Some(token), _) => Actor {
+                identity: token.name.clone(),
+                proof: Proof::Token,
+                ..actor
+            },
+            (None, Some(claims)) => Actor {
+                identity: claims.subject.clone(),
+                proof: Proof::Jwt,
+                ..actor
+            },
             (None, None) if self.has_node_token => actor,
             (None, None) => Actor::stranger(Some(self.peer.addr)).at(self.listener.name()),
         }
@@ -69,15 +84,24 @@ impl Caller {
             uris: &certificate.uris,
             fingerprint: Some(certificate.fingerprint_sha256),
         });
-        policy::Caller { certificate, token: self.token.as_deref(), claims: self.claims.as_deref() }
+        policy::Caller {
+            certificate,
+            token: self.token.as_deref(),
+            claims: self.claims.as_deref(),
+        }
     }
 
-    /// Fails if its token was revoked since it was admitted. A token that has expired since still counts.
+    /// Fails if its token was revoked since it was admitted. A token that has expired since still
+    /// counts.
     pub(super) fn check_not_revoked(&self, state: &State) -> Result<(), String> {
         if let Some(token) = &self.token
             && state.token(&token.id) != Some(token)
         {
-            return Err(format!("the token {} ({}) was revoked", token.name, hex::encode(token.id)));
+            return Err(format!(
+                "the token {} ({}) was revoked",
+                token.name,
+                hex::encode(token.id)
+            ));
         }
         Ok(())
     }
@@ -85,12 +109,22 @@ impl Caller {
 
 /// How the audit names a caller that is not authenticated.
 pub(super) fn unauthenticated(parts: &Parts, listener: ListenerKind) -> Actor {
-    parts.extensions.get::<Peer>().map_or_else(|| Actor::stranger(None), Actor::peer).at(listener.name())
+    parts
+        .extensions
+        .get::<Peer>()
+        .map_or_else(|| Actor::stranger(None), Actor::peer)
+        .at(listener.name())
 }
 
 /// The hosts that a request names, kept for later checks.
 fn named_hosts(parts: &Parts) -> Vec<String> {
-    let authority = parts.uri.authority().map(|authority| authority.as_str().to_owned());
+    let authority = parts
+        .uri
+        .authority()
+        .map(|authority| authority.as_str().to_owned());
     let headers = parts.headers.get_all(http::header::HOST).iter();
-    authority.into_iter().chain(headers.map(|host| String::from_utf8_lossy(host.as_bytes()).into_owned())).collect()
+    authority
+        .into_iter()
+        .chain(headers.map(|host| String::from_utf8_lossy(host.as_bytes()).into_owned()))
+        .collect()
 }

@@ -31,40 +31,64 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) fn authorizer(&self) -> Authorizer<'_> {
-        Authorizer { shared: &self.shared, caller: &self.caller }
+        Authorizer {
+            shared: &self.shared,
+            caller: &self.caller,
+        }
     }
 
-    /// Checks that the policy of `state` lets the caller have this signed. Called on arrival, whenever its intent is
-    /// sent again, and before the signature is released.
+    /// Checks that the policy of `state` lets the caller have this signed. Called on arrival,
+    /// whenever its intent is sent again, and before the signature is released.
     pub(crate) fn may_sign(&self, state: &State, request: &SignRequest) -> Result<(), String> {
-        self.authorizer().may_sign(state, request, self.slot).map(drop)
+        self.authorizer()
+            .may_sign(state, request, self.slot)
+            .map(drop)
     }
 
-    /// Counts more calls against the caller's rates, beside the one of its admission. Returns the answers to those that
-    /// are too many.
+    /// Counts more calls against the caller's rates, beside the one of its admission. Returns the
+    /// answers to those that are too many.
     pub(crate) fn count_calls(&self, calls: usize) -> Result<Vec<ApiError>, ApiError> {
         // The next admission decides: it denies only in contact with a quorum.
         let changed = |_| ApiError::Unavailable("the access policy changed on the way".to_owned());
-        let permission = authorize_locally(&self.shared, &self.caller, Requirement::Signing).map_err(changed)?;
-        let rate = permission.rate.map(|Rate { per_second, burst }| RateLimit { burst, per_second });
-        Ok((0..calls).filter_map(|_| self.shared.limiter.admit(&permission.client, rate).err()).collect())
+        let permission =
+            authorize_locally(&self.shared, &self.caller, Requirement::Signing).map_err(changed)?;
+        let rate = permission
+            .rate
+            .map(|Rate { per_second, burst }| RateLimit { burst, per_second });
+        Ok((0..calls)
+            .filter_map(|_| self.shared.limiter.admit(&permission.client, rate).err())
+            .collect())
     }
 
     /// Whether the caller may still list keys: a barrier may have brought a new policy.
     pub(crate) fn may_list(&self) -> Result<(), ApiError> {
-        authorize_locally(&self.shared, &self.caller, Requirement::Operation(Operation::ListKeys)).map(drop)
+        authorize_locally(
+            &self.shared,
+            &self.caller,
+            Requirement::Operation(Operation::ListKeys),
+        )
+        .map(drop)
     }
 }
 
 impl FromRequestParts<Arc<ListenerState>> for Client {
     type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, shared: &Arc<ListenerState>) -> Result<Self, ApiError> {
+    async fn from_request_parts(
+        parts: &mut Parts,
+        shared: &Arc<ListenerState>,
+    ) -> Result<Self, ApiError> {
         let caller = admit(parts, shared, audit::Operation::Access).await?;
 
-        let authorizer = Authorizer { shared, caller: &caller };
+        let authorizer = Authorizer {
+            shared,
+            caller: &caller,
+        };
         if parts.headers.contains_key(NOT_AS_ADMIN_HEADER)
-            && shared.app.cluster.read(|state| authorizer.is_administrator(state))
+            && shared
+                .app
+                .cluster
+                .read(|state| authorizer.is_administrator(state))
         {
             shared.app.audit.record_refusal(
                 AuditRateLimit::Denied,
@@ -77,6 +101,11 @@ impl FromRequestParts<Arc<ListenerState>> for Client {
 
         shared.app.recent_callers.note(Purpose::Duties, &caller);
         let slot = shared.app.network.slot_at_time(now_ms());
-        Ok(Self { shared: Arc::clone(shared), name: caller.name(), caller, slot })
+        Ok(Self {
+            shared: Arc::clone(shared),
+            name: caller.name(),
+            caller,
+            slot,
+        })
     }
 }

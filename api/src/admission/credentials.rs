@@ -7,14 +7,15 @@ use http::{HeaderMap, HeaderValue};
 use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
-/// The longest `Authorization` header that is parsed, in bytes. Access tokens with many claims have some KiB; hyper
-/// accepts hundreds of KiB, which would be wasteful to hash or decode.
+/// The longest `Authorization` header that is parsed, in bytes. Access tokens with many claims have
+/// some KiB; hyper accepts hundreds of KiB, which would be wasteful to hash or decode.
 pub(crate) const HEADER_BYTES_MAX: usize = 16 << 10;
 
 /// The prefix of cluster tokens, so that scanners for leaked secrets find them.
 pub(crate) const TOKEN_PREFIX: &str = "cst_";
 
-/// Bytes of a token's id and of its secret part. The text has both in lower-case hexadecimal, joined by `_`.
+/// Bytes of a token's id and of its secret part. The text has both in lower-case hexadecimal,
+/// joined by `_`.
 pub(crate) const TOKEN_ID_BYTES: usize = 8;
 pub(crate) const TOKEN_SECRET_BYTES: usize = 32;
 
@@ -51,7 +52,9 @@ pub(crate) enum CredentialProblem {
 /// Parses the header. White space around a token, as a script may leave it, is ignored.
 pub(crate) fn read(headers: &HeaderMap) -> Result<Credential, CredentialProblem> {
     let mut values = headers.get_all(AUTHORIZATION).iter();
-    let Some(value) = values.next() else { return Ok(Credential::Nothing) };
+    let Some(value) = values.next() else {
+        return Ok(Credential::Nothing);
+    };
     if values.next().is_some() {
         return Err(CredentialProblem::Several);
     }
@@ -75,14 +78,25 @@ fn ascii(value: &HeaderValue) -> Result<&str, CredentialProblem> {
         return Err(CredentialProblem::TooLong);
     }
     let text = value.to_str().map_err(|_| CredentialProblem::Characters)?;
-    if text.contains('\t') { Err(CredentialProblem::Characters) } else { Ok(text) }
+    if text.contains('\t') {
+        Err(CredentialProblem::Characters)
+    } else {
+        Ok(text)
+    }
 }
 
 fn password(pair: &str) -> Result<Zeroizing<String>, CredentialProblem> {
-    let decoded = Zeroizing::new(STANDARD.decode(pair).map_err(|_| CredentialProblem::Basic)?);
+    let decoded = Zeroizing::new(
+        STANDARD
+            .decode(pair)
+            .map_err(|_| CredentialProblem::Basic)?,
+    );
     let text = std::str::from_utf8(&decoded).map_err(|_| CredentialProblem::Basic)?;
     let (_name, password) = text.split_once(':').ok_or(CredentialProblem::Basic)?;
-    if !password.chars().all(|character| character.is_ascii_graphic()) {
+    if !password
+        .chars()
+        .all(|character| character.is_ascii_graphic())
+    {
         return Err(CredentialProblem::Basic);
     }
     Ok(Zeroizing::new(password.to_owned()))
@@ -100,16 +114,23 @@ pub(crate) fn is_cluster_token(text: &str) -> bool {
     text.starts_with(TOKEN_PREFIX)
 }
 
-/// Reads `cst_<16 hex>_<64 hex>`; `None` for any other text. Only lower case, so that one token has one text.
+/// Reads `cst_<16 hex>_<64 hex>`; `None` for any other text. Only lower case, so that one token has
+/// one text.
 pub(crate) fn token_claim(text: &str) -> Option<TokenClaim> {
     let (id, secret) = text.strip_prefix(TOKEN_PREFIX)?.split_once('_')?;
-    let lower = |text: &str| text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
+    let lower = |text: &str| {
+        text.bytes()
+            .all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+    };
     if !lower(id) || !lower(secret) || secret.len() != 2 * TOKEN_SECRET_BYTES {
         return None;
     }
     let mut bytes = [0; TOKEN_ID_BYTES];
     hex::decode_to_slice(id, &mut bytes).ok()?;
-    Some(TokenClaim { id: bytes, hash: token_hash(text) })
+    Some(TokenClaim {
+        id: bytes,
+        hash: token_hash(text),
+    })
 }
 
 /// The hash that is stored in place of a token.

@@ -1,4 +1,5 @@
-//! Refuses what another site makes a browser send. A browser that holds a certificate shows it whoever asks.
+//! Refuses what another site makes a browser send. A browser that holds a certificate shows it
+//! whoever asks.
 
 use crate::wire::path;
 use http::header::{HOST, ORIGIN};
@@ -9,28 +10,42 @@ use http::{HeaderValue, Method};
 pub(super) const CROSS_SITE: &str = "another site made a browser send this request (see Sec-Fetch-Site or Origin); \
                                      other sites may only link to /admin/status";
 
-/// Whether the request comes from a page of another origin, and is more than a link to the status page. Other clients
-/// send neither header.
+/// Whether the request comes from a page of another origin, and is more than a link to the status
+/// page. Other clients send neither header.
 pub(super) fn is_cross_site(parts: &Parts) -> bool {
     let header = |name| parts.headers.get(name).map(HeaderValue::as_bytes);
-    // No site can make a browser send a token here, so this one comes through the proxy of a key manager's UI.
-    if header("authorization").and_then(|value| value.get(..7)).is_some_and(|is| is.eq_ignore_ascii_case(b"bearer ")) {
+    // No site can make a browser send a token here, so this one comes through the proxy of a key
+    // manager's UI.
+    if header("authorization")
+        .and_then(|value| value.get(..7))
+        .is_some_and(|is| is.eq_ignore_ascii_case(b"bearer "))
+    {
         return false;
     }
     let only_reads = matches!(parts.method, Method::GET | Method::HEAD);
     match header("sec-fetch-site") {
         Some(b"same-origin" | b"none") => false,
         Some(_) => {
-            let is_page = parts.uri.path() == path::STATUS_PAGE || path::TO_STATUS_PAGE.contains(&parts.uri.path());
+            let is_page = parts.uri.path() == path::STATUS_PAGE
+                || path::TO_STATUS_PAGE.contains(&parts.uri.path());
             !(only_reads && is_page && header("sec-fetch-dest") == Some(b"document"))
         }
         // Older browsers name the origin of every request that can change something.
-        None => !only_reads && parts.headers.get(ORIGIN).is_some_and(|origin| !is_own(origin, parts)),
+        None => {
+            !only_reads
+                && parts
+                    .headers
+                    .get(ORIGIN)
+                    .is_some_and(|origin| !is_own(origin, parts))
+        }
     }
 }
 
 fn is_own(origin: &HeaderValue, parts: &Parts) -> bool {
-    let authority = parts.uri.authority().map(|authority| authority.as_str().as_bytes());
+    let authority = parts
+        .uri
+        .authority()
+        .map(|authority| authority.as_str().as_bytes());
     let host = authority.or_else(|| parts.headers.get(HOST).map(HeaderValue::as_bytes));
     origin
         .as_bytes()
@@ -45,9 +60,16 @@ mod tests {
 
     #[test]
     fn a_bearer_token_is_no_credential_that_a_browser_adds() {
-        for (authorization, is_refused) in [("Bearer x", false), ("bearer x", false), ("Basic x", true)] {
-            let request = http::Request::post("/eth/v1/keystores").header("sec-fetch-site", "cross-site");
-            let (parts, ()) = request.header("authorization", authorization).body(()).unwrap().into_parts();
+        for (authorization, is_refused) in
+            [("Bearer x", false), ("bearer x", false), ("Basic x", true)]
+        {
+            let request =
+                http::Request::post("/eth/v1/keystores").header("sec-fetch-site", "cross-site");
+            let (parts, ()) = request
+                .header("authorization", authorization)
+                .body(())
+                .unwrap()
+                .into_parts();
             assert_eq!(is_cross_site(&parts), is_refused, "{authorization}");
         }
     }

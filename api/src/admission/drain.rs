@@ -1,6 +1,7 @@
 //! Reads an unwanted request body to its end, within bounds, while the answer is sent.
 //!
-//! Otherwise a client that is still sending finds its connection or stream reset, and many never look at the answer.
+//! Otherwise a client that is still sending finds its connection or stream reset, and many never
+//! look at the answer.
 
 use axum::body::Body;
 use bytes::Bytes;
@@ -23,7 +24,8 @@ const DRAIN_BYTES_MAX: usize = 64 << 20;
 /// How long that may take.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// The most unwanted bodies read at one time. Beyond that, the connection is closed or the stream reset.
+/// The most unwanted bodies read at one time. Beyond that, the connection is closed or the stream
+/// reset.
 pub(crate) const DRAINS_MAX: usize = 32;
 
 /// A body whose unread rest is drained when it is dropped.
@@ -43,18 +45,28 @@ pub(super) fn drained(parts: &Parts, body: Body, places: &Arc<Semaphore>) -> Bod
     }
     // Draining would send `100 Continue` after the answer.
     let asks_first = parts.version < Version::HTTP_2 && expects_continue(&parts.headers);
-    Body::new(Drained { body, places: places.clone(), is_coming: !asks_first, is_over: false })
+    Body::new(Drained {
+        body,
+        places: places.clone(),
+        is_coming: !asks_first,
+        is_over: false,
+    })
 }
 
 fn expects_continue(headers: &HeaderMap) -> bool {
-    headers.get(EXPECT).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"100-continue"))
+    headers
+        .get(EXPECT)
+        .is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"100-continue"))
 }
 
 impl http_body::Body for Drained {
     type Data = Bytes;
     type Error = axum::Error;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         self.is_coming = true;
         let polled = Pin::new(&mut self.body).poll_frame(cx);
         self.is_over |= matches!(polled, Poll::Ready(None | Some(Err(_))));
@@ -90,7 +102,8 @@ async fn drain(mut body: Body, place: OwnedSemaphorePermit) {
         let mut seen = 0;
         while let Some(Ok(frame)) = body.frame().await {
             seen += frame.data_ref().map_or(0, Bytes::len);
-            // A body of known length is over with its last byte; hyper may report the end much later.
+            // A body of known length is over with its last byte; hyper may report the end much
+            // later.
             if seen > DRAIN_BYTES_MAX || body.is_end_stream() {
                 break;
             }
@@ -111,7 +124,11 @@ mod tests {
     use std::future::pending;
 
     /// A body that takes a piece only when it is read.
-    fn body(version: Version, expect: Option<&str>, places: &Arc<Semaphore>) -> (Sender<Bytes>, Body) {
+    fn body(
+        version: Version,
+        expect: Option<&str>,
+        places: &Arc<Semaphore>,
+    ) -> (Sender<Bytes>, Body) {
         let (sender, receiver) = channel(0);
         let mut request = Request::builder().version(version);
         if let Some(expect) = expect {
@@ -139,20 +156,29 @@ mod tests {
             let (sender, body) = body(version, None, &places);
             drop(body);
             assert_eq!(places.available_permits(), 0);
-            assert!(timeout(DRAIN_TIME_MAX, is_read(sender)).await.unwrap(), "{version:?}");
-            let _given_back = timeout(DRAIN_TIME_MAX, places.acquire()).await.unwrap().unwrap();
+            assert!(
+                timeout(DRAIN_TIME_MAX, is_read(sender)).await.unwrap(),
+                "{version:?}"
+            );
+            let _given_back = timeout(DRAIN_TIME_MAX, places.acquire())
+                .await
+                .unwrap()
+                .unwrap();
         }
     }
 
     #[tokio::test]
     async fn a_client_that_asks_first_is_not_told_to_go_on() {
-        for (version, started, expected) in
-            [(Version::HTTP_11, false, false), (Version::HTTP_11, true, true), (Version::HTTP_2, false, true)]
-        {
+        for (version, started, expected) in [
+            (Version::HTTP_11, false, false),
+            (Version::HTTP_11, true, true),
+            (Version::HTTP_2, false, true),
+        ] {
             let places = Arc::new(Semaphore::new(1));
             let (mut sender, mut body) = body(version, Some("100-Continue"), &places);
             if started {
-                let (sent, read) = tokio::join!(sender.send(Bytes::from_static(b"first")), body.frame());
+                let (sent, read) =
+                    tokio::join!(sender.send(Bytes::from_static(b"first")), body.frame());
                 sent.unwrap();
                 assert!(read.unwrap().unwrap().is_data());
             }

@@ -1,6 +1,8 @@
-//! Names the cluster in every answer, and refuses requests and health checks that are meant for another one.
+//! Names the cluster in every answer, and refuses requests and health checks that are meant for
+//! another one.
 //!
-//! Running `cluster init` on each machine makes several clusters with one `cluster.id`; their instance ids differ.
+//! Running `cluster init` on each machine makes several clusters with one `cluster.id`; their
+//! instance ids differ.
 
 use crate::app::App;
 use crate::error::ApiError;
@@ -12,8 +14,8 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 /// Sent with every answer: `cluster.id`.
 pub const CLUSTER_HEADER: HeaderName = HeaderName::from_static("x-consigner-cluster");
 
-/// Sent with answers below `/admin/` by a node that is out of contact with a quorum: its applied log index, or 0 if it
-/// holds no cluster. A client with several endpoints then asks the next one.
+/// Sent with answers below `/admin/` by a node that is out of contact with a quorum: its applied
+/// log index, or 0 if it holds no cluster. A client with several endpoints then asks the next one.
 pub const STALE_HEADER: HeaderName = HeaderName::from_static("x-consigner-stale");
 
 /// In the query of a health check.
@@ -21,7 +23,10 @@ const ASKED_FOR: &str = "cluster=";
 
 /// Adds the cluster and instance headers to an answer.
 pub(super) fn name(app: &App, answer: &mut HeaderMap) {
-    let instance = app.cluster.read(State::instance).map(|instance| instance.to_string());
+    let instance = app
+        .cluster
+        .read(State::instance)
+        .map(|instance| instance.to_string());
     let cluster = Some(app.identity.cluster_id.to_string());
     for (name, id) in [(CLUSTER_HEADER, cluster), (INSTANCE_HEADER, instance)] {
         if let Some(Ok(id)) = id.map(HeaderValue::try_from) {
@@ -39,24 +44,37 @@ pub(super) fn mark_stale(app: &App, answer: &mut HeaderMap) {
     }
 }
 
-/// Refuses a request for another instance. A cluster without an instance id matches no requested one.
+/// Refuses a request for another instance. A cluster without an instance id matches no requested
+/// one.
 pub(super) fn check(app: &App, request: &HeaderMap) -> Result<(), ApiError> {
     let own = app.cluster.read(State::instance);
     let is_own = |named: &HeaderValue| {
         let named: Option<InstanceId> = named.to_str().ok().and_then(|named| named.parse().ok());
         named.is_some() && named == own
     };
-    if request.get_all(INSTANCE_HEADER).iter().all(is_own) { Ok(()) } else { Err(ApiError::OtherCluster(of(app))) }
+    if request.get_all(INSTANCE_HEADER).iter().all(is_own) {
+        Ok(())
+    } else {
+        Err(ApiError::OtherCluster(of(app)))
+    }
 }
 
 /// Whether a health check asks for this cluster, by its id or its instance, or for any.
 pub(crate) fn check_cluster_query(app: &App, query: Option<&str>) -> Result<(), String> {
     let instance = app.cluster.read(State::instance);
     let is_own = |named: &str| {
-        named.parse() == Ok(app.identity.cluster_id) || instance.is_some_and(|instance| named.parse() == Ok(instance))
+        named.parse() == Ok(app.identity.cluster_id)
+            || instance.is_some_and(|instance| named.parse() == Ok(instance))
     };
-    let mut named = query.unwrap_or_default().split('&').filter_map(|pair| pair.strip_prefix(ASKED_FOR));
-    if named.all(is_own) { Ok(()) } else { Err(format!("{}, not to the one that is asked for", of(app))) }
+    let mut named = query
+        .unwrap_or_default()
+        .split('&')
+        .filter_map(|pair| pair.strip_prefix(ASKED_FOR));
+    if named.all(is_own) {
+        Ok(())
+    } else {
+        Err(format!("{}, not to the one that is asked for", of(app)))
+    }
 }
 
 fn of(app: &App) -> String {

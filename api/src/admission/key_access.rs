@@ -18,8 +18,16 @@ pub(crate) struct KeyAccess<'a> {
 
 impl<'a> KeyAccess<'a> {
     pub(crate) fn new(authorizer: Authorizer<'a>, operation: Operation) -> Self {
-        let policy = authorizer.shared.app.cluster.read(|state| state.policy().cloned());
-        Self { authorizer, operation, policy }
+        let policy = authorizer
+            .shared
+            .app
+            .cluster
+            .read(|state| state.policy().cloned());
+        Self {
+            authorizer,
+            operation,
+            policy,
+        }
     }
 
     /// Those of `keys` that the caller may use, in order.
@@ -33,14 +41,23 @@ impl<'a> KeyAccess<'a> {
     /// Why the caller may not use a key.
     pub(crate) fn denial(&self, state: &State, key: &PublicKey) -> String {
         let decision = self.authorizer.may(state, self.operation, Some(key));
-        decision.err().unwrap_or_else(|| format!("the policy has changed: ask again for {key}"))
+        decision
+            .err()
+            .unwrap_or_else(|| format!("the policy has changed: ask again for {key}"))
     }
 
     /// Answers 403, naming the first denied key, unless the caller may use each of `keys`.
     pub(crate) fn all_of(&self, keys: &[PublicKey]) -> Result<(), ApiError> {
         let reached: BTreeSet<PublicKey> = self.among(keys.to_vec()).into_iter().collect();
-        let Some(missed) = keys.iter().find(|key| !reached.contains(key)) else { return Ok(()) };
-        let why = self.authorizer.shared.app.cluster.read(|state| self.denial(state, missed));
+        let Some(missed) = keys.iter().find(|key| !reached.contains(key)) else {
+            return Ok(());
+        };
+        let why = self
+            .authorizer
+            .shared
+            .app
+            .cluster
+            .read(|state| self.denial(state, missed));
         Err(self.refuse(why))
     }
 
@@ -60,7 +77,8 @@ impl<'a> KeyAccess<'a> {
     pub(crate) fn reaches_every_key(&self) -> bool {
         // Deleted keys count, since the cluster keeps their history.
         let cluster = &self.authorizer.shared.app.cluster;
-        let keys: Vec<PublicKey> = cluster.read(|state| state.validators().map(|(key, _)| *key).collect());
+        let keys: Vec<PublicKey> =
+            cluster.read(|state| state.validators().map(|(key, _)| *key).collect());
         let count = keys.len();
         self.among(keys).len() == count
     }
@@ -69,14 +87,22 @@ impl<'a> KeyAccess<'a> {
         if self.reaches_every_key() {
             return Ok(());
         }
-        let why = format!("the policy grants {} for some keys only, and this is about every one", self.operation);
+        let why = format!(
+            "the policy grants {} for some keys only, and this is about every one",
+            self.operation
+        );
         Err(self.refuse(format!("{why}: {advice}")))
     }
 
     fn refuse(&self, why: String) -> ApiError {
         let Authorizer { shared, caller } = self.authorizer;
         let access = audit::Operation::access_to(Some(self.operation));
-        shared.app.audit.record_refusal(AuditRateLimit::Administration, &caller.actor(), access, &why);
+        shared.app.audit.record_refusal(
+            AuditRateLimit::Administration,
+            &caller.actor(),
+            access,
+            &why,
+        );
         ApiError::Forbidden(why)
     }
 }

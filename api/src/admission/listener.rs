@@ -9,7 +9,8 @@ pub(crate) enum ListenerKind {
     KeyManager { certificate: bool },
     /// `admin.listen`; likewise.
     Admin { certificate: bool },
-    /// `token-door.listen`: signing with a token of the cluster, which may come as a Basic password. No access tokens.
+    /// `token-door.listen`: signing with a token of the cluster, which may come as a Basic
+    /// password. No access tokens.
     Token,
 }
 

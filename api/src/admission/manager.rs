@@ -34,9 +34,19 @@ pub(crate) struct Manager(pub(crate) Admin);
 impl FromRequestParts<Arc<ListenerState>> for Manager {
     type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, shared: &Arc<ListenerState>) -> Result<Self, ApiError> {
-        let auth = shared.keymanager.as_ref().ok_or(ApiError::NotOffered(DISABLED))?;
-        let address = parts.extensions.get::<Peer>().map(|peer| peer.addr.ip().to_string()).unwrap_or_default();
+    async fn from_request_parts(
+        parts: &mut Parts,
+        shared: &Arc<ListenerState>,
+    ) -> Result<Self, ApiError> {
+        let auth = shared
+            .keymanager
+            .as_ref()
+            .ok_or(ApiError::NotOffered(DISABLED))?;
+        let address = parts
+            .extensions
+            .get::<Peer>()
+            .map(|peer| peer.addr.ip().to_string())
+            .unwrap_or_default();
         let needs = Requirement::of(parts)?;
         let admitted = admit(parts, shared, &auth.proof, needs).await;
         let within_rate = match &admitted {
@@ -47,10 +57,18 @@ impl FromRequestParts<Arc<ListenerState>> for Manager {
         let (actor, error) = match (within_rate, admitted) {
             (Ok(()), Ok(caller)) => return Ok(Self(Admin::new(shared, caller, needs))),
             (Ok(()), Err(refused)) => refused,
-            (Err(seconds), Ok(caller)) => (caller.actor(), too_many(Exhausted::KeyManager, seconds)),
+            (Err(seconds), Ok(caller)) => {
+                (caller.actor(), too_many(Exhausted::KeyManager, seconds))
+            }
             (Err(seconds), Err((actor, _))) => (actor, too_many(Exhausted::KeyManager, seconds)),
         };
-        record_refusal(parts, shared, &actor, audit::Operation::KeyManagerAccess, &error);
+        record_refusal(
+            parts,
+            shared,
+            &actor,
+            audit::Operation::KeyManagerAccess,
+            &error,
+        );
         Err(error)
     }
 }
@@ -64,7 +82,9 @@ async fn admit(
 ) -> Result<Caller, (Actor, ApiError)> {
     let authenticated = authenticate(parts, shared, needs.operation(), proof.token()).await;
     let caller = authenticated.map_err(|error| (unauthenticated(parts, shared.listener), error))?;
-    check(shared, proof, &caller, needs).await.map_err(|error| (caller.actor(), error))?;
+    check(shared, proof, &caller, needs)
+        .await
+        .map_err(|error| (caller.actor(), error))?;
     Ok(caller)
 }
 
@@ -90,5 +110,9 @@ async fn check(
     }
     authorize(shared, caller, needs).await?;
     let wants_token_on_top = matches!(proof, KeyManagerProof::AdminCertificate { token: Some(_) });
-    if wants_token_on_top && !caller.has_node_token { no_token() } else { Ok(()) }
+    if wants_token_on_top && !caller.has_node_token {
+        no_token()
+    } else {
+        Ok(())
+    }
 }

@@ -49,23 +49,38 @@ impl Admission {
         audit: Auditor,
         shared: Option<Arc<ListenerState>>,
     ) -> Self {
-        Self { listener, hosts, drains: Arc::new(Semaphore::new(DRAINS_MAX)), audit, shared }
+        Self {
+            listener,
+            hosts,
+            drains: Arc::new(Semaphore::new(DRAINS_MAX)),
+            audit,
+            shared,
+        }
     }
 
     fn check_host(&self, parts: &Parts) -> Result<(), HostProblem> {
         match self.hosts.check(parts) {
-            // Balancers check health with HTTP/1.0, which has no Host. The lists are against browsers, which send one.
+            // Balancers check health with HTTP/1.0, which has no Host. The lists are against
+            // browsers, which send one.
             Err(HostProblem::Missing) if is_health_check(parts) => return Ok(()),
             checked => checked?,
         }
         let bounds = self.shared.as_ref().map(|shared| shared.bounds.now());
-        bounds.as_ref().and_then(|bounds| bounds.hosts()).map_or(Ok(()), |hosts| hosts.check(parts))
+        bounds
+            .as_ref()
+            .and_then(|bounds| bounds.hosts())
+            .map_or(Ok(()), |hosts| hosts.check(parts))
     }
 
     /// Checks the host, the source address and the site that asks, and normalises the path.
     fn check(&self, parts: &mut Parts) -> Result<(), ApiError> {
         if let Err(problem) = self.check_host(parts) {
-            self.record_refusal(parts, AuditRateLimit::Hosts, Operation::Host, &problem.to_string());
+            self.record_refusal(
+                parts,
+                AuditRateLimit::Hosts,
+                Operation::Host,
+                &problem.to_string(),
+            );
             return Err(ApiError::Host(problem));
         }
         if let Some(uri) = normalised(&parts.uri) {
@@ -84,16 +99,33 @@ impl Admission {
         Ok(())
     }
 
-    fn record_refusal(&self, parts: &Parts, limit: AuditRateLimit, operation: Operation, why: &str) {
+    fn record_refusal(
+        &self,
+        parts: &Parts,
+        limit: AuditRateLimit,
+        operation: Operation,
+        why: &str,
+    ) {
         let reason = format!("{} {}: {why}", parts.method, parts.uri.path());
-        self.audit.record_refusal(limit, &unauthenticated(parts, self.listener), operation, &reason);
+        self.audit.record_refusal(
+            limit,
+            &unauthenticated(parts, self.listener),
+            operation,
+            &reason,
+        );
     }
 }
 
 /// The outermost step: passes a request on to the router, or answers in its place.
-pub(crate) async fn admit(State(admission): State<Arc<Admission>>, request: Request, next: Next) -> Response {
+pub(crate) async fn admit(
+    State(admission): State<Arc<Admission>>,
+    request: Request,
+    next: Next,
+) -> Response {
     let is_admin = request.uri().path().starts_with("/admin/");
-    let mut response = trace::begin(&request).around(answer(&admission, request, next), trace::answered).await;
+    let mut response = trace::begin(&request)
+        .around(answer(&admission, request, next), trace::answered)
+        .await;
     if let Some(shared) = &admission.shared {
         instance::name(&shared.app, response.headers_mut());
         if is_admin {
@@ -111,7 +143,10 @@ async fn answer(admission: &Admission, request: Request, next: Next) -> Response
     if let Err(refusal) = admission.check(&mut parts) {
         if trace::sign_route(parts.uri.path()).is_some() {
             crate::metrics::sign_not_admitted(&refusal);
-            admission.shared.iter().for_each(|shared| record::answered(&shared.app.cluster, None, Some(&refusal)));
+            admission
+                .shared
+                .iter()
+                .for_each(|shared| record::answered(&shared.app.cluster, None, Some(&refusal)));
         }
         return refusal.into_response();
     }
@@ -119,11 +154,16 @@ async fn answer(admission: &Admission, request: Request, next: Next) -> Response
     let version = parts.version;
     let peer = parts.extensions.get::<Peer>().map(|peer| peer.addr);
     parts.extensions.insert(target.clone());
-    // After a panic nothing of the request is used again, and shared state survives one: locks are held over reads and
-    // single assignments only.
-    let answered = match admission.shared.as_ref().map_or(Ok(()), |shared| instance::check(&shared.app, &parts.headers))
-    {
-        Ok(()) => AssertUnwindSafe(next.run(Request::from_parts(parts, body))).catch_unwind().await,
+    // After a panic nothing of the request is used again, and shared state survives one: locks are
+    // held over reads and single assignments only.
+    let answered = match admission.shared.as_ref().map_or(Ok(()), |shared| {
+        instance::check(&shared.app, &parts.headers)
+    }) {
+        Ok(()) => {
+            AssertUnwindSafe(next.run(Request::from_parts(parts, body)))
+                .catch_unwind()
+                .await
+        }
         Err(elsewhere) => Ok(elsewhere.into_response()),
     };
     let mut response = answered.unwrap_or_else(|panic| {
@@ -153,7 +193,8 @@ fn is_health_check(parts: &Parts) -> bool {
 
 fn message(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<&str>().copied();
-    text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("no message")
+    text.or_else(|| panic.downcast_ref::<String>().map(String::as_str))
+        .unwrap_or("no message")
 }
 
 /// How long an endpoint may take to answer.
@@ -165,7 +206,10 @@ pub(crate) struct Deadline {
 
 impl Deadline {
     pub(crate) const fn from_secs(seconds: u64) -> Self {
-        Self { http1: Duration::from_secs(seconds), http2: Duration::from_secs(seconds) }
+        Self {
+            http1: Duration::from_secs(seconds),
+            http2: Duration::from_secs(seconds),
+        }
     }
 }
 
@@ -176,15 +220,21 @@ pub(crate) async fn enter(
     next: Next,
 ) -> Response {
     request.extensions_mut().insert(needs);
-    let limit = if request.version() >= Version::HTTP_2 { deadline.http2 } else { deadline.http1 };
+    let limit = if request.version() >= Version::HTTP_2 {
+        deadline.http2
+    } else {
+        deadline.http1
+    };
     match tokio::time::timeout(limit, next.run(request)).await {
         Ok(response) => response,
-        Err(_) => ApiError::Unavailable(format!("no answer within {} s", limit.as_secs())).into_response(),
+        Err(_) => {
+            ApiError::Unavailable(format!("no answer within {} s", limit.as_secs())).into_response()
+        }
     }
 }
 
-/// Remembers who checks this node's health. The token listener requires no certificate, so there the caller must
-/// authenticate.
+/// Remembers who checks this node's health. The token listener requires no certificate, so there
+/// the caller must authenticate.
 pub(crate) async fn health_check(
     State(shared): State<Arc<ListenerState>>,
     request: Request,
@@ -193,11 +243,19 @@ pub(crate) async fn health_check(
     let (parts, body) = request.into_parts();
     if shared.listener == ListenerKind::Token {
         let authenticated = match authenticate(&parts, &shared, None, None).await {
-            Ok(caller) if !caller.is_authenticated() => Err(ApiError::Unauthorized(NO_CREDENTIALS.to_owned())),
+            Ok(caller) if !caller.is_authenticated() => {
+                Err(ApiError::Unauthorized(NO_CREDENTIALS.to_owned()))
+            }
             other => other,
         };
         authenticated.inspect_err(|error| {
-            record_refusal(&parts, &shared, &unauthenticated(&parts, shared.listener), Operation::Access, error);
+            record_refusal(
+                &parts,
+                &shared,
+                &unauthenticated(&parts, shared.listener),
+                Operation::Access,
+                error,
+            );
         })?;
     }
     if let Some(peer) = parts.extensions.get::<Peer>() {

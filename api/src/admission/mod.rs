@@ -1,7 +1,8 @@
 //! The checks that a request passes before an endpoint sees it.
 //!
-//! [`middleware`] checks host and path. Handlers then demand proof of authorization as an extractor: [`Client`] or
-//! [`Admin`]. [`body`] reads bodies within their limits, and [`drain`] discards what nobody read.
+//! [`middleware`] checks host and path. Handlers then demand proof of authorization as an
+//! extractor: [`Client`] or [`Admin`]. [`body`] reads bodies within their limits, and [`drain`]
+//! discards what nobody read.
 
 mod admin;
 pub(crate) mod authenticate;

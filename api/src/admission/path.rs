@@ -1,4 +1,5 @@
-//! Path normalisation: Prysm and Lodestar write `base + "/api/.."`, so a base URL with a trailing slash gives `//`.
+//! Path normalisation: Prysm and Lodestar write `base + "/api/.."`, so a base URL with a trailing
+//! slash gives `//`.
 //!
 //! There is no percent-decoding and no `..`, which no client sends and no route needs.
 
@@ -11,11 +12,16 @@ pub(crate) struct OriginalTarget(pub(crate) PathAndQuery);
 
 impl OriginalTarget {
     pub(super) fn of(uri: &Uri) -> Self {
-        Self(uri.path_and_query().cloned().unwrap_or_else(|| PathAndQuery::from_static("/")))
+        Self(
+            uri.path_and_query()
+                .cloned()
+                .unwrap_or_else(|| PathAndQuery::from_static("/")),
+        )
     }
 }
 
-/// The URI with repeated slashes collapsed and a trailing slash removed; `None` if it is normal already.
+/// The URI with repeated slashes collapsed and a trailing slash removed; `None` if it is normal
+/// already.
 pub(super) fn normalised(uri: &Uri) -> Option<Uri> {
     let path = collapsed(uri.path())?;
     let target = match uri.query() {
@@ -32,7 +38,10 @@ fn collapsed(path: &str) -> Option<String> {
     if !trailing && !path.contains("//") {
         return None;
     }
-    let segments: Vec<&str> = path.split('/').filter(|segment| !segment.is_empty()).collect();
+    let segments: Vec<&str> = path
+        .split('/')
+        .filter(|segment| !segment.is_empty())
+        .collect();
     Some(format!("/{}", segments.join("/")))
 }
 
@@ -48,28 +57,44 @@ mod tests {
             ("*", None),
             ("/upcheck?a=//b/", None),
             ("//api/v1/eth2/publicKeys", Some("/api/v1/eth2/publicKeys")),
-            ("/api//v1///eth2/publicKeys", Some("/api/v1/eth2/publicKeys")),
+            (
+                "/api//v1///eth2/publicKeys",
+                Some("/api/v1/eth2/publicKeys"),
+            ),
             ("/upcheck/", Some("/upcheck")),
             ("/upcheck//?x=1//2", Some("/upcheck?x=1//2")),
             ("///", Some("/")),
             ("/a/%2F%2f/b/", Some("/a/%2F%2f/b")),
-            ("https://localhost:9000//upcheck/", Some("https://localhost:9000/upcheck")),
+            (
+                "https://localhost:9000//upcheck/",
+                Some("https://localhost:9000/upcheck"),
+            ),
         ];
         for (sent, expected) in cases {
             let sent: Uri = if sent.starts_with("//") {
-                // The parser of whole URIs would take the first segment for an authority; requests are not parsed so.
+                // The parser of whole URIs would take the first segment for an authority; requests
+                // are not parsed so.
                 let mut parts = http::uri::Parts::default();
                 parts.path_and_query = Some(sent.parse().unwrap());
                 Uri::from_parts(parts).unwrap()
             } else {
                 sent.parse().unwrap()
             };
-            assert_eq!(normalised(&sent).map(|uri| uri.to_string()).as_deref(), expected, "{sent}");
+            assert_eq!(
+                normalised(&sent).map(|uri| uri.to_string()).as_deref(),
+                expected,
+                "{sent}"
+            );
         }
     }
 
     #[test]
     fn what_was_asked_keeps_its_slashes_and_query() {
-        assert_eq!(OriginalTarget::of(&"https://localhost/a//b/?q=1".parse().unwrap()).0.as_str(), "/a//b/?q=1");
+        assert_eq!(
+            OriginalTarget::of(&"https://localhost/a//b/?q=1".parse().unwrap())
+                .0
+                .as_str(),
+            "/a//b/?q=1"
+        );
     }
 }

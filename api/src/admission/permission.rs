@@ -1,8 +1,9 @@
 //! Decides whether a caller may perform an operation, by the policy of a given state.
 //!
-//! Without a policy the configured names decide: `api.admins` may do everything, `api.clients` may sign and list, and
-//! nobody gets commitments. With one, only the policy grants; this node's `api.clients` and administrators' CA can only
-//! restrict. The policy's addresses and hosts are part of every decision, so they come from the same state as its roles.
+//! Without a policy the configured names decide: `api.admins` may do everything, `api.clients` may
+//! sign and list, and nobody gets commitments. With one, only the policy grants; this node's
+//! `api.clients` and administrators' CA can only restrict. The policy's addresses and hosts are
+//! part of every decision, so they come from the same state as its roles.
 
 use super::caller::Caller;
 use super::listener::ListenerKind;
@@ -32,13 +33,21 @@ pub(crate) struct Authorizer<'a> {
 
 impl Authorizer<'_> {
     /// Whether the caller may do this, with `key` if one is named.
-    pub(crate) fn may(&self, state: &State, operation: Operation, key: Option<&PublicKey>) -> Decision {
-        let Some(policy) = state.policy() else { return self.without_policy(operation) };
+    pub(crate) fn may(
+        &self,
+        state: &State,
+        operation: Operation,
+        key: Option<&PublicKey>,
+    ) -> Decision {
+        let Some(policy) = state.policy() else {
+            return self.without_policy(operation);
+        };
         self.check_bounds(policy, operation)?;
         self.may_under(policy, state, operation, key)
     }
 
-    /// [`Self::may`] under another policy than the state's, from any address and host. Tokens are those of the state.
+    /// [`Self::may`] under another policy than the state's, from any address and host. Tokens are
+    /// those of the state.
     pub(crate) fn may_under(
         &self,
         policy: &Policy,
@@ -46,7 +55,9 @@ impl Authorizer<'_> {
         operation: Operation,
         key: Option<&PublicKey>,
     ) -> Decision {
-        self.decide(state, operation, |credentials| policy.decide(credentials, operation, key))
+        self.decide(state, operation, |credentials| {
+            policy.decide(credentials, operation, key)
+        })
     }
 
     /// Whether the caller may change the cluster or its policy, from any address.
@@ -55,25 +66,42 @@ impl Authorizer<'_> {
             Some(policy) => self.may_under(policy, state, operation, None).is_ok(),
             None => self.without_policy(operation).is_ok(),
         };
-        may(Operation::Admin(policy::AdminVerb::Cluster)) || may(Operation::Admin(policy::AdminVerb::PolicyWrite))
+        may(Operation::Admin(policy::AdminVerb::Cluster))
+            || may(Operation::Admin(policy::AdminVerb::PolicyWrite))
     }
 
     /// Whether the caller is known at all, so that its sign request is worth reading.
     pub(super) fn is_known(&self, state: &State) -> Decision {
-        let Some(policy) = state.policy() else { return self.without_policy(Operation::ListKeys) };
+        let Some(policy) = state.policy() else {
+            return self.without_policy(Operation::ListKeys);
+        };
         self.check_bounds(policy, Operation::ListKeys)?;
         self.decide(state, Operation::ListKeys, |credentials| {
             let rights = policy.rights(credentials)?;
-            Ok(Permission { client: rights.client().to_owned(), role: String::new(), rate: rights.rate() })
+            Ok(Permission {
+                client: rights.client().to_owned(),
+                role: String::new(),
+                rate: rights.rate(),
+            })
         })
     }
 
-    /// Whether this may be signed for the caller. `now` is the slot of the clock when the request was admitted.
-    pub(super) fn may_sign(&self, state: &State, request: &SignRequest, now: Option<Slot>) -> Decision {
+    /// Whether this may be signed for the caller. `now` is the slot of the clock when the request
+    /// was admitted.
+    pub(super) fn may_sign(
+        &self,
+        state: &State,
+        request: &SignRequest,
+        now: Option<Slot>,
+    ) -> Decision {
         let operation = Operation::Sign(request.signing_type);
-        let Some(policy) = state.policy() else { return self.without_policy(operation) };
+        let Some(policy) = state.policy() else {
+            return self.without_policy(operation);
+        };
         self.check_bounds(policy, operation)?;
-        self.decide(state, operation, |credentials| policy.admit(credentials, request, now))
+        self.decide(state, operation, |credentials| {
+            policy.admit(credentials, request, now)
+        })
     }
 
     /// Those of `keys` with which the caller may do this. Takes a while for 100,000 keys.
@@ -83,8 +111,13 @@ impl Authorizer<'_> {
         operation: Operation,
         mut keys: Vec<PublicKey>,
     ) -> Vec<PublicKey> {
-        let credentials = self.check_bounds(policy, operation).and_then(|()| self.credentials(operation));
-        match credentials.as_ref().map(|credentials| policy.rights(credentials)) {
+        let credentials = self
+            .check_bounds(policy, operation)
+            .and_then(|()| self.credentials(operation));
+        match credentials
+            .as_ref()
+            .map(|credentials| policy.rights(credentials))
+        {
             Ok(Ok(rights)) => keys.retain(|key| rights.reaches(operation, key)),
             Ok(Err(_)) | Err(_) => keys.clear(),
         }
@@ -101,7 +134,11 @@ impl Authorizer<'_> {
         self.caller.check_not_revoked(state)?;
         by_policy(&credentials).map_err(|denial| {
             let names_caller = matches!(denial, Denial::UnknownCaller { .. });
-            if names_caller { denial.to_string() } else { format!("{denial}; seen: {}", credentials.describe()) }
+            if names_caller {
+                denial.to_string()
+            } else {
+                format!("{denial}; seen: {}", credentials.describe())
+            }
         })
     }
 
@@ -131,37 +168,52 @@ impl Authorizer<'_> {
                 "api.admins"
             }
         };
-        Ok(Permission { client: self.caller.name(), role: role.to_owned(), rate: None })
+        Ok(Permission {
+            client: self.caller.name(),
+            role: role.to_owned(),
+            rate: None,
+        })
     }
 
     /// Checks the policy's addresses and hosts.
     fn check_bounds(&self, policy: &Arc<Policy>, operation: Operation) -> Result<(), String> {
         let bounds = self.shared.bounds.of(policy);
         bounds.check_address(operation, self.caller.peer.addr.ip())?;
-        if bounds.hosts().is_some_and(|hosts| !self.caller.hosts.iter().all(|host| hosts.allows(host))) {
-            return Err("the policy does not let this be asked by this name of the host".to_owned());
+        if bounds
+            .hosts()
+            .is_some_and(|hosts| !self.caller.hosts.iter().all(|host| hosts.allows(host)))
+        {
+            return Err(
+                "the policy does not let this be asked by this name of the host".to_owned(),
+            );
         }
         Ok(())
     }
 
-    /// The caller's credentials, less a certificate that this node's configuration rules out for `operation`. Where the
-    /// listener requires a certificate, such a caller is refused.
+    /// The caller's credentials, less a certificate that this node's configuration rules out for
+    /// `operation`. Where the listener requires a certificate, such a caller is refused.
     fn credentials(&self, operation: Operation) -> Result<policy::Caller<'_>, String> {
         let (is_accepted, why_not) = match operation {
-            Operation::Sign(_) | Operation::ListKeys => {
-                (self.shared.app.clients.allows(self.common_name()), FOREIGN_CLIENT)
-            }
+            Operation::Sign(_) | Operation::ListKeys => (
+                self.shared.app.clients.allows(self.common_name()),
+                FOREIGN_CLIENT,
+            ),
             Operation::KeyManager(_) | Operation::Admin(_) => (self.has_admin_issuer(), FOREIGN_CA),
         };
         let is_required = match operation {
             Operation::Sign(_) | Operation::ListKeys => self.shared.listener == ListenerKind::Api,
-            Operation::KeyManager(_) | Operation::Admin(_) => self.shared.listener.requires_certificate(),
+            Operation::KeyManager(_) | Operation::Admin(_) => {
+                self.shared.listener.requires_certificate()
+            }
         };
         if is_required && !is_accepted {
             return Err(self.refusal(why_not));
         }
         let credentials = self.caller.credentials();
-        Ok(policy::Caller { certificate: credentials.certificate.filter(|_| is_accepted), ..credentials })
+        Ok(policy::Caller {
+            certificate: credentials.certificate.filter(|_| is_accepted),
+            ..credentials
+        })
     }
 
     fn common_name(&self) -> Option<&str> {
@@ -170,7 +222,11 @@ impl Authorizer<'_> {
 
     /// Whether the administrators' CA issued the certificate, if this node asks for that.
     fn has_admin_issuer(&self) -> bool {
-        !self.shared.app.admin_ca_required || self.caller.certificate().is_some_and(|shown| shown.from_admin_ca)
+        !self.shared.app.admin_ca_required
+            || self
+                .caller
+                .certificate()
+                .is_some_and(|shown| shown.from_admin_ca)
     }
 
     fn refusal(&self, why: &str) -> String {

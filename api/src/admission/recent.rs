@@ -1,4 +1,5 @@
-//! Recent callers of this node, so that `policy apply` can warn about those that a policy would shut out.
+//! Recent callers of this node, so that `policy apply` can warn about those that a policy would
+//! shut out.
 
 use super::caller::Caller;
 use std::cmp::Reverse;
@@ -7,7 +8,8 @@ use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// A caller is recent for this long: more than two epochs, in each of which every validator has a duty.
+/// A caller is recent for this long: more than two epochs, in each of which every validator has a
+/// duty.
 pub(crate) const WINDOW: Duration = Duration::from_secs(15 * 60);
 
 /// Beyond this many, the caller that was seen longest ago is forgotten.
@@ -45,8 +47,12 @@ struct Key {
 impl RecentCallers {
     /// Counts a request that was let in.
     pub(crate) fn note(&self, purpose: Purpose, caller: &Caller) {
-        let key =
-            Key { purpose, address: caller.peer.addr.ip(), host: caller.hosts.first().cloned(), name: caller.name() };
+        let key = Key {
+            purpose,
+            address: caller.peer.addr.ip(),
+            host: caller.hosts.first().cloned(),
+            name: caller.name(),
+        };
         let now = Instant::now();
         let mut callers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((recent, last)) = callers.get_mut(&key) {
@@ -56,17 +62,32 @@ impl RecentCallers {
             return;
         }
         if callers.len() >= CALLERS_MAX
-            && let Some(oldest) = callers.iter().min_by_key(|(_, (_, last))| *last).map(|(key, _)| key.clone())
+            && let Some(oldest) = callers
+                .iter()
+                .min_by_key(|(_, (_, last))| *last)
+                .map(|(key, _)| key.clone())
         {
             callers.remove(&oldest);
         }
-        callers.insert(key, (RecentCaller { purpose, caller: caller.clone(), requests: 1 }, now));
+        callers.insert(
+            key,
+            (
+                RecentCaller {
+                    purpose,
+                    caller: caller.clone(),
+                    requests: 1,
+                },
+                now,
+            ),
+        );
     }
 
     /// Those seen within [`WINDOW`], the busiest first.
     pub(crate) fn list(&self) -> Vec<RecentCaller> {
         let callers = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let recent = callers.values().filter(|(_, last)| last.elapsed() <= WINDOW);
+        let recent = callers
+            .values()
+            .filter(|(_, last)| last.elapsed() <= WINDOW);
         let mut recent: Vec<RecentCaller> = recent.map(|(recent, _)| recent.clone()).collect();
         recent.sort_by_key(|recent| Reverse(recent.requests));
         recent

@@ -1,6 +1,7 @@
 //! The policy's lists of hosts and addresses, parsed once per policy.
 //!
-//! A list that does not parse allows nobody: `policy apply` refuses such a list, so only a newer version can have let it in.
+//! A list that does not parse allows nobody: `policy apply` refuses such a list, so only a newer
+//! version can have let it in.
 
 use consigner_base::error::one_line;
 use consigner_net::{HostAllowlist, IpAllowlist};
@@ -23,11 +24,14 @@ pub enum AddressGroup {
     Metrics,
 }
 
-/// The addresses that the policy admits to a listener that serves these groups: the union of their lists, or everybody
-/// if one group has none. For the check before a handshake; each request is then checked against its own group's list.
+/// The addresses that the policy admits to a listener that serves these groups: the union of their
+/// lists, or everybody if one group has none. For the check before a handshake; each request is
+/// then checked against its own group's list.
 #[must_use]
 pub fn policy_addresses(state: &State, groups: &[AddressGroup]) -> IpAllowlist {
-    let Some(policy) = state.policy() else { return IpAllowlist::default() };
+    let Some(policy) = state.policy() else {
+        return IpAllowlist::default();
+    };
     let mut entries: Vec<&str> = Vec::new();
     for group in groups {
         match entries_of(policy, *group) {
@@ -58,13 +62,16 @@ pub(crate) struct SourceRules {
 impl SourceRules {
     /// Parses the lists of a policy.
     pub(crate) fn of(policy: &Policy) -> Result<Self, String> {
-        let hosts = policy.hosts.as_deref().map(HostAllowlist::parse).transpose();
+        let hosts = policy
+            .hosts
+            .as_deref()
+            .map(HostAllowlist::parse)
+            .transpose();
         let hosts = hosts.map_err(|why| format!("hosts: {}", one_line(&why)))?;
         let list = |group: AddressGroup, name: &str| match entries_of(policy, group) {
             None => Ok(IpAllowlist::default()),
-            Some(entries) => {
-                IpAllowlist::parse(entries).map_err(|why| format!("addresses: {name}: {}", one_line(&why)))
-            }
+            Some(entries) => IpAllowlist::parse(entries)
+                .map_err(|why| format!("addresses: {name}: {}", one_line(&why))),
         };
         list(AddressGroup::Metrics, "metrics")?;
         Ok(Self {
@@ -89,17 +96,28 @@ impl SourceRules {
         }
     }
 
-    pub(super) fn check_address(&self, operation: Operation, address: IpAddr) -> Result<(), String> {
+    pub(super) fn check_address(
+        &self,
+        operation: Operation,
+        address: IpAddr,
+    ) -> Result<(), String> {
         if self.addresses(operation).allows(address) {
             return Ok(());
         }
-        Err(format!("the policy does not let this be asked from the address {address}"))
+        Err(format!(
+            "the policy does not let this be asked from the address {address}"
+        ))
     }
 
     /// Allows nobody; used when a list does not parse.
     fn closed() -> Self {
         let hosts = HostAllowlist::parse::<&str>(&[]).ok();
-        Self { hosts, sign: nobody(), keymanager: nobody(), admin: nobody() }
+        Self {
+            hosts,
+            sign: nobody(),
+            keymanager: nobody(),
+            admin: nobody(),
+        }
     }
 }
 
@@ -128,7 +146,10 @@ struct Known {
 
 impl SourceRulesCache {
     pub(crate) fn new(cluster: Cluster) -> Self {
-        Self { cluster, known: Mutex::default() }
+        Self {
+            cluster,
+            known: Mutex::default(),
+        }
     }
 
     /// The rules of the newest policy that this node knows.
@@ -144,12 +165,18 @@ impl SourceRulesCache {
     fn bounds_of(&self, current: Option<Arc<Policy>>) -> Arc<SourceRules> {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         if known.policy.as_ref().map(Arc::as_ptr) != current.as_ref().map(Arc::as_ptr) {
-            let bounds = current.as_ref().map_or_else(|| Ok(SourceRules::default()), |policy| SourceRules::of(policy));
+            let bounds = current.as_ref().map_or_else(
+                || Ok(SourceRules::default()),
+                |policy| SourceRules::of(policy),
+            );
             let bounds = bounds.unwrap_or_else(|why| {
                 tracing::error!(why, "the policy is not understood: nobody is let in");
                 SourceRules::closed()
             });
-            *known = Known { policy: current, bounds: Arc::new(bounds) };
+            *known = Known {
+                policy: current,
+                bounds: Arc::new(bounds),
+            };
         }
         Arc::clone(&known.bounds)
     }

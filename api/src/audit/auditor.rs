@@ -15,8 +15,8 @@ use std::time::{Duration, Instant};
 /// How long a change waits for its record to be durable; a slower disk counts as broken.
 const DURABLE_DEADLINE: Duration = Duration::from_secs(10);
 
-/// The most records of one call that are in flight to the disk. Even with a full queue the sink reserves room for two
-/// such calls, the most that change keys at one time.
+/// The most records of one call that are in flight to the disk. Even with a full queue the sink
+/// reserves room for two such calls, the most that change keys at one time.
 const TOGETHER_MAX: usize = 500;
 
 /// The delay between the first dropped record and the record that counts the dropped ones.
@@ -53,11 +53,16 @@ impl Auditor {
         Self::with_duties(sink, 0)
     }
 
-    /// As [`Self::new`], with one in `one_in` signatures of duties; 0 for none. Blocks, exits, deposits and registrations
-    /// do not count as duties, and are always recorded.
+    /// As [`Self::new`], with one in `one_in` signatures of duties; 0 for none. Blocks, exits,
+    /// deposits and registrations do not count as duties, and are always recorded.
     #[must_use]
     pub fn with_duties(sink: Arc<dyn AuditSink>, one_in: u64) -> Self {
-        Self(Arc::new(Inner { sink, budgets: Budgets::default(), duties_one_in: one_in, duties: AtomicU64::new(0) }))
+        Self(Arc::new(Inner {
+            sink,
+            budgets: Budgets::default(),
+            duties_one_in: one_in,
+            duties: AtomicU64::new(0),
+        }))
     }
 
     /// Records to the log only.
@@ -71,9 +76,14 @@ impl Auditor {
         self.0.sink.note(count_and_log(event));
     }
 
-    /// Records an event that a caller can cause at will: always counted, but written only within a rate limit.
+    /// Records an event that a caller can cause at will: always counted, but written only within a
+    /// rate limit.
     pub fn record_rate_limited(&self, limit: AuditRateLimit, event: &Event<'_>) {
-        if self.may_write(limit, event.actor) { self.record(event) } else { count(event) }
+        if self.may_write(limit, event.actor) {
+            self.record(event)
+        } else {
+            count(event)
+        }
     }
 
     /// [`Self::record_rate_limited`] without a line in the log, for events that have one already.
@@ -86,7 +96,10 @@ impl Auditor {
 
     /// Records something that has been the case since `time_ms`, without a line in the log.
     pub(crate) fn record_unlogged_since(&self, time_ms: u64, event: &Event<'_>) {
-        self.0.sink.note(AuditEntry { time_ms, ..line::entry(event) });
+        self.0.sink.note(AuditEntry {
+            time_ms,
+            ..line::entry(event)
+        });
     }
 
     /// See [`AuditSink::read`].
@@ -99,20 +112,39 @@ impl Auditor {
     }
 
     /// [`Self::record_rate_limited`] for a refused call.
-    pub(crate) fn record_refusal(&self, limit: AuditRateLimit, actor: &Actor, operation: Operation, reason: &str) {
-        self.record_rate_limited(limit, &Event::new(actor, operation, Outcome::Refused, reason));
+    pub(crate) fn record_refusal(
+        &self,
+        limit: AuditRateLimit,
+        actor: &Actor,
+        operation: Operation,
+        reason: &str,
+    ) {
+        self.record_rate_limited(
+            limit,
+            &Event::new(actor, operation, Outcome::Refused, reason),
+        );
     }
 
-    /// Records that a change is about to be tried, whatever `event.outcome` says. Nothing may be proposed before this
-    /// has succeeded.
+    /// Records that a change is about to be tried, whatever `event.outcome` says. Nothing may be
+    /// proposed before this has succeeded.
     pub fn record_intent(&self, event: &Event<'_>) -> DurableWrite {
         self.record_intents([*event])
     }
 
-    /// [`Self::record_intent`] for a change of many keys. Events are logged at once, not when the result is awaited.
+    /// [`Self::record_intent`] for a change of many keys. Events are logged at once, not when the
+    /// result is awaited.
     pub fn record_intents<'a>(&self, events: impl IntoIterator<Item = Event<'a>>) -> DurableWrite {
-        let lines = events.into_iter().map(|event| count_and_log(&Event { outcome: Outcome::Begun, ..event }));
-        Box::pin(self.clone().write_durably(lines.collect()).map_err(AuditError::IntentNotRecorded))
+        let lines = events.into_iter().map(|event| {
+            count_and_log(&Event {
+                outcome: Outcome::Begun,
+                ..event
+            })
+        });
+        Box::pin(
+            self.clone()
+                .write_durably(lines.collect())
+                .map_err(AuditError::IntentNotRecorded),
+        )
     }
 
     /// Records the outcome of a change; to be awaited before the change is answered.
@@ -123,34 +155,59 @@ impl Auditor {
     /// [`Self::record_outcome`] for a change of many keys.
     pub fn record_outcomes<'a>(&self, events: impl IntoIterator<Item = Event<'a>>) -> DurableWrite {
         let lines = events.into_iter().map(|event| count_and_log(&event));
-        Box::pin(self.clone().write_durably(lines.collect()).map_err(AuditError::OutcomeNotRecorded))
+        Box::pin(
+            self.clone()
+                .write_durably(lines.collect())
+                .map_err(AuditError::OutcomeNotRecorded),
+        )
     }
 
     /// Whether this signature of a duty is one of those that are recorded.
     pub(crate) fn is_sampled(&self) -> bool {
         let one_in = self.0.duties_one_in;
-        one_in > 0 && self.0.duties.fetch_add(1, Ordering::Relaxed).is_multiple_of(one_in)
+        one_in > 0
+            && self
+                .0
+                .duties
+                .fetch_add(1, Ordering::Relaxed)
+                .is_multiple_of(one_in)
     }
 
     fn may_write(&self, limit: AuditRateLimit, actor: &Actor) -> bool {
-        self.0.budgets.take(limit, &actor.identity, Instant::now(), || {
-            // Outside a runtime, the count is kept for a later report.
-            let runtime = tokio::runtime::Handle::try_current();
-            runtime.map(|runtime| runtime.spawn(self.clone().report_left_out(limit))).is_ok()
-        })
+        self.0
+            .budgets
+            .take(limit, &actor.identity, Instant::now(), || {
+                // Outside a runtime, the count is kept for a later report.
+                let runtime = tokio::runtime::Handle::try_current();
+                runtime
+                    .map(|runtime| runtime.spawn(self.clone().report_left_out(limit)))
+                    .is_ok()
+            })
     }
 
     async fn report_left_out(self, limit: AuditRateLimit) {
         tokio::time::sleep(REPORT_AFTER).await;
-        let reason = format!("{} further lines: {}", self.0.budgets.take_left_out(limit), limit.what());
-        self.record(&Event::new(&Actor::node(), Operation::LeftOut, Outcome::Done, &reason));
+        let reason = format!(
+            "{} further lines: {}",
+            self.0.budgets.take_left_out(limit),
+            limit.what()
+        );
+        self.record(&Event::new(
+            &Actor::node(),
+            Operation::LeftOut,
+            Outcome::Done,
+            &reason,
+        ));
     }
 
     async fn write_durably(self, lines: Vec<AuditEntry>) -> Result<(), String> {
         for together in lines.chunks(TOGETHER_MAX) {
             let writing = try_join_all(together.iter().map(|line| self.0.sink.keep(line.clone())));
             let late = |_| Err(format!("no disk within {} s", DURABLE_DEADLINE.as_secs()));
-            if let Err(why) = tokio::time::timeout(DURABLE_DEADLINE, writing).await.unwrap_or_else(late) {
+            if let Err(why) = tokio::time::timeout(DURABLE_DEADLINE, writing)
+                .await
+                .unwrap_or_else(late)
+            {
                 metrics::audit_not_kept();
                 tracing::error!(why, "lines of the audit are not known to be on disk");
                 return Err(why);

@@ -7,8 +7,9 @@ use std::net::SocketAddr;
 /// The originator of an event.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Actor {
-    /// Common name of the certificate (else its fingerprint), name of the client or token that the policy matched,
-    /// `token` for a caller with only the key manager API's token, `node` for the node itself.
+    /// Common name of the certificate (else its fingerprint), name of the client or token that the
+    /// policy matched, `token` for a caller with only the key manager API's token, `node` for the
+    /// node itself.
     pub identity: String,
     /// How the identity was proved: a certificate may be named `node` or `token`, too.
     pub proof: Proof,
@@ -37,23 +38,39 @@ impl Actor {
     /// The node itself: a watched key source, a reload.
     #[must_use]
     pub fn node() -> Self {
-        Self { identity: "node".to_owned(), proof: Proof::Node, address: None, door: None }
+        Self {
+            identity: "node".to_owned(),
+            proof: Proof::Node,
+            address: None,
+            door: None,
+        }
     }
 
-    /// The caller of a request: by its certificate, or by the token where no certificate is required.
+    /// The caller of a request: by its certificate, or by the token where no certificate is
+    /// required.
     #[must_use]
     pub fn peer(peer: &Peer) -> Self {
         let (identity, proof) = match peer.certificate {
             Some(_) => (peer.name(), Proof::Certificate),
             None => ("token".to_owned(), Proof::Token),
         };
-        Self { identity, proof, address: Some(peer.addr), door: None }
+        Self {
+            identity,
+            proof,
+            address: Some(peer.addr),
+            door: None,
+        }
     }
 
     /// A caller of which only the address is known.
     #[must_use]
     pub fn stranger(address: Option<SocketAddr>) -> Self {
-        Self { identity: "anonymous".to_owned(), proof: Proof::Nothing, address, door: None }
+        Self {
+            identity: "anonymous".to_owned(),
+            proof: Proof::Nothing,
+            address,
+            door: None,
+        }
     }
 
     /// The same, through this listener.
@@ -186,8 +203,21 @@ pub struct Event<'a> {
 impl<'a> Event<'a> {
     /// An event that is about no key.
     #[must_use]
-    pub const fn new(actor: &'a Actor, operation: Operation, outcome: Outcome, reason: &'a str) -> Self {
-        Self { actor, operation, key: None, moment: None, log_index: None, outcome, reason }
+    pub const fn new(
+        actor: &'a Actor,
+        operation: Operation,
+        outcome: Outcome,
+        reason: &'a str,
+    ) -> Self {
+        Self {
+            actor,
+            operation,
+            key: None,
+            moment: None,
+            log_index: None,
+            outcome,
+            reason,
+        }
     }
 
     /// The same, about this key.
@@ -222,7 +252,8 @@ impl Operation {
         }
     }
 
-    /// Its name in records and metrics: a signing type's own name (`ATTESTATION`), else lower-case words.
+    /// Its name in records and metrics: a signing type's own name (`ATTESTATION`), else lower-case
+    /// words.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -301,12 +332,25 @@ mod tests {
             from_admin_ca: false,
         };
         let addr = "127.0.0.1:5555".parse().unwrap();
-        let by = |name: &str| Actor::peer(&Peer { addr, certificate: Some(Arc::new(certificate(name))) });
+        let by = |name: &str| {
+            Actor::peer(&Peer {
+                addr,
+                certificate: Some(Arc::new(certificate(name))),
+            })
+        };
         let node = Actor::node();
-        let token = Actor::peer(&Peer { addr, certificate: None });
-        for (actor, namesake, proof) in [(&node, by("node"), "node"), (&token, by("token"), "token")] {
+        let token = Actor::peer(&Peer {
+            addr,
+            certificate: None,
+        });
+        for (actor, namesake, proof) in
+            [(&node, by("node"), "node"), (&token, by("token"), "token")]
+        {
             assert_eq!(actor.identity, namesake.identity);
-            assert_eq!((actor.proof.name(), namesake.proof.name()), (proof, "certificate"));
+            assert_eq!(
+                (actor.proof.name(), namesake.proof.name()),
+                (proof, "certificate")
+            );
         }
     }
 }

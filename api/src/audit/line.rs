@@ -25,15 +25,20 @@ pub enum AuditError {
 
 /// Stores records.
 pub trait AuditSink: Send + Sync {
-    /// Queues a record without blocking. A sink that is full drops it, and reports the count in its next record.
+    /// Queues a record without blocking. A sink that is full drops it, and reports the count in its
+    /// next record.
     fn note(&self, line: AuditEntry);
 
     /// Writes a record and resolves once it is on disk. After an error it may or may not be.
     fn keep(&self, line: AuditEntry) -> BoxFuture<'_, Result<(), String>>;
 
-    /// Passes the stored lines to `take` until it breaks, oldest first, starting at `since_ms` or earlier. Returns how
-    /// many were unreadable. Blocks on the disk.
-    fn read(&self, _since_ms: u64, _take: &mut dyn FnMut(StoredLine) -> ControlFlow<()>) -> Result<u64, String> {
+    /// Passes the stored lines to `take` until it breaks, oldest first, starting at `since_ms` or
+    /// earlier. Returns how many were unreadable. Blocks on the disk.
+    fn read(
+        &self,
+        _since_ms: u64,
+        _take: &mut dyn FnMut(StoredLine) -> ControlFlow<()>,
+    ) -> Result<u64, String> {
         Err("the node keeps no audit log (audit.enabled)".to_owned())
     }
 }
@@ -57,7 +62,8 @@ pub struct StoredLine {
     pub(crate) reason: String,
 }
 
-/// Bytes of a reason that are kept: a path that somebody asked for, or a refusal that quotes it, may have 64 KiB.
+/// Bytes of a reason that are kept: a path that somebody asked for, or a refusal that quotes it,
+/// may have 64 KiB.
 const REASON_BYTES_MAX: usize = 2048;
 
 /// Bytes of an identity that are kept: the subject of an access token may be as long as the token.
@@ -65,7 +71,15 @@ const IDENTITY_BYTES_MAX: usize = 256;
 
 /// The event as it is stored, at the current time.
 pub(super) fn entry(event: &Event<'_>) -> AuditEntry {
-    let Event { actor, operation, key, moment, log_index, outcome, reason } = *event;
+    let Event {
+        actor,
+        operation,
+        key,
+        moment,
+        log_index,
+        outcome,
+        reason,
+    } = *event;
     let (slot, epoch) = match moment {
         Some(Moment::Slot(slot)) => (Some(slot), None),
         Some(Moment::Epoch { epoch, .. }) => (None, Some(epoch)),
@@ -95,7 +109,16 @@ fn cut(text: &str, bytes_max: usize) -> &str {
 
 /// Writes the record to the log of the process.
 pub(super) fn log(line: &AuditEntry, outcome: Outcome) {
-    let AuditEntry { identity, proof, door, operation, log_index, outcome: word, reason, .. } = line;
+    let AuditEntry {
+        identity,
+        proof,
+        door,
+        operation,
+        log_index,
+        outcome: word,
+        reason,
+        ..
+    } = line;
     let address = line.address.map(tracing::field::display);
     let key = line.key.map(tracing::field::display);
     match outcome {
@@ -126,7 +149,11 @@ mod tests {
         let key = PublicKey([3; 48]);
         let signed = Operation::Sign(Some(SigningType::VoluntaryExit));
         let event = Event::new(&actor, signed, Outcome::Done, "why").about(Some(&key));
-        let event = Event { log_index: Some(9), moment: Some(Moment::Slot(5)), ..event };
+        let event = Event {
+            log_index: Some(9),
+            moment: Some(Moment::Slot(5)),
+            ..event
+        };
         let line = entry(&event);
         assert!(line.time_ms > 1_600_000_000_000);
         let expected = AuditEntry {
@@ -149,11 +176,27 @@ mod tests {
     #[test]
     fn what_callers_choose_is_cut() {
         let long = "é".repeat(100_000);
-        let actor = Actor { identity: "x".repeat(100_000), ..Actor::node() };
-        let line = entry(&Event::new(&actor, Operation::Access, Outcome::Refused, &long));
-        assert_eq!((line.reason.len(), line.identity.len()), (REASON_BYTES_MAX, IDENTITY_BYTES_MAX));
+        let actor = Actor {
+            identity: "x".repeat(100_000),
+            ..Actor::node()
+        };
+        let line = entry(&Event::new(
+            &actor,
+            Operation::Access,
+            Outcome::Refused,
+            &long,
+        ));
+        assert_eq!(
+            (line.reason.len(), line.identity.len()),
+            (REASON_BYTES_MAX, IDENTITY_BYTES_MAX)
+        );
         let odd = format!("x{long}");
-        let line = entry(&Event::new(&actor, Operation::Access, Outcome::Refused, &odd));
+        let line = entry(&Event::new(
+            &actor,
+            Operation::Access,
+            Outcome::Refused,
+            &odd,
+        ));
         assert_eq!(line.reason.len(), REASON_BYTES_MAX - 1, "no half character");
     }
 }

@@ -1,4 +1,5 @@
-//! The audit: changes, signatures that matter, and refused attempts. No field can hold a secret or a body.
+//! The audit: changes, signatures that matter, and refused attempts. No field can hold a secret or
+//! a body.
 //!
 //! | event | recorded by | waits for the disk |
 //! |---|---|---|
@@ -6,8 +7,10 @@
 //! | a decision or an observation | [`Auditor::record`] | no |
 //! | what a caller can cause at will (a foreign host, a wrong token) | [`Auditor::record_rate_limited`] | no |
 //!
-//! No change goes unrecorded: its record `begun` is on disk before anything is proposed, or the change is refused with
-//! 503. If the outcome cannot be written, or the process dies first, `begun` stands alone and the outcome must be looked
+//! No change goes unrecorded: its record `begun` is on disk before anything is proposed, or the
+//! change is refused with
+//! 503. If the outcome cannot be written, or the process dies first, `begun` stands alone and the
+//!      outcome must be looked
 //! up in the cluster. The answer is then 503 as well, and the call may be repeated.
 
 mod auditor;

@@ -1,8 +1,9 @@
 //! Rate limits for audit records that callers can cause at will.
 //!
-//! The audit often shares a disk with the Raft log, and unbounded writes would fill it and stop the node. That holds for
-//! strangers as for a client whose certificate was stolen. Each kind and caller has its own limit, so that a flood of one
-//! does not hide another; records beyond it are counted and reported in one.
+//! The audit often shares a disk with the Raft log, and unbounded writes would fill it and stop the
+//! node. That holds for strangers as for a client whose certificate was stolen. Each kind and
+//! caller has its own limit, so that a flood of one does not hide another; records beyond it are
+//! counted and reported in one.
 
 use crate::limits::bucket::{Bucket, Buckets, RateLimit};
 use std::collections::BTreeMap;
@@ -10,14 +11,24 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 /// Shows every caller of a misconfigured site; a lasting flood writes some 50 MB a day.
-const STRANGERS: RateLimit = RateLimit { burst: 100, per_second: 1 };
+const STRANGERS: RateLimit = RateLimit {
+    burst: 100,
+    per_second: 1,
+};
 
-/// Shows an epoch's registrations of ten thousand validators, and every conflict of a validator that runs twice. A
-/// lasting flood writes some 250 MB a day.
-const CLIENTS: RateLimit = RateLimit { burst: 10_000, per_second: 5 };
+/// Shows an epoch's registrations of ten thousand validators, and every conflict of a validator
+/// that runs twice. A lasting flood writes some 250 MB a day.
+const CLIENTS: RateLimit = RateLimit {
+    burst: 10_000,
+    per_second: 5,
+};
 
-/// Shows the first minutes of an outage for ten thousand validators. A lasting flood writes some 50 MB a day.
-const OUTAGES: RateLimit = RateLimit { burst: 10_000, per_second: 1 };
+/// Shows the first minutes of an outage for ten thousand validators. A lasting flood writes some 50
+/// MB a day.
+const OUTAGES: RateLimit = RateLimit {
+    burst: 10_000,
+    per_second: 1,
+};
 
 /// All callers together may write so many times what one may.
 const CALLERS_AT_FULL_RATE: u32 = 4;
@@ -35,8 +46,8 @@ pub enum AuditRateLimit {
     Denied,
     /// Calls beyond a rate, or during a back-off.
     TooMany,
-    /// Denied calls of administrators and key managers. Kept apart so that a flood of denied sign requests cannot hide
-    /// them.
+    /// Denied calls of administrators and key managers. Kept apart so that a flood of denied sign
+    /// requests cannot hide them.
     Administration,
     /// Blocks, exits, deposits and registrations that could not be signed.
     Failed,
@@ -101,8 +112,8 @@ struct Budget {
 }
 
 impl Budgets {
-    /// Returns whether a record may be written, and counts it if not. Unless a report is due already, it then calls
-    /// `schedule_report`, which returns whether it succeeded.
+    /// Returns whether a record may be written, and counts it if not. Unless a report is due
+    /// already, it then calls `schedule_report`, which returns whether it succeeded.
     pub(super) fn take(
         &self,
         kind: AuditRateLimit,
@@ -111,8 +122,10 @@ impl Budgets {
         schedule_report: impl FnOnce() -> bool,
     ) -> bool {
         let RateLimit { burst, per_second } = kind.rate();
-        let total_rate =
-            RateLimit { burst: burst * CALLERS_AT_FULL_RATE, per_second: per_second * CALLERS_AT_FULL_RATE };
+        let total_rate = RateLimit {
+            burst: burst * CALLERS_AT_FULL_RATE,
+            per_second: per_second * CALLERS_AT_FULL_RATE,
+        };
 
         let mut budgets = self.lock();
         let full = || Budget {
@@ -122,7 +135,8 @@ impl Budgets {
             is_report_due: false,
         };
         let budget = budgets.entry(kind).or_insert_with(full);
-        if budget.by_caller.take(caller, now).is_ok() && budget.total.take(total_rate, now).is_ok() {
+        if budget.by_caller.take(caller, now).is_ok() && budget.total.take(total_rate, now).is_ok()
+        {
             return true;
         }
         budget.left_out += 1;
@@ -152,8 +166,15 @@ mod tests {
     fn one_flood_hides_no_other_caller_and_many_are_bounded() {
         let now = Instant::now();
         let budgets = Budgets::default();
-        let written = |caller| (0..1000).filter(|_| budgets.take(AuditRateLimit::Denied, caller, now, || true)).count();
-        assert_eq!(["a", "a", "b", "c", "d", "e"].map(written), [100, 0, 100, 100, 100, 0]);
+        let written = |caller| {
+            (0..1000)
+                .filter(|_| budgets.take(AuditRateLimit::Denied, caller, now, || true))
+                .count()
+        };
+        assert_eq!(
+            ["a", "a", "b", "c", "d", "e"].map(written),
+            [100, 0, 100, 100, 100, 0]
+        );
     }
 
     #[test]
@@ -161,12 +182,19 @@ mod tests {
         let start = Instant::now();
         let budgets = Budgets::default();
         let every = Duration::from_secs(1);
-        let written =
-            |after| (0..1000).filter(|_| budgets.take(AuditRateLimit::Hosts, "one", start + after, || true)).count();
+        let written = |after| {
+            (0..1000)
+                .filter(|_| budgets.take(AuditRateLimit::Hosts, "one", start + after, || true))
+                .count()
+        };
         assert_eq!(written(Duration::ZERO), STRANGERS.burst as usize);
         assert_eq!(written(every / 2), 0);
         assert_eq!(written(every * 3 / 2), 1);
         assert_eq!(written(every * 2), 1, "half a period was not lost");
-        assert_eq!(written(every * 1_000_000), STRANGERS.burst as usize, "never more than a burst");
+        assert_eq!(
+            written(every * 1_000_000),
+            STRANGERS.burst as usize,
+            "never more than a burst"
+        );
     }
 }

@@ -2,7 +2,10 @@
 
 use super::{CallError, ClusterClient, LONG_TIMEOUT, QUICK_TIMEOUT};
 use crate::admission::instance::{CLUSTER_HEADER, INSTANCE_HEADER};
-use crate::wire::{ClusterInitialised, ClusterStatus, Data, ImportedHistory, InitCluster, InitMember, Overview, path};
+use crate::wire::{
+    ClusterInitialised, ClusterStatus, Data, ImportedHistory, InitCluster, InitMember, Overview,
+    path,
+};
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use serde::Serialize;
@@ -28,8 +31,10 @@ impl Endpoint {
     #[must_use]
     pub fn ids(&self) -> Option<String> {
         let cluster = self.cluster.as_ref()?;
-        let instance =
-            self.instance.as_ref().map_or_else(|| "no instance id yet".to_owned(), |id| format!("instance {id}"));
+        let instance = self.instance.as_ref().map_or_else(
+            || "no instance id yet".to_owned(),
+            |id| format!("instance {id}"),
+        );
         Some(format!("cluster {cluster}, {instance}"))
     }
 }
@@ -38,26 +43,40 @@ impl Endpoint {
 #[must_use]
 pub fn are_one_cluster(endpoints: &[Endpoint]) -> bool {
     let one = |ids: BTreeSet<&String>| ids.len() < 2;
-    one(endpoints.iter().filter_map(|endpoint| endpoint.cluster.as_ref()).collect())
-        && one(endpoints.iter().filter_map(|endpoint| endpoint.instance.as_ref()).collect())
+    one(endpoints
+        .iter()
+        .filter_map(|endpoint| endpoint.cluster.as_ref())
+        .collect())
+        && one(endpoints
+            .iter()
+            .filter_map(|endpoint| endpoint.instance.as_ref())
+            .collect())
 }
 
 /// Asks for the status of all members.
 pub async fn status(client: &ClusterClient) -> Result<ClusterStatus, CallError> {
-    client.get_json(path::CLUSTER_STATUS, QUICK_TIMEOUT).await?.json()
+    client
+        .get_json(path::CLUSTER_STATUS, QUICK_TIMEOUT)
+        .await?
+        .json()
 }
 
-/// Asks for the status and the overview; an older node has none. Only the endpoints in `alive` are asked, if there are
-/// any: a frozen one would hold up every call.
+/// Asks for the status and the overview; an older node has none. Only the endpoints in `alive` are
+/// asked, if there are any: a frozen one would hold up every call.
 pub async fn overview(
     client: &ClusterClient,
     alive: &[Endpoint],
 ) -> Result<(ClusterStatus, Option<Overview>), CallError> {
     let mut client = client.clone();
-    client.endpoints.retain(|url| alive.is_empty() || alive.iter().any(|endpoint| endpoint.url == *url));
+    client
+        .endpoints
+        .retain(|url| alive.is_empty() || alive.iter().any(|endpoint| endpoint.url == *url));
     match client.get_json(path::CLUSTER_OVERVIEW, QUICK_TIMEOUT).await {
         Ok(answer) => Ok((answer.json()?, Some(answer.json()?))),
-        Err(CallError::Status { status: StatusCode::NOT_FOUND, .. }) => Ok((status(&client).await?, None)),
+        Err(CallError::Status {
+            status: StatusCode::NOT_FOUND,
+            ..
+        }) => Ok((status(&client).await?, None)),
         Err(error) => Err(error),
     }
 }
@@ -65,21 +84,48 @@ pub async fn overview(
 /// Asks every endpoint for its cluster, all at once; those that do not answer are left out.
 pub async fn endpoints(client: &ClusterClient) -> Vec<Endpoint> {
     let asked = client.endpoints().iter().map(async |url| {
-        let answer = client.only(url).call(Method::GET, "/upcheck", &[], Bytes::new(), IDENTIFY).await.ok()?;
+        let answer = client
+            .only(url)
+            .call(Method::GET, "/upcheck", &[], Bytes::new(), IDENTIFY)
+            .await
+            .ok()?;
         let said = |name| Some(answer.response.headers.get(name)?.to_str().ok()?.to_owned());
-        Some(Endpoint { url: url.clone(), cluster: said(CLUSTER_HEADER), instance: said(INSTANCE_HEADER) })
+        Some(Endpoint {
+            url: url.clone(),
+            cluster: said(CLUSTER_HEADER),
+            instance: said(INSTANCE_HEADER),
+        })
     });
-    futures::future::join_all(asked).await.into_iter().flatten().collect()
+    futures::future::join_all(asked)
+        .await
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
-/// Forms a cluster of these members. The endpoint must be one of them. 409 if there is a cluster already.
-pub async fn initialise(client: &ClusterClient, members: &[InitMember]) -> Result<ClusterInitialised, CallError> {
-    client.post(path::CLUSTER_INIT, &InitCluster { members: members.to_vec() }).await
+/// Forms a cluster of these members. The endpoint must be one of them. 409 if there is a cluster
+/// already.
+pub async fn initialise(
+    client: &ClusterClient,
+    members: &[InitMember],
+) -> Result<ClusterInitialised, CallError> {
+    client
+        .post(
+            path::CLUSTER_INIT,
+            &InitCluster {
+                members: members.to_vec(),
+            },
+        )
+        .await
 }
 
 /// The history of all validators, EIP-3076, as text.
 pub async fn export(client: &ClusterClient) -> Result<Bytes, CallError> {
-    Ok(client.get_json(path::HISTORY_EXPORT, LONG_TIMEOUT).await?.response.body)
+    Ok(client
+        .get_json(path::HISTORY_EXPORT, LONG_TIMEOUT)
+        .await?
+        .response
+        .body)
 }
 
 /// Merges a history file. One that ends far ahead of the clock is refused without `allow_future`.
@@ -90,6 +136,18 @@ pub async fn import(
     file: Bytes,
     allow_future: bool,
 ) -> Result<Data<ImportedHistory>, CallError> {
-    let query = if allow_future { "?allow-future=true" } else { "" };
-    client.post_json(&format!("{}{query}", path::HISTORY_IMPORT), file, LONG_TIMEOUT).await?.ok()?.json()
+    let query = if allow_future {
+        "?allow-future=true"
+    } else {
+        ""
+    };
+    client
+        .post_json(
+            &format!("{}{query}", path::HISTORY_IMPORT),
+            file,
+            LONG_TIMEOUT,
+        )
+        .await?
+        .ok()?
+        .json()
 }

@@ -19,7 +19,13 @@ pub struct Look {
 /// Asks every endpoint; the answers are in the order of the endpoints.
 pub async fn looks(client: &ClusterClient) -> Vec<Look> {
     let views = client.ask_each(look).await;
-    views.into_iter().map(|(endpoint, view)| Look { endpoint: endpoint.clone(), view }).collect()
+    views
+        .into_iter()
+        .map(|(endpoint, view)| Look {
+            endpoint: endpoint.clone(),
+            view,
+        })
+        .collect()
 }
 
 /// The archive as one node sees it.
@@ -37,12 +43,21 @@ pub async fn mark(client: &ClusterClient) -> Result<Option<CursorView>, CallErro
             Err(error) => failure = failure.or(error),
         }
     }
-    cursors.into_iter().max_by_key(|cursor| cursor.as_ref().map(|cursor| cursor.index)).ok_or(failure)
+    cursors
+        .into_iter()
+        .max_by_key(|cursor| cursor.as_ref().map(|cursor| cursor.index))
+        .ok_or(failure)
 }
 
-/// Has the leader refill the database; other nodes are skipped. 409 if a gap would have to be accepted, or if there is
-/// no database.
-pub async fn backfill(client: &ClusterClient, accept_gap: bool) -> Result<BackfillReport, CallError> {
+/// Has the leader refill the database; other nodes are skipped. 409 if a gap would have to be
+/// accepted, or if there is no database.
+pub async fn backfill(
+    client: &ClusterClient,
+    accept_gap: bool,
+) -> Result<BackfillReport, CallError> {
     let request = BackfillRequest { accept_gap };
-    retry(ELECTION, CallError::may_pass, || client.post(path::ARCHIVE_BACKFILL, &request)).await
+    retry(ELECTION, CallError::may_pass, || {
+        client.post(path::ARCHIVE_BACKFILL, &request)
+    })
+    .await
 }

@@ -5,8 +5,10 @@ use crate::admission::instance::STALE_HEADER;
 use http::{HeaderMap, StatusCode};
 use std::sync::PoisonError;
 
-/// Appended to the refusal of a node that holds no cluster; its own reason ("no leader is known") would mislead.
-pub(super) const NO_CLUSTER: &str = " (this node is not in a cluster: it is new, wiped or not initialised)";
+/// Appended to the refusal of a node that holds no cluster; its own reason ("no leader is known")
+/// would mislead.
+pub(super) const NO_CLUSTER: &str =
+    " (this node is not in a cluster: it is new, wiped or not initialised)";
 
 /// How current a node is, by its last answer. Greater is better.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -22,15 +24,18 @@ pub(super) enum Contact {
 
 impl Contact {
     pub(super) fn of(headers: &HeaderMap) -> Self {
-        match headers.get(STALE_HEADER).and_then(|index| index.to_str().ok()?.parse().ok()) {
+        match headers
+            .get(STALE_HEADER)
+            .and_then(|index| index.to_str().ok()?.parse().ok())
+        {
             None => Self::Current,
             Some(0) => Self::Empty,
             Some(index) => Self::Stale(index),
         }
     }
 
-    /// Whether this answer ends the search. A stale node's answer is final for a write, which may have changed
-    /// something.
+    /// Whether this answer ends the search. A stale node's answer is final for a write, which may
+    /// have changed something.
     pub(super) fn is_final(self, status: StatusCode, is_read: bool) -> bool {
         match status {
             StatusCode::SERVICE_UNAVAILABLE | StatusCode::MISDIRECTED_REQUEST => false,
@@ -43,7 +48,13 @@ impl Contact {
     /// Orders answers that are not final: the greatest is shown.
     pub(super) fn rank(self, status: StatusCode) -> impl Ord + Copy {
         let is_this_cluster = status != StatusCode::MISDIRECTED_REQUEST;
-        (is_this_cluster, self != Self::Empty, self == Self::Current, status.is_success(), self)
+        (
+            is_this_cluster,
+            self != Self::Empty,
+            self == Self::Current,
+            status.is_success(),
+            self,
+        )
     }
 }
 
@@ -52,7 +63,9 @@ impl CallError {
     #[must_use]
     pub fn or(self, later: Self) -> Self {
         match (self, later) {
-            (Self::Unreachable(earlier), Self::Unreachable(later)) => Self::Unreachable([earlier, later].concat()),
+            (Self::Unreachable(earlier), Self::Unreachable(later)) => {
+                Self::Unreachable([earlier, later].concat())
+            }
             (earlier, later) if later.rank() > earlier.rank() => later,
             (earlier, _) => earlier,
         }
@@ -62,7 +75,10 @@ impl CallError {
         match self {
             Self::NoEndpoint => 0,
             Self::Unreachable(_) => 1,
-            Self::Status { status: StatusCode::MISDIRECTED_REQUEST, .. } => 2,
+            Self::Status {
+                status: StatusCode::MISDIRECTED_REQUEST,
+                ..
+            } => 2,
             Self::Status { message, .. } if message.ends_with(NO_CLUSTER) => 3,
             Self::Status { .. } | Self::Answer { .. } | Self::Tls(_) | Self::Crypto(_) => 4,
         }
@@ -73,11 +89,12 @@ impl ClusterClient {
     /// Whether another endpoint is worth a try after this error of the last call.
     pub fn gives_way(&self, error: &CallError) -> bool {
         let contact = *self.contact.lock().unwrap_or_else(PoisonError::into_inner);
-        error.may_pass() || matches!(error, CallError::Status { status, .. } if !contact.is_final(*status, false))
+        error.may_pass()
+            || matches!(error, CallError::Status { status, .. } if !contact.is_final(*status, false))
     }
 
-    /// A client for the first current endpoint that answers (or else the least stale one), with its answer. For calls
-    /// that must all go to one node.
+    /// A client for the first current endpoint that answers (or else the least stale one), with its
+    /// answer. For calls that must all go to one node.
     pub async fn first_to_answer<T>(
         &self,
         look: impl AsyncFn(&Self) -> Result<T, CallError>,
@@ -94,7 +111,9 @@ impl ClusterClient {
                     best = Some((contact, only, seen))
                 }
                 Ok(_) => {}
-                Err(error) if error.may_pass() || contact != Contact::Current => failure = failure.or(error),
+                Err(error) if error.may_pass() || contact != Contact::Current => {
+                    failure = failure.or(error)
+                }
                 Err(error) => return Err(error),
             }
         }
@@ -111,10 +130,15 @@ mod tests {
     fn only_reads_and_refusals_that_changed_nothing_go_to_the_next_endpoint() {
         for contact in [Empty, Stale(7)] {
             assert!(!contact.is_final(StatusCode::OK, true));
-            assert!(contact.is_final(StatusCode::OK, false) && contact.is_final(StatusCode::CONFLICT, false));
+            assert!(
+                contact.is_final(StatusCode::OK, false)
+                    && contact.is_final(StatusCode::CONFLICT, false)
+            );
         }
         assert!(!Empty.is_final(StatusCode::FORBIDDEN, false));
-        assert!(Current.is_final(StatusCode::FORBIDDEN, true) && Current.is_final(StatusCode::OK, true));
+        assert!(
+            Current.is_final(StatusCode::FORBIDDEN, true) && Current.is_final(StatusCode::OK, true)
+        );
     }
 
     #[test]
@@ -127,17 +151,33 @@ mod tests {
             (Stale(9), StatusCode::OK),
             (Current, StatusCode::SERVICE_UNAVAILABLE),
         ];
-        assert!(worst_first.map(|(contact, status)| contact.rank(status)).is_sorted_by(|one, next| one < next));
+        assert!(
+            worst_first
+                .map(|(contact, status)| contact.rank(status))
+                .is_sorted_by(|one, next| one < next)
+        );
     }
 
     #[test]
     fn the_most_telling_error_is_kept_in_any_order() {
         let status = StatusCode::SERVICE_UNAVAILABLE;
-        let said = |message: &str| CallError::Status { url: "u".to_owned(), status, message: message.to_owned() };
+        let said = |message: &str| CallError::Status {
+            url: "u".to_owned(),
+            status,
+            message: message.to_owned(),
+        };
         let down = |why: &str| CallError::Unreachable(vec![why.to_owned()]);
-        let kept = |errors: [CallError; 3]| errors.into_iter().fold(CallError::NoEndpoint, CallError::or).to_string();
+        let kept = |errors: [CallError; 3]| {
+            errors
+                .into_iter()
+                .fold(CallError::NoEndpoint, CallError::or)
+                .to_string()
+        };
         assert!(kept([said("no quorum"), said(NO_CLUSTER), down("a")]).ends_with("no quorum"));
         assert!(kept([down("a"), said(NO_CLUSTER), said("no quorum")]).ends_with("no quorum"));
-        assert_eq!(kept([down("a"), down("b"), down("c")]), "no endpoint answered: a; b; c");
+        assert_eq!(
+            kept([down("a"), down("b"), down("c")]),
+            "no endpoint answered: a; b; c"
+        );
     }
 }

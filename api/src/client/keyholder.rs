@@ -26,28 +26,49 @@ pub struct Shown {
 /// Asks a node for its keyholder, with a new nonce.
 pub async fn show(node: &ClusterClient) -> Result<Shown, CallError> {
     let mut nonce = Root([0; Root::LENGTH]);
-    getrandom::fill(&mut nonce.0).map_err(|error| CallError::Crypto(format!("no random bytes: {error}")))?;
-    match node.get(&format!("{}?nonce={nonce}", path::KEYHOLDER)).await {
-        Ok(report) => Ok(Shown { nonce, report: Some(report) }),
-        Err(error) if error.is_unknown_path() => Ok(Shown { nonce, report: None }),
+    getrandom::fill(&mut nonce.0)
+        .map_err(|error| CallError::Crypto(format!("no random bytes: {error}")))?;
+    match node
+        .get(&format!("{}?nonce={nonce}", path::KEYHOLDER))
+        .await
+    {
+        Ok(report) => Ok(Shown {
+            nonce,
+            report: Some(report),
+        }),
+        Err(error) if error.is_unknown_path() => Ok(Shown {
+            nonce,
+            report: None,
+        }),
         Err(error) => Err(error),
     }
 }
 
 /// Gives a keyholder a master key, and returns its status once the keys have opened.
 pub async fn unlock(node: &ClusterClient, request: &Unlock) -> Result<KeyholderStatus, CallError> {
-    post_parcels(node, path::KEYHOLDER_UNLOCK, json!(request).to_string().into()).await?.json()
+    post_parcels(
+        node,
+        path::KEYHOLDER_UNLOCK,
+        json!(request).to_string().into(),
+    )
+    .await?
+    .json()
 }
 
-/// Posts a request that only one keyholder can open. If a load balancer leads it to another node, it is sent again on a
-/// new connection. The last such refusal is a 421.
-pub(super) async fn post_parcels(node: &ClusterClient, path: &str, body: Bytes) -> Result<Answer, CallError> {
+/// Posts a request that only one keyholder can open. If a load balancer leads it to another node,
+/// it is sent again on a new connection. The last such refusal is a 421.
+pub(super) async fn post_parcels(
+    node: &ClusterClient,
+    path: &str,
+    body: Bytes,
+) -> Result<Answer, CallError> {
     let mut tries = 1;
     loop {
         let mut answer = node.post_json(path, body.clone(), LONG_TIMEOUT).await?;
         let status = answer.response.status;
         let is_earlier_release = status == StatusCode::NOT_FOUND
-            || (status == StatusCode::BAD_REQUEST && answer.message().starts_with("the body is not"));
+            || (status == StatusCode::BAD_REQUEST
+                && answer.message().starts_with("the body is not"));
         if is_earlier_release {
             answer.response.status = StatusCode::MISDIRECTED_REQUEST;
         }
@@ -70,56 +91,106 @@ pub struct Visit<T> {
     pub outcome: Result<T, String>,
 }
 
-/// Calls `visit` once for each node: those at the endpoints, and the other members at the URLs that they advertise or
-/// behind the same load balancer. Sorted by node.
-pub async fn visit_all<T>(client: &ClusterClient, visit: impl AsyncFn(&ClusterClient, Shown) -> T) -> Vec<Visit<T>> {
+/// Calls `visit` once for each node: those at the endpoints, and the other members at the URLs that
+/// they advertise or behind the same load balancer. Sorted by node.
+pub async fn visit_all<T>(
+    client: &ClusterClient,
+    visit: impl AsyncFn(&ClusterClient, Shown) -> T,
+) -> Vec<Visit<T>> {
     // Without the right to see the members, the endpoints must do.
-    let members = admin::status(client).await.map(|status| status.nodes).unwrap_or_default();
+    let members = admin::status(client)
+        .await
+        .map(|status| status.nodes)
+        .unwrap_or_default();
     let seen = RefCell::new(BTreeSet::new());
     let ask = async |url: String, member: Option<u64>| {
         let at = client.at(&url);
         let shown = match show(&at).await {
             Ok(shown) => shown,
-            Err(error) => return Some(Visit { node: member, url: Some(url), outcome: Err(one_line(&error)) }),
+            Err(error) => {
+                return Some(Visit {
+                    node: member,
+                    url: Some(url),
+                    outcome: Err(one_line(&error)),
+                });
+            }
         };
         let node = shown.report.as_ref().map(|report| report.node).or(member);
         if node.is_some_and(|node| !seen.borrow_mut().insert(node)) {
             return None;
         }
-        Some(Visit { node, url: Some(url), outcome: Ok(visit(&at, shown).await) })
+        Some(Visit {
+            node,
+            url: Some(url),
+            outcome: Ok(visit(&at, shown).await),
+        })
     };
-    let unseen = || -> Vec<&MemberStatus> { members.iter().filter(|one| !seen.borrow().contains(&one.id)).collect() };
+    let unseen = || -> Vec<&MemberStatus> {
+        members
+            .iter()
+            .filter(|one| !seen.borrow().contains(&one.id))
+            .collect()
+    };
     let named = client.endpoints();
     let mut visits: Vec<_> = join_all(named.iter().map(|url| ask(url.clone(), None))).await;
     let answering: Vec<&String> = named
         .iter()
         .zip(&visits)
-        .filter_map(|(url, visit)| visit.as_ref().is_none_or(|visit| visit.node.is_some()).then_some(url))
+        .filter_map(|(url, visit)| {
+            visit
+                .as_ref()
+                .is_none_or(|visit| visit.node.is_some())
+                .then_some(url)
+        })
         .collect();
-    let advertised = unseen().into_iter().filter_map(|member| Some((url_of(member)?, member.id)));
+    let advertised = unseen()
+        .into_iter()
+        .filter_map(|member| Some((url_of(member)?, member.id)));
     let (known, others): (Vec<_>, Vec<_>) = advertised.partition(|(url, _)| named.contains(url));
     visits.extend(join_all(others.into_iter().map(|(url, id)| ask(url, Some(id)))).await);
     for url in answering.into_iter().flat_map(|url| [url; BALANCER_TRIES]) {
         if unseen().iter().any(|member| member.status.is_some()) {
             client.at(url).reconnect();
-            visits.push(ask(url.clone(), None).await.filter(|visit| visit.node.is_some()));
+            visits.push(
+                ask(url.clone(), None)
+                    .await
+                    .filter(|visit| visit.node.is_some()),
+            );
         }
     }
-    summarise(visits.into_iter().flatten().collect(), &unseen(), known.into_iter().collect())
+    summarise(
+        visits.into_iter().flatten().collect(),
+        &unseen(),
+        known.into_iter().collect(),
+    )
 }
 
-/// One line for each node: failed tries of a node that was reached in the end are dropped, and `unseen` members that
-/// nobody tried are added. `named` has the members whose advertised URL is an endpoint.
-fn summarise<T>(mut visits: Vec<Visit<T>>, unseen: &[&MemberStatus], named: BTreeMap<String, u64>) -> Vec<Visit<T>> {
+/// One line for each node: failed tries of a node that was reached in the end are dropped, and
+/// `unseen` members that nobody tried are added. `named` has the members whose advertised URL is an
+/// endpoint.
+fn summarise<T>(
+    mut visits: Vec<Visit<T>>,
+    unseen: &[&MemberStatus],
+    named: BTreeMap<String, u64>,
+) -> Vec<Visit<T>> {
     for visit in &mut visits {
-        visit.node = visit.node.or_else(|| named.get(visit.url.as_ref()?).copied());
+        visit.node = visit
+            .node
+            .or_else(|| named.get(visit.url.as_ref()?).copied());
     }
     let is_unseen = |node| unseen.iter().any(|member| member.id == node);
     visits.retain(|visit| visit.outcome.is_ok() || visit.node.is_none_or(is_unseen));
     for member in unseen {
         if visits.iter().all(|visit| visit.node != Some(member.id)) {
-            let why = member.error.as_deref().unwrap_or("no endpoint leads to it; name it with --endpoint");
-            visits.push(Visit { node: Some(member.id), url: None, outcome: Err(why.to_owned()) });
+            let why = member
+                .error
+                .as_deref()
+                .unwrap_or("no endpoint leads to it; name it with --endpoint");
+            visits.push(Visit {
+                node: Some(member.id),
+                url: None,
+                outcome: Err(why.to_owned()),
+            });
         }
     }
     visits.sort_by_key(|visit| (visit.node.is_none(), visit.node));

@@ -3,8 +3,9 @@
 use super::keyholder::post_parcels;
 use super::{Answer, CallError, ClusterClient, LONG_TIMEOUT, QUICK_TIMEOUT};
 use crate::wire::{
-    CreateDataKey, Data, DataKeys, DeleteKeys, Deletion, EncryptedKey, EncryptedKeys, IdleReport, ImportKeys, KeyEntry,
-    KeyStatus, NewDataKey, PlainKey, RemoveDataKeys, RemovedDataKey, Rewrap, Rewrapped, path,
+    CreateDataKey, Data, DataKeys, DeleteKeys, Deletion, EncryptedKey, EncryptedKeys, IdleReport,
+    ImportKeys, KeyEntry, KeyStatus, NewDataKey, PlainKey, RemoveDataKeys, RemovedDataKey, Rewrap,
+    Rewrapped, path,
 };
 use bytes::Bytes;
 use consigner_keys::SecretKey;
@@ -15,7 +16,11 @@ use zeroize::Zeroizing;
 
 /// All keys, and whether the node that answers has unsealed each.
 pub async fn list(client: &ClusterClient) -> Result<Vec<KeyEntry>, CallError> {
-    Ok(client.get_json(path::KEYS, LONG_TIMEOUT).await?.json::<Data<KeyEntry>>()?.data)
+    Ok(client
+        .get_json(path::KEYS, LONG_TIMEOUT)
+        .await?
+        .json::<Data<KeyEntry>>()?
+        .data)
 }
 
 /// How long a validator must have been without an attestation to count as idle.
@@ -36,11 +41,13 @@ pub async fn idle(client: &ClusterClient, idle_for: IdleFor) -> Result<IdleRepor
     client.get_json(&path, QUICK_TIMEOUT).await?.json()
 }
 
-/// Imports secrets with their `history` (EIP-3076, as text); one answer per secret, in order. A key that was deleted in
-/// the cluster needs its history since then, and one that ran on two signers is refused, unless `accept` names it.
+/// Imports secrets with their `history` (EIP-3076, as text); one answer per secret, in order. A key
+/// that was deleted in the cluster needs its history since then, and one that ran on two signers is
+/// refused, unless `accept` names it.
 ///
-/// With a `recipient`, only that keyholder can read the secrets. Without, they travel unencrypted inside mutual TLS: a
-/// password sent along with them would hide nothing. This works whether or not the key manager API is served.
+/// With a `recipient`, only that keyholder can read the secrets. Without, they travel unencrypted
+/// inside mutual TLS: a password sent along with them would hide nothing. This works whether or not
+/// the key manager API is served.
 ///
 /// After an error it is unknown which keys were imported; the call may be repeated.
 pub async fn import(
@@ -60,7 +67,11 @@ pub async fn import(
             post_parcels(client, path::KEYS_IMPORT, json!(request).to_string().into()).await?
         }
         None => client
-            .post_json(path::KEYS_IMPORT, import_body(secrets, history, accept, justified_epoch), LONG_TIMEOUT)
+            .post_json(
+                path::KEYS_IMPORT,
+                import_body(secrets, history, accept, justified_epoch),
+                LONG_TIMEOUT,
+            )
             .await?
             .ok()?,
     };
@@ -72,10 +83,20 @@ pub async fn import(
 fn encrypt(secrets: &[&SecretKey], recipient: &Recipient) -> Result<EncryptedKeys, CallError> {
     let encrypt = |secret: &&SecretKey| {
         let pubkey = secret.public_key();
-        let parcel = Parcel::of_secret(&pubkey, secret, recipient).map_err(|why| CallError::Crypto(why.to_string()))?;
-        Ok(EncryptedKey { pubkey, parcel: parcel.into() })
+        let parcel = Parcel::of_secret(&pubkey, secret, recipient)
+            .map_err(|why| CallError::Crypto(why.to_string()))?;
+        Ok(EncryptedKey {
+            pubkey,
+            parcel: parcel.into(),
+        })
     };
-    Ok(EncryptedKeys { recipient: *recipient, keys: secrets.iter().map(encrypt).collect::<Result<_, CallError>>()? })
+    Ok(EncryptedKeys {
+        recipient: *recipient,
+        keys: secrets
+            .iter()
+            .map(encrypt)
+            .collect::<Result<_, CallError>>()?,
+    })
 }
 
 /// The keys that an import with this history would refuse, with the reasons. Changes nothing.
@@ -86,8 +107,14 @@ pub async fn objections(
     accept: &[PublicKey],
     justified_epoch: Option<u64>,
 ) -> Result<Vec<KeyStatus>, CallError> {
-    let request = ImportKeys { check: keys.to_vec(), ..import_request(history, accept, justified_epoch) };
-    Ok(client.post::<Data<KeyStatus>>(path::KEYS_IMPORT, &request).await?.data)
+    let request = ImportKeys {
+        check: keys.to_vec(),
+        ..import_request(history, accept, justified_epoch)
+    };
+    Ok(client
+        .post::<Data<KeyStatus>>(path::KEYS_IMPORT, &request)
+        .await?
+        .data)
 }
 
 /// Checks that each key has an answer: a missing one would shift the answers of the others.
@@ -96,7 +123,10 @@ fn complete(answer: &Answer, lines: &[KeyStatus], keys: usize) -> Result<(), Cal
         return Ok(());
     }
     let reason = format!("{} answers to {keys} keys", lines.len());
-    Err(CallError::Answer { url: answer.url.clone(), reason })
+    Err(CallError::Answer {
+        url: answer.url.clone(),
+        reason,
+    })
 }
 
 /// Room for one secret in JSON, with its field name and punctuation.
@@ -117,7 +147,8 @@ fn import_request<'a>(
     }
 }
 
-/// Erased when the last reference is dropped. The buffer never grows, so no copy of a secret is left behind.
+/// Erased when the last reference is dropped. The buffer never grows, so no copy of a secret is
+/// left behind.
 fn import_body(
     secrets: &[&SecretKey],
     history: Option<&str>,
@@ -127,16 +158,30 @@ fn import_body(
     let texts: Vec<_> = secrets.iter().map(|secret| secret.expose_hex()).collect();
     let mut request = import_request(history, accept, justified_epoch);
     let length = json!(request).to_string().len() + secrets.len() * SECRET_BYTES;
-    request.keys = texts.iter().map(|text| PlainKey { secret: text.as_str() }).collect();
+    request.keys = texts
+        .iter()
+        .map(|text| PlainKey {
+            secret: text.as_str(),
+        })
+        .collect();
     let mut body = Zeroizing::new(Vec::with_capacity(length));
     let _infallible = serde_json::to_writer(&mut *body, &request);
     Bytes::from_owner(body)
 }
 
-/// Deletes keys on all nodes; one answer per key, in order. A repeated call returns the history again.
-pub async fn delete(client: &ClusterClient, public_keys: &[PublicKey]) -> Result<Deletion, CallError> {
-    let request = DeleteKeys { pubkeys: public_keys.iter().map(ToString::to_string).collect() };
-    let answer = client.post_json(path::KEYS_DELETE, json!(request).to_string(), LONG_TIMEOUT).await?.ok()?;
+/// Deletes keys on all nodes; one answer per key, in order. A repeated call returns the history
+/// again.
+pub async fn delete(
+    client: &ClusterClient,
+    public_keys: &[PublicKey],
+) -> Result<Deletion, CallError> {
+    let request = DeleteKeys {
+        pubkeys: public_keys.iter().map(ToString::to_string).collect(),
+    };
+    let answer = client
+        .post_json(path::KEYS_DELETE, json!(request).to_string(), LONG_TIMEOUT)
+        .await?
+        .ok()?;
     let deletion: Deletion = answer.json()?;
     complete(&answer, &deletion.data, public_keys.len())?;
     Ok(deletion)
@@ -144,27 +189,62 @@ pub async fn delete(client: &ClusterClient, public_keys: &[PublicKey]) -> Result
 
 /// Sealers and data keys as the first node that answers sees them.
 pub async fn data_keys(client: &ClusterClient) -> Result<DataKeys, CallError> {
-    client.get_json(path::DATA_KEYS, QUICK_TIMEOUT).await?.json()
+    client
+        .get_json(path::DATA_KEYS, QUICK_TIMEOUT)
+        .await?
+        .json()
 }
 
 /// Creates a data key with the sealer of this kind, and returns its id.
 pub async fn new_data_key(client: &ClusterClient, kind: &str) -> Result<String, CallError> {
-    Ok(client.post::<NewDataKey>(path::DATA_KEYS, &CreateDataKey { sealer: Some(kind.to_owned()) }).await?.id)
+    Ok(client
+        .post::<NewDataKey>(
+            path::DATA_KEYS,
+            &CreateDataKey {
+                sealer: Some(kind.to_owned()),
+            },
+        )
+        .await?
+        .id)
 }
 
 /// Moves at most `max` keys under a data key.
-pub async fn rewrap(client: &ClusterClient, data_key: &str, max: usize) -> Result<Rewrapped, CallError> {
-    client.post(path::KEYS_REWRAP, &Rewrap { data_key: data_key.to_owned(), max: Some(max) }).await
+pub async fn rewrap(
+    client: &ClusterClient,
+    data_key: &str,
+    max: usize,
+) -> Result<Rewrapped, CallError> {
+    client
+        .post(
+            path::KEYS_REWRAP,
+            &Rewrap {
+                data_key: data_key.to_owned(),
+                max: Some(max),
+            },
+        )
+        .await
 }
 
 /// Removes data keys that no key is sealed under.
-pub async fn remove_data_keys(client: &ClusterClient, ids: &[String]) -> Result<Vec<RemovedDataKey>, CallError> {
-    Ok(client.post::<Data<RemovedDataKey>>(path::DATA_KEYS_REMOVE, &RemoveDataKeys { ids: ids.to_vec() }).await?.data)
+pub async fn remove_data_keys(
+    client: &ClusterClient,
+    ids: &[String],
+) -> Result<Vec<RemovedDataKey>, CallError> {
+    Ok(client
+        .post::<Data<RemovedDataKey>>(
+            path::DATA_KEYS_REMOVE,
+            &RemoveDataKeys { ids: ids.to_vec() },
+        )
+        .await?
+        .data)
 }
 
 /// Erases the removed data keys from the disk of the node that answers.
 pub async fn erase_data_keys(client: &ClusterClient) -> Result<(), CallError> {
-    client.post::<serde::de::IgnoredAny>(path::DATA_KEYS_ERASE, &json!({})).await.map(drop)
+    client
+        .post::<serde::de::IgnoredAny>(path::DATA_KEYS_ERASE, &json!({}))
+        .await
+        .map(drop)
 }
 
 #[cfg(test)]
@@ -179,7 +259,11 @@ mod tests {
         let secrets = [interop_secret(0), interop_secret(1)];
         let secrets: Vec<&SecretKey> = secrets.iter().collect();
         let body = import_body(&secrets, Some("{\"a\":\"b\"}"), &[], None);
-        assert!(body.len() <= 64 + 2 * SECRET_BYTES, "the body grew and left copies behind: {}", body.len());
+        assert!(
+            body.len() <= 64 + 2 * SECRET_BYTES,
+            "the body grew and left copies behind: {}",
+            body.len()
+        );
         let value: serde_json::Value = serde_json::from_slice(&body).unwrap();
         assert_eq!(value["slashing_protection"], "{\"a\":\"b\"}");
         let keys = value["keys"].as_array().unwrap();
@@ -188,18 +272,37 @@ mod tests {
             let sent: SecretKey = key["secret"].as_str().unwrap().parse().unwrap();
             assert_eq!(sent.public_key(), secret.public_key());
         }
-        let bare: serde_json::Value = serde_json::from_slice(&import_body(&secrets, None, &[], None)).unwrap();
-        assert_eq!(bare.as_object().unwrap().len(), 1, "older nodes know no other field");
+        let bare: serde_json::Value =
+            serde_json::from_slice(&import_body(&secrets, None, &[], None)).unwrap();
+        assert_eq!(
+            bare.as_object().unwrap().len(),
+            1,
+            "older nodes know no other field"
+        );
         let named = import_body(&secrets, None, &[secrets[1].public_key()], None);
         let named: serde_json::Value = serde_json::from_slice(&named).unwrap();
-        assert_eq!(named["accept"], serde_json::json!([secrets[1].public_key()]));
+        assert_eq!(
+            named["accept"],
+            serde_json::json!([secrets[1].public_key()])
+        );
     }
 
     #[test]
     fn an_answer_without_a_line_for_each_key_is_none() {
-        let response = Response { status: StatusCode::OK, headers: HeaderMap::new(), body: Bytes::new() };
-        let answer = Answer { url: "https://node".to_owned(), response };
-        let line = KeyStatus { pubkey: None, status: "deleted".to_owned(), message: None };
+        let response = Response {
+            status: StatusCode::OK,
+            headers: HeaderMap::new(),
+            body: Bytes::new(),
+        };
+        let answer = Answer {
+            url: "https://node".to_owned(),
+            response,
+        };
+        let line = KeyStatus {
+            pubkey: None,
+            status: "deleted".to_owned(),
+            message: None,
+        };
         assert!(complete(&answer, std::slice::from_ref(&line), 1).is_ok());
         let error = complete(&answer, &[line], 2).unwrap_err();
         assert!(error.to_string().contains("1 answers to 2 keys"), "{error}");

@@ -1,4 +1,5 @@
-//! Finds the API URL of each member: the endpoint that answers with its id, or the URL that it advertises.
+//! Finds the API URL of each member: the endpoint that answers with its id, or the URL that it
+//! advertises.
 
 use super::{CallError, ClusterClient, admin};
 use crate::wire::{ClusterStatus, MemberStatus};
@@ -21,22 +22,37 @@ pub async fn find(client: &ClusterClient) -> Result<Members, CallError> {
             Err(error) => failure = failure.or(error),
         }
     }
-    // A node that was wiped or removed has an outdated member list, so the most advanced one counts.
+    // A node that was wiped or removed has an outdated member list, so the most advanced one
+    // counts.
     let applied = |status: &ClusterStatus| {
-        status.nodes.iter().find(|node| node.id == status.node)?.status.as_ref()?.applied_index
+        status
+            .nodes
+            .iter()
+            .find(|node| node.id == status.node)?
+            .status
+            .as_ref()?
+            .applied_index
     };
     let status = answered.into_iter().max_by_key(applied).ok_or(failure)?;
     let url_of = |node: &MemberStatus| {
         if let Some(url) = endpoints.get(&node.id) {
             return Ok(url.clone());
         }
-        let Some(status) = &node.status else { return Err(node.error.clone().unwrap_or_else(|| "no answer".into())) };
+        let Some(status) = &node.status else {
+            return Err(node.error.clone().unwrap_or_else(|| "no answer".into()));
+        };
         match status.member.api_url.as_str() {
-            "" => Err("it advertises no API; name it with --endpoint or set api.advertise-url".to_owned()),
+            "" => Err(
+                "it advertises no API; name it with --endpoint or set api.advertise-url".to_owned(),
+            ),
             url => Ok(url.to_owned()),
         }
     };
-    Ok(status.nodes.iter().map(|node| (node.id, url_of(node))).collect())
+    Ok(status
+        .nodes
+        .iter()
+        .map(|node| (node.id, url_of(node)))
+        .collect())
 }
 
 /// Of several endpoints, the one that answers as this node.
@@ -46,9 +62,17 @@ pub async fn endpoint_of(client: &ClusterClient, node: u64) -> Option<ClusterCli
     }
     let asked = client.endpoints().iter().map(|url| {
         let only = client.only(url);
-        Box::pin(
-            async move { admin::status(&only).await.ok().filter(|status| status.node == node).map(|_| only).ok_or(()) },
-        )
+        Box::pin(async move {
+            admin::status(&only)
+                .await
+                .ok()
+                .filter(|status| status.node == node)
+                .map(|_| only)
+                .ok_or(())
+        })
     });
-    futures::future::select_ok(asked).await.ok().map(|(only, _)| only)
+    futures::future::select_ok(asked)
+        .await
+        .ok()
+        .map(|(only, _)| only)
 }

@@ -35,7 +35,8 @@ pub const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The pause between two tries.
 pub const RETRY_PAUSE: Duration = Duration::from_millis(300);
 
-/// Deadline for the remaining endpoints once a stale node has answered: during an outage they may never answer.
+/// Deadline for the remaining endpoints once a stale node has answered: during an outage they may
+/// never answer.
 const FALLBACK_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// How much of an unexpected answer an error quotes.
@@ -46,7 +47,8 @@ const SHOWN_BYTES_MAX: usize = 400;
 pub struct ClusterClient {
     http: HttpsClient,
     endpoints: Vec<String>,
-    /// The instance id in the first answer: by mistake, the endpoints may belong to several clusters.
+    /// The instance id in the first answer: by mistake, the endpoints may belong to several
+    /// clusters.
     instance: Arc<OnceLock<HeaderValue>>,
     /// How current the node was that answered last.
     contact: Arc<Mutex<Contact>>,
@@ -88,8 +90,8 @@ pub enum CallError {
 }
 
 impl CallError {
-    /// Whether the node does not know the path, as one of an earlier release does not. A node that serves the path on
-    /// another port answers 404 too, but names that port's setting.
+    /// Whether the node does not know the path, as one of an earlier release does not. A node that
+    /// serves the path on another port answers 404 too, but names that port's setting.
     pub fn is_unknown_path(&self) -> bool {
         matches!(self, Self::Status { status: StatusCode::NOT_FOUND, message, .. } if !message.contains("admin.listen"))
     }
@@ -99,7 +101,10 @@ impl CallError {
         match self {
             Self::Unreachable(_) => true,
             Self::Status { status, .. } => {
-                matches!(*status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS)
+                matches!(
+                    *status,
+                    StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS
+                )
             }
             Self::Tls(_) | Self::Crypto(_) | Self::NoEndpoint | Self::Answer { .. } => false,
         }
@@ -108,24 +113,44 @@ impl CallError {
 
 impl ClusterClient {
     /// A client for these endpoints, each `https://host:port`.
-    pub fn new(endpoints: Vec<String>, tls: &ClientTls, idle_per_host: usize) -> Result<Self, CallError> {
+    pub fn new(
+        endpoints: Vec<String>,
+        tls: &ClientTls,
+        idle_per_host: usize,
+    ) -> Result<Self, CallError> {
         if endpoints.is_empty() {
             return Err(CallError::NoEndpoint);
         }
-        let endpoints = endpoints.into_iter().map(|url| url.trim_end_matches('/').to_owned()).collect();
+        let endpoints = endpoints
+            .into_iter()
+            .map(|url| url.trim_end_matches('/').to_owned())
+            .collect();
         let http = HttpsClient::new(client_config(tls, ALPN_API)?, idle_per_host);
-        Ok(Self { http, endpoints, instance: Arc::default(), contact: Arc::default() })
+        Ok(Self {
+            http,
+            endpoints,
+            instance: Arc::default(),
+            contact: Arc::default(),
+        })
     }
 
     /// A client with the same identity for one endpoint only.
     pub fn only(&self, endpoint: &str) -> Self {
         let endpoints = vec![endpoint.trim_end_matches('/').to_owned()];
-        Self { http: self.http.clone(), endpoints, instance: Arc::default(), contact: Arc::default() }
+        Self {
+            http: self.http.clone(),
+            endpoints,
+            instance: Arc::default(),
+            contact: Arc::default(),
+        }
     }
 
     /// [`Self::only`] for a node of the same cluster: another cluster answers 421.
     pub fn at(&self, endpoint: &str) -> Self {
-        Self { instance: Arc::clone(&self.instance), ..self.only(endpoint) }
+        Self {
+            instance: Arc::clone(&self.instance),
+            ..self.only(endpoint)
+        }
     }
 
     /// Closes the idle connections, so that a load balancer chooses anew.
@@ -151,9 +176,9 @@ impl ClusterClient {
         self.instance.get()?.to_str().ok()
     }
 
-    /// Sends a request to the first endpoint that answers. Skips a node that answers 503, belongs to another cluster
-    /// than the first that answered, is not in the cluster, or is out of contact. If all are skipped, returns the most
-    /// informative answer.
+    /// Sends a request to the first endpoint that answers. Skips a node that answers 503, belongs
+    /// to another cluster than the first that answered, is not in the cluster, or is out of
+    /// contact. If all are skipped, returns the most informative answer.
     pub async fn call(
         &self,
         method: Method,
@@ -166,12 +191,25 @@ impl ClusterClient {
         let mut best: Option<(_, Answer)> = None;
         let is_read = method == Method::GET || path == path::POLICY_CHECK;
         for endpoint in &self.endpoints {
-            let has_answer = best.as_ref().is_some_and(|(_, answer)| answer.response.status.is_success());
-            let deadline = if has_answer { deadline.min(FALLBACK_TIMEOUT) } else { deadline };
+            let has_answer = best
+                .as_ref()
+                .is_some_and(|(_, answer)| answer.response.status.is_success());
+            let deadline = if has_answer {
+                deadline.min(FALLBACK_TIMEOUT)
+            } else {
+                deadline
+            };
             let url = format!("{endpoint}{path}");
-            let named = self.instance.get().map(|instance| (INSTANCE_HEADER, instance.clone()));
+            let named = self
+                .instance
+                .get()
+                .map(|instance| (INSTANCE_HEADER, instance.clone()));
             let headers: Vec<_> = headers.iter().cloned().chain(named).collect();
-            match self.http.request(method.clone(), &url, &headers, body.clone(), deadline).await {
+            match self
+                .http
+                .request(method.clone(), &url, &headers, body.clone(), deadline)
+                .await
+            {
                 Ok(response) => {
                     if let Some(instance) = response.headers.get(INSTANCE_HEADER) {
                         self.instance.get_or_init(|| instance.clone());
@@ -189,20 +227,29 @@ impl ClusterClient {
                 Err(error) => refusals.push(one_line(&error)),
             }
         }
-        best.map(|(_, answer)| answer).ok_or(CallError::Unreachable(refusals))
+        best.map(|(_, answer)| answer)
+            .ok_or(CallError::Unreachable(refusals))
     }
 
     /// `GET` that expects JSON.
     pub async fn get_json(&self, path: &str, deadline: Duration) -> Result<Answer, CallError> {
         let accept = [(ACCEPT, HeaderValue::from_static("application/json"))];
-        self.call(Method::GET, path, &accept, Bytes::new(), deadline).await?.ok()
+        self.call(Method::GET, path, &accept, Bytes::new(), deadline)
+            .await?
+            .ok()
     }
 
     /// `POST` of JSON.
-    pub async fn post_json(&self, path: &str, body: impl Into<Bytes>, deadline: Duration) -> Result<Answer, CallError> {
+    pub async fn post_json(
+        &self,
+        path: &str,
+        body: impl Into<Bytes>,
+        deadline: Duration,
+    ) -> Result<Answer, CallError> {
         let json = HeaderValue::from_static("application/json");
         let headers = [(ACCEPT, json.clone()), (CONTENT_TYPE, json)];
-        self.call(Method::POST, path, &headers, body.into(), deadline).await
+        self.call(Method::POST, path, &headers, body.into(), deadline)
+            .await
     }
 
     /// Parses the answer to a quick `GET`. Every status but 200 is an error.
@@ -211,7 +258,11 @@ impl ClusterClient {
     }
 
     /// Posts a request and parses the answer. Every status but 200 is an error.
-    pub async fn post<T: DeserializeOwned>(&self, path: &str, request: &impl Serialize) -> Result<T, CallError> {
+    pub async fn post<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        request: &impl Serialize,
+    ) -> Result<T, CallError> {
         self.post_within(path, request, LONG_TIMEOUT).await
     }
 
@@ -222,19 +273,29 @@ impl ClusterClient {
         request: &impl Serialize,
         deadline: Duration,
     ) -> Result<T, CallError> {
-        self.post_json(path, json!(request).to_string(), deadline).await?.ok()?.json()
+        self.post_json(path, json!(request).to_string(), deadline)
+            .await?
+            .ok()?
+            .json()
     }
 
     /// Asks every endpoint on its own, all at once. The answers are in the order of the endpoints.
     pub async fn ask_each<T>(&self, ask: impl AsyncFn(&Self) -> T) -> Vec<(&String, T)> {
         let ask = &ask;
-        futures::future::join_all(self.endpoints.iter().map(|url| async move { (url, ask(&self.only(url)).await) }))
-            .await
+        futures::future::join_all(
+            self.endpoints
+                .iter()
+                .map(|url| async move { (url, ask(&self.only(url)).await) }),
+        )
+        .await
     }
 
     /// The status of a plain `GET`, or `None` when there is no answer.
     pub async fn probe(&self, path: &str, deadline: Duration) -> Option<StatusCode> {
-        self.call(Method::GET, path, &[], Bytes::new(), deadline).await.ok().map(|answer| answer.response.status)
+        self.call(Method::GET, path, &[], Bytes::new(), deadline)
+            .await
+            .ok()
+            .map(|answer| answer.response.status)
     }
 }
 
@@ -250,7 +311,11 @@ pub struct Answer {
 impl Answer {
     /// This answer if its status is 200.
     pub fn ok(self) -> Result<Self, CallError> {
-        if self.response.status == StatusCode::OK { Ok(self) } else { Err(self.refusal()) }
+        if self.response.status == StatusCode::OK {
+            Ok(self)
+        } else {
+            Err(self.refusal())
+        }
     }
 
     /// Whether the node says that it holds no cluster.
@@ -261,32 +326,49 @@ impl Answer {
     /// The answer as an error.
     pub fn refusal(self) -> CallError {
         let mut message = self.message();
-        let is_unexplained = matches!(self.response.status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::FORBIDDEN);
+        let is_unexplained = matches!(
+            self.response.status,
+            StatusCode::SERVICE_UNAVAILABLE | StatusCode::FORBIDDEN
+        );
         if is_unexplained && self.is_from_empty_node() {
             message.push_str(NO_CLUSTER);
         }
-        CallError::Status { url: self.url, status: self.response.status, message }
+        CallError::Status {
+            url: self.url,
+            status: self.response.status,
+            message,
+        }
     }
 
     /// The `error` of a JSON body, or the beginning of the body as text.
     pub fn message(&self) -> String {
         let body = &self.response.body;
         let parsed: Option<serde_json::Value> = serde_json::from_slice(body).ok();
-        let error = parsed.as_ref().and_then(|value| value.get("error")).and_then(|error| error.as_str());
+        let error = parsed
+            .as_ref()
+            .and_then(|value| value.get("error"))
+            .and_then(|error| error.as_str());
         error.map_or_else(
-            || String::from_utf8_lossy(&body[..body.len().min(SHOWN_BYTES_MAX)]).trim().to_owned(),
+            || {
+                String::from_utf8_lossy(&body[..body.len().min(SHOWN_BYTES_MAX)])
+                    .trim()
+                    .to_owned()
+            },
             str::to_owned,
         )
     }
 
     /// The body as a JSON value of this type.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, CallError> {
-        serde_json::from_slice(&self.response.body)
-            .map_err(|error| CallError::Answer { url: self.url.clone(), reason: error.to_string() })
+        serde_json::from_slice(&self.response.body).map_err(|error| CallError::Answer {
+            url: self.url.clone(),
+            reason: error.to_string(),
+        })
     }
 }
 
-/// Repeats a call while its error is transient: an election, a failover or a restart takes some seconds.
+/// Repeats a call while its error is transient: an election, a failover or a restart takes some
+/// seconds.
 pub async fn retry<T, E, F: Future<Output = Result<T, E>>>(
     timeout: Duration,
     is_transient: impl Fn(&E) -> bool,
@@ -295,7 +377,9 @@ pub async fn retry<T, E, F: Future<Output = Result<T, E>>>(
     let begun = Instant::now();
     loop {
         match call().await {
-            Err(error) if is_transient(&error) && begun.elapsed() < timeout => tokio::time::sleep(RETRY_PAUSE).await,
+            Err(error) if is_transient(&error) && begun.elapsed() < timeout => {
+                tokio::time::sleep(RETRY_PAUSE).await
+            }
             ended => return ended,
         }
     }

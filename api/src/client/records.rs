@@ -2,16 +2,18 @@
 
 use super::{CallError, ClusterClient, LONG_TIMEOUT, retry};
 use crate::wire::{
-    ClearHighWatermark, File, HighMark, HighWatermarkChanged, Marks, Number, Page, RaiseWatermarks, Raised,
-    SetHighWatermark, Watermarks, path,
+    ClearHighWatermark, File, HighMark, HighWatermarkChanged, Marks, Number, Page, RaiseWatermarks,
+    Raised, SetHighWatermark, Watermarks, path,
 };
 use consigner_rules::PublicKey;
 use std::time::Duration;
 
-/// The most keys named in a URL, which has room for about 600. For more, the client fetches all and filters them.
+/// The most keys named in a URL, which has room for about 600. For more, the client fetches all and
+/// filters them.
 const NAMED_MAX: usize = 200;
 
-/// How long a request is retried while the node is busy with another history, or during an election.
+/// How long a request is retried while the node is busy with another history, or during an
+/// election.
 const BUSY: Duration = Duration::from_secs(30);
 
 /// A selection of validators.
@@ -29,7 +31,13 @@ impl KeySelection {
     fn query(&self) -> String {
         match self {
             Self::These(keys) if keys.len() <= NAMED_MAX => {
-                format!("pubkeys={}", keys.iter().map(ToString::to_string).collect::<Vec<_>>().join(","))
+                format!(
+                    "pubkeys={}",
+                    keys.iter()
+                        .map(ToString::to_string)
+                        .collect::<Vec<_>>()
+                        .join(",")
+                )
             }
             Self::All | Self::These(_) => String::new(),
         }
@@ -47,7 +55,11 @@ impl KeySelection {
 
 /// The minimal interchange.
 pub async fn minimal(client: &ClusterClient, which: &KeySelection) -> Result<File, CallError> {
-    let mut file: File = get_when_free(client, &format!("{}?{}", path::HISTORY_EXPORT, which.query())).await?;
+    let mut file: File = get_when_free(
+        client,
+        &format!("{}?{}", path::HISTORY_EXPORT, which.query()),
+    )
+    .await?;
     let wanted = which.wanted();
     file.data.retain(|validator| wanted(&validator.pubkey));
     Ok(file)
@@ -62,31 +74,51 @@ pub async fn recorded(
 ) -> Result<Page, CallError> {
     let upto = upto.map(|upto| format!("&upto={upto}")).unwrap_or_default();
     let query = which.query();
-    let keys = if query.is_empty() { query } else { format!("&{query}") };
-    let mut page: Page =
-        get_when_free(client, &format!("{}?after={after}{upto}{keys}", path::HISTORY_RECORDED)).await?;
+    let keys = if query.is_empty() {
+        query
+    } else {
+        format!("&{query}")
+    };
+    let mut page: Page = get_when_free(
+        client,
+        &format!("{}?after={after}{upto}{keys}", path::HISTORY_RECORDED),
+    )
+    .await?;
     let wanted = which.wanted();
-    page.interchange.data.retain(|validator| wanted(&validator.pubkey));
+    page.interchange
+        .data
+        .retain(|validator| wanted(&validator.pubkey));
     Ok(page)
 }
 
 /// Asks again while the node is busy.
-async fn get_when_free<T: serde::de::DeserializeOwned>(client: &ClusterClient, path: &str) -> Result<T, CallError> {
+async fn get_when_free<T: serde::de::DeserializeOwned>(
+    client: &ClusterClient,
+    path: &str,
+) -> Result<T, CallError> {
     let is_busy = |error: &CallError| matches!(error, CallError::Status { .. }) && error.may_pass();
-    retry(BUSY, is_busy, || client.get_json(path, LONG_TIMEOUT)).await?.json()
+    retry(BUSY, is_busy, || client.get_json(path, LONG_TIMEOUT))
+        .await?
+        .json()
 }
 
 /// All watermarks, or those of some validators.
-pub async fn watermarks(client: &ClusterClient, which: &KeySelection) -> Result<Watermarks, CallError> {
-    let mut found: Watermarks = get_when_free(client, &format!("{}?{}", path::WATERMARKS, which.query())).await?;
+pub async fn watermarks(
+    client: &ClusterClient,
+    which: &KeySelection,
+) -> Result<Watermarks, CallError> {
+    let mut found: Watermarks =
+        get_when_free(client, &format!("{}?{}", path::WATERMARKS, which.query())).await?;
     let wanted = which.wanted();
     found.data.retain(|line| wanted(&line.pubkey));
     Ok(found)
 }
 
-/// Raises low watermarks, or reports what that would change. Values far ahead of the clock need `allow_future`.
+/// Raises low watermarks, or reports what that would change. Values far ahead of the clock need
+/// `allow_future`.
 ///
-/// An error means that the whole raise was refused; failures of single validators are in the answer.
+/// An error means that the whole raise was refused; failures of single validators are in the
+/// answer.
 pub async fn raise(
     client: &ClusterClient,
     to: &Marks,
@@ -110,14 +142,22 @@ pub async fn raise(
     client.post(path::WATERMARKS_RAISE, &request).await
 }
 
-/// Sets or clears the high watermark, or reports what that would change. 409 unless it is above everything signed.
+/// Sets or clears the high watermark, or reports what that would change. 409 unless it is above
+/// everything signed.
 pub async fn set_high(
     client: &ClusterClient,
     to: Option<&HighMark>,
     dry_run: bool,
 ) -> Result<HighWatermarkChanged, CallError> {
-    let Some(to) = to else { return client.post(path::HIGH_WATERMARK_CLEAR, &ClearHighWatermark { dry_run }).await };
-    let request =
-        SetHighWatermark { epoch: Number::Text(to.epoch.clone()), slot: Number::Text(to.slot.clone()), dry_run };
+    let Some(to) = to else {
+        return client
+            .post(path::HIGH_WATERMARK_CLEAR, &ClearHighWatermark { dry_run })
+            .await;
+    };
+    let request = SetHighWatermark {
+        epoch: Number::Text(to.epoch.clone()),
+        slot: Number::Text(to.slot.clone()),
+        dry_run,
+    };
     client.post(path::HIGH_WATERMARK, &request).await
 }

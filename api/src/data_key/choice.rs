@@ -1,7 +1,8 @@
 //! Chooses the data key for new keys from the members' reports.
 //!
-//! Every member must have it open. A member that cannot be asked must be no worse off: it needs a data key that already
-//! holds keys in any case, and in a cluster without keys it has nothing to lose.
+//! Every member must have it open. A member that cannot be asked must be no worse off: it needs a
+//! data key that already holds keys in any case, and in a cluster without keys it has nothing to
+//! lose.
 
 use consigner_raft::{DataKeyHealth, Description, Sealing};
 use std::collections::BTreeMap;
@@ -38,10 +39,13 @@ enum Obstacle {
 }
 
 impl MemberViews {
-    /// The best data key that every member can open. Preferred is one without errors, then one under the master key in
-    /// use, then the one with the most keys.
+    /// The best data key that every member can open. Preferred is one without errors, then one
+    /// under the master key in use, then the one with the most keys.
     pub(super) fn best(&self) -> Option<&DataKeyUsage> {
-        let has_lapsed = |held| self.obstacles(held).any(|(_, obstacle)| matches!(obstacle, Obstacle::Lapsed(_)));
+        let has_lapsed = |held| {
+            self.obstacles(held)
+                .any(|(_, obstacle)| matches!(obstacle, Obstacle::Lapsed(_)))
+        };
         let usable = self.held.iter().filter(|held| self.is_usable(held));
         usable.max_by_key(|held| (!has_lapsed(held), self.is_current(held), held.keys))
     }
@@ -50,7 +54,8 @@ impl MemberViews {
         self.blockers(held).next().is_none()
     }
 
-    /// Whether it is wrapped under the master key in use, according to all members that report this.
+    /// Whether it is wrapped under the master key in use, according to all members that report
+    /// this.
     pub(super) fn is_current(&self, held: &DataKeyUsage) -> bool {
         self.healths(held).all(|health| health.current)
     }
@@ -58,17 +63,32 @@ impl MemberViews {
     /// Whether a better data key than [`Self::best`] only waits for members that are opening it.
     pub(super) fn is_pending(&self) -> bool {
         let best = self.best();
-        let is_better = |held| best.is_none_or(|best| self.is_current(held) && !self.is_current(best));
-        let is_opening = |held| self.blockers(held).all(|(_, obstacle)| matches!(obstacle, Obstacle::Opening));
-        self.held.iter().any(|held| is_better(held) && !self.is_usable(held) && is_opening(held))
+        let is_better =
+            |held| best.is_none_or(|best| self.is_current(held) && !self.is_current(best));
+        let is_opening = |held| {
+            self.blockers(held)
+                .all(|(_, obstacle)| matches!(obstacle, Obstacle::Opening))
+        };
+        self.held
+            .iter()
+            .any(|held| is_better(held) && !self.is_usable(held) && is_opening(held))
     }
 
     /// Whether a new data key is wanted, and every member can be expected to open it.
     pub(super) fn wants_new(&self) -> bool {
-        let serves = |held| self.healths(held).any(|health| health.open && health.error.is_none());
-        let exists = self.held.iter().any(|held| self.is_current(held) && (self.is_usable(held) || serves(held)));
+        let serves = |held| {
+            self.healths(held)
+                .any(|health| health.open && health.error.is_none())
+        };
+        let exists = self
+            .held
+            .iter()
+            .any(|held| self.is_current(held) && (self.is_usable(held) || serves(held)));
         let may_open = |member: &Result<Description, String>| match member {
-            Ok(Description { sealing: Some(sealing), .. }) => sealing.error.is_none(),
+            Ok(Description {
+                sealing: Some(sealing),
+                ..
+            }) => sealing.error.is_none(),
             // An earlier version does not name its master key; trying is the last resort.
             Ok(_) => self.best().is_none(),
             Err(_) => !self.has_keys(),
@@ -86,7 +106,9 @@ impl MemberViews {
                 Obstacle::Closed(why) | Obstacle::Lapsed(why) => {
                     format!("node {node} cannot open data key {id}: {why}")
                 }
-                Obstacle::Unknown(why) => format!("node {node} does not say whether it opens data key {id}: {why}"),
+                Obstacle::Unknown(why) => {
+                    format!("node {node} does not say whether it opens data key {id}: {why}")
+                }
             }));
         }
         for (node, member) in &self.members {
@@ -98,7 +120,9 @@ impl MemberViews {
                     .map(|why| ("has a failing sealer", why)),
                 Err(why) => self.has_keys().then_some(("does not answer", why)),
             };
-            if let Some((what, why)) = reason.filter(|(_, why)| !reasons.iter().any(|said| said.contains(*why))) {
+            if let Some((what, why)) =
+                reason.filter(|(_, why)| !reasons.iter().any(|said| said.contains(*why)))
+            {
                 reasons.push(format!("node {node} {what}: {why}"));
             }
         }
@@ -114,12 +138,15 @@ impl MemberViews {
     }
 
     fn sealings(&self) -> impl Iterator<Item = (u64, &Sealing)> {
-        self.members.iter().filter_map(|(node, member)| Some((*node, member.as_ref().ok()?.sealing.as_ref()?)))
+        self.members
+            .iter()
+            .filter_map(|(node, member)| Some((*node, member.as_ref().ok()?.sealing.as_ref()?)))
     }
 
     fn healths(&self, held: &DataKeyUsage) -> impl Iterator<Item = &DataKeyHealth> {
         let id = hex::encode(held.id);
-        self.sealings().filter_map(move |(_, sealing)| sealing.data_keys.get(&id))
+        self.sealings()
+            .filter_map(move |(_, sealing)| sealing.data_keys.get(&id))
     }
 
     fn has_keys(&self) -> bool {
@@ -135,7 +162,9 @@ impl MemberViews {
     }
 
     fn obstacles(&self, held: &DataKeyUsage) -> impl Iterator<Item = (u64, Obstacle)> {
-        self.members.iter().filter_map(|(node, member)| Some((*node, obstacle(member, held)?)))
+        self.members
+            .iter()
+            .filter_map(|(node, member)| Some((*node, obstacle(member, held)?)))
     }
 }
 
@@ -146,17 +175,30 @@ fn obstacle(member: &Result<Description, String>, held: &DataKeyUsage) -> Option
     };
     let not_arrived = || Some(Obstacle::Unknown("it has not arrived there".to_owned()));
     let Some(sealing) = &description.sealing else {
-        // An earlier version reports only whether all data keys of a sealer are open, and how many keys are not.
-        let Some(sealer) = description.sealers.iter().find(|sealer| sealer.kind == held.sealer) else {
+        // An earlier version reports only whether all data keys of a sealer are open, and how many
+        // keys are not.
+        let Some(sealer) = description
+            .sealers
+            .iter()
+            .find(|sealer| sealer.kind == held.sealer)
+        else {
             return not_arrived();
         };
-        let why = sealer.error.clone().filter(|_| held.keys == 0 || description.keys_waiting > 0)?;
-        return Some(if why == BEING_OPENED { Obstacle::Opening } else { Obstacle::Closed(why) });
+        let why = sealer
+            .error
+            .clone()
+            .filter(|_| held.keys == 0 || description.keys_waiting > 0)?;
+        return Some(if why == BEING_OPENED {
+            Obstacle::Opening
+        } else {
+            Obstacle::Closed(why)
+        });
     };
     if let Some(why) = &sealing.keyholder_error {
         return Some(Obstacle::Unknown(why.clone()));
     }
-    let Some(DataKeyHealth { open, error, .. }) = sealing.data_keys.get(&hex::encode(held.id)) else {
+    let Some(DataKeyHealth { open, error, .. }) = sealing.data_keys.get(&hex::encode(held.id))
+    else {
         return not_arrived();
     };
     if *open {
@@ -176,11 +218,19 @@ mod tests {
 
     type Member = Result<Description, String>;
 
-    /// Data key `n` is wrapped under master key `n`. A letter for each: open, closed, lapsed, being opened.
+    /// Data key `n` is wrapped under master key `n`. A letter for each: open, closed, lapsed, being
+    /// opened.
     fn member(master: u8, states: &str) -> Member {
         let health = |(id, state): (u8, char)| {
             let error = "cl".contains(state).then(|| "denied".to_owned());
-            (hex::encode([id; 16]), DataKeyHealth { open: "ol".contains(state), current: id == master, error })
+            (
+                hex::encode([id; 16]),
+                DataKeyHealth {
+                    open: "ol".contains(state),
+                    current: id == master,
+                    error,
+                },
+            )
         };
         let data_keys = (0..).zip(states.chars()).map(health).collect();
         let sealing = Sealing {
@@ -190,45 +240,167 @@ mod tests {
             data_keys,
             keyholder_error: None,
         };
-        Ok(Description { sealing: Some(sealing), ..Description::default() })
+        Ok(Description {
+            sealing: Some(sealing),
+            ..Description::default()
+        })
     }
 
     fn earlier(error: Option<&str>, keys_waiting: u64) -> Member {
-        let sealers = vec![SealerHealth { kind: "local".to_owned(), error: error.map(str::to_owned) }];
-        Ok(Description { sealers, keys_waiting, ..Description::default() })
+        let sealers = vec![SealerHealth {
+            kind: "local".to_owned(),
+            error: error.map(str::to_owned),
+        }];
+        Ok(Description {
+            sealers,
+            keys_waiting,
+            ..Description::default()
+        })
     }
 
     fn survey(keys: &[usize], members: [Member; 2]) -> MemberViews {
-        let held =
-            (0..).zip(keys).map(|(id, keys)| DataKeyUsage { id: [id; 16], sealer: "local".to_owned(), keys: *keys });
-        MemberViews { held: held.collect(), members: (1..).zip(members).collect() }
+        let held = (0..).zip(keys).map(|(id, keys)| DataKeyUsage {
+            id: [id; 16],
+            sealer: "local".to_owned(),
+            keys: *keys,
+        });
+        MemberViews {
+            held: held.collect(),
+            members: (1..).zip(members).collect(),
+        }
     }
 
     #[test]
     fn only_what_every_member_can_open_is_chosen() {
         let down = || Err("no answer".to_owned());
         let cases: [(_, &[usize], _, _, _); 17] = [
-            ("all alike", &[9], [member(0, "o"), member(0, "o")], Some(0), false),
-            ("one has the new master key", &[9], [member(1, "o"), member(0, "o")], Some(0), false),
-            ("all have it", &[9], [member(1, "o"), member(1, "o")], Some(0), true),
-            ("and its data key", &[9, 0], [member(1, "oo"), member(1, "oo")], Some(1), false),
-            ("which one cannot open", &[9, 0], [member(1, "oo"), member(1, "oc")], Some(0), false),
-            ("or not again", &[9, 1], [member(1, "oo"), member(1, "ol")], Some(0), false),
-            ("one forgot the old master key", &[9], [member(1, "c"), member(0, "o")], None, false),
-            ("the sealer is away", &[9], [member(0, "l"), member(0, "l")], Some(0), false),
-            ("one is down", &[9], [member(1, "o"), down()], Some(0), false),
-            ("and may not open an unused one", &[9, 0], [member(1, "oo"), down()], Some(0), false),
-            ("the first key while one is down", &[], [member(0, ""), down()], None, true),
-            ("its data key", &[0], [member(0, "o"), down()], Some(0), false),
-            ("the first key, with two master keys", &[], [member(0, ""), member(1, "")], None, false),
-            ("an earlier version", &[9], [member(1, "o"), earlier(None, 0)], Some(0), false),
-            ("that opens the new one", &[9, 0], [member(1, "oo"), earlier(None, 0)], Some(1), false),
-            ("that does not", &[9, 0], [member(1, "oo"), earlier(Some("denied"), 0)], Some(0), false),
-            ("that opens nothing", &[9], [member(0, "o"), earlier(Some("denied"), 9)], None, false),
+            (
+                "all alike",
+                &[9],
+                [member(0, "o"), member(0, "o")],
+                Some(0),
+                false,
+            ),
+            (
+                "one has the new master key",
+                &[9],
+                [member(1, "o"), member(0, "o")],
+                Some(0),
+                false,
+            ),
+            (
+                "all have it",
+                &[9],
+                [member(1, "o"), member(1, "o")],
+                Some(0),
+                true,
+            ),
+            (
+                "and its data key",
+                &[9, 0],
+                [member(1, "oo"), member(1, "oo")],
+                Some(1),
+                false,
+            ),
+            (
+                "which one cannot open",
+                &[9, 0],
+                [member(1, "oo"), member(1, "oc")],
+                Some(0),
+                false,
+            ),
+            (
+                "or not again",
+                &[9, 1],
+                [member(1, "oo"), member(1, "ol")],
+                Some(0),
+                false,
+            ),
+            (
+                "one forgot the old master key",
+                &[9],
+                [member(1, "c"), member(0, "o")],
+                None,
+                false,
+            ),
+            (
+                "the sealer is away",
+                &[9],
+                [member(0, "l"), member(0, "l")],
+                Some(0),
+                false,
+            ),
+            (
+                "one is down",
+                &[9],
+                [member(1, "o"), down()],
+                Some(0),
+                false,
+            ),
+            (
+                "and may not open an unused one",
+                &[9, 0],
+                [member(1, "oo"), down()],
+                Some(0),
+                false,
+            ),
+            (
+                "the first key while one is down",
+                &[],
+                [member(0, ""), down()],
+                None,
+                true,
+            ),
+            (
+                "its data key",
+                &[0],
+                [member(0, "o"), down()],
+                Some(0),
+                false,
+            ),
+            (
+                "the first key, with two master keys",
+                &[],
+                [member(0, ""), member(1, "")],
+                None,
+                false,
+            ),
+            (
+                "an earlier version",
+                &[9],
+                [member(1, "o"), earlier(None, 0)],
+                Some(0),
+                false,
+            ),
+            (
+                "that opens the new one",
+                &[9, 0],
+                [member(1, "oo"), earlier(None, 0)],
+                Some(1),
+                false,
+            ),
+            (
+                "that does not",
+                &[9, 0],
+                [member(1, "oo"), earlier(Some("denied"), 0)],
+                Some(0),
+                false,
+            ),
+            (
+                "that opens nothing",
+                &[9],
+                [member(0, "o"), earlier(Some("denied"), 9)],
+                None,
+                false,
+            ),
         ];
         for (case, keys, members, best, wants_new) in cases {
             let survey = survey(keys, members);
-            let seen = (survey.best().map(|held| held.id[0]), survey.wants_new(), survey.is_pending());
+            let seen = (
+                survey.best().map(|held| held.id[0]),
+                survey.wants_new(),
+                survey.is_pending(),
+            );
             assert_eq!(seen, (best, wants_new, false), "{case}");
         }
     }
@@ -239,7 +411,8 @@ mod tests {
         assert!(survey(&[0], [member(0, "o"), earlier(Some(BEING_OPENED), 0)]).is_pending());
         let refusal = survey(&[9], [member(1, "c"), member(0, "o")]).refusal(None);
         assert!(
-            refusal.contains("node 1 has local 1, node 2 has local 0; node 1 cannot open data key 00"),
+            refusal
+                .contains("node 1 has local 1, node 2 has local 0; node 1 cannot open data key 00"),
             "{refusal}"
         );
     }

@@ -1,4 +1,5 @@
-//! The data key under which new keys are sealed: one that every member can open, created if necessary.
+//! The data key under which new keys are sealed: one that every member can open, created if
+//! necessary.
 
 mod choice;
 
@@ -27,15 +28,27 @@ pub fn describe_keys(key_loader: &KeyLoader) -> Description {
     let status = key_loader.status();
     let in_use = key_loader.sealers().in_use();
     let sealer = |(kind, error): (&String, &Option<String>)| {
-        let is_opening = status.data_keys.iter().any(|data_key| data_key.sealer == *kind && !data_key.open);
+        let is_opening = status
+            .data_keys
+            .iter()
+            .any(|data_key| data_key.sealer == *kind && !data_key.open);
         SealerHealth {
             kind: kind.clone(),
-            error: error.clone().or_else(|| is_opening.then(|| BEING_OPENED.to_owned())),
+            error: error
+                .clone()
+                .or_else(|| is_opening.then(|| BEING_OPENED.to_owned())),
         }
     };
     let data_key = |known: &DataKeyStatus| {
         let current = known.current && known.sealer == in_use.kind();
-        (hex::encode(known.id), DataKeyHealth { open: known.open, current, error: known.error.clone() })
+        (
+            hex::encode(known.id),
+            DataKeyHealth {
+                open: known.open,
+                current,
+                error: known.error.clone(),
+            },
+        )
     };
     Description {
         not_ready: key_loader.not_ready(),
@@ -54,30 +67,55 @@ pub fn describe_keys(key_loader: &KeyLoader) -> Description {
 }
 
 /// [`current_data_key`] behind a barrier, so that the removal of the last one is seen.
-pub(crate) async fn renewed_data_key(cluster: &Cluster, key_loader: &Arc<KeyLoader>) -> Result<[u8; 16], String> {
-    cluster.barrier(BARRIER_DEADLINE).await.map_err(|why| why.to_string())?;
+pub(crate) async fn renewed_data_key(
+    cluster: &Cluster,
+    key_loader: &Arc<KeyLoader>,
+) -> Result<[u8; 16], String> {
+    cluster
+        .barrier(BARRIER_DEADLINE)
+        .await
+        .map_err(|why| why.to_string())?;
     current_data_key(cluster, key_loader).await
 }
 
-/// The data key to seal new keys under: the old one while members are moving to another master key. The error says
-/// which members cannot open what, and what to do.
-pub(crate) async fn current_data_key(cluster: &Cluster, key_loader: &Arc<KeyLoader>) -> Result<[u8; 16], String> {
+/// The data key to seal new keys under: the old one while members are moving to another master key.
+/// The error says which members cannot open what, and what to do.
+pub(crate) async fn current_data_key(
+    cluster: &Cluster,
+    key_loader: &Arc<KeyLoader>,
+) -> Result<[u8; 16], String> {
     let mut seen = survey(cluster, key_loader).await;
     let mut failure = None;
     if seen.wants_new() {
         match add_data_key(cluster, key_loader, None).await {
             Ok(id) => {
                 // This node, too, must have applied it.
-                cluster.barrier(BARRIER_DEADLINE).await.map_err(|why| why.to_string())?;
+                cluster
+                    .barrier(BARRIER_DEADLINE)
+                    .await
+                    .map_err(|why| why.to_string())?;
                 seen = survey(cluster, key_loader).await;
-                if seen.held.iter().any(|held| held.id == id && !seen.is_usable(held)) {
-                    let _left_to_rewrap = cluster.commit(proposal::remove_data_key(id), COMMIT_DEADLINE).await;
+                if seen
+                    .held
+                    .iter()
+                    .any(|held| held.id == id && !seen.is_usable(held))
+                {
+                    let _left_to_rewrap = cluster
+                        .commit(proposal::remove_data_key(id), COMMIT_DEADLINE)
+                        .await;
                 }
             }
-            Err(why) => failure = Some(format!("node {} cannot make a data key: {why}", cluster.node_id())),
+            Err(why) => {
+                failure = Some(format!(
+                    "node {} cannot make a data key: {why}",
+                    cluster.node_id()
+                ))
+            }
         }
     }
-    let Some(best) = seen.best() else { return Err(seen.refusal(failure)) };
+    let Some(best) = seen.best() else {
+        return Err(seen.refusal(failure));
+    };
     if !seen.is_current(best) {
         tracing::warn!(
             data_key = hex::encode(best.id),
@@ -94,7 +132,10 @@ pub(crate) async fn objection(cluster: &Cluster, key_loader: &KeyLoader) -> Opti
     let seen = survey(cluster, key_loader).await;
     match seen.best() {
         _ if seen.wants_new() => None,
-        Some(best) => key_loader.refuses_to_seal(best.id).await.map(|refusal| refusal.to_string()),
+        Some(best) => key_loader
+            .refuses_to_seal(best.id)
+            .await
+            .map(|refusal| refusal.to_string()),
         None => Some(seen.refusal(None)),
     }
 }
@@ -104,21 +145,40 @@ async fn survey(cluster: &Cluster, key_loader: &KeyLoader) -> MemberViews {
     let until = Instant::now() + OPENING_DEADLINE;
     loop {
         let held = cluster.read(held);
-        // An unused data key may be new: a member's report on it counts only once the member has received it.
+        // An unused data key may be new: a member's report on it counts only once the member has
+        // received it.
         let mut settled = None;
         if held.iter().any(|held| held.keys == 0) {
-            settled = Some(cluster.settle(ARRIVAL_DEADLINE).await.map(|done| done.settled).unwrap_or_default());
+            settled = Some(
+                cluster
+                    .settle(ARRIVAL_DEADLINE)
+                    .await
+                    .map(|done| done.settled)
+                    .unwrap_or_default(),
+            );
         }
         let described = |(id, status): (u64, Result<NodeStatus, String>)| {
-            let is_behind = settled.as_ref().is_some_and(|settled| !settled.contains(&id));
+            let is_behind = settled
+                .as_ref()
+                .is_some_and(|settled| !settled.contains(&id));
             let described = match status {
                 _ if id == cluster.node_id() => Ok(describe_keys(key_loader)),
-                Ok(status) if is_behind && status.description.sealing.is_none() => Err("it is behind".to_owned()),
+                Ok(status) if is_behind && status.description.sealing.is_none() => {
+                    Err("it is behind".to_owned())
+                }
                 other => other.map(|status| status.description),
             };
             (id, described)
         };
-        let seen = MemberViews { members: cluster.cluster_status().await.into_iter().map(described).collect(), held };
+        let seen = MemberViews {
+            members: cluster
+                .cluster_status()
+                .await
+                .into_iter()
+                .map(described)
+                .collect(),
+            held,
+        };
         if !seen.is_pending() || Instant::now() >= until {
             return seen;
         }
@@ -135,18 +195,27 @@ fn held(state: &State) -> Vec<DataKeyUsage> {
     state.data_keys().map(held).collect()
 }
 
-/// Generates a data key with the sealer of `kind` (or the one in use), adds it to the state, and returns its id.
+/// Generates a data key with the sealer of `kind` (or the one in use), adds it to the state, and
+/// returns its id.
 pub(crate) async fn add_data_key(
     cluster: &Cluster,
     key_loader: &Arc<KeyLoader>,
     kind: Option<&str>,
 ) -> Result<[u8; 16], String> {
-    let data_key = key_loader.generate_data_key(kind).await.map_err(|why| one_line(&why))?;
+    let data_key = key_loader
+        .generate_data_key(kind)
+        .await
+        .map_err(|why| one_line(&why))?;
     let id = data_key.id;
     let added = match key_loader.probe_data_key(&data_key).await {
-        Ok(()) => cluster.commit(proposal::add_data_key(data_key), COMMIT_DEADLINE).await.map_err(|why| one_line(&why)),
+        Ok(()) => cluster
+            .commit(proposal::add_data_key(data_key), COMMIT_DEADLINE)
+            .await
+            .map_err(|why| one_line(&why)),
         Err(why) => Err(one_line(&why)),
     };
     // If it was committed after all, it is opened again from the state.
-    added.map(|_| id).inspect_err(|_| key_loader.discard_data_key(&id))
+    added
+        .map(|_| id)
+        .inspect_err(|_| key_loader.discard_data_key(&id))
 }

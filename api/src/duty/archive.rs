@@ -1,4 +1,5 @@
-//! What the archive says about a duty: this node's own rows, and the database for those that have left the node.
+//! What the archive says about a duty: this node's own rows, and the database for those that have
+//! left the node.
 
 use super::question::{Period, Question};
 use crate::app::App;
@@ -32,7 +33,8 @@ pub(super) struct ArchiveEvidence {
     pub records: Vec<Record>,
     /// Changes of the key and its floors.
     pub events: Vec<DutyEvent>,
-    /// The seconds in which the cluster signed for any validator, each with a node that was asked then.
+    /// The seconds in which the cluster signed for any validator, each with a node that was asked
+    /// then.
     pub activity: BTreeSet<(u64, Option<u64>)>,
     /// Blocks and attestations of other validators while the duty was due.
     pub signed_for_others: u64,
@@ -64,58 +66,107 @@ pub(super) async fn search(
     turn: SemaphorePermit<'static>,
 ) -> Result<ArchiveEvidence, ApiError> {
     let cluster = app.cluster.clone();
-    let (mut evidence, _turn) = compute(move || (search_this_node(&cluster, &question), turn)).await?;
+    let (mut evidence, _turn) =
+        compute(move || (search_this_node(&cluster, &question), turn)).await?;
 
     if let Some(database) = app.archive.as_deref().filter(|_| evidence.gap.is_some()) {
-        let search = tokio::time::timeout(DATABASE_TIMEOUT, search_database(database, &question, &mut evidence)).await;
-        evidence.gap = search.unwrap_or_else(|_| Err("the archive's database does not answer".to_owned())).err();
+        let search = tokio::time::timeout(
+            DATABASE_TIMEOUT,
+            search_database(database, &question, &mut evidence),
+        )
+        .await;
+        evidence.gap = search
+            .unwrap_or_else(|_| Err("the archive's database does not answer".to_owned()))
+            .err();
     }
 
-    let (is_key_held, may_be_signed) =
-        app.cluster.read(|state| (state.holds(&question.pubkey), has_reached(state, &question)));
-    Ok(ArchiveEvidence { is_key_held, gap: evidence.gap.take().filter(|_| may_be_signed), ..evidence })
+    let (is_key_held, may_be_signed) = app
+        .cluster
+        .read(|state| (state.holds(&question.pubkey), has_reached(state, &question)));
+    Ok(ArchiveEvidence {
+        is_key_held,
+        gap: evidence.gap.take().filter(|_| may_be_signed),
+        ..evidence
+    })
 }
 
-/// Whether the validator's watermarks have reached the duty. If not, it was never signed, whatever rows are missing.
+/// Whether the validator's watermarks have reached the duty. If not, it was never signed, whatever
+/// rows are missing.
 fn has_reached(state: &State, question: &Question) -> bool {
-    state.validators().find(|(key, _)| **key == question.pubkey).is_some_and(|(_, validator)| {
-        validator.history.attestation.is_some_and(|mark| mark.max_target >= question.epoch)
-            || validator.history.block.is_some_and(|mark| mark.max_slot >= question.first_slot)
-    })
+    state
+        .validators()
+        .find(|(key, _)| **key == question.pubkey)
+        .is_some_and(|(_, validator)| {
+            validator
+                .history
+                .attestation
+                .is_some_and(|mark| mark.max_target >= question.epoch)
+                || validator
+                    .history
+                    .block
+                    .is_some_and(|mark| mark.max_slot >= question.first_slot)
+        })
 }
 
 fn search_this_node(cluster: &Cluster, question: &Question) -> ArchiveEvidence {
     let mut evidence = ArchiveEvidence::default();
     if let Err(error) = read_rows(cluster, question, &mut evidence) {
-        evidence.gap = Some(format!("the archive of this node cannot be read: {}", one_line(&error)));
+        evidence.gap = Some(format!(
+            "the archive of this node cannot be read: {}",
+            one_line(&error)
+        ));
     }
     evidence
 }
 
-fn read_rows(cluster: &Cluster, question: &Question, evidence: &mut ArchiveEvidence) -> Result<(), RecordedError> {
+fn read_rows(
+    cluster: &Cluster,
+    question: &Question,
+    evidence: &mut ArchiveEvidence,
+) -> Result<(), RecordedError> {
     let started = Instant::now();
     let last_index = cluster.applied_index();
 
-    let first = cluster.recorded_after(cluster.recorded_since()?.min(last_index), 1)?.pop();
-    let is_first_ever = |entry: &&Recorded| matches!(entry.changes.first(), Some(Change::ClusterInitialised(_)));
-    evidence.formed_ms = first.as_ref().filter(is_first_ever).map(|entry| entry.proposed_at_ms);
+    let first = cluster
+        .recorded_after(cluster.recorded_since()?.min(last_index), 1)?
+        .pop();
+    let is_first_ever =
+        |entry: &&Recorded| matches!(entry.changes.first(), Some(Change::ClusterInitialised(_)));
+    evidence.formed_ms = first
+        .as_ref()
+        .filter(is_first_ever)
+        .map(|entry| entry.proposed_at_ms);
 
     let begins_ms = first.map_or(question.now_ms, |entry| entry.proposed_at_ms);
     if evidence.formed_ms.is_none() && begins_ms > question.searched.from_ms {
-        evidence.gap = Some(format!("the archive of this node begins at {}", format_ms(begins_ms)));
+        evidence.gap = Some(format!(
+            "the archive of this node begins at {}",
+            format_ms(begins_ms)
+        ));
     }
 
     let mut after = last_index_before(cluster, question.searched.from_ms, last_index)?;
     while after < last_index {
         let entries = cluster.recorded_after(after, ENTRIES_AT_ONCE)?;
-        let Some(&Recorded { index, proposed_at_ms, .. }) = entries.last() else { break };
-        entries.iter().for_each(|entry| evidence.add(entry, question));
+        let Some(&Recorded {
+            index,
+            proposed_at_ms,
+            ..
+        }) = entries.last()
+        else {
+            break;
+        };
+        entries
+            .iter()
+            .for_each(|entry| evidence.add(entry, question));
         after = index;
 
         if question.is_out_of_time(started, proposed_at_ms) {
             if proposed_at_ms < question.searched.to_ms {
-                evidence.gap =
-                    Some(format!("the search of the archive ran out of time at {}", format_ms(proposed_at_ms)));
+                evidence.gap = Some(format!(
+                    "the search of the archive ran out of time at {}",
+                    format_ms(proposed_at_ms)
+                ));
             }
             break;
         }
@@ -124,7 +175,11 @@ fn read_rows(cluster: &Cluster, question: &Question, evidence: &mut ArchiveEvide
 }
 
 /// Bisects the log. Its times rise with its indexes, but for the seconds by which clocks differ.
-fn last_index_before(cluster: &Cluster, time_ms: u64, last_index: u64) -> Result<u64, RecordedError> {
+fn last_index_before(
+    cluster: &Cluster,
+    time_ms: u64,
+    last_index: u64,
+) -> Result<u64, RecordedError> {
     let mut low = 0;
     let mut high = last_index;
 
@@ -144,15 +199,23 @@ async fn search_database(
     question: &Question,
     evidence: &mut ArchiveEvidence,
 ) -> Result<(), String> {
-    let entries = database.of_duty(question.pubkey, question.slots(), question.epoch).await;
+    let entries = database
+        .of_duty(question.pubkey, question.slots(), question.epoch)
+        .await;
     for entry in entries.map_err(|error| error.to_string())? {
         evidence.add(&entry, question);
     }
     evidence.records.sort_by_key(|record| record.time_ms);
 
-    match database.complete_after().await.map_err(|error| error.to_string())? {
+    match database
+        .complete_after()
+        .await
+        .map_err(|error| error.to_string())?
+    {
         0 => Ok(()),
-        _ => Err("the archive's database has gaps, which `consigner archive status` lists".to_owned()),
+        _ => Err(
+            "the archive's database has gaps, which `consigner archive status` lists".to_owned(),
+        ),
     }
 }
 
@@ -173,30 +236,44 @@ impl ArchiveEvidence {
             if let Change::HistoryMerged(history) = change
                 && history.public_key == question.pubkey
             {
-                self.imported.extend(newest_duties(history).map(|duty| (time_ms, duty)));
+                self.imported
+                    .extend(newest_duties(history).map(|duty| (time_ms, duty)));
             }
 
             if let Some(signed) = change.signed() {
                 self.activity.insert((time_ms / 1000, signed.node));
                 if signed.public_key == question.pubkey {
-                    self.add_signed(new_record(signed.duty, signed.peer, signed.node, None), question);
+                    self.add_signed(
+                        new_record(signed.duty, signed.peer, signed.node, None),
+                        question,
+                    );
                 } else if question.is_due_at(time_ms) {
                     self.signed_for_others += 1;
                 }
             } else if let Some(refused) = change.refused() {
                 if refused.public_key == question.pubkey && question.is_about(refused.duty) {
-                    self.add_refused(new_record(refused.duty, refused.peer, refused.node, Some(refused.violation)));
+                    self.add_refused(new_record(
+                        refused.duty,
+                        refused.peer,
+                        refused.node,
+                        Some(refused.violation),
+                    ));
                 }
-            } else if let Some(text) = describe_change(change, question).filter(|_| self.events.len() < ITEMS_MAX) {
+            } else if let Some(text) =
+                describe_change(change, question).filter(|_| self.events.len() < ITEMS_MAX)
+            {
                 self.events.push(DutyEvent { time_ms, text });
             }
         }
     }
 
-    /// The last second that lies wholly within the period and in which the cluster signed, through this node if one is
-    /// named. Returns its end.
+    /// The last second that lies wholly within the period and in which the cluster signed, through
+    /// this node if one is named. Returns its end.
     pub fn last_active_ms(&self, period: Period, through: Option<u64>) -> Option<u64> {
-        let seconds = self.activity.iter().filter(|(_, node)| through.is_none() || *node == through);
+        let seconds = self
+            .activity
+            .iter()
+            .filter(|(_, node)| through.is_none() || *node == through);
         let mut starts_ms = seconds.map(|(second, _)| second * 1000);
         starts_ms
             .rfind(|start_ms| period.from_ms <= *start_ms && start_ms + 1000 <= period.to_ms)
@@ -212,34 +289,58 @@ impl ArchiveEvidence {
 
     fn add_refused(&mut self, record: Record) {
         let is_alike = |known: &Record| {
-            (known.duty, known.violation, &known.client) == (record.duty, record.violation, &record.client)
+            (known.duty, known.violation, &known.client)
+                == (record.duty, record.violation, &record.client)
         };
         if self.records.len() >= ITEMS_MAX || self.records.iter().any(is_alike) {
             return;
         }
 
-        let conflicts_with = record.violation.and_then(|violation| self.describe_rival(violation));
-        self.records.push(Record { conflicts_with, ..record });
+        let conflicts_with = record
+            .violation
+            .and_then(|violation| self.describe_rival(violation));
+        self.records.push(Record {
+            conflicts_with,
+            ..record
+        });
     }
 
     fn describe_rival(&self, violation: Violation) -> Option<String> {
-        if let Some(signed) = self.signed.iter().rfind(|signed| is_based_on(violation, signed.duty)) {
+        if let Some(signed) = self
+            .signed
+            .iter()
+            .rfind(|signed| is_based_on(violation, signed.duty))
+        {
             let time = format_with_millis(signed.time_ms);
-            return Some(format!("the {}, signed at {time} for client {}", describe_duty(signed.duty), signed.client));
+            return Some(format!(
+                "the {}, signed at {time} for client {}",
+                describe_duty(signed.duty),
+                signed.client
+            ));
         }
 
-        let (time_ms, duty) = self.imported.iter().rfind(|(_, duty)| is_based_on(violation, *duty))?;
+        let (time_ms, duty) = self
+            .imported
+            .iter()
+            .rfind(|(_, duty)| is_based_on(violation, *duty))?;
         let time = format_with_millis(*time_ms);
-        Some(format!("the {}, from a history that was imported or raised at {time}", describe_duty(*duty)))
+        Some(format!(
+            "the {}, from a history that was imported or raised at {time}",
+            describe_duty(*duty)
+        ))
     }
 }
 
 fn newest_duties(history: &HistoryImport) -> impl Iterator<Item = AgreedDuty> + use<> {
-    let block = history.block.map(|block| AgreedDuty::Block { slot: block.slot });
-    let attestation = history.attestation.map(|attestation| AgreedDuty::Attestation {
-        source_epoch: attestation.max_source_epoch,
-        target_epoch: attestation.max_target_epoch,
-    });
+    let block = history
+        .block
+        .map(|block| AgreedDuty::Block { slot: block.slot });
+    let attestation = history
+        .attestation
+        .map(|attestation| AgreedDuty::Attestation {
+            source_epoch: attestation.max_source_epoch,
+            target_epoch: attestation.max_target_epoch,
+        });
     block.into_iter().chain(attestation)
 }
 
@@ -251,10 +352,16 @@ const fn is_based_on(violation: Violation, signed: AgreedDuty) -> bool {
             AgreedDuty::Block { slot },
         ) => slot == stored,
         (
-            Violation::DoubleVote { target_epoch: stored, .. } | Violation::TargetBelow { stored, .. },
+            Violation::DoubleVote {
+                target_epoch: stored,
+                ..
+            }
+            | Violation::TargetBelow { stored, .. },
             AgreedDuty::Attestation { target_epoch, .. },
         ) => target_epoch == stored,
-        (Violation::SourceBelow { stored, .. }, AgreedDuty::Attestation { source_epoch, .. }) => source_epoch == stored,
+        (Violation::SourceBelow { stored, .. }, AgreedDuty::Attestation { source_epoch, .. }) => {
+            source_epoch == stored
+        }
         _ => false,
     }
 }
@@ -262,7 +369,10 @@ const fn is_based_on(violation: Violation, signed: AgreedDuty) -> bool {
 pub(super) fn describe_duty(duty: AgreedDuty) -> String {
     match duty {
         AgreedDuty::Block { slot } => format!("block at slot {slot}"),
-        AgreedDuty::Attestation { source_epoch, target_epoch } => format!("attestation {source_epoch}->{target_epoch}"),
+        AgreedDuty::Attestation {
+            source_epoch,
+            target_epoch,
+        } => format!("attestation {source_epoch}->{target_epoch}"),
         AgreedDuty::VoluntaryExit { epoch, .. } => format!("exit at epoch {epoch}"),
     }
 }
@@ -278,8 +388,14 @@ fn describe_change(change: &Change, question: &Question) -> Option<String> {
     } else if matches!(change, Change::HistoryMerged(history) if history.public_key == *key) {
         Some("a history of the key was imported, or its watermarks were raised".to_owned())
     } else if let Change::FloorSet { public_key, floor } = change {
-        let applies = public_key.is_none_or(|only| only == *key) && floor.marks.target >= question.epoch;
-        applies.then(|| format!("a floor was set at epoch {} {}", floor.marks.target, floor.cause))
+        let applies =
+            public_key.is_none_or(|only| only == *key) && floor.marks.target >= question.epoch;
+        applies.then(|| {
+            format!(
+                "a floor was set at epoch {} {}",
+                floor.marks.target, floor.cause
+            )
+        })
     } else {
         None
     }

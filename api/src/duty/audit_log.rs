@@ -98,21 +98,29 @@ pub(super) fn search(audit: &Auditor, question: &Question) -> Result<NodeEvidenc
     let mut reader = Reader::new(question);
     let mut stopped_at_ms = None;
 
-    let unreadable = audit.read(question.searched.from_ms.saturating_sub(REPEAT_AFTER_MS), &mut |line| {
-        let time_ms = line.time_ms;
-        reader.read(line);
-        if question.is_out_of_time(started, time_ms) {
-            stopped_at_ms = Some(time_ms);
-            return ControlFlow::Break(());
-        }
-        ControlFlow::Continue(())
-    })?;
+    let unreadable = audit.read(
+        question.searched.from_ms.saturating_sub(REPEAT_AFTER_MS),
+        &mut |line| {
+            let time_ms = line.time_ms;
+            reader.read(line);
+            if question.is_out_of_time(started, time_ms) {
+                stopped_at_ms = Some(time_ms);
+                return ControlFlow::Break(());
+            }
+            ControlFlow::Continue(())
+        },
+    )?;
 
     if let Some(time_ms) = stopped_at_ms.filter(|time_ms| *time_ms < question.searched.to_ms) {
-        reader.note_gap(format!("the search of its audit log ran out of time at {}", format_ms(time_ms)));
+        reader.note_gap(format!(
+            "the search of its audit log ran out of time at {}",
+            format_ms(time_ms)
+        ));
     }
     if unreadable > 0 {
-        reader.note_gap(format!("{unreadable} lines of its audit log are damaged; run `consigner audit verify`"));
+        reader.note_gap(format!(
+            "{unreadable} lines of its audit log are damaged; run `consigner audit verify`"
+        ));
     }
     Ok(reader.finish(stopped_at_ms.unwrap_or(u64::MAX)))
 }
@@ -178,31 +186,51 @@ impl<'a> Reader<'a> {
         if is(Operation::Readiness) && line.outcome == Outcome::Done.name() {
             self.enter(State::Ready, time_ms);
         } else if is(Operation::Readiness) {
-            self.enter(State::Unavailable { since_ms: time_ms, reason: line.reason }, time_ms);
+            self.enter(
+                State::Unavailable {
+                    since_ms: time_ms,
+                    reason: line.reason,
+                },
+                time_ms,
+            );
         } else if is(Operation::LeftOut) {
             self.note_left_out(time_ms);
         } else if is(Operation::Election) {
             if self.is_about_due(time_ms) && self.evidence.elections.len() < ITEMS_MAX {
-                self.evidence.elections.push(DutyEvent { time_ms, text: line.reason });
+                self.evidence.elections.push(DutyEvent {
+                    time_ms,
+                    text: line.reason,
+                });
             }
-        } else if is(Operation::Connection) || is(Operation::Host) || line.reason.starts_with(REFUSED_BATCH) {
+        } else if is(Operation::Connection)
+            || is(Operation::Host)
+            || line.reason.starts_with(REFUSED_BATCH)
+        {
             if self.question.is_due_at(time_ms) {
                 add_to_series(&mut self.evidence.refused_callers, line, CALLERS_MAX);
             }
-        } else if self.is_request_for_the_duty(&line) && !add_to_series(&mut self.evidence.requests, line, ITEMS_MAX) {
-            self.note_gap(format!("it had more than {ITEMS_MAX} different requests, and only the first are shown"));
+        } else if self.is_request_for_the_duty(&line)
+            && !add_to_series(&mut self.evidence.requests, line, ITEMS_MAX)
+        {
+            self.note_gap(format!(
+                "it had more than {ITEMS_MAX} different requests, and only the first are shown"
+            ));
         }
     }
 
     fn is_request_for_the_duty(&self, line: &StoredLine) -> bool {
-        // A caller that is not admitted has the key only in the path, which the reason quotes as it was sent.
+        // A caller that is not admitted has the key only in the path, which the reason quotes as it
+        // was sent.
         if line.operation == Operation::Access.name() {
             return self.question.is_in_epoch(line.time_ms)
                 && line.reason.to_ascii_lowercase().contains(&self.pubkey[2..]);
         }
 
         let signing_type = SigningType::by_name(&line.operation);
-        let is_duty = signing_type.map_or(line.operation == Operation::Sign(None).name(), |known| known.is_duty());
+        let is_duty = signing_type
+            .map_or(line.operation == Operation::Sign(None).name(), |known| {
+                known.is_duty()
+            });
         let is_in_time = match (line.slot, line.epoch) {
             (Some(slot), _) => self.question.slots().contains(&slot),
             (None, Some(epoch)) => epoch == self.question.epoch,
@@ -216,7 +244,10 @@ impl<'a> Reader<'a> {
             self.enter(State::Stopped { since_ms: time_ms }, self.last_line_ms);
             let reason = "the node had crashed, or lost power".to_owned();
             self.add_outage(Outage {
-                period: Period { from_ms: self.last_line_ms, to_ms: time_ms },
+                period: Period {
+                    from_ms: self.last_line_ms,
+                    to_ms: time_ms,
+                },
                 reason,
                 is_crash: true,
             });
@@ -234,7 +265,10 @@ impl<'a> Reader<'a> {
             // The log is opened before the node's data, which may take a while.
             Some(State::Unknown { since_ms }) if is_starting => (since_ms, STARTING.to_owned()),
             Some(State::Unknown { since_ms }) => {
-                if self.overlaps_due(Period { from_ms: since_ms, to_ms: time_ms }) {
+                if self.overlaps_due(Period {
+                    from_ms: since_ms,
+                    to_ms: time_ms,
+                }) {
                     self.note_gap(
                         "it ran an earlier version, which recorded neither outages nor failed attestations".to_owned(),
                     );
@@ -243,7 +277,14 @@ impl<'a> Reader<'a> {
             }
             Some(State::Ready) | None => return,
         };
-        self.add_outage(Outage { period: Period { from_ms, to_ms: time_ms }, reason, is_crash: false });
+        self.add_outage(Outage {
+            period: Period {
+                from_ms,
+                to_ms: time_ms,
+            },
+            reason,
+            is_crash: false,
+        });
     }
 
     fn add_outage(&mut self, outage: Outage) {
@@ -252,8 +293,9 @@ impl<'a> Reader<'a> {
         }
 
         let outages = &mut self.evidence.outages;
-        let is_continued =
-            |last: &&mut Outage| last.reason == outage.reason && last.period.to_ms >= outage.period.from_ms;
+        let is_continued = |last: &&mut Outage| {
+            last.reason == outage.reason && last.period.to_ms >= outage.period.from_ms
+        };
         if let Some(last) = outages.last_mut().filter(is_continued) {
             last.period.to_ms = outage.period.to_ms;
         } else if outages.len() < ITEMS_MAX {
@@ -262,11 +304,15 @@ impl<'a> Reader<'a> {
     }
 
     fn overlaps_due(&self, period: Period) -> bool {
-        self.question.due.is_some_and(|due| due.overlap(period).is_some())
+        self.question
+            .due
+            .is_some_and(|due| due.overlap(period).is_some())
     }
 
     fn is_about_due(&self, time_ms: u64) -> bool {
-        self.question.due.is_some_and(|due| (due.from_ms..due.to_ms.saturating_add(DELAY_MAX_MS)).contains(&time_ms))
+        self.question.due.is_some_and(|due| {
+            (due.from_ms..due.to_ms.saturating_add(DELAY_MAX_MS)).contains(&time_ms)
+        })
     }
 
     fn note_left_out(&mut self, time_ms: u64) {
@@ -289,10 +335,24 @@ impl<'a> Reader<'a> {
 
 /// Returns false if the line begins a new series, and the list has no room for it.
 fn add_to_series(list: &mut Vec<Request>, line: StoredLine, max: usize) -> bool {
-    let StoredLine { time_ms, identity: client, operation, slot, log_index, outcome, reason, .. } = line;
+    let StoredLine {
+        time_ms,
+        identity: client,
+        operation,
+        slot,
+        log_index,
+        outcome,
+        reason,
+        ..
+    } = line;
     let is_alike = |known: &&mut Request| {
-        (&known.client, &known.operation, known.slot, &known.outcome, &known.reason)
-            == (&client, &operation, slot, &outcome, &reason)
+        (
+            &known.client,
+            &known.operation,
+            known.slot,
+            &known.outcome,
+            &known.reason,
+        ) == (&client, &operation, slot, &outcome, &reason)
             && (known.log_index == log_index || !known.ended(Outcome::Failed))
     };
 
@@ -300,7 +360,17 @@ fn add_to_series(list: &mut Vec<Request>, line: StoredLine, max: usize) -> bool 
         series.times += 1;
         series.last_ms = time_ms;
     } else if list.len() < max {
-        list.push(Request { time_ms, last_ms: time_ms, times: 1, client, operation, slot, log_index, outcome, reason });
+        list.push(Request {
+            time_ms,
+            last_ms: time_ms,
+            times: 1,
+            client,
+            operation,
+            slot,
+            log_index,
+            outcome,
+            reason,
+        });
     } else {
         return false;
     }

@@ -1,5 +1,5 @@
-//! Records in the audit log when this node is ready and who leads. Behind a balancer, no request arrives during an
-//! outage, so these lines are all that it leaves.
+//! Records in the audit log when this node is ready and who leads. Behind a balancer, no request
+//! arrives during an outage, so these lines are all that it leaves.
 
 use crate::app::{App, NodeReadiness};
 use crate::audit::{Actor, Auditor, Event, Operation, Outcome};
@@ -18,7 +18,8 @@ const FROZEN_AFTER_MS: u64 = 5_000;
 /// Some reasons change with every check, because they count something.
 const NEW_REASON_AFTER_MS: u64 = 30_000;
 
-/// An unchanged state is recorded again this often, so that a reader need not go further back to learn it.
+/// An unchanged state is recorded again this often, so that a reader need not go further back to
+/// learn it.
 pub(super) const REPEAT_AFTER_MS: u64 = 3_600_000;
 
 pub(super) const STARTING: &str = "the node is starting";
@@ -30,7 +31,8 @@ pub async fn record_availability(app: Arc<App>, node_ready: NodeReadiness) {
     let mut tick = Ticker::new(CHECK_INTERVAL);
 
     loop {
-        // Readiness also ends with time alone, as when a certificate expires, and a late tick shows a frozen process.
+        // Readiness also ends with time alone, as when a certificate expires, and a late tick shows
+        // a frozen process.
         tick.tick().await;
 
         let leader = match app.cluster.leadership() {
@@ -55,8 +57,14 @@ pub(super) struct Recorder {
 impl Recorder {
     pub fn start(audit: Auditor, node_id: u64, now_ms: u64) -> Self {
         let readiness = Err(STARTING.to_owned());
-        let mut recorder =
-            Self { audit, node_id, readiness: Ok(()), leader: None, recorded_ms: now_ms, checked_ms: now_ms };
+        let mut recorder = Self {
+            audit,
+            node_id,
+            readiness: Ok(()),
+            leader: None,
+            recorded_ms: now_ms,
+            checked_ms: now_ms,
+        };
         recorder.record(readiness, now_ms);
         recorder
     }
@@ -80,7 +88,10 @@ impl Recorder {
         }
 
         // The first start of a node has log lines of its own.
-        let is_starting = self.readiness.as_ref().is_err_and(|reason| reason == STARTING);
+        let is_starting = self
+            .readiness
+            .as_ref()
+            .is_err_and(|reason| reason == STARTING);
         let has_flipped = readiness.is_ok() != self.readiness.is_ok();
         match &readiness {
             Ok(()) if has_flipped && !is_starting => tracing::info!("the node can sign again"),
@@ -89,7 +100,10 @@ impl Recorder {
         }
 
         let age_ms = now_ms.saturating_sub(self.recorded_ms);
-        if has_flipped || age_ms >= REPEAT_AFTER_MS || (readiness != self.readiness && age_ms >= NEW_REASON_AFTER_MS) {
+        if has_flipped
+            || age_ms >= REPEAT_AFTER_MS
+            || (readiness != self.readiness && age_ms >= NEW_REASON_AFTER_MS)
+        {
             self.record(readiness, now_ms);
         }
     }
@@ -99,7 +113,10 @@ impl Recorder {
             Ok(()) => (Outcome::Done, "the node is ready"),
             Err(reason) => (Outcome::Failed, reason.as_str()),
         };
-        self.audit.record_unlogged_since(since_ms, &Event::new(&Actor::node(), Operation::Readiness, outcome, reason));
+        self.audit.record_unlogged_since(
+            since_ms,
+            &Event::new(&Actor::node(), Operation::Readiness, outcome, reason),
+        );
 
         self.readiness = readiness;
         self.recorded_ms = since_ms;

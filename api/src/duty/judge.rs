@@ -5,7 +5,8 @@ use super::audit_log::{Members, NodeEvidence, NodeRequest, Request};
 use super::outage::ClusterOutage;
 use super::question::{Period, Question};
 use super::words::{
-    describe_outage, describe_record, describe_refused_caller, describe_request, record_sentence, request_sentence,
+    describe_outage, describe_record, describe_refused_caller, describe_request, record_sentence,
+    request_sentence,
 };
 use crate::audit::Outcome;
 use crate::overview::words::count;
@@ -23,8 +24,7 @@ const ELECTION_SPREAD_MS: u64 = 5_000;
 const BEYOND_THE_SIGNER: &str = "Whether the client published a signature in time, and which duties the validator had: \
     ask a beacon node. Aggregates and sync committee messages are recorded only if they fail.";
 
-const RETRY: &str =
-    "If the client asked again, it may have got the signature: a repeated attestation leaves no record.";
+const RETRY: &str = "If the client asked again, it may have got the signature: a repeated attestation leaves no record.";
 
 /// A client asks for its RANDAO reveal at most this long before the block's slot.
 const RANDAO_LEAD_MS: u64 = 12_000;
@@ -51,12 +51,19 @@ struct Evidence<'a> {
     gaps: Vec<String>,
 }
 
-pub(super) fn report(question: &Question, archive: &ArchiveEvidence, members: &Members) -> DutyReport {
+pub(super) fn report(
+    question: &Question,
+    archive: &ArchiveEvidence,
+    members: &Members,
+) -> DutyReport {
     let evidence = Evidence::new(question, archive, members);
 
     let blocks = evidence.block_slots().into_iter().map(Duty::Block);
-    let duties: Vec<DutyVerdict> =
-        [Duty::Attestation].into_iter().chain(blocks).map(|duty| evidence.judge(duty)).collect();
+    let duties: Vec<DutyVerdict> = [Duty::Attestation]
+        .into_iter()
+        .chain(blocks)
+        .map(|duty| evidence.judge(duty))
+        .collect();
 
     let unknown = [evidence.gaps.clone(), vec![BEYOND_THE_SIGNER.to_owned()]].concat();
 
@@ -83,7 +90,9 @@ impl Duty {
     fn is_asked_for_by(self, request: &Request) -> bool {
         match self {
             Self::Attestation => request.operation == SigningType::Attestation.name(),
-            Self::Block(slot) => is_block(request) && (request.slot.is_none() || request.slot == slot),
+            Self::Block(slot) => {
+                is_block(request) && (request.slot.is_none() || request.slot == slot)
+            }
         }
     }
 
@@ -92,12 +101,30 @@ impl Duty {
             Self::Attestation => ("attestation", None),
             Self::Block(slot) => ("block", slot),
         };
-        DutyVerdict { duty: duty.to_owned(), slot, outcome, time_ms: None, client: None, node: None, summary }
+        DutyVerdict {
+            duty: duty.to_owned(),
+            slot,
+            outcome,
+            time_ms: None,
+            client: None,
+            node: None,
+            summary,
+        }
     }
 
-    fn verdict_by_record(self, outcome: DutyOutcome, record: &Record, summary: String) -> DutyVerdict {
+    fn verdict_by_record(
+        self,
+        outcome: DutyOutcome,
+        record: &Record,
+        summary: String,
+    ) -> DutyVerdict {
         let client = Some(record.client.clone());
-        DutyVerdict { time_ms: Some(record.time_ms), client, node: record.node, ..self.verdict(outcome, summary) }
+        DutyVerdict {
+            time_ms: Some(record.time_ms),
+            client,
+            node: record.node,
+            ..self.verdict(outcome, summary)
+        }
     }
 
     fn verdict_by_request(
@@ -107,42 +134,78 @@ impl Duty {
         summary: String,
     ) -> DutyVerdict {
         let client = Some(request.client.clone());
-        DutyVerdict { time_ms: Some(request.time_ms), client, node: Some(node), ..self.verdict(outcome, summary) }
+        DutyVerdict {
+            time_ms: Some(request.time_ms),
+            client,
+            node: Some(node),
+            ..self.verdict(outcome, summary)
+        }
     }
 }
 
 fn is_block(request: &Request) -> bool {
-    [SigningType::Block, SigningType::BlockV2].iter().any(|block| block.name() == request.operation)
+    [SigningType::Block, SigningType::BlockV2]
+        .iter()
+        .any(|block| block.name() == request.operation)
 }
 
 impl<'a> Evidence<'a> {
     fn new(question: &'a Question, archive: &'a ArchiveEvidence, members: &'a Members) -> Self {
-        let nodes: Vec<_> = members.iter().filter_map(|(id, answer)| Some((*id, answer.as_ref().ok()?))).collect();
+        let nodes: Vec<_> = members
+            .iter()
+            .filter_map(|(id, answer)| Some((*id, answer.as_ref().ok()?)))
+            .collect();
 
         let of_node = |&(node, evidence): &(u64, &'a NodeEvidence)| {
-            evidence.requests.iter().map(move |request| NodeRequest { node, request })
+            evidence
+                .requests
+                .iter()
+                .map(move |request| NodeRequest { node, request })
         };
         let mut requests: Vec<_> = nodes.iter().flat_map(of_node).collect();
         requests.sort_by_key(|noted| noted.request.time_ms);
 
-        Self { question, archive, members, nodes, requests, gaps: gaps(question, archive, members) }
+        Self {
+            question,
+            archive,
+            members,
+            nodes,
+            requests,
+            gaps: gaps(question, archive, members),
+        }
     }
 
     /// The slots with a record of a block. Without any, the one that was asked for, or none.
     fn block_slots(&self) -> BTreeSet<Option<Slot>> {
         let recorded = self.archive.records.iter().filter_map(|record| {
-            let AgreedDuty::Block { slot } = record.duty else { return None };
+            let AgreedDuty::Block { slot } = record.duty else {
+                return None;
+            };
             Some(slot)
         });
-        let requested =
-            self.requests.iter().filter(|noted| is_block(noted.request)).filter_map(|noted| noted.request.slot);
+        let requested = self
+            .requests
+            .iter()
+            .filter(|noted| is_block(noted.request))
+            .filter_map(|noted| noted.request.slot);
 
         let slots: BTreeSet<_> = recorded.chain(requested).map(Some).collect();
-        if slots.is_empty() { [self.question.is_one_slot.then_some(self.question.first_slot)].into() } else { slots }
+        if slots.is_empty() {
+            [self
+                .question
+                .is_one_slot
+                .then_some(self.question.first_slot)]
+            .into()
+        } else {
+            slots
+        }
     }
 
     fn records(&self, duty: Duty) -> impl Iterator<Item = &'a Record> + use<'a> {
-        self.archive.records.iter().filter(move |record| duty.is_recorded_as(record.duty))
+        self.archive
+            .records
+            .iter()
+            .filter(move |record| duty.is_recorded_as(record.duty))
     }
 
     fn signature(&self, duty: Duty) -> Option<&'a Record> {
@@ -150,20 +213,33 @@ impl<'a> Evidence<'a> {
     }
 
     fn first_request(&self, duty: Duty, outcome: Outcome) -> Option<NodeRequest<'a>> {
-        self.requests.iter().copied().find(|noted| duty.is_asked_for_by(noted.request) && noted.request.ended(outcome))
+        self.requests
+            .iter()
+            .copied()
+            .find(|noted| duty.is_asked_for_by(noted.request) && noted.request.ended(outcome))
     }
 
     /// The request that caused this record, if it got no signature.
     fn undelivered(&self, duty: Duty, record: &Record) -> Option<NodeRequest<'a>> {
-        let soon_after = Period { from_ms: record.time_ms, to_ms: record.time_ms + ANSWER_TIME_MAX_MS };
+        let soon_after = Period {
+            from_ms: record.time_ms,
+            to_ms: record.time_ms + ANSWER_TIME_MAX_MS,
+        };
 
-        self.requests.iter().copied().find(|&NodeRequest { node, request }| {
-            let is_same = match request.log_index {
-                Some(log_index) => log_index == record.log_index,
-                None => request.ended(Outcome::Failed) && record.node == Some(node) && request.reaches_into(soon_after),
-            };
-            is_same && request.client == record.client && duty.is_asked_for_by(request)
-        })
+        self.requests
+            .iter()
+            .copied()
+            .find(|&NodeRequest { node, request }| {
+                let is_same = match request.log_index {
+                    Some(log_index) => log_index == record.log_index,
+                    None => {
+                        request.ended(Outcome::Failed)
+                            && record.node == Some(node)
+                            && request.reaches_into(soon_after)
+                    }
+                };
+                is_same && request.client == record.client && duty.is_asked_for_by(request)
+            })
     }
 
     /// The node that was asked, if it may have died before it answered.
@@ -172,13 +248,22 @@ impl<'a> Evidence<'a> {
         let back_ms = match self.members.get(&node)? {
             Ok(evidence) => {
                 let mut crashes = evidence.outages.iter().filter(|outage| outage.is_crash);
-                crashes.find(|crash| crash.period.contains(record.time_ms))?.period.to_ms
+                crashes
+                    .find(|crash| crash.period.contains(record.time_ms))?
+                    .period
+                    .to_ms
             }
             Err(_) => u64::MAX,
         };
 
-        let afterwards = Period { from_ms: record.time_ms + 1, to_ms: back_ms };
-        self.archive.last_active_ms(afterwards, Some(node)).is_none().then_some(node)
+        let afterwards = Period {
+            from_ms: record.time_ms + 1,
+            to_ms: back_ms,
+        };
+        self.archive
+            .last_active_ms(afterwards, Some(node))
+            .is_none()
+            .then_some(node)
     }
 
     fn judge(&self, duty: Duty) -> DutyVerdict {
@@ -191,9 +276,15 @@ impl<'a> Evidence<'a> {
 
         if let Some(record) = self.records(duty).next() {
             // A floor is the cluster's own precaution, and no fault of the request.
-            let is_floor =
-                matches!(record.violation, Some(Violation::BelowFloor(_) | Violation::SourceBelowFloor { .. }));
-            let outcome = if is_floor { DutyOutcome::Failed } else { DutyOutcome::Refused };
+            let is_floor = matches!(
+                record.violation,
+                Some(Violation::BelowFloor(_) | Violation::SourceBelowFloor { .. })
+            );
+            let outcome = if is_floor {
+                DutyOutcome::Failed
+            } else {
+                DutyOutcome::Refused
+            };
             return duty.verdict_by_record(outcome, record, record_sentence(record));
         }
         if let Some(noted) = self.first_request(duty, Outcome::Refused) {
@@ -203,23 +294,43 @@ impl<'a> Evidence<'a> {
             return duty.verdict_by_request(DutyOutcome::Failed, noted, request_sentence(noted));
         }
 
-        self.judge_other_requests(duty).unwrap_or_else(|| self.judge_silence(duty))
+        self.judge_other_requests(duty)
+            .unwrap_or_else(|| self.judge_silence(duty))
     }
 
     fn judge_signature(&self, duty: Duty, record: &Record) -> DutyVerdict {
         let mut summary = record_sentence(record);
-        if let Some(due) = self.question.due.filter(|due| self.question.is_one_slot && due.contains(record.time_ms)) {
+        if let Some(due) = self
+            .question
+            .due
+            .filter(|due| self.question.is_one_slot && due.contains(record.time_ms))
+        {
             let delay_ms = record.time_ms - due.from_ms;
-            summary += &format!(" That was {}.{} s into the slot.", delay_ms / 1000, delay_ms % 1000 / 100);
+            summary += &format!(
+                " That was {}.{} s into the slot.",
+                delay_ms / 1000,
+                delay_ms % 1000 / 100
+            );
         }
 
         if self.first_request(duty, Outcome::Done).is_none() {
             if let Some(noted) = self.undelivered(duty, record) {
                 // A client that times out usually asks again, and that is answered at once.
                 let has_timed_out = noted.request.log_index.is_none() && duty == Duty::Attestation;
-                let outcome = if has_timed_out { DutyOutcome::Unknown } else { DutyOutcome::Failed };
-                let retry = if duty == Duty::Attestation { RETRY } else { "No later request got it either." };
-                let summary = format!("{summary} But that request got no signature: {}. {retry}", noted.request.reason);
+                let outcome = if has_timed_out {
+                    DutyOutcome::Unknown
+                } else {
+                    DutyOutcome::Failed
+                };
+                let retry = if duty == Duty::Attestation {
+                    RETRY
+                } else {
+                    "No later request got it either."
+                };
+                let summary = format!(
+                    "{summary} But that request got no signature: {}. {retry}",
+                    noted.request.reason
+                );
                 return duty.verdict_by_record(outcome, record, summary);
             }
             if let Some(node) = self.maybe_dead_node(record) {
@@ -229,7 +340,8 @@ impl<'a> Evidence<'a> {
             }
         }
 
-        let is_rival = |other: &&Record| other.conflicts_with.is_some() && other.time_ms >= record.time_ms;
+        let is_rival =
+            |other: &&Record| other.conflicts_with.is_some() && other.time_ms >= record.time_ms;
         if let Some(rival) = self.records(duty).find(is_rival) {
             summary += &format!(
                 " A conflicting request of client {} was refused: does the validator run twice?",
@@ -239,11 +351,20 @@ impl<'a> Evidence<'a> {
         duty.verdict_by_record(DutyOutcome::Signed, record, summary)
     }
 
-    /// The duty itself is not on record, but a request that it needs, or one whose type is not known.
+    /// The duty itself is not on record, but a request that it needs, or one whose type is not
+    /// known.
     fn judge_other_requests(&self, duty: Duty) -> Option<DutyVerdict> {
-        let mut unsigned = self.requests.iter().copied().filter(|noted| !noted.request.ended(Outcome::Done));
+        let mut unsigned = self
+            .requests
+            .iter()
+            .copied()
+            .filter(|noted| !noted.request.ended(Outcome::Done));
         let outcome_of = |noted: NodeRequest<'_>| {
-            if noted.request.ended(Outcome::Refused) { DutyOutcome::Refused } else { DutyOutcome::Failed }
+            if noted.request.ended(Outcome::Refused) {
+                DutyOutcome::Refused
+            } else {
+                DutyOutcome::Failed
+            }
         };
 
         // Every validator attests, so that is the likely type.
@@ -256,17 +377,30 @@ impl<'a> Evidence<'a> {
         let due = self.question.due;
         let is_in_time = |noted: &NodeRequest<'_>, lead_ms: u64| {
             due.is_none_or(|due| {
-                noted.request.reaches_into(Period { from_ms: due.from_ms.saturating_sub(lead_ms), ..due })
+                noted.request.reaches_into(Period {
+                    from_ms: due.from_ms.saturating_sub(lead_ms),
+                    ..due
+                })
             })
         };
-        let is_reveal = |noted: &NodeRequest<'_>| noted.request.operation == SigningType::RandaoReveal.name();
-        if let Some(noted) = unsigned.clone().find(|noted| is_reveal(noted) && is_in_time(noted, RANDAO_LEAD_MS)) {
-            let summary = format!("{} A client needs that before it can ask for a block.", request_sentence(noted));
+        let is_reveal =
+            |noted: &NodeRequest<'_>| noted.request.operation == SigningType::RandaoReveal.name();
+        if let Some(noted) = unsigned
+            .clone()
+            .find(|noted| is_reveal(noted) && is_in_time(noted, RANDAO_LEAD_MS))
+        {
+            let summary = format!(
+                "{} A client needs that before it can ask for a block.",
+                request_sentence(noted)
+            );
             return Some(duty.verdict_by_request(outcome_of(noted), noted, summary));
         }
 
         let noted = unsigned.find(|noted| noted.request.is_unread() && is_in_time(noted, 0))?;
-        let summary = format!("{} That may have been for a block.", request_sentence(noted));
+        let summary = format!(
+            "{} That may have been for a block.",
+            request_sentence(noted)
+        );
         Some(duty.verdict_by_request(DutyOutcome::Unknown, noted, summary))
     }
 
@@ -274,17 +408,26 @@ impl<'a> Evidence<'a> {
     fn judge_silence(&self, duty: Duty) -> DutyVerdict {
         let due = self.question.due;
         if let Some(ahead_ms) = due.and_then(|due| due.from_ms.checked_sub(self.question.now_ms)) {
-            let hint = if ahead_ms > YEAR_MS && !self.question.is_one_slot { " Did you mean a slot?" } else { "" };
+            let hint = if ahead_ms > YEAR_MS && !self.question.is_one_slot {
+                " Did you mean a slot?"
+            } else {
+                ""
+            };
             return duty.verdict(DutyOutcome::NotAsked, format!("It is not due yet.{hint}"));
         }
-        if let Some(formed_ms) =
-            self.archive.formed_ms.filter(|formed_ms| due.is_some_and(|due| due.to_ms <= *formed_ms))
+        if let Some(formed_ms) = self
+            .archive
+            .formed_ms
+            .filter(|formed_ms| due.is_some_and(|due| due.to_ms <= *formed_ms))
         {
-            return duty
-                .verdict(DutyOutcome::NotAsked, format!("The cluster was formed later, at {}.", format_ms(formed_ms)));
+            return duty.verdict(
+                DutyOutcome::NotAsked,
+                format!("The cluster was formed later, at {}.", format_ms(formed_ms)),
+            );
         }
 
-        // Few validators propose in a given epoch, so an outage says nothing about a block without a slot.
+        // Few validators propose in a given epoch, so an outage says nothing about a block without
+        // a slot.
         if let Some(due) = due.filter(|_| duty != Duty::Block(None))
             && let Some(outage) = ClusterOutage::find(due, self.archive, self.members)
         {
@@ -293,7 +436,10 @@ impl<'a> Evidence<'a> {
 
         let advice = self.advice(duty);
         if self.gaps.is_empty() {
-            duty.verdict(DutyOutcome::NotAsked, format!("No request reached the cluster. {advice}"))
+            duty.verdict(
+                DutyOutcome::NotAsked,
+                format!("No request reached the cluster. {advice}"),
+            )
         } else {
             duty.verdict(
                 DutyOutcome::Unknown,
@@ -313,7 +459,13 @@ impl<'a> Evidence<'a> {
         if outage.period.length_ms() * 3 >= due.length_ms() && !outage.is_start_unknown {
             return duty.verdict(DutyOutcome::Failed, summary);
         }
-        duty.verdict(DutyOutcome::Unknown, format!("{summary} That need not be the cause. {}", self.advice(duty)))
+        duty.verdict(
+            DutyOutcome::Unknown,
+            format!(
+                "{summary} That need not be the cause. {}",
+                self.advice(duty)
+            ),
+        )
     }
 
     fn advice(&self, duty: Duty) -> String {
@@ -328,14 +480,25 @@ impl<'a> Evidence<'a> {
         }
 
         let mut advice = String::new();
-        if self.nodes.iter().any(|(_, evidence)| !evidence.refused_callers.is_empty()) {
+        if self
+            .nodes
+            .iter()
+            .any(|(_, evidence)| !evidence.refused_callers.is_empty())
+        {
             advice += "The nodes turned callers away at that time, as listed below. ";
         }
-        if self.nodes.iter().any(|(_, evidence)| !evidence.outages.is_empty()) {
+        if self
+            .nodes
+            .iter()
+            .any(|(_, evidence)| !evidence.outages.is_empty())
+        {
             advice += "The client may have tried only a node that was down, as listed below. ";
         }
         match self.archive.signed_for_others {
-            0 => advice + "Check the validator client and its beacon node, and the balancer or sidecar.",
+            0 => {
+                advice
+                    + "Check the validator client and its beacon node, and the balancer or sidecar."
+            }
             others => format!(
                 "{advice}The cluster signed {} for other validators at that time, so check this one's client and its \
                  beacon node.",
@@ -346,40 +509,57 @@ impl<'a> Evidence<'a> {
 
     fn events(&self) -> Vec<DutyEvent> {
         let mut events = self.archive.events.clone();
-        events.extend(
-            self.archive
-                .records
-                .iter()
-                .map(|record| DutyEvent { time_ms: record.time_ms, text: describe_record(record) }),
-        );
+        events.extend(self.archive.records.iter().map(|record| DutyEvent {
+            time_ms: record.time_ms,
+            text: describe_record(record),
+        }));
 
         // The archive has the refusals of slashing protection, and the blocks.
         let is_archived = |request: &Request| {
-            let is_decision = |record: &Record| record.violation.is_some() == request.ended(Outcome::Refused);
+            let is_decision =
+                |record: &Record| record.violation.is_some() == request.ended(Outcome::Refused);
             !request.ended(Outcome::Failed)
-                && self
-                    .archive
-                    .records
-                    .iter()
-                    .any(|record| Some(record.log_index) == request.log_index && is_decision(record))
+                && self.archive.records.iter().any(|record| {
+                    Some(record.log_index) == request.log_index && is_decision(record)
+                })
         };
-        let requests = self.requests.iter().filter(|noted| !is_archived(noted.request));
-        events
-            .extend(requests.map(|noted| DutyEvent { time_ms: noted.request.time_ms, text: describe_request(*noted) }));
+        let requests = self
+            .requests
+            .iter()
+            .filter(|noted| !is_archived(noted.request));
+        events.extend(requests.map(|noted| DutyEvent {
+            time_ms: noted.request.time_ms,
+            text: describe_request(*noted),
+        }));
 
         for (node, evidence) in &self.nodes {
-            events.extend(evidence.outages.iter().map(|outage| describe_outage(*node, outage)));
-            events.extend(evidence.refused_callers.iter().map(|refused| describe_refused_caller(*node, refused)));
+            events.extend(
+                evidence
+                    .outages
+                    .iter()
+                    .map(|outage| describe_outage(*node, outage)),
+            );
+            events.extend(
+                evidence
+                    .refused_callers
+                    .iter()
+                    .map(|refused| describe_refused_caller(*node, refused)),
+            );
         }
 
-        let mut elections: Vec<_> = self.nodes.iter().flat_map(|(_, evidence)| evidence.elections.clone()).collect();
+        let mut elections: Vec<_> = self
+            .nodes
+            .iter()
+            .flat_map(|(_, evidence)| evidence.elections.clone())
+            .collect();
         elections.sort();
-        elections.dedup_by(|next, first| next.text == first.text && next.time_ms - first.time_ms < ELECTION_SPREAD_MS);
-        events.extend(
-            elections
-                .into_iter()
-                .map(|election| DutyEvent { text: format!("election: {}", election.text), ..election }),
-        );
+        elections.dedup_by(|next, first| {
+            next.text == first.text && next.time_ms - first.time_ms < ELECTION_SPREAD_MS
+        });
+        events.extend(elections.into_iter().map(|election| DutyEvent {
+            text: format!("election: {}", election.text),
+            ..election
+        }));
 
         events.sort_by_key(|event| event.time_ms);
         events
@@ -388,24 +568,36 @@ impl<'a> Evidence<'a> {
 
 /// Sentences about the records that are missing.
 fn gaps(question: &Question, archive: &ArchiveEvidence, members: &Members) -> Vec<String> {
-    let mut gaps = Vec::from_iter(archive.gap.iter().map(|gap| format!("Whether it was signed, because {gap}.")));
+    let mut gaps = Vec::from_iter(
+        archive
+            .gap
+            .iter()
+            .map(|gap| format!("Whether it was signed, because {gap}.")),
+    );
 
-    let relevant_from_ms = question.due.map_or(question.now_ms, |due| due.from_ms.min(question.now_ms));
+    let relevant_from_ms = question
+        .due
+        .map_or(question.now_ms, |due| due.from_ms.min(question.now_ms));
     let relevant_from_ms = relevant_from_ms.max(archive.formed_ms.unwrap_or(0));
 
     for (node, answer) in members {
-        let mut reasons = answer.as_ref().map_or_else(|reason| vec![reason.clone()], |evidence| evidence.gaps.clone());
-        if let Some(late) = answer.as_ref().ok().filter(|evidence| evidence.begins_ms > relevant_from_ms) {
+        let mut reasons = answer.as_ref().map_or_else(
+            |reason| vec![reason.clone()],
+            |evidence| evidence.gaps.clone(),
+        );
+        if let Some(late) = answer
+            .as_ref()
+            .ok()
+            .filter(|evidence| evidence.begins_ms > relevant_from_ms)
+        {
             reasons.push(format!(
                 "its audit log begins at {}, and it may have replaced a node",
                 format_ms(late.begins_ms)
             ));
         }
-        gaps.extend(
-            reasons
-                .into_iter()
-                .map(|reason| format!("Whether requests failed at node {node}, whose records are missing: {reason}.")),
-        );
+        gaps.extend(reasons.into_iter().map(|reason| {
+            format!("Whether requests failed at node {node}, whose records are missing: {reason}.")
+        }));
     }
     gaps
 }

@@ -40,9 +40,19 @@ const BUSY: &str = "other duties are being explained on this node";
 
 static EXPLAINING: Semaphore = Semaphore::const_new(SEARCHES_MAX);
 
-pub(crate) async fn explain(app: &Arc<App>, pubkey: PublicKey, when: When) -> Result<DutyReport, ApiError> {
-    let question = Question::new(&app.network, app.key_floor.clock.as_deref(), pubkey, when, now_ms())
-        .map_err(ApiError::BadRequest)?;
+pub(crate) async fn explain(
+    app: &Arc<App>,
+    pubkey: PublicKey,
+    when: When,
+) -> Result<DutyReport, ApiError> {
+    let question = Question::new(
+        &app.network,
+        app.key_floor.clock.as_deref(),
+        pubkey,
+        when,
+        now_ms(),
+    )
+    .map_err(ApiError::BadRequest)?;
 
     let Ok(Ok(turn)) = tokio::time::timeout(TURN_WAIT, EXPLAINING.acquire()).await else {
         metrics::shed("explanations");
@@ -52,11 +62,17 @@ pub(crate) async fn explain(app: &Arc<App>, pubkey: PublicKey, when: When) -> Re
     let message = serde_json::to_vec(&question).map_err(|_| ApiError::Internal)?;
     let (archive, answers) = tokio::join!(
         archive::search(app, question, turn),
-        app.cluster.search_audit_logs(&message, TURN_WAIT + SEARCH_TIME_MAX * 2),
+        app.cluster
+            .search_audit_logs(&message, TURN_WAIT + SEARCH_TIME_MAX * 2),
     );
 
-    let parse = |answer: Vec<u8>| serde_json::from_slice::<NodeEvidence>(&answer).map_err(|error| error.to_string());
-    let nodes = answers.into_iter().map(|(id, answer)| (id, answer.and_then(parse))).collect();
+    let parse = |answer: Vec<u8>| {
+        serde_json::from_slice::<NodeEvidence>(&answer).map_err(|error| error.to_string())
+    };
+    let nodes = answers
+        .into_iter()
+        .map(|(id, answer)| (id, answer.and_then(parse)))
+        .collect();
     Ok(judge::report(&question, &archive?, &nodes))
 }
 
@@ -69,7 +85,8 @@ pub fn answer_audit_searches(app: &App) {
         let audit = audit.clone();
         let turns = Arc::clone(&turns);
         Box::pin(async move {
-            let question: Question = serde_json::from_slice(&message).map_err(|error| error.to_string())?;
+            let question: Question =
+                serde_json::from_slice(&message).map_err(|error| error.to_string())?;
             let Ok(Ok(turn)) = tokio::time::timeout(TURN_WAIT, turns.acquire_owned()).await else {
                 return Err(BUSY.to_owned());
             };

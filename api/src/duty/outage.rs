@@ -17,29 +17,50 @@ pub(super) struct ClusterOutage {
 impl ClusterOutage {
     /// The longest one within `due`.
     pub fn find(due: Period, archive: &ArchiveEvidence, members: &Members) -> Option<Self> {
-        let answered = members.iter().filter_map(|(id, answer)| Some((*id, answer.as_ref().ok()?)));
-        let witnesses: Vec<_> = answered.filter(|(_, evidence)| evidence.begins_ms < due.to_ms).collect();
+        let answered = members
+            .iter()
+            .filter_map(|(id, answer)| Some((*id, answer.as_ref().ok()?)));
+        let witnesses: Vec<_> = answered
+            .filter(|(_, evidence)| evidence.begins_ms < due.to_ms)
+            .collect();
 
         // The others may have been a quorum of their own.
         if witnesses.len() * 2 <= members.len() {
             return None;
         }
 
-        let common = witnesses.iter().map(|(_, evidence)| joined_outages(evidence)).reduce(|common, next| {
-            common.iter().flat_map(|one| next.iter().filter_map(|other| one.overlap(*other))).collect()
-        })?;
+        let common = witnesses
+            .iter()
+            .map(|(_, evidence)| joined_outages(evidence))
+            .reduce(|common, next| {
+                common
+                    .iter()
+                    .flat_map(|one| next.iter().filter_map(|other| one.overlap(*other)))
+                    .collect()
+            })?;
 
         // A signature proves that the outage had not begun.
         let after_last_signature = |period: Period| Period {
-            from_ms: archive.last_active_ms(period, None).unwrap_or(period.from_ms),
+            from_ms: archive
+                .last_active_ms(period, None)
+                .unwrap_or(period.from_ms),
             ..period
         };
-        let periods = common.into_iter().filter_map(|period| after_last_signature(period).overlap(due));
+        let periods = common
+            .into_iter()
+            .filter_map(|period| after_last_signature(period).overlap(due));
         let period = periods.max_by_key(|period| period.length_ms())?;
 
-        let mut outage = Self { period, is_start_unknown: true, causes: Vec::new() };
+        let mut outage = Self {
+            period,
+            is_start_unknown: true,
+            causes: Vec::new(),
+        };
         for (node, evidence) in witnesses {
-            let first = evidence.outages.iter().find(|own| own.period.overlap(period).is_some())?;
+            let first = evidence
+                .outages
+                .iter()
+                .find(|own| own.period.overlap(period).is_some())?;
             outage.is_start_unknown &= first.is_crash;
             outage.causes.push(format!("node {node}: {}", first.reason));
         }
@@ -50,15 +71,24 @@ impl ClusterOutage {
         let from = format_ms(self.period.from_ms);
         let to = format_ms(self.period.to_ms.next_multiple_of(1000));
         if self.is_start_unknown {
-            return format!("All nodes crashed or lost power at some time after {from}, perhaps only after this duty.");
+            return format!(
+                "All nodes crashed or lost power at some time after {from}, perhaps only after this duty."
+            );
         }
-        format!("No node could sign from {from} to {to} ({}).", self.causes.join("; "))
+        format!(
+            "No node could sign from {from} to {to} ({}).",
+            self.causes.join("; ")
+        )
     }
 }
 
 /// A node's outages, with those that touch as one.
 fn joined_outages(evidence: &NodeEvidence) -> Vec<Period> {
-    let mut periods: Vec<Period> = evidence.outages.iter().map(|outage| outage.period).collect();
+    let mut periods: Vec<Period> = evidence
+        .outages
+        .iter()
+        .map(|outage| outage.period)
+        .collect();
     periods.dedup_by(|next, previous| {
         let touches = next.from_ms <= previous.to_ms;
         if touches {

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 /// The longest that one source is searched.
 pub(super) const SEARCH_TIME_MAX: Duration = Duration::from_secs(15);
 
-/// How long a search goes on past the time at which a request could still have been useful. Tests and development
-/// clusters ask for any epoch at any time.
+/// How long a search goes on past the time at which a request could still have been useful. Tests
+/// and development clusters ask for any epoch at any time.
 const LATE_SEARCH_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// How far back the search goes for a duty whose time is unknown or yet to come.
@@ -41,7 +41,10 @@ impl Period {
     }
 
     pub fn overlap(self, other: Self) -> Option<Self> {
-        let overlap = Self { from_ms: self.from_ms.max(other.from_ms), to_ms: self.to_ms.min(other.to_ms) };
+        let overlap = Self {
+            from_ms: self.from_ms.max(other.from_ms),
+            to_ms: self.to_ms.min(other.to_ms),
+        };
         (overlap.from_ms < overlap.to_ms).then_some(overlap)
     }
 }
@@ -77,7 +80,12 @@ impl Question {
             When::Epoch(epoch) => (epoch, None),
             When::LastEpoch => {
                 let present = clock.and_then(|clock| clock.epoch_at_time(now_ms));
-                (present.ok_or("name a slot or an epoch: the genesis time is not known")?.saturating_sub(1), None)
+                (
+                    present
+                        .ok_or("name a slot or an epoch: the genesis time is not known")?
+                        .saturating_sub(1),
+                    None,
+                )
             }
         };
 
@@ -87,17 +95,31 @@ impl Question {
 
         let epoch_start_ms = clock.and_then(|clock| clock.epoch_start_ms(epoch));
         let due = epoch_start_ms.map(|start_ms| {
-            let after_slots = |slots: u64| start_ms.saturating_add(slots * network.slot_duration_ms());
-            Period { from_ms: after_slots(first_slot - epoch_slot), to_ms: after_slots(last_slot - epoch_slot + 1) }
+            let after_slots =
+                |slots: u64| start_ms.saturating_add(slots * network.slot_duration_ms());
+            Period {
+                from_ms: after_slots(first_slot - epoch_slot),
+                to_ms: after_slots(last_slot - epoch_slot + 1),
+            }
         });
 
         let epoch_ms = network.epoch_duration_ms();
-        let epoch_time = epoch_start_ms.map(|from_ms| Period { from_ms, to_ms: from_ms.saturating_add(epoch_ms) });
+        let epoch_time = epoch_start_ms.map(|from_ms| Period {
+            from_ms,
+            to_ms: from_ms.saturating_add(epoch_ms),
+        });
 
-        // Some messages are signed an epoch ahead, and an attestation can be included until the end of the next epoch.
+        // Some messages are signed an epoch ahead, and an attestation can be included until the end
+        // of the next epoch.
         let searched = match epoch_start_ms.filter(|start_ms| *start_ms <= now_ms) {
-            Some(start_ms) => Period { from_ms: start_ms.saturating_sub(epoch_ms), to_ms: start_ms + 2 * epoch_ms },
-            None => Period { from_ms: now_ms.saturating_sub(RECENT_MS), to_ms: u64::MAX },
+            Some(start_ms) => Period {
+                from_ms: start_ms.saturating_sub(epoch_ms),
+                to_ms: start_ms + 2 * epoch_ms,
+            },
+            None => Period {
+                from_ms: now_ms.saturating_sub(RECENT_MS),
+                to_ms: u64::MAX,
+            },
         };
 
         Ok(Self {
@@ -133,9 +155,15 @@ impl Question {
         self.epoch_time.is_some_and(|epoch| epoch.contains(time_ms))
     }
 
-    /// Whether a search that began at `started` and has reached the records of `reached_ms` must end.
+    /// Whether a search that began at `started` and has reached the records of `reached_ms` must
+    /// end.
     pub fn is_out_of_time(&self, started: Instant, reached_ms: u64) -> bool {
         let is_late = reached_ms >= self.searched.to_ms;
-        started.elapsed() > if is_late { LATE_SEARCH_TIME_MAX } else { SEARCH_TIME_MAX }
+        started.elapsed()
+            > if is_late {
+                LATE_SEARCH_TIME_MAX
+            } else {
+                SEARCH_TIME_MAX
+            }
     }
 }

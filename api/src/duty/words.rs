@@ -8,13 +8,22 @@ use consigner_base::time::{format_ms, format_with_millis};
 use consigner_rules::SigningType;
 
 pub(super) fn describe_record(record: &Record) -> String {
-    let node = record.node.map(|node| format!(" through node {node}")).unwrap_or_default();
-    let request = format!("the {} for client {}{node}", describe_duty(record.duty), record.client);
+    let node = record
+        .node
+        .map(|node| format!(" through node {node}"))
+        .unwrap_or_default();
+    let request = format!(
+        "the {} for client {}{node}",
+        describe_duty(record.duty),
+        record.client
+    );
 
     match (&record.violation, &record.conflicts_with) {
         (None, _) => format!("the cluster agreed to sign {request}"),
         (Some(rule), None) => format!("the cluster refused {request}: {rule}"),
-        (Some(rule), Some(rival)) => format!("the cluster refused {request}: {rule}. It conflicts with {rival}"),
+        (Some(rule), Some(rival)) => {
+            format!("the cluster refused {request}: {rule}. It conflicts with {rival}")
+        }
     }
 }
 
@@ -36,24 +45,55 @@ pub(super) fn describe_request(NodeRequest { node, request }: NodeRequest<'_>) -
 }
 
 pub(super) fn describe_outage(node: u64, outage: &Outage) -> DutyEvent {
-    let start = if outage.is_crash { ", from some time after this" } else { "" };
-    let text = format!("node {node} could not sign{start} until {}: {}", format_ms(outage.period.to_ms), outage.reason);
-    DutyEvent { time_ms: outage.period.from_ms, text }
+    let start = if outage.is_crash {
+        ", from some time after this"
+    } else {
+        ""
+    };
+    let text = format!(
+        "node {node} could not sign{start} until {}: {}",
+        format_ms(outage.period.to_ms),
+        outage.reason
+    );
+    DutyEvent {
+        time_ms: outage.period.from_ms,
+        text,
+    }
 }
 
 pub(super) fn describe_refused_caller(node: u64, refused: &Request) -> DutyEvent {
-    let text = format!("node {node} turned away {}{}: {}", refused.client, times(refused), refused.reason);
-    DutyEvent { time_ms: refused.time_ms, text }
+    let text = format!(
+        "node {node} turned away {}{}: {}",
+        refused.client,
+        times(refused),
+        refused.reason
+    );
+    DutyEvent {
+        time_ms: refused.time_ms,
+        text,
+    }
 }
 
 fn times(request: &Request) -> String {
-    if request.times > 1 { format!(" ({} times)", request.times) } else { String::new() }
+    if request.times > 1 {
+        format!(" ({} times)", request.times)
+    } else {
+        String::new()
+    }
 }
 
 pub(super) fn record_sentence(record: &Record) -> String {
-    format!("At {}, {}.", format_with_millis(record.time_ms), describe_record(record))
+    format!(
+        "At {}, {}.",
+        format_with_millis(record.time_ms),
+        describe_record(record)
+    )
 }
 
 pub(super) fn request_sentence(noted: NodeRequest<'_>) -> String {
-    format!("At {}, {}.", format_with_millis(noted.request.time_ms), describe_request(noted))
+    format!(
+        "At {}, {}.",
+        format_with_millis(noted.request.time_ms),
+        describe_request(noted)
+    )
 }

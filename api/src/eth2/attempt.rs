@@ -1,8 +1,9 @@
-//! Metrics, log lines, audit records and span of one sign request. None holds a body, a refused root or a signature.
+//! Metrics, log lines, audit records and span of one sign request. None holds a body, a refused
+//! root or a signature.
 //!
-//! The audit records every block, exit, deposit, registration and commitment, one in N other signatures, and every
-//! request that gets no signature. A client can cause all of these at will, so records and log lines are rate-limited.
-//! Nothing here waits for a disk.
+//! The audit records every block, exit, deposit, registration and commitment, one in N other
+//! signatures, and every request that gets no signature. A client can cause all of these at will,
+//! so records and log lines are rate-limited. Nothing here waits for a disk.
 
 use super::trace;
 use crate::admission::Client;
@@ -17,7 +18,8 @@ use consigner_rules::{Moment, PublicKey, Root, SignPermit, SignRequest, SigningT
 use std::time::Instant;
 
 /// A parser's error may quote the body, which the audit must not hold.
-const MALFORMED: &str = "the request is malformed, or for an unknown fork; the client was told the details";
+const MALFORMED: &str =
+    "the request is malformed, or for an unknown fork; the client was told the details";
 
 const ABANDONED: &str = "the client hung up, or the deadline passed, before there was an answer";
 
@@ -64,7 +66,9 @@ impl<'a> SignAttempt<'a> {
         self.key = Some(request.public_key);
         self.signing_type = Some(request.signing_type);
         self.moment = request.particulars.moment;
-        if let (SigningType::CommitBoost, SignedObject::Other(root)) = (request.signing_type, request.signable.object) {
+        if let (SigningType::CommitBoost, SignedObject::Other(root)) =
+            (request.signing_type, request.signable.object)
+        {
             self.commitment = Some(root);
         }
         annotate(|record| trace::parsed(record, request));
@@ -75,7 +79,13 @@ impl<'a> SignAttempt<'a> {
         if let Some(first) = requests.first() {
             self.parsed(first);
         }
-        let each = requests.iter().map(|request| Self { key: Some(request.public_key), ..self }).collect();
+        let each = requests
+            .iter()
+            .map(|request| Self {
+                key: Some(request.public_key),
+                ..self
+            })
+            .collect();
         self.is_answered = true;
         each
     }
@@ -100,11 +110,18 @@ impl<'a> SignAttempt<'a> {
     /// The answer is known.
     pub(super) fn answered(&mut self, error: Option<&ApiError>) {
         self.is_answered = true;
-        if let Some(ApiError::Refused { log_index: Some(log_index), .. }) = error {
+        if let Some(ApiError::Refused {
+            log_index: Some(log_index),
+            ..
+        }) = error
+        {
             self.log_index = Some(*log_index);
         }
         // Other errors arise on this node, before the cluster is asked.
-        if matches!(error, Some(ApiError::Refused { .. } | ApiError::Unavailable(_))) {
+        if matches!(
+            error,
+            Some(ApiError::Refused { .. } | ApiError::Unavailable(_))
+        ) {
             self.time_agreement();
         }
         metrics::sign_answered(self.signing_type, error, self.started.elapsed());
@@ -114,8 +131,15 @@ impl<'a> SignAttempt<'a> {
     }
 
     fn request(&self) -> Asked<'_> {
-        let epoch = self.moment.map(|moment| self.client.shared.app.network.epoch_at_slot(moment.slot()));
-        Asked { client: &self.client.name, key: self.key, signing_type: self.signing_type, epoch }
+        let epoch = self
+            .moment
+            .map(|moment| self.client.shared.app.network.epoch_at_slot(moment.slot()));
+        Asked {
+            client: &self.client.name,
+            key: self.key,
+            signing_type: self.signing_type,
+            epoch,
+        }
     }
 
     fn audit(&self, error: Option<&ApiError>) {
@@ -135,7 +159,10 @@ impl<'a> SignAttempt<'a> {
         };
 
         let reason = match error {
-            None => self.commitment.map_or_else(|| "signed".to_owned(), |root| format!("signed object root {root}")),
+            None => self.commitment.map_or_else(
+                || "signed".to_owned(),
+                |root| format!("signed object root {root}"),
+            ),
             Some(ApiError::BadRequest(_)) => MALFORMED.to_owned(),
             Some(error) => error.to_string(),
         };
@@ -143,15 +170,27 @@ impl<'a> SignAttempt<'a> {
     }
 
     fn limit_of_failures(&self) -> AuditRateLimit {
-        let is_always_recorded = self.signing_type.and_then(limit_if_always_recorded).is_some();
-        if is_always_recorded { AuditRateLimit::Failed } else { AuditRateLimit::Missed }
+        let is_always_recorded = self
+            .signing_type
+            .and_then(limit_if_always_recorded)
+            .is_some();
+        if is_always_recorded {
+            AuditRateLimit::Failed
+        } else {
+            AuditRateLimit::Missed
+        }
     }
 
     fn write_audit_line(&self, outcome: Outcome, reason: &str, limit: Option<AuditRateLimit>) {
         let audit = &self.client.shared.app.audit;
         let actor = self.client.caller.actor();
         let event = Event::new(&actor, Operation::Sign(self.signing_type), outcome, reason);
-        let event = Event { key: self.key.as_ref(), moment: self.moment, log_index: self.log_index, ..event };
+        let event = Event {
+            key: self.key.as_ref(),
+            moment: self.moment,
+            log_index: self.log_index,
+            ..event
+        };
 
         match limit {
             // The log has a line of its own for these.
@@ -167,7 +206,9 @@ impl<'a> SignAttempt<'a> {
         let shared = &self.client.shared;
         let may_write = match error {
             None | Some(ApiError::NotLeader { .. }) => true,
-            Some(ApiError::Refused { .. } | ApiError::OtherChain { .. }) => shared.slashing_log.may_write(),
+            Some(ApiError::Refused { .. } | ApiError::OtherChain { .. }) => {
+                shared.slashing_log.may_write()
+            }
             Some(failed) if failed.is_our_failure() => shared.unanswered_log.may_write(),
             Some(_) => shared.not_signed_log.may_write(),
         };
@@ -209,9 +250,13 @@ pub(super) fn not_admitted(shared: &ListenerState, error: &ApiError) {
     }
 }
 
-/// Signatures that propose, exit or move value are recorded each time, under this limit. Duties come by the thousand.
+/// Signatures that propose, exit or move value are recorded each time, under this limit. Duties
+/// come by the thousand.
 const fn limit_if_always_recorded(signing_type: SigningType) -> Option<AuditRateLimit> {
-    if matches!(signing_type, SigningType::Block | SigningType::BlockV2 | SigningType::VoluntaryExit) {
+    if matches!(
+        signing_type,
+        SigningType::Block | SigningType::BlockV2 | SigningType::VoluntaryExit
+    ) {
         Some(AuditRateLimit::Signed)
     } else if matches!(signing_type, SigningType::CommitBoost) {
         Some(AuditRateLimit::Committed)

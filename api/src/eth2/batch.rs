@@ -1,7 +1,8 @@
-//! `POST /api/v1/eth2/sign`: one message for many keys, as pull request 29 of the remote-signing API proposes.
+//! `POST /api/v1/eth2/sign`: one message for many keys, as pull request 29 of the remote-signing
+//! API proposes.
 //!
-//! Each key is answered, limited, counted and audited like a request of its own. The answer is JSON, whatever `Accept`
-//! says: there is no other form.
+//! Each key is answered, limited, counted and audited like a request of its own. The answer is
+//! JSON, whatever `Accept` says: there is no other form.
 
 use super::attempt::{SignAttempt, not_admitted};
 use super::steps::{self, Signed};
@@ -23,8 +24,14 @@ use std::sync::Arc;
 #[derive(Serialize)]
 #[serde(untagged)]
 enum KeyResult {
-    Signed { identifier: String, signature: Signature },
-    NotSigned { identifier: String, error: KeyError },
+    Signed {
+        identifier: String,
+        signature: Signature,
+    },
+    NotSigned {
+        identifier: String,
+        error: KeyError,
+    },
 }
 
 #[derive(Serialize)]
@@ -48,37 +55,75 @@ pub(crate) async fn post(
     let target = request.extensions().get::<OriginalTarget>().cloned();
     let mut attempt = SignAttempt::begin(&client, None);
     let batch = steps::read(&client, request, SignBatch::parse).await;
-    let counted = batch.and_then(|batch| Ok((client.count_calls(batch.requests.len().saturating_sub(1))?, batch)));
-    let (too_many, SignBatch { identifiers, requests }) = counted.inspect_err(|error| attempt.answered(Some(error)))?;
+    let counted = batch.and_then(|batch| {
+        Ok((
+            client.count_calls(batch.requests.len().saturating_sub(1))?,
+            batch,
+        ))
+    });
+    let (
+        too_many,
+        SignBatch {
+            identifiers,
+            requests,
+        },
+    ) = counted.inspect_err(|error| attempt.answered(Some(error)))?;
     let mut attempts = attempt.one_for_each(&requests);
     let (within_rate, _) = requests.split_at(requests.len() - too_many.len());
     let mut results = steps::sign(within_rate, &client, routing, &mut attempts).await;
     results.extend(too_many.into_iter().map(Err));
-    if let Some(redirect) = results.iter().position(|result| matches!(result, Err(ApiError::NotLeader { .. }))) {
+    if let Some(redirect) = results
+        .iter()
+        .position(|result| matches!(result, Err(ApiError::NotLeader { .. })))
+    {
         // The leader answers and counts every key.
-        let redirect = results.swap_remove(redirect).err().unwrap_or(ApiError::Internal);
-        attempts.iter_mut().for_each(|attempt| attempt.answered(Some(&redirect)));
+        let redirect = results
+            .swap_remove(redirect)
+            .err()
+            .unwrap_or(ApiError::Internal);
+        attempts
+            .iter_mut()
+            .for_each(|attempt| attempt.answered(Some(&redirect)));
         return Err(redirect.for_request(target));
     }
-    attempts.iter_mut().zip(&results).for_each(|(attempt, result)| attempt.answered(result.as_ref().err()));
+    attempts
+        .iter_mut()
+        .zip(&results)
+        .for_each(|(attempt, result)| attempt.answered(result.as_ref().err()));
     annotate(|record| trace::batch_answered(record, &results));
     answer(identifiers, results)
 }
 
 fn answer(identifiers: Vec<String>, mut results: Vec<Signed>) -> Result<Response, ApiError> {
-    // Balancers and the sidecar read only the status, and another node may sign where this one signs nothing.
+    // Balancers and the sidecar read only the status, and another node may sign where this one
+    // signs nothing.
     if results.iter().all(Result::is_err)
-        && let Some(position) = results.iter().position(|result| matches!(result, Err(ApiError::Unavailable(_))))
+        && let Some(position) = results
+            .iter()
+            .position(|result| matches!(result, Err(ApiError::Unavailable(_))))
         && let Err(unavailable) = results.swap_remove(position)
     {
         return Err(unavailable);
     }
     let result = |(identifier, signed): (String, Signed)| match signed {
-        Ok(signature) => KeyResult::Signed { identifier, signature },
+        Ok(signature) => KeyResult::Signed {
+            identifier,
+            signature,
+        },
         Err(error) => {
-            let error = KeyError { code: error.status().as_u16(), message: error.to_string() };
+            let error = KeyError {
+                code: error.status().as_u16(),
+                message: error.to_string(),
+            };
             KeyResult::NotSigned { identifier, error }
         }
     };
-    Ok(Json(identifiers.into_iter().zip(results).map(result).collect::<Vec<_>>()).into_response())
+    Ok(Json(
+        identifiers
+            .into_iter()
+            .zip(results)
+            .map(result)
+            .collect::<Vec<_>>(),
+    )
+    .into_response())
 }

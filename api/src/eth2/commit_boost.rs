@@ -36,15 +36,27 @@ pub(crate) async fn get_pubkeys(client: Client) -> Result<Response, ApiError> {
     let app = &client.shared.app;
     app.barrier().await?;
     let (keys, policy) = app.cluster.read(|state| {
-        client.authorizer().may(state, OPERATION, None).map_err(ApiError::Forbidden)?;
+        client
+            .authorizer()
+            .may(state, OPERATION, None)
+            .map_err(ApiError::Forbidden)?;
         let keys: Vec<PublicKey> = state.keys().map(|sealed| sealed.public_key).collect();
         Ok::<_, ApiError>((keys, state.policy().cloned()))
     })?;
 
     compute(move || {
-        let granted = policy.map_or_else(Vec::new, |policy| client.authorizer().reached(&policy, OPERATION, keys));
-        let keys = granted.into_iter().map(|consensus| KeyWithProxies { consensus, proxy_bls: [], proxy_ecdsa: [] });
-        Json(KeyList { keys: keys.collect() }).into_response()
+        let granted = policy.map_or_else(Vec::new, |policy| {
+            client.authorizer().reached(&policy, OPERATION, keys)
+        });
+        let keys = granted.into_iter().map(|consensus| KeyWithProxies {
+            consensus,
+            proxy_bls: [],
+            proxy_ecdsa: [],
+        });
+        Json(KeyList {
+            keys: keys.collect(),
+        })
+        .into_response()
     })
     .await
 }
@@ -56,10 +68,20 @@ pub(crate) async fn request_signature(
     request: Request,
 ) -> Result<Json<Signature>, ApiError> {
     let client = client.inspect_err(|error| not_admitted(&shared, error))?;
-    steps::sign_one(&client, None, request, SignRequest::parse_commitment, Routing::Forward).await.map(Json)
+    steps::sign_one(
+        &client,
+        None,
+        request,
+        SignRequest::parse_commitment,
+        Routing::Forward,
+    )
+    .await
+    .map(Json)
 }
 
 /// A proxy key would sign for a validator outside of this cluster's policy and audit log.
 pub(crate) async fn generate_proxy_key(_: Client) -> ApiError {
-    ApiError::BadRequest("proxy keys are not supported; use a module that signs with the consensus key".to_owned())
+    ApiError::BadRequest(
+        "proxy keys are not supported; use a module that signs with the consensus key".to_owned(),
+    )
 }

@@ -7,11 +7,15 @@ use axum::extract::Path;
 use axum::extract::rejection::PathRejection;
 use consigner_rules::PublicKey;
 
-/// The most characters of an invalid identifier that an error quotes: a little more than a valid one has.
+/// The most characters of an invalid identifier that an error quotes: a little more than a valid
+/// one has.
 const QUOTED_MAX: usize = 100;
 
-pub(super) fn public_key(identifier: Result<Path<String>, PathRejection>) -> Result<PublicKey, ApiError> {
-    let Path(text) = identifier.map_err(|why| ApiError::BadRequest(format!("identifier: {}", why.body_text())))?;
+pub(super) fn public_key(
+    identifier: Result<Path<String>, PathRejection>,
+) -> Result<PublicKey, ApiError> {
+    let Path(text) = identifier
+        .map_err(|why| ApiError::BadRequest(format!("identifier: {}", why.body_text())))?;
     parse(&text).map_err(ApiError::BadRequest)
 }
 
@@ -32,9 +36,12 @@ mod tests {
     #[test]
     fn case_and_prefix_do_not_matter() {
         let expected = PublicKey([0xab; 48]);
-        for text in
-            ["ab".repeat(48), "AB".repeat(48), format!("0x{}", "aB".repeat(48)), format!("0X{}", "Ab".repeat(48))]
-        {
+        for text in [
+            "ab".repeat(48),
+            "AB".repeat(48),
+            format!("0x{}", "aB".repeat(48)),
+            format!("0X{}", "Ab".repeat(48)),
+        ] {
             assert_eq!(parse(&text).unwrap(), expected, "{text}");
         }
     }
@@ -42,7 +49,10 @@ mod tests {
     #[test]
     fn wrong_identifiers_are_named() {
         let cases = [
-            ("", "identifier \"\" is not a BLS public key: expected 48 bytes of hexadecimal, got 0 characters"),
+            (
+                "",
+                "identifier \"\" is not a BLS public key: expected 48 bytes of hexadecimal, got 0 characters",
+            ),
             (
                 "0x1234",
                 "identifier \"0x1234\" is not a BLS public key: expected 48 bytes of hexadecimal, got 4 characters",

@@ -13,8 +13,9 @@ use serde_json::{Value, json};
 
 /// All keys of the cluster that the caller may sign something with.
 ///
-/// Lodestar and Nimbus remove the validators that are missing from a 200. So the list is the replicated state's after a
-/// barrier: it includes keys that this node has not unsealed yet, and a node that lags answers 503.
+/// Lodestar and Nimbus remove the validators that are missing from a 200. So the list is the
+/// replicated state's after a barrier: it includes keys that this node has not unsealed yet, and a
+/// node that lags answers 503.
 pub(crate) async fn public_keys(client: Client, headers: HeaderMap) -> Result<Response, ApiError> {
     if !accept::takes_json(&headers) {
         return Err(ApiError::NotAcceptable);
@@ -30,7 +31,12 @@ pub(crate) async fn public_keys(client: Client, headers: HeaderMap) -> Result<Re
     }
     // Looking up and writing 100,000 keys takes some ten milliseconds.
     compute(move || match policy {
-        Some(policy) => Json(client.authorizer().reached(&policy, Operation::ListKeys, keys)).into_response(),
+        Some(policy) => Json(
+            client
+                .authorizer()
+                .reached(&policy, Operation::ListKeys, keys),
+        )
+        .into_response(),
         None => Json(keys).into_response(),
     })
     .await

@@ -1,7 +1,8 @@
 //! `POST /api/v1/eth2/sign/{identifier}`: one signature.
 //!
-//! The order of answers is fixed: 400 for what does not parse, 404 for an unknown key, 412 for what must not be signed,
-//! and only then a signature. As in Web3Signer, the request's `Content-Type` is ignored.
+//! The order of answers is fixed: 400 for what does not parse, 404 for an unknown key, 412 for what
+//! must not be signed, and only then a signature. As in Web3Signer, the request's `Content-Type` is
+//! ignored.
 
 use super::attempt::not_admitted;
 use super::{identifier, steps};
@@ -39,7 +40,11 @@ pub(crate) async fn post(
 
 fn answer(signature: &Signature, format: Format) -> Response {
     match format {
-        Format::Json => ([(CONTENT_TYPE, JSON)], format!("{{\"signature\":\"{signature}\"}}")).into_response(),
+        Format::Json => (
+            [(CONTENT_TYPE, JSON)],
+            format!("{{\"signature\":\"{signature}\"}}"),
+        )
+            .into_response(),
         // Without a newline: Prysm takes strict hexadecimal only.
         Format::Text => ([(CONTENT_TYPE, TEXT)], signature.to_string()).into_response(),
     }

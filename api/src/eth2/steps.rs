@@ -1,4 +1,5 @@
-//! The steps of signing, for one key as for a batch: read and parse, then authorize, sign and release.
+//! The steps of signing, for one key as for a batch: read and parse, then authorize, sign and
+//! release.
 
 use super::attempt::SignAttempt;
 use super::trace;
@@ -17,14 +18,19 @@ use std::slice;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Sign bodies have 0.4 to 1.2 kB, but gossip allows a Gloas execution payload 10 MiB, which is twice that in hexadecimal.
-const BODY: BodyLimits = BodyLimits { bytes_max: 24 << 20, time_max: Duration::from_secs(8) };
+/// Sign bodies have 0.4 to 1.2 kB, but gossip allows a Gloas execution payload 10 MiB, which is
+/// twice that in hexadecimal.
+const BODY: BodyLimits = BodyLimits {
+    bytes_max: 24 << 20,
+    time_max: Duration::from_secs(8),
+};
 
-/// Bodies above this size are parsed off the async threads: parsing and hashing 1 MiB takes milliseconds.
+/// Bodies above this size are parsed off the async threads: parsing and hashing 1 MiB takes
+/// milliseconds.
 const LARGE_BODY_BYTES: usize = 64 << 10;
 
-/// How long a signature waits for this node's lease. With the wait for a leader before it, less than the 5 s after which
-/// Teku gives up.
+/// How long a signature waits for this node's lease. With the wait for a leader before it, less
+/// than the 5 s after which Teku gives up.
 const RELEASE_DEADLINE: Duration = Duration::from_secs(2);
 
 /// The answer for one key.
@@ -58,14 +64,22 @@ pub(super) async fn read<T: Send + 'static>(
     parse: impl FnOnce(&[u8], &Network) -> Result<T, ParseError> + Send + 'static,
 ) -> Result<T, ApiError> {
     let shared = &client.shared;
-    let _slot = shared.sign_requests.reader(&client.name).ok_or_else(|| shed("sign_readers"))?;
+    let _slot = shared
+        .sign_requests
+        .reader(&client.name)
+        .ok_or_else(|| shed("sign_readers"))?;
     let body = read_body(request, BODY, Some((&shared.body_bytes, &client.name))).await?;
     let network = &shared.app.network;
     if body.len() <= LARGE_BODY_BYTES {
         return Ok(parse(&body, network).inspect_err(metrics::not_parsed)?);
     }
     // The request's deadline bounds this wait.
-    let permit = shared.large_parses.clone().acquire_owned().await.map_err(|_| ApiError::Internal)?;
+    let permit = shared
+        .large_parses
+        .clone()
+        .acquire_owned()
+        .await
+        .map_err(|_| ApiError::Internal)?;
     let network = Arc::clone(network);
     let parsed = compute(move || {
         let _permit = permit;
@@ -74,15 +88,17 @@ pub(super) async fn read<T: Send + 'static>(
     Ok(parsed.await?.inspect_err(metrics::not_parsed)?)
 }
 
-/// Answers requests of one type, in order, each in a slot of their priority. `attempts` begins with theirs. The caller
-/// must not wait for anything before the signatures leave.
+/// Answers requests of one type, in order, each in a slot of their priority. `attempts` begins with
+/// theirs. The caller must not wait for anything before the signatures leave.
 pub(super) async fn sign(
     requests: &[SignRequest],
     client: &Client,
     routing: Routing,
     attempts: &mut [SignAttempt<'_>],
 ) -> Vec<Signed> {
-    let Some(priority) = requests.first().map(|first| first.signing_type.priority()) else { return Vec::new() };
+    let Some(priority) = requests.first().map(|first| first.signing_type.priority()) else {
+        return Vec::new();
+    };
     let app = &client.shared.app;
     let admit: Admit<'_> = &|state, request| client.may_sign(state, request);
     let (share, slots) = take_slots(requests, client, priority);
@@ -90,20 +106,33 @@ pub(super) async fn sign(
         (Priority::Blocks, None) => client.shared.sign_requests.spare_block(&client.name),
         _ => None,
     };
-    let (served, unserved) = requests.split_at(slots.as_ref().map_or(usize::from(spare.is_some()), Slot::count));
+    let (served, unserved) = requests.split_at(
+        slots
+            .as_ref()
+            .map_or(usize::from(spare.is_some()), Slot::count),
+    );
 
     let now = Instant::now();
-    attempts.iter_mut().take(served.len()).for_each(|attempt| attempt.asks(now));
+    attempts
+        .iter_mut()
+        .take(served.len())
+        .for_each(|attempt| attempt.asks(now));
     let mut results = Vec::new();
     if !served.is_empty() {
         let authorize = app.cluster.authorize(served, &client.name, routing, admit);
         let span = Span::child("authorize", Kind::Internal);
-        let permits = span.around(authorize, |record, answers| trace::authorized(record, answers)).await;
+        let permits = span
+            .around(authorize, |record, answers| {
+                trace::authorized(record, answers)
+            })
+            .await;
         let mut signatures = Vec::with_capacity(permits.len());
         for ((permit, request), attempt) in permits.into_iter().zip(served).zip(attempts) {
-            let permit =
-                permit.map(|permit| permit.made_of(request.signable)).inspect(|permit| attempt.permitted(permit));
-            signatures.push(async move { Ok(app.keyring.sign_with(permit?, urgency(priority)).await?) });
+            let permit = permit
+                .map(|permit| permit.made_of(request.signable))
+                .inspect(|permit| attempt.permitted(permit));
+            signatures
+                .push(async move { Ok(app.keyring.sign_with(permit?, urgency(priority)).await?) });
         }
         results = join_all(signatures).await;
         release(served, client, admit, &mut results).await;
@@ -112,31 +141,61 @@ pub(super) async fn sign(
     results
 }
 
-/// Slots for all requests or for none, so that a busy node leaves a whole batch to another. A batch that is larger than
-/// its whole share gets that share.
-fn take_slots<'c>(requests: &[SignRequest], client: &'c Client, priority: Priority) -> (Priority, Option<Slot<'c>>) {
+/// Slots for all requests or for none, so that a busy node leaves a whole batch to another. A batch
+/// that is larger than its whole share gets that share.
+fn take_slots<'c>(
+    requests: &[SignRequest],
+    client: &'c Client,
+    priority: Priority,
+) -> (Priority, Option<Slot<'c>>) {
     let limit = &client.shared.sign_requests;
     if let Some(slots) = limit.of(Priority::Others, requests.len()) {
         return (Priority::Others, Some(slots));
     }
     // A caller that may not have this signed must not take the slots of those that may.
     let cluster = &client.shared.app.cluster;
-    let may = cluster.read(|state| requests.iter().any(|request| client.may_sign(state, request).is_ok()));
+    let may = cluster.read(|state| {
+        requests
+            .iter()
+            .any(|request| client.may_sign(state, request).is_ok())
+    });
     let share = if may { priority } else { Priority::Others };
-    (share, limit.of(share, requests.len().min(limit.share(share))))
+    (
+        share,
+        limit.of(share, requests.len().min(limit.share(share))),
+    )
 }
 
-/// The process may have been frozen meanwhile, and a deletion (S6) or a revocation (S9) acknowledged because this
-/// node's lease had run out. So lease, key and permission are checked again, once the last signature is made.
-async fn release(requests: &[SignRequest], client: &Client, admit: Admit<'_>, results: &mut [Signed]) {
-    let signed: Vec<&SignRequest> =
-        requests.iter().zip(&*results).filter(|(_, result)| result.is_ok()).map(|(request, _)| request).collect();
+/// The process may have been frozen meanwhile, and a deletion (S6) or a revocation (S9)
+/// acknowledged because this node's lease had run out. So lease, key and permission are checked
+/// again, once the last signature is made.
+async fn release(
+    requests: &[SignRequest],
+    client: &Client,
+    admit: Admit<'_>,
+    results: &mut [Signed],
+) {
+    let signed: Vec<&SignRequest> = requests
+        .iter()
+        .zip(&*results)
+        .filter(|(_, result)| result.is_ok())
+        .map(|(request, _)| request)
+        .collect();
     if signed.is_empty() {
         return;
     }
-    let mut releases =
-        client.shared.app.cluster.may_release(&signed, RELEASE_DEADLINE, admit).await.map(Vec::into_iter);
-    for (result, request) in results.iter_mut().filter(|result| result.is_ok()).zip(signed) {
+    let mut releases = client
+        .shared
+        .app
+        .cluster
+        .may_release(&signed, RELEASE_DEADLINE, admit)
+        .await
+        .map(Vec::into_iter);
+    for (result, request) in results
+        .iter_mut()
+        .filter(|result| result.is_ok())
+        .zip(signed)
+    {
         *result = Err(match releases.as_mut().map(Iterator::next) {
             Ok(Some(Release::Yes)) => continue,
             Ok(Some(Release::KeyGone)) => ApiError::UnknownKey(request.public_key),
@@ -150,5 +209,7 @@ async fn release(requests: &[SignRequest], client: &Client, admit: Admit<'_>, re
 /// Nobody waits for a slot: 503 at once, so that the client asks another node.
 fn shed(limit: &'static str) -> ApiError {
     metrics::shed(limit);
-    ApiError::Unavailable("too many sign requests of this kind are in flight on this node".to_owned())
+    ApiError::Unavailable(
+        "too many sign requests of this kind are in flight on this node".to_owned(),
+    )
 }

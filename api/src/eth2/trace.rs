@@ -1,4 +1,5 @@
-//! The span of a sign request, from its head to its answer. HTTP attributes have OpenTelemetry's names.
+//! The span of a sign request, from its head to its answer. HTTP attributes have OpenTelemetry's
+//! names.
 
 use crate::error::ApiError;
 use axum::extract::Request;
@@ -9,13 +10,17 @@ use consigner_raft::AuthorizeError;
 use consigner_rules::{Moment, SignPermit, SignRequest, Signature};
 use http::{HeaderMap, Method};
 
-/// The name of a sign request's span; `None` for other paths. For the steps that run before a route is chosen.
+/// The name of a sign request's span; `None` for other paths. For the steps that run before a route
+/// is chosen.
 pub(crate) fn sign_route(path: &str) -> Option<&'static str> {
     if path == "/signer/v1/request_signature" {
         return Some("POST /signer/v1/request_signature");
     }
 
-    let mut below = path.split('/').filter(|segment| !segment.is_empty()).skip_while(|segment| *segment != "eth2");
+    let mut below = path
+        .split('/')
+        .filter(|segment| !segment.is_empty())
+        .skip_while(|segment| *segment != "eth2");
     match (below.nth(1), below.next()) {
         (Some("sign"), Some(_)) => Some("POST /api/v1/eth2/sign/{identifier}"),
         (Some("sign"), None) => Some("POST /api/v1/eth2/sign"),
@@ -28,13 +33,16 @@ pub(crate) fn begin(request: &Request) -> Span {
     if !trace::is_on() || request.method() != Method::POST {
         return Span::default();
     }
-    let Some(name) = sign_route(request.uri().path()) else { return Span::default() };
+    let Some(name) = sign_route(request.uri().path()) else {
+        return Span::default();
+    };
     let caller = caller(request.headers());
     let mut span = Span::server(name, caller);
     span.annotate(|record| {
         if caller.is_some() {
             let headers = request.headers().get_all("tracestate");
-            record.tracestate = trace::tracestate(headers.iter().filter_map(|value| value.to_str().ok()));
+            record.tracestate =
+                trace::tracestate(headers.iter().filter_map(|value| value.to_str().ok()));
         }
         record.text("http.request.method", "POST");
         record.text("http.route", name.trim_start_matches("POST "));
@@ -82,7 +90,10 @@ pub(super) fn signed(record: &mut Record) {
 pub(super) fn batch_answered(record: &mut Record, results: &[Result<Signature, ApiError>]) {
     let errors = || results.iter().filter_map(|result| result.as_ref().err());
     record.number("consigner.keys", results.len() as u64);
-    record.number("consigner.keys_signed", (results.len() - errors().count()) as u64);
+    record.number(
+        "consigner.keys_signed",
+        (results.len() - errors().count()) as u64,
+    );
     match errors().min_by_key(|error| !error.is_our_failure()) {
         Some(error) => error.describe(record),
         None => signed(record),

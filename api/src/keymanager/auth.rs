@@ -32,11 +32,11 @@ pub enum KeyManagerProof {
         /// The token.
         token: Option<TokenHash>,
     },
-    /// For a listener whose client certificate is optional. Without a policy this token is required, and a certificate
-    /// only names the caller; with a policy, the policy decides.
+    /// For a listener whose client certificate is optional. Without a policy this token is
+    /// required, and a certificate only names the caller; with a policy, the policy decides.
     Token(TokenHash),
-    /// For a listener whose client certificate is optional. The policy decides by cluster token, access token or
-    /// certificate; without a policy, an administrator's certificate is required.
+    /// For a listener whose client certificate is optional. The policy decides by cluster token,
+    /// access token or certificate; without a policy, an administrator's certificate is required.
     Policy,
 }
 
@@ -60,12 +60,17 @@ pub(crate) struct KeyManagerAuth {
     pub(crate) proof: KeyManagerProof,
     /// By caller.
     pub(crate) admitted: Buckets,
-    /// By address. Counted separately, so that guesses from the operator's address do not use up the operator's calls.
+    /// By address. Counted separately, so that guesses from the operator's address do not use up
+    /// the operator's calls.
     pub(crate) refused: Buckets,
 }
 
 impl KeyManagerAuth {
     pub(crate) fn new(proof: KeyManagerProof, rate: RateLimit) -> Self {
-        Self { proof, admitted: Buckets::new(rate), refused: Buckets::new(rate) }
+        Self {
+            proof,
+            admitted: Buckets::new(rate),
+            refused: Buckets::new(rate),
+        }
     }
 }

@@ -1,7 +1,8 @@
 //! `/eth/v1/keystores`: lists, imports and deletes keys.
 //!
-//! A history that is malformed or for another chain refuses a whole import; a keystore that does not decrypt fails
-//! alone. An import that broke off can be repeated, and skips what is held already.
+//! A history that is malformed or for another chain refuses a whole import; a keystore that does
+//! not decrypt fails alone. An import that broke off can be repeated, and skips what is held
+//! already.
 
 use crate::admission::{BodyLimits, Manager, read_secret_body};
 use crate::app::App;
@@ -27,8 +28,8 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Keystores that are decrypted and imported together, even if the client hangs up. With scrypt they take a dozen
-/// seconds on one core.
+/// Keystores that are decrypted and imported together, even if the client hangs up. With scrypt
+/// they take a dozen seconds on one core.
 const CHUNK: usize = 16;
 
 /// People's passwords have some dozens of bytes, and normalising one takes eleven times its memory.
@@ -37,7 +38,8 @@ const PASSWORD_BYTES_MAX: usize = 4096;
 /// Characters of an unknown field that a refusal repeats.
 const NAME_SHOWN_MAX: usize = 40;
 
-const SHAPE: &str = "{\"keystores\": [\"..\"], \"passwords\": [\"..\"], \"slashing_protection\": \"..\" or absent}";
+const SHAPE: &str =
+    "{\"keystores\": [\"..\"], \"passwords\": [\"..\"], \"slashing_protection\": \"..\" or absent}";
 
 #[derive(Deserialize)]
 struct ImportKeystores {
@@ -55,26 +57,44 @@ struct Listed {
     validating_pubkey: PublicKey,
 }
 
-/// The list is the replicated state's after a barrier, so it is complete even while this node still unseals keys.
+/// The list is the replicated state's after a barrier, so it is complete even while this node still
+/// unseals keys.
 pub(crate) async fn list(Manager(admin): Manager) -> Result<Response, ApiError> {
     admin.app.barrier().await?;
-    let keys = admin.app.cluster.read(|state| state.keys().map(|sealed| sealed.public_key).collect());
+    let keys = admin
+        .app
+        .cluster
+        .read(|state| state.keys().map(|sealed| sealed.public_key).collect());
     admin.recheck_locally()?;
     // 100,000 keys are 15 MB of text.
     compute(move || {
         // Every key can be deleted. A sealed key does not keep its derivation path.
-        let entry = |validating_pubkey| Listed { readonly: false, validating_pubkey };
-        let data: Vec<Listed> = admin.key_access()?.among(keys).into_iter().map(entry).collect();
+        let entry = |validating_pubkey| Listed {
+            readonly: false,
+            validating_pubkey,
+        };
+        let data: Vec<Listed> = admin
+            .key_access()?
+            .among(keys)
+            .into_iter()
+            .map(entry)
+            .collect();
         Ok(Json(Data { data }).into_response())
     })
     .await?
 }
 
-pub(crate) async fn delete(Manager(admin): Manager, request: Request) -> Result<Json<Deletion>, ApiError> {
+pub(crate) async fn delete(
+    Manager(admin): Manager,
+    request: Request,
+) -> Result<Json<Deletion>, ApiError> {
     key_delete::delete(admin, request).await
 }
 
-pub(crate) async fn import(Manager(mut admin): Manager, request: Request) -> Result<Json<Value>, ApiError> {
+pub(crate) async fn import(
+    Manager(mut admin): Manager,
+    request: Request,
+) -> Result<Json<Value>, ApiError> {
     admin.take_key_call_permit().await?;
     let body = read_secret_body(request, BodyLimits::SECRET_KEYS).await?;
     let root = genesis_root(&admin.app.cluster, ApiError::Unavailable)?;
@@ -86,7 +106,12 @@ pub(crate) async fn import(Manager(mut admin): Manager, request: Request) -> Res
         let chunk: Vec<_> = keystores.by_ref().take(CHUNK).collect();
         let request = Arc::clone(&request);
         let imported = run_to_completion(async move {
-            let items = join_all(chunk.into_iter().map(|locked| decrypt(&request.admin.app, locked))).await;
+            let items = join_all(
+                chunk
+                    .into_iter()
+                    .map(|locked| decrypt(&request.admin.app, locked)),
+            )
+            .await;
             // Decryption took seconds, or minutes.
             request.admin.recheck_authorization().await?;
             request.import(items).await
@@ -102,8 +127,16 @@ pub(crate) async fn import(Manager(mut admin): Manager, request: Request) -> Res
 /// The text of a keystore, and its password.
 type Locked = (String, SecretText);
 
-pub(crate) fn parse_import(body: &[u8], root: &Root) -> Result<(Vec<Locked>, Protection), ApiError> {
-    let ImportKeystores { keystores, passwords, slashing_protection, accept } = secrets::parse(body, SHAPE)?;
+pub(crate) fn parse_import(
+    body: &[u8],
+    root: &Root,
+) -> Result<(Vec<Locked>, Protection), ApiError> {
+    let ImportKeystores {
+        keystores,
+        passwords,
+        slashing_protection,
+        accept,
+    } = secrets::parse(body, SHAPE)?;
     if keystores.len() != passwords.len() {
         return Err(ApiError::BadRequest(format!(
             "keystores and passwords: {} and {} items; passwords[i] must unlock keystores[i]",
@@ -111,22 +144,30 @@ pub(crate) fn parse_import(body: &[u8], root: &Root) -> Result<(Vec<Locked>, Pro
             passwords.len()
         )));
     }
-    if slashing_protection.as_deref().is_none_or(|text| text.trim().is_empty()) {
+    if slashing_protection
+        .as_deref()
+        .is_none_or(|text| text.trim().is_empty())
+    {
         refuse_misspelt_history(body)?;
     }
     let protection = Protection::parse(slashing_protection.as_deref(), accept, root)?;
     Ok((keystores.into_iter().zip(passwords).collect(), protection))
 }
 
-/// Unknown fields are ignored, but a misspelt history field must not lead to an import without a history.
+/// Unknown fields are ignored, but a misspelt history field must not lead to an import without a
+/// history.
 fn refuse_misspelt_history(body: &[u8]) -> Result<(), ApiError> {
     let fields: BTreeMap<String, IgnoredAny> = secrets::parse(body, SHAPE)?;
     let is_history = |name: &&String| {
         let lower = name.to_lowercase();
         name.as_str() != "slashing_protection"
-            && ["slash", "protection", "history", "interchange"].iter().any(|word| lower.contains(word))
+            && ["slash", "protection", "history", "interchange"]
+                .iter()
+                .any(|word| lower.contains(word))
     };
-    let Some(name) = fields.keys().find(is_history) else { return Ok(()) };
+    let Some(name) = fields.keys().find(is_history) else {
+        return Ok(());
+    };
     let name: String = name.chars().take(NAME_SHOWN_MAX).collect();
     Err(ApiError::BadRequest(format!(
         "the field {name:?} is not known: what the keys have signed comes in \"slashing_protection\""
@@ -134,7 +175,9 @@ fn refuse_misspelt_history(body: &[u8]) -> Result<(), ApiError> {
 }
 
 async fn decrypt(app: &App, (text, password): Locked) -> Item {
-    let parse = move || parse_keystore(&text, &password).map_err(|why| (Keystore::named_in(text.as_bytes()), why));
+    let parse = move || {
+        parse_keystore(&text, &password).map_err(|why| (Keystore::named_in(text.as_bytes()), why))
+    };
     let (keystore, password) = match compute(parse).await {
         Ok(Ok(parsed)) => parsed,
         Ok(Err((name, why))) => return Item::Unreadable(name, why),
@@ -147,19 +190,29 @@ async fn decrypt(app: &App, (text, password): Locked) -> Item {
     match app.decrypt.decrypt(keystore, password).await {
         Ok((secret, reading)) => {
             if reading != SecretVariant::Plain {
-                tracing::warn!(validator = name.map(tracing::field::display), "a keystore opens with {reading}");
+                tracing::warn!(
+                    validator = name.map(tracing::field::display),
+                    "a keystore opens with {reading}"
+                );
             }
             let derived = compute(move || Item::Secret(secret.public_key(), secret.into())).await;
             derived.unwrap_or_else(|error| Item::Unreadable(name, error.to_string()))
         }
-        Err(why) if name.is_none() => {
-            Item::Unreadable(None, format!("{}; it names no key, so no history was merged for it", one_line(&why)))
-        }
+        Err(why) if name.is_none() => Item::Unreadable(
+            None,
+            format!(
+                "{}; it names no key, so no history was merged for it",
+                one_line(&why)
+            ),
+        ),
         Err(why) => Item::Unreadable(name, one_line(&why)),
     }
 }
 
-pub(crate) fn parse_keystore(text: &str, password: &SecretText) -> Result<(Keystore, Password), String> {
+pub(crate) fn parse_keystore(
+    text: &str,
+    password: &SecretText,
+) -> Result<(Keystore, Password), String> {
     let password = password.expose();
     if password.len() > PASSWORD_BYTES_MAX {
         return Err(format!("password longer than {PASSWORD_BYTES_MAX} bytes"));

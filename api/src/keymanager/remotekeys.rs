@@ -11,7 +11,8 @@ use axum::extract::Request;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-const NOT_HERE: &str = "this signer holds its keys itself and uses no other signer; import the key as a keystore";
+const NOT_HERE: &str =
+    "this signer holds its keys itself and uses no other signer; import the key as a keystore";
 
 #[derive(Deserialize)]
 struct Import {
@@ -31,16 +32,22 @@ pub(crate) async fn list(_manager: Manager) -> Json<Value> {
 
 pub(crate) async fn import(_manager: Manager, request: Request) -> Result<Json<Value>, ApiError> {
     let body = read_body(request, BodyLimits::PUBLIC_KEYS, None).await?;
-    let Import { remote_keys } =
-        secrets::parse(&body, "{\"remote_keys\": [{\"pubkey\": \"0x..\", \"url\": \"..\"}, ..]}")?;
-    let statuses = remote_keys.iter().map(|remote| match pubkeys::parse(&remote.pubkey) {
-        Ok(_) => json!({"status": "error", "message": NOT_HERE}),
-        Err(why) => json!({"status": "error", "message": format!("pubkey: {why}")}),
-    });
+    let Import { remote_keys } = secrets::parse(
+        &body,
+        "{\"remote_keys\": [{\"pubkey\": \"0x..\", \"url\": \"..\"}, ..]}",
+    )?;
+    let statuses = remote_keys
+        .iter()
+        .map(|remote| match pubkeys::parse(&remote.pubkey) {
+            Ok(_) => json!({"status": "error", "message": NOT_HERE}),
+            Err(why) => json!({"status": "error", "message": format!("pubkey: {why}")}),
+        });
     Ok(Json(json!({"data": statuses.collect::<Value>()})))
 }
 
 pub(crate) async fn delete(_manager: Manager, request: Request) -> Result<Json<Value>, ApiError> {
     let keys = pubkeys::read(&read_body(request, BodyLimits::PUBLIC_KEYS, None).await?)?;
-    Ok(Json(json!({"data": vec![json!({"status": "not_found"}); keys.len()]})))
+    Ok(Json(
+        json!({"data": vec![json!({"status": "not_found"}); keys.len()]}),
+    ))
 }

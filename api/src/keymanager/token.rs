@@ -5,8 +5,9 @@ use std::fmt;
 use std::sync::{Arc, PoisonError, RwLock};
 use subtle::ConstantTimeEq as _;
 
-/// The shortest accepted token, in characters. The API specification asks for 256 random bits; 32 characters from an
-/// alphabet of 64 have 192, far beyond guessing. Anything shorter is probably a password.
+/// The shortest accepted token, in characters. The API specification asks for 256 random bits; 32
+/// characters from an alphabet of 64 have 192, far beyond guessing. Anything shorter is probably a
+/// password.
 pub const TOKEN_CHARS_MIN: usize = 32;
 
 /// The longest accepted token, in bytes: a header of that size is still cheap to hash.
@@ -35,7 +36,9 @@ pub enum TokenError {
         bytes: usize,
     },
     /// A header cannot carry it.
-    #[error("the token holds other characters than visible ASCII; make one with: openssl rand -hex 32")]
+    #[error(
+        "the token holds other characters than visible ASCII; make one with: openssl rand -hex 32"
+    )]
     Characters,
 }
 
@@ -52,7 +55,9 @@ impl TokenHash {
         if token.len() > TOKEN_BYTES_MAX {
             return Err(TokenError::TooLong { bytes: token.len() });
         }
-        Ok(Self(Arc::new(RwLock::new(Sha256::digest(token.as_bytes()).into()))))
+        Ok(Self(Arc::new(RwLock::new(
+            Sha256::digest(token.as_bytes()).into(),
+        ))))
     }
 
     /// Replaces this token with the other one.
@@ -88,23 +93,50 @@ mod tests {
     fn only_the_whole_token_is_right() {
         let hash = TokenHash::of(&format!("  {TOKEN}\r\n")).unwrap();
         assert!(hash.matches(TOKEN.as_bytes()));
-        for wrong in
-            [TOKEN[1..].to_owned(), TOKEN.to_uppercase(), format!("{TOKEN}0"), format!(" {TOKEN}"), String::new()]
-        {
+        for wrong in [
+            TOKEN[1..].to_owned(),
+            TOKEN.to_uppercase(),
+            format!("{TOKEN}0"),
+            format!(" {TOKEN}"),
+            String::new(),
+        ] {
             assert!(!hash.matches(wrong.as_bytes()), "{wrong}");
         }
     }
 
     #[test]
     fn a_token_that_can_be_guessed_is_refused() {
-        assert_eq!(TokenHash::of(&TOKEN[1..]).map(drop), Err(TokenError::TooShort { chars: 31 }));
-        assert_eq!(TokenHash::of("").map(drop), Err(TokenError::TooShort { chars: 0 }));
+        assert_eq!(
+            TokenHash::of(&TOKEN[1..]).map(drop),
+            Err(TokenError::TooShort { chars: 31 })
+        );
+        assert_eq!(
+            TokenHash::of("").map(drop),
+            Err(TokenError::TooShort { chars: 0 })
+        );
         let long = "x".repeat(TOKEN_BYTES_MAX + 1);
-        assert_eq!(TokenHash::of(&long).map(drop), Err(TokenError::TooLong { bytes: TOKEN_BYTES_MAX + 1 }));
-        for foreign in [format!("{TOKEN} {TOKEN}"), format!("{TOKEN}é"), format!("{TOKEN}\n{TOKEN}")] {
-            assert_eq!(TokenHash::of(&foreign).map(drop), Err(TokenError::Characters), "{foreign:?}");
+        assert_eq!(
+            TokenHash::of(&long).map(drop),
+            Err(TokenError::TooLong {
+                bytes: TOKEN_BYTES_MAX + 1
+            })
+        );
+        for foreign in [
+            format!("{TOKEN} {TOKEN}"),
+            format!("{TOKEN}é"),
+            format!("{TOKEN}\n{TOKEN}"),
+        ] {
+            assert_eq!(
+                TokenHash::of(&foreign).map(drop),
+                Err(TokenError::Characters),
+                "{foreign:?}"
+            );
         }
-        let shown = format!("{:?} {}", TokenHash::of(TOKEN).unwrap(), TokenError::TooShort { chars: 3 });
+        let shown = format!(
+            "{:?} {}",
+            TokenHash::of(TOKEN).unwrap(),
+            TokenError::TooShort { chars: 3 }
+        );
         assert!(!shown.contains(TOKEN), "{shown}");
     }
 
@@ -114,6 +146,8 @@ mod tests {
         let other = TokenHash::of(&TOKEN.replace('0', "1")).unwrap();
         let shared = token.clone();
         token.replace(&other);
-        assert!(!shared.matches(TOKEN.as_bytes()) && shared.matches(TOKEN.replace('0', "1").as_bytes()));
+        assert!(
+            !shared.matches(TOKEN.as_bytes()) && shared.matches(TOKEN.replace('0', "1").as_bytes())
+        );
     }
 }

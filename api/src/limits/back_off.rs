@@ -1,7 +1,8 @@
 //! How long an address waits after failed credentials.
 //!
-//! After a few failures each further one doubles the wait, up to a cap. An attempt during the wait is refused unchecked,
-//! and does not prolong it. Only time resets the count, so that holding one valid credential is no help in guessing others.
+//! After a few failures each further one doubles the wait, up to a cap. An attempt during the wait
+//! is refused unchecked, and does not prolong it. Only time resets the count, so that holding one
+//! valid credential is no help in guessing others.
 
 use consigner_base::backoff::Backoff;
 use std::collections::HashMap;
@@ -9,10 +10,12 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Addresses remembered at one time: under 100 bytes each. Beyond, those whose wait ends first are forgotten.
+/// Addresses remembered at one time: under 100 bytes each. Beyond, those whose wait ends first are
+/// forgotten.
 const ADDRESSES_MAX: usize = 16_384;
 
-/// The length of the IPv6 prefix that counts as one address: the owner of an address usually has its whole /64.
+/// The length of the IPv6 prefix that counts as one address: the owner of an address usually has
+/// its whole /64.
 const SITE_BITS: u32 = 64;
 
 /// The back-off after failed credentials.
@@ -29,7 +32,11 @@ pub struct CredentialBackoff {
 impl Default for CredentialBackoff {
     /// Five attempts, then 1 s, 2 s, 4 s .. up to a minute: about a thousand guesses a day.
     fn default() -> Self {
-        Self { free: 5, first: Duration::from_secs(1), longest: Duration::from_secs(60) }
+        Self {
+            free: 5,
+            first: Duration::from_secs(1),
+            longest: Duration::from_secs(60),
+        }
     }
 }
 
@@ -48,12 +55,18 @@ struct Failed {
 
 impl FailedCredentialTracker {
     pub(super) fn new(rules: CredentialBackoff) -> Self {
-        Self { rules, addresses: Mutex::default() }
+        Self {
+            rules,
+            addresses: Mutex::default(),
+        }
     }
 
     /// Fails with the time that the address must still wait.
     pub(super) fn check(&self, address: IpAddr, now: Instant) -> Result<(), Duration> {
-        let addresses = self.addresses.lock().unwrap_or_else(PoisonError::into_inner);
+        let addresses = self
+            .addresses
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         match addresses.get(&site(address)) {
             Some(failed) if failed.until > now => Err(failed.until - now),
             Some(_) | None => Ok(()),
@@ -62,12 +75,18 @@ impl FailedCredentialTracker {
 
     /// Counts wrong credentials from this address.
     pub(super) fn failed(&self, address: IpAddr, now: Instant) {
-        let mut addresses = self.addresses.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut addresses = self
+            .addresses
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         let address = site(address);
         if addresses.len() >= ADDRESSES_MAX && !addresses.contains_key(&address) {
             self.forget(&mut addresses, now);
         }
-        let failed = addresses.entry(address).or_insert(Failed { count: 0, until: now });
+        let failed = addresses.entry(address).or_insert(Failed {
+            count: 0,
+            until: now,
+        });
         if self.is_forgiven(failed, now) {
             failed.count = 0;
         }
@@ -88,8 +107,8 @@ impl FailedCredentialTracker {
         now.saturating_duration_since(failed.until) > self.rules.longest
     }
 
-    /// Makes room by dropping expired entries, else the half whose wait ends first. So nobody can shut out newcomers by
-    /// filling the memory, and the cost is spread over many failures.
+    /// Makes room by dropping expired entries, else the half whose wait ends first. So nobody can
+    /// shut out newcomers by filling the memory, and the cost is spread over many failures.
     fn forget(&self, addresses: &mut HashMap<IpAddr, Failed>, now: Instant) {
         addresses.retain(|_, failed| !self.is_forgiven(failed, now));
         if addresses.len() < ADDRESSES_MAX {
@@ -124,8 +143,11 @@ mod tests {
     use super::*;
     use std::net::Ipv4Addr;
 
-    const RULES: CredentialBackoff =
-        CredentialBackoff { free: 2, first: Duration::from_secs(1), longest: Duration::from_secs(10) };
+    const RULES: CredentialBackoff = CredentialBackoff {
+        free: 2,
+        first: Duration::from_secs(1),
+        longest: Duration::from_secs(10),
+    };
 
     fn address(text: &str) -> IpAddr {
         text.parse().unwrap()
@@ -140,8 +162,16 @@ mod tests {
             assert_eq!(failures.check(ours, now), Ok(()));
             failures.failed(ours, now);
             let wait = Duration::from_secs(expected);
-            assert_eq!(failures.check(ours, now).err(), (expected > 0).then_some(wait), "{expected}");
-            assert_eq!(failures.check(address("192.0.2.2"), now), Ok(()), "another address");
+            assert_eq!(
+                failures.check(ours, now).err(),
+                (expected > 0).then_some(wait),
+                "{expected}"
+            );
+            assert_eq!(
+                failures.check(address("192.0.2.2"), now),
+                Ok(()),
+                "another address"
+            );
             now += wait;
         }
         now += RULES.longest;
@@ -173,7 +203,11 @@ mod tests {
         }
         assert!(failures.check(address("2001:db8:0:1::9"), now).is_err());
         assert_eq!(failures.check(address("2001:db8:0:2::9"), now), Ok(()));
-        assert_eq!(failures.check(address("192.0.2.1"), now), Ok(()), "each of them once");
+        assert_eq!(
+            failures.check(address("192.0.2.1"), now),
+            Ok(()),
+            "each of them once"
+        );
         for _ in 0..2 {
             failures.failed(address("192.0.2.1"), now);
         }
@@ -196,17 +230,31 @@ mod tests {
         }
         failures.failed(numbered(7), start + Duration::from_secs(60));
         failures.failed(numbered(0), start + Duration::from_secs(120));
-        assert!(failures.check(numbered(7), start + Duration::from_secs(120)).is_ok());
+        assert!(
+            failures
+                .check(numbered(7), start + Duration::from_secs(120))
+                .is_ok()
+        );
     }
 
     #[test]
     fn numbers_without_sense_do_no_harm() {
-        let rules = CredentialBackoff { free: u32::MAX, first: Duration::MAX, longest: Duration::from_secs(1) };
+        let rules = CredentialBackoff {
+            free: u32::MAX,
+            first: Duration::MAX,
+            longest: Duration::from_secs(1),
+        };
         let failures = FailedCredentialTracker::new(rules);
         failures.failed(address("192.0.2.1"), Instant::now());
-        let failures = FailedCredentialTracker { rules: CredentialBackoff { free: 0, ..rules }, ..failures };
+        let failures = FailedCredentialTracker {
+            rules: CredentialBackoff { free: 0, ..rules },
+            ..failures
+        };
         let now = Instant::now();
         failures.failed(address("192.0.2.1"), now);
-        assert_eq!(failures.check(address("192.0.2.1"), now), Err(Duration::from_secs(1)));
+        assert_eq!(
+            failures.check(address("192.0.2.1"), now),
+            Err(Duration::from_secs(1))
+        );
     }
 }

@@ -4,8 +4,8 @@ use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
-/// Callers that are tracked at one time. Beyond, those with a full bucket are forgotten; if there is none, newcomers
-/// share one bucket, so that nobody can fill the memory.
+/// Callers that are tracked at one time. Beyond, those with a full bucket are forgotten; if there
+/// is none, newcomers share one bucket, so that nobody can fill the memory.
 const CALLERS_MAX: usize = 1024;
 
 /// The name of that shared bucket; no certificate or address has it.
@@ -23,7 +23,10 @@ pub struct RateLimit {
 impl Default for RateLimit {
     /// Enough for a tool that imports keystores one by one.
     fn default() -> Self {
-        Self { burst: 100, per_second: 10 }
+        Self {
+            burst: 100,
+            per_second: 10,
+        }
     }
 }
 
@@ -45,18 +48,31 @@ pub(crate) struct Bucket {
 impl Buckets {
     /// `limit` applies to callers without one of their own.
     pub(crate) fn new(limit: RateLimit) -> Self {
-        Self { limit, callers: Mutex::default() }
+        Self {
+            limit,
+            callers: Mutex::default(),
+        }
     }
 
-    /// Takes one call from the caller's bucket, or fails with the seconds until the next is available.
+    /// Takes one call from the caller's bucket, or fails with the seconds until the next is
+    /// available.
     pub(crate) fn take(&self, caller: &str, now: Instant) -> Result<(), u64> {
         self.take_within(caller, self.limit, now)
     }
 
-    /// [`Self::take`] for a caller with a limit of its own, which may have changed since its last call.
-    pub(crate) fn take_within(&self, caller: &str, limit: RateLimit, now: Instant) -> Result<(), u64> {
+    /// [`Self::take`] for a caller with a limit of its own, which may have changed since its last
+    /// call.
+    pub(crate) fn take_within(
+        &self,
+        caller: &str,
+        limit: RateLimit,
+        now: Instant,
+    ) -> Result<(), u64> {
         // A bucket that holds nothing, or never fills, would refuse everybody for ever.
-        let limit = RateLimit { burst: limit.burst.max(1), per_second: limit.per_second.max(1) };
+        let limit = RateLimit {
+            burst: limit.burst.max(1),
+            per_second: limit.per_second.max(1),
+        };
         let mut callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(bucket) = callers.get_mut(caller) {
             return bucket.take(limit, now);
@@ -64,19 +80,35 @@ impl Buckets {
         if callers.len() >= CALLERS_MAX {
             callers.retain(|_, bucket| bucket.calls_at(now) < f64::from(bucket.limit.burst));
         }
-        let name = if callers.len() < CALLERS_MAX { caller } else { SHARED };
-        callers.entry(name.to_owned()).or_insert(Bucket::full(limit, now)).take(limit, now)
+        let name = if callers.len() < CALLERS_MAX {
+            caller
+        } else {
+            SHARED
+        };
+        callers
+            .entry(name.to_owned())
+            .or_insert(Bucket::full(limit, now))
+            .take(limit, now)
     }
 }
 
 impl Bucket {
     pub(crate) fn full(limit: RateLimit, now: Instant) -> Self {
-        Self { limit, calls: f64::from(limit.burst), filled: now }
+        Self {
+            limit,
+            calls: f64::from(limit.burst),
+            filled: now,
+        }
     }
 
-    /// Takes one call, applying `limit` from now on, or fails with the seconds until the next is available.
+    /// Takes one call, applying `limit` from now on, or fails with the seconds until the next is
+    /// available.
     pub(crate) fn take(&mut self, limit: RateLimit, now: Instant) -> Result<(), u64> {
-        *self = Self { limit, calls: self.calls_at(now).min(f64::from(limit.burst)), filled: now.max(self.filled) };
+        *self = Self {
+            limit,
+            calls: self.calls_at(now).min(f64::from(limit.burst)),
+            filled: now.max(self.filled),
+        };
         if self.calls < 1.0 {
             let seconds = (1.0 - self.calls) / f64::from(limit.per_second);
             // At most one call is missing, so this is a small number.
@@ -100,9 +132,13 @@ mod tests {
 
     #[test]
     fn a_burst_then_a_rate_and_each_caller_for_itself() {
-        let buckets = Buckets::new(RateLimit { burst: 3, per_second: 2 });
+        let buckets = Buckets::new(RateLimit {
+            burst: 3,
+            per_second: 2,
+        });
         let start = Instant::now();
-        let taken = |caller: &str, after: u64| buckets.take(caller, start + Duration::from_millis(after));
+        let taken =
+            |caller: &str, after: u64| buckets.take(caller, start + Duration::from_millis(after));
         for _ in 0..3 {
             assert_eq!(taken("alice", 0), Ok(()));
         }
@@ -119,7 +155,10 @@ mod tests {
 
     #[test]
     fn strangers_cannot_fill_the_memory_or_lock_out_who_is_known() {
-        let buckets = Buckets::new(RateLimit { burst: 2, per_second: 1 });
+        let buckets = Buckets::new(RateLimit {
+            burst: 2,
+            per_second: 1,
+        });
         let start = Instant::now();
         for number in 0..CALLERS_MAX {
             assert_eq!(buckets.take(&number.to_string(), start), Ok(()));
@@ -132,30 +171,50 @@ mod tests {
         assert_eq!(buckets.take("7", start), Ok(()), "its own second call");
         let held = |buckets: &Buckets| buckets.callers.lock().map_or(0, |callers| callers.len());
         assert_eq!(held(&buckets), CALLERS_MAX + 1);
-        assert_eq!(buckets.take("later", start + Duration::from_secs(60)), Ok(()));
+        assert_eq!(
+            buckets.take("later", start + Duration::from_secs(60)),
+            Ok(())
+        );
         assert_eq!(held(&buckets), 1, "idle callers are forgotten");
     }
 
     #[test]
     fn a_limit_of_nothing_is_a_limit_of_one() {
-        let buckets = Buckets::new(RateLimit { burst: 0, per_second: 0 });
+        let buckets = Buckets::new(RateLimit {
+            burst: 0,
+            per_second: 0,
+        });
         let start = Instant::now();
         assert_eq!(buckets.take("alice", start), Ok(()));
-        assert_eq!(buckets.take("alice", start + Duration::from_secs(2)), Ok(()));
+        assert_eq!(
+            buckets.take("alice", start + Duration::from_secs(2)),
+            Ok(())
+        );
     }
 
     #[test]
     fn a_caller_with_a_limit_of_its_own_keeps_what_it_has_left_when_that_changes() {
-        let buckets = Buckets::new(RateLimit { burst: 1, per_second: 1 });
+        let buckets = Buckets::new(RateLimit {
+            burst: 1,
+            per_second: 1,
+        });
         let start = Instant::now();
         let taken = |burst, per_second, after| {
-            buckets.take_within("alice", RateLimit { burst, per_second }, start + Duration::from_secs(after))
+            buckets.take_within(
+                "alice",
+                RateLimit { burst, per_second },
+                start + Duration::from_secs(after),
+            )
         };
         for _ in 0..10 {
             assert_eq!(taken(10, 5, 0), Ok(()));
         }
         assert_eq!(taken(10, 5, 0), Err(1));
-        assert_eq!(taken(100, 50, 0), Err(1), "a greater limit fills from now on");
+        assert_eq!(
+            taken(100, 50, 0),
+            Err(1),
+            "a greater limit fills from now on"
+        );
         for _ in 0..50 {
             assert_eq!(taken(100, 50, 1), Ok(()));
         }

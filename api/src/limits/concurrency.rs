@@ -1,7 +1,8 @@
 //! Limits concurrent sign requests, so that the most valuable ones get through under overload.
 //!
-//! All priorities share the slots, and each may take one only while less than its share is taken. So attestations find
-//! the slots that other duties must leave free, and blocks those that attestations must leave free. Nobody waits.
+//! All priorities share the slots, and each may take one only while less than its share is taken.
+//! So attestations find the slots that other duties must leave free, and blocks those that
+//! attestations must leave free. Nobody waits.
 
 use consigner_keys::SignPriority;
 use consigner_net::{Budget, Share};
@@ -11,7 +12,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// Requests of one client that may be reading their body, for each that may be served.
 const READERS_PER_SLOT: usize = 2;
 
-/// Blocks that are served beyond the limit, so that a client who fills it with its own keeps nobody from proposing.
+/// Blocks that are served beyond the limit, so that a client who fills it with its own keeps nobody
+/// from proposing.
 const SPARE_BLOCKS: usize = 16;
 
 /// The percentage of slots in use from which a priority is refused.
@@ -66,7 +68,12 @@ impl ConcurrencyLimit {
         let served_max = served_max.max(1);
         // One client gets half of a budget.
         let readers = Budget::new(served_max.saturating_mul(2 * READERS_PER_SLOT));
-        Self { readers, spare_blocks: Budget::new(SPARE_BLOCKS), served: AtomicUsize::new(0), served_max }
+        Self {
+            readers,
+            spare_blocks: Budget::new(SPARE_BLOCKS),
+            served: AtomicUsize::new(0),
+            served_max,
+        }
     }
 
     /// A slot for reading and parsing a body; `None` when the client has taken its part.
@@ -99,7 +106,10 @@ fn bound(slots: usize, priority: Priority) -> usize {
 
 fn take(taken: &AtomicUsize, count: usize, bound: usize) -> Option<Slot<'_>> {
     let more = |before: usize| before.checked_add(count).filter(|after| *after <= bound);
-    taken.fetch_update(Ordering::AcqRel, Ordering::Acquire, more).ok().map(|_| Slot { taken, count })
+    taken
+        .fetch_update(Ordering::AcqRel, Ordering::Acquire, more)
+        .ok()
+        .map(|_| Slot { taken, count })
 }
 
 impl Slot<'_> {
@@ -119,7 +129,12 @@ mod tests {
     use super::*;
     use consigner_rules::SigningType;
 
-    const PRIORITIES: [Priority; 4] = [Priority::Others, Priority::Attestations, Priority::Proposals, Priority::Blocks];
+    const PRIORITIES: [Priority; 4] = [
+        Priority::Others,
+        Priority::Attestations,
+        Priority::Proposals,
+        Priority::Blocks,
+    ];
 
     /// Takes as many slots as the priority gets.
     fn all(slots: &ConcurrencyLimit, priority: Priority) -> Vec<Slot<'_>> {
@@ -129,9 +144,19 @@ mod tests {
     #[test]
     fn each_tier_leaves_places_to_those_above_it() {
         let slots = ConcurrencyLimit::new(100);
-        let taken: Vec<Vec<Slot<'_>>> = PRIORITIES.into_iter().map(|priority| all(&slots, priority)).collect();
-        assert_eq!(taken.iter().map(Vec::len).collect::<Vec<_>>(), [60, 25, 10, 5]);
-        assert!(PRIORITIES.into_iter().all(|priority| slots.of(priority, 1).is_none()));
+        let taken: Vec<Vec<Slot<'_>>> = PRIORITIES
+            .into_iter()
+            .map(|priority| all(&slots, priority))
+            .collect();
+        assert_eq!(
+            taken.iter().map(Vec::len).collect::<Vec<_>>(),
+            [60, 25, 10, 5]
+        );
+        assert!(
+            PRIORITIES
+                .into_iter()
+                .all(|priority| slots.of(priority, 1).is_none())
+        );
         drop(taken);
         assert_eq!(
             all(&slots, Priority::Blocks).len(),
@@ -146,17 +171,29 @@ mod tests {
         let attestations = all(&slots, Priority::Attestations);
         assert_eq!(attestations.len(), 9);
         let _left = attestations.into_iter().take(6).collect::<Vec<_>>();
-        assert!(slots.of(Priority::Others, 1).is_none(), "those of the greater priorities count");
+        assert!(
+            slots.of(Priority::Others, 1).is_none(),
+            "those of the greater priorities count"
+        );
     }
 
     #[test]
     fn small_nodes_serve_every_tier_and_large_numbers_do_not_wrap() {
         for served in [0, 1, 2, 7] {
             let slots = ConcurrencyLimit::new(served);
-            assert!(PRIORITIES.into_iter().all(|priority| slots.of(priority, 1).is_some()), "{served}");
+            assert!(
+                PRIORITIES
+                    .into_iter()
+                    .all(|priority| slots.of(priority, 1).is_some()),
+                "{served}"
+            );
         }
         assert_eq!(bound(usize::MAX, Priority::Blocks), usize::MAX);
-        assert!(PRIORITIES.windows(2).all(|pair| bound(usize::MAX, pair[0]) < bound(usize::MAX, pair[1])));
+        assert!(
+            PRIORITIES
+                .windows(2)
+                .all(|pair| bound(usize::MAX, pair[0]) < bound(usize::MAX, pair[1]))
+        );
         assert!(ConcurrencyLimit::new(usize::MAX).reader("client").is_some());
     }
 
@@ -182,7 +219,10 @@ mod tests {
 
     #[test]
     fn every_type_has_a_priority() {
-        let blocks = SigningType::ALL.iter().filter(|kind| kind.priority() == Priority::Blocks).count();
+        let blocks = SigningType::ALL
+            .iter()
+            .filter(|kind| kind.priority() == Priority::Blocks)
+            .count();
         assert_eq!(blocks, 2);
         assert_eq!(SigningType::Attestation.priority(), Priority::Attestations);
         assert_eq!(SigningType::AggregateAndProof.priority(), Priority::Others);

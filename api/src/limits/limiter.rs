@@ -11,13 +11,13 @@ use std::time::{Duration, Instant};
 /// How much of the node the HTTP surface may use.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Limits {
-    /// The most sign requests between parsing and answer; beyond, 503. Other duties may fill 60 % of them, attestations
-    /// 85 %, RANDAO reveals and payload envelopes 95 %, blocks all.
+    /// The most sign requests between parsing and answer; beyond, 503. Other duties may fill 60 %
+    /// of them, attestations 85 %, RANDAO reveals and payload envelopes 95 %, blocks all.
     pub sign_requests_max: usize,
     /// Bytes of request bodies held in memory, all sign requests together; beyond, 503.
     pub body_bytes_in_flight_max: usize,
-    /// Calls of one identity through one listener. The identity is a client of the policy without a `rate` of its own
-    /// or, without a policy, a certificate's name. `None`: no limit.
+    /// Calls of one identity through one listener. The identity is a client of the policy without a
+    /// `rate` of its own or, without a policy, a certificate's name. `None`: no limit.
     pub per_identity: Option<RateLimit>,
     /// Calls of everybody together, by listener.
     pub per_listener: ListenerRates,
@@ -56,8 +56,12 @@ impl Default for Limits {
 /// The one bucket of a listener.
 const EVERYBODY: &str = "everybody";
 
-/// Overviews for one identity: each asks every member. A page takes one in five seconds, `--watch` one a second.
-const POLLS: RateLimit = RateLimit { per_second: 20, burst: 200 };
+/// Overviews for one identity: each asks every member. A page takes one in five seconds, `--watch`
+/// one a second.
+const POLLS: RateLimit = RateLimit {
+    per_second: 20,
+    burst: 200,
+};
 
 /// The rate limiters of one listener.
 pub(crate) struct Limiter {
@@ -86,35 +90,54 @@ impl Limiter {
         }
     }
 
-    /// Answers 429 while an address must wait after failed credentials, unless the caller has a certificate.
+    /// Answers 429 while an address must wait after failed credentials, unless the caller has a
+    /// certificate.
     pub(crate) fn before_credentials(&self, peer: &Peer) -> Result<(), ApiError> {
-        let Some(failures) = self.failures.as_ref().filter(|_| peer.certificate.is_none()) else { return Ok(()) };
+        let Some(failures) = self
+            .failures
+            .as_ref()
+            .filter(|_| peer.certificate.is_none())
+        else {
+            return Ok(());
+        };
         let waits = failures.check(peer.addr.ip(), Instant::now());
         waits.map_err(|wait| too_many(Exhausted::FailedCredentials, whole_seconds(wait)))
     }
 
-    /// Counts an unknown or revoked token, or a forged or expired access token. A missing one does not count.
+    /// Counts an unknown or revoked token, or a forged or expired access token. A missing one does
+    /// not count.
     pub(crate) fn credentials_failed(&self, peer: &Peer) {
-        if let Some(failures) = self.failures.as_ref().filter(|_| peer.certificate.is_none()) {
+        if let Some(failures) = self
+            .failures
+            .as_ref()
+            .filter(|_| peer.certificate.is_none())
+        {
             failures.failed(peer.addr.ip(), Instant::now());
         }
     }
 
-    /// Counts a call for an overview, apart from all other calls: watching must not keep anybody from acting.
+    /// Counts a call for an overview, apart from all other calls: watching must not keep anybody
+    /// from acting.
     pub(crate) fn admit_poll(&self, identity: &str) -> Result<(), ApiError> {
-        self.polls.take(identity, Instant::now()).map_err(|seconds| too_many(Exhausted::Identity, seconds))
+        self.polls
+            .take(identity, Instant::now())
+            .map_err(|seconds| too_many(Exhausted::Identity, seconds))
     }
 
-    /// Counts a call of a known caller; `own` is its rate in the policy. Its own bucket comes first, so that a caller
-    /// over its limit takes nothing from the others.
+    /// Counts a call of a known caller; `own` is its rate in the policy. Its own bucket comes
+    /// first, so that a caller over its limit takes nothing from the others.
     pub(crate) fn admit(&self, identity: &str, own: Option<RateLimit>) -> Result<(), ApiError> {
         let now = Instant::now();
         if let Some(limit) = own.or(self.per_identity) {
             let taken = self.identities.take_within(identity, limit, now);
             taken.map_err(|seconds| too_many(Exhausted::Identity, seconds))?;
         }
-        let Some(total) = &self.total else { return Ok(()) };
-        total.take(EVERYBODY, now).map_err(|seconds| too_many(Exhausted::Listener, seconds))
+        let Some(total) = &self.total else {
+            return Ok(());
+        };
+        total
+            .take(EVERYBODY, now)
+            .map_err(|seconds| too_many(Exhausted::Listener, seconds))
     }
 }
 
@@ -126,7 +149,9 @@ pub(crate) fn too_many(exhausted: Exhausted, seconds: u64) -> ApiError {
 
 /// For `Retry-After`: rounded up, at least 1.
 fn whole_seconds(wait: Duration) -> u64 {
-    wait.as_secs().saturating_add(u64::from(wait.subsec_nanos() > 0)).max(1)
+    wait.as_secs()
+        .saturating_add(u64::from(wait.subsec_nanos() > 0))
+        .max(1)
 }
 
 #[cfg(test)]

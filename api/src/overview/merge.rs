@@ -11,17 +11,32 @@ const ELECTIONS_MAX: usize = 5;
 /// Of slashable requests, and of the others.
 const REFUSALS_MAX: usize = 5;
 
-/// Moves a member's times to the clock that says `now_ms`, by whole minutes: a wrong clock must not hide its counts.
+/// Moves a member's times to the clock that says `now_ms`, by whole minutes: a wrong clock must not
+/// hide its counts.
 pub(super) fn align(activity: &mut Activity, now_ms: u64) {
-    let apart = now_ms.cast_signed().saturating_sub(activity.now_ms.cast_signed());
+    let apart = now_ms
+        .cast_signed()
+        .saturating_sub(activity.now_ms.cast_signed());
     let minute_ms = MINUTE_MS.cast_signed();
     let minutes = apart.saturating_add(minute_ms / 2).div_euclid(minute_ms);
-    let moved = |time_ms: u64| time_ms.saturating_add_signed(minutes.saturating_mul(minute_ms)).min(now_ms);
+    let moved = |time_ms: u64| {
+        time_ms
+            .saturating_add_signed(minutes.saturating_mul(minute_ms))
+            .min(now_ms)
+    };
     activity.since_ms = moved(activity.since_ms);
-    activity.refusals.iter_mut().for_each(|refusal| refusal.time_ms = moved(refusal.time_ms));
-    activity.elections.iter_mut().for_each(|elected| elected.time_ms = moved(elected.time_ms));
+    activity
+        .refusals
+        .iter_mut()
+        .for_each(|refusal| refusal.time_ms = moved(refusal.time_ms));
+    activity
+        .elections
+        .iter_mut()
+        .for_each(|elected| elected.time_ms = moved(elected.time_ms));
     let counted = std::mem::take(&mut activity.minutes).into_iter();
-    activity.minutes = counted.map(|(minute, counts)| (minute.saturating_add_signed(minutes), counts)).collect();
+    activity.minutes = counted
+        .map(|(minute, counts)| (minute.saturating_add_signed(minutes), counts))
+        .collect();
 }
 
 /// The members that answered.
@@ -33,11 +48,16 @@ fn activities(status: &ClusterStatus) -> impl Iterator<Item = &Activity> {
     answered(status).filter_map(|node| node.activity.as_deref())
 }
 
-/// From when on a member's counts are whole; `None` if it has sent none. Before its first start there was nothing to count.
+/// From when on a member's counts are whole; `None` if it has sent none. Before its first start
+/// there was nothing to count.
 fn counted_since(member: &MemberStatus) -> Option<u64> {
     let status = member.status.as_ref()?;
     let since_ms = status.activity.as_ref()?.since_ms;
-    Some(if status.boot_counter == 1 { 0 } else { since_ms })
+    Some(if status.boot_counter == 1 {
+        0
+    } else {
+        since_ms
+    })
 }
 
 /// The last hour.
@@ -47,11 +67,18 @@ pub(super) fn minutes(status: &ClusterStatus, now_ms: u64) -> Vec<Minute> {
         let time_ms = minute * MINUTE_MS;
         Minute {
             time_ms,
-            counts: activities(status).filter_map(|activity| activity.minutes.get(&minute).copied()).sum::<Counts>(),
-            complete: status.nodes.iter().all(|member| counted_since(member).is_some_and(|since| since <= time_ms)),
+            counts: activities(status)
+                .filter_map(|activity| activity.minutes.get(&minute).copied())
+                .sum::<Counts>(),
+            complete: status
+                .nodes
+                .iter()
+                .all(|member| counted_since(member).is_some_and(|since| since <= time_ms)),
         }
     };
-    (running.saturating_sub(MINUTES - 1)..=running).map(merged).collect()
+    (running.saturating_sub(MINUTES - 1)..=running)
+        .map(merged)
+        .collect()
 }
 
 /// A sentence for each member whose counts are not all in the overview's minutes.
@@ -60,10 +87,18 @@ pub(super) fn missing(status: &ClusterStatus, overview: &Overview) -> Vec<String
     let sentence = |member: &MemberStatus| {
         let name = overview.name_of(member.id);
         match counted_since(member) {
-            None if member.status.is_none() => Some(format!("{name} does not answer: its counts are missing.")),
-            None => Some(format!("{name} runs an older version, which keeps no counts.")),
-            Some(since) => (since > begin_ms)
-                .then(|| format!("{name} restarted at {} UTC: its earlier counts are lost.", clock(since))),
+            None if member.status.is_none() => {
+                Some(format!("{name} does not answer: its counts are missing."))
+            }
+            None => Some(format!(
+                "{name} runs an older version, which keeps no counts."
+            )),
+            Some(since) => (since > begin_ms).then(|| {
+                format!(
+                    "{name} restarted at {} UTC: its earlier counts are lost.",
+                    clock(since)
+                )
+            }),
         }
     };
     status.nodes.iter().filter_map(sentence).collect()
@@ -71,7 +106,9 @@ pub(super) fn missing(status: &ClusterStatus, overview: &Overview) -> Vec<String
 
 /// Each election at the time when the first member learned of it.
 pub(super) fn elections(status: &ClusterStatus) -> Vec<Elected> {
-    let mut all: Vec<Elected> = activities(status).flat_map(|activity| activity.elections.clone()).collect();
+    let mut all: Vec<Elected> = activities(status)
+        .flat_map(|activity| activity.elections.clone())
+        .collect();
     all.sort_by_key(|elected| (Reverse(elected.term), elected.time_ms));
     all.dedup_by_key(|elected| elected.term);
     all.truncate(ELECTIONS_MAX);
@@ -80,7 +117,9 @@ pub(super) fn elections(status: &ClusterStatus) -> Vec<Elected> {
 
 /// The last refusals; those of an outage do not push out the slashable ones.
 pub(super) fn refusals(status: &ClusterStatus) -> Vec<Refusal> {
-    let mut all: Vec<Refusal> = activities(status).flat_map(|activity| activity.refusals.clone()).collect();
+    let mut all: Vec<Refusal> = activities(status)
+        .flat_map(|activity| activity.refusals.clone())
+        .collect();
     all.sort_by_key(|refusal| Reverse(refusal.time_ms));
     let mut kept = [0; 2];
     all.retain(|refusal| {

@@ -1,4 +1,5 @@
-//! Gathers the facts of the status page. Nothing here needs a quorum, and a silent member costs one second.
+//! Gathers the facts of the status page. Nothing here needs a quorum, and a silent member costs one
+//! second.
 
 mod merge;
 pub(crate) mod record;
@@ -35,15 +36,27 @@ pub(crate) struct Document {
 pub(crate) async fn gather(admin: Admin) -> Result<Document, ApiError> {
     let cluster = &admin.app.cluster;
     let mut status = ClusterStatus::new(cluster.node_id(), cluster.cluster_activity().await);
-    let turn = GATHERING.acquire().await.map_err(|_closed| ApiError::Internal)?;
+    let turn = GATHERING
+        .acquire()
+        .await
+        .map_err(|_closed| ApiError::Internal)?;
     compute(move || {
         let _turn = turn;
         let now_ms = now_ms();
-        let nodes = status.nodes.iter_mut().filter_map(|node| node.status.as_mut());
-        nodes.filter_map(|node| node.activity.as_deref_mut()).for_each(|activity| merge::align(activity, now_ms));
+        let nodes = status
+            .nodes
+            .iter_mut()
+            .filter_map(|node| node.status.as_mut());
+        nodes
+            .filter_map(|node| node.activity.as_deref_mut())
+            .for_each(|activity| merge::align(activity, now_ms));
         let overview = overview(&admin, &status, now_ms);
         // It names every key and client.
-        status.nodes.iter_mut().filter_map(|node| node.status.as_mut()).for_each(|node| node.activity = None);
+        status
+            .nodes
+            .iter_mut()
+            .filter_map(|node| node.status.as_mut())
+            .for_each(|node| node.activity = None);
         Document { status, overview }
     })
     .await
@@ -60,7 +73,10 @@ fn overview(admin: &Admin, status: &ClusterStatus, now_ms: u64) -> Overview {
         seen
     });
     let whole = merge::refusals(status);
-    let refusals: Vec<Refusal> = whole.iter().map(|refusal| sight.redacted(refusal)).collect();
+    let refusals: Vec<Refusal> = whole
+        .iter()
+        .map(|refusal| sight.redacted(refusal))
+        .collect();
     let mut overview = Overview {
         time_ms: now_ms,
         network: app.identity.network.clone(),
@@ -81,10 +97,28 @@ fn overview(admin: &Admin, status: &ClusterStatus, now_ms: u64) -> Overview {
 }
 
 /// The caller's own certificate, and those that this node has seen lately: owner, purpose and end.
-fn client_certificates(admin: &Admin, sight: &Sight<'_>) -> impl Iterator<Item = (String, String, i64)> {
-    let recent = if sight.sees_clients() { admin.app.recent_callers.list() } else { Vec::new() };
+fn client_certificates(
+    admin: &Admin,
+    sight: &Sight<'_>,
+) -> impl Iterator<Item = (String, String, i64)> {
+    let recent = if sight.sees_clients() {
+        admin.app.recent_callers.list()
+    } else {
+        Vec::new()
+    };
     let own_name = admin.caller.name();
-    let others = recent.into_iter().map(|recent| recent.caller).filter(move |caller| caller.name() != own_name);
-    let all = others.map(|caller| (caller, "client certificate")).chain([(admin.caller.clone(), "your certificate")]);
-    all.filter_map(|(caller, what)| Some((caller.name(), what.to_owned(), caller.peer.certificate.as_ref()?.expiry()?)))
+    let others = recent
+        .into_iter()
+        .map(|recent| recent.caller)
+        .filter(move |caller| caller.name() != own_name);
+    let all = others
+        .map(|caller| (caller, "client certificate"))
+        .chain([(admin.caller.clone(), "your certificate")]);
+    all.filter_map(|(caller, what)| {
+        Some((
+            caller.name(),
+            what.to_owned(),
+            caller.peer.certificate.as_ref()?.expiry()?,
+        ))
+    })
 }

@@ -24,7 +24,10 @@ pub(crate) fn answered(cluster: &Cluster, asked: Option<Asked<'_>>, error: Optio
         Some(ApiError::NotLeader { .. }) => {}
         Some(error) => cluster.activity().not_signed(Refusal {
             cause: cause(error).to_owned(),
-            slashable: matches!(error, ApiError::Refused { .. } | ApiError::OtherChain { .. }),
+            slashable: matches!(
+                error,
+                ApiError::Refused { .. } | ApiError::OtherChain { .. }
+            ),
             failed: error.is_our_failure(),
             reason: Some(error.to_string()),
             ..refusal(cluster, asked)
@@ -35,7 +38,11 @@ pub(crate) fn answered(cluster: &Cluster, asked: Option<Asked<'_>>, error: Optio
 /// The client went away, or the deadline passed.
 pub(crate) fn abandoned(cluster: &Cluster, asked: Asked<'_>) {
     let cause = "No answer in time".to_owned();
-    cluster.activity().not_signed(Refusal { cause, failed: true, ..refusal(cluster, Some(asked)) });
+    cluster.activity().not_signed(Refusal {
+        cause,
+        failed: true,
+        ..refusal(cluster, Some(asked))
+    });
 }
 
 fn refusal(cluster: &Cluster, asked: Option<Asked<'_>>) -> Refusal {
@@ -59,7 +66,9 @@ fn cause(error: &ApiError) -> &'static str {
             Violation::SourceBelow { .. } => "Vote that could surround a signed one",
             Violation::TargetBelow { .. } => "Vote older than a signed one",
             Violation::SourceAfterTarget { .. } => "Vote with its source after its target",
-            Violation::HighWatermarkSlot { .. } | Violation::HighWatermarkEpoch { .. } => "Beyond the high watermark",
+            Violation::HighWatermarkSlot { .. } | Violation::HighWatermarkEpoch { .. } => {
+                "Beyond the high watermark"
+            }
             Violation::BelowFloor(_) => "Duty below a floor",
             Violation::SourceBelowFloor { .. } => "Vote with its source below a floor",
             Violation::AboveCeiling(_) => "Duty ahead of the clock",

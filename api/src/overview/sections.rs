@@ -20,9 +20,14 @@ const CERTIFICATES_MAX: usize = 10;
 /// `known` has the names of those that do not answer.
 pub(super) fn members(status: &ClusterStatus, known: &BTreeMap<u64, Member>) -> Vec<MemberRow> {
     let newest = answered(status).filter_map(|node| node.commit_index).max();
-    let voters = answered(status).find(|node| node.id == status.node).map(|node| node.voters.as_slice());
+    let voters = answered(status)
+        .find(|node| node.id == status.node)
+        .map(|node| node.voters.as_slice());
     let row = |MemberStatus { id, status, error }: &MemberStatus| {
-        let member = status.as_ref().map(|node| &node.member).or_else(|| known.get(id));
+        let member = status
+            .as_ref()
+            .map(|node| &node.member)
+            .or_else(|| known.get(id));
         let activity = status.as_ref().and_then(|node| node.activity.as_deref());
         MemberRow {
             id: *id,
@@ -30,7 +35,9 @@ pub(super) fn members(status: &ClusterStatus, known: &BTreeMap<u64, Member>) -> 
             votes: voters.unwrap_or_default().contains(id),
             role: status.as_ref().map(|node| node.role),
             trouble: status.as_ref().map_or_else(|| error.clone(), not_signing),
-            lag: status.as_ref().and_then(|node| Some(newest?.saturating_sub(node.applied_index.unwrap_or(0)))),
+            lag: status
+                .as_ref()
+                .and_then(|node| Some(newest?.saturating_sub(node.applied_index.unwrap_or(0)))),
             started_ms: activity.map(|activity| activity.since_ms),
             hour: activity.map(|activity| activity.minutes.values().copied().sum()),
         }
@@ -40,15 +47,20 @@ pub(super) fn members(status: &ClusterStatus, known: &BTreeMap<u64, Member>) -> 
 
 /// As `/ready` decides.
 fn not_signing(node: &NodeStatus) -> Option<String> {
-    let none_open = (node.keys > 0 && node.description.keys_open == 0).then(|| "none of its keys is open".to_owned());
-    node.not_ready.clone().or_else(|| node.description.not_ready.clone()).or(none_open)
+    let none_open = (node.keys > 0 && node.description.keys_open == 0)
+        .then(|| "none of its keys is open".to_owned());
+    node.not_ready
+        .clone()
+        .or_else(|| node.description.not_ready.clone())
+        .or(none_open)
 }
 
 /// The errors of a node's sealers.
 pub(super) fn sealer_errors(node: &NodeStatus) -> Option<String> {
     let sealers = node.description.sealers.iter();
-    let errors: Vec<String> =
-        sealers.filter_map(|sealer| Some(format!("{}: {}", sealer.kind, sealer.error.as_ref()?))).collect();
+    let errors: Vec<String> = sealers
+        .filter_map(|sealer| Some(format!("{}: {}", sealer.kind, sealer.error.as_ref()?)))
+        .collect();
     (!errors.is_empty()).then(|| errors.join("; "))
 }
 
@@ -67,41 +79,88 @@ pub(super) fn keys(status: &ClusterStatus, total: u64) -> Section {
     let most = answered(status).map(waiting).max().unwrap_or(0);
     if most > 0 {
         let is_everywhere = answered(status).all(|node| waiting(node) > 0);
-        let summary = format!("{} {} for a sealer", count(most, "key"), agreeing(most, "waits", "wait"));
-        return Section { level: if is_everywhere { Level::Critical } else { Level::Warning }, summary, details };
+        let summary = format!(
+            "{} {} for a sealer",
+            count(most, "key"),
+            agreeing(most, "waits", "wait")
+        );
+        return Section {
+            level: if is_everywhere {
+                Level::Critical
+            } else {
+                Level::Warning
+            },
+            summary,
+            details,
+        };
     }
     if !details.is_empty() {
-        return Section { level: Level::Warning, summary: "A sealer fails".to_owned(), details };
+        return Section {
+            level: Level::Warning,
+            summary: "A sealer fails".to_owned(),
+            details,
+        };
     }
     if total == 0 {
-        return Section { level: Level::Notice, summary: "No keys".to_owned(), details };
+        return Section {
+            level: Level::Notice,
+            summary: "No keys".to_owned(),
+            details,
+        };
     }
-    let kinds: BTreeSet<&str> = answered(status).flat_map(|node| &node.description.sealers).map(|s| &*s.kind).collect();
+    let kinds: BTreeSet<&str> = answered(status)
+        .flat_map(|node| &node.description.sealers)
+        .map(|s| &*s.kind)
+        .collect();
     let details = vec![format!(
         "{} open on every node that answers. Sealer: {}.",
         count(total, "key"),
         Vec::from_iter(kinds).join(", ")
     )];
-    Section { level: Level::Ok, summary: "None waits for a sealer".to_owned(), details }
+    Section {
+        level: Level::Ok,
+        summary: "None waits for a sealer".to_owned(),
+        details,
+    }
 }
 
-/// The cursor is replicated, so this node's outbox tells the lag; only the leader knows why it cannot export.
+/// The cursor is replicated, so this node's outbox tells the lag; only the leader knows why it
+/// cannot export.
 pub(super) fn archive(app: &App, status: &ClusterStatus, now_ms: u64) -> Section {
     let outbox = app.cluster.outbox_status();
-    let trouble =
-        |node: &NodeStatus| Some(format!("{}: {}", node.member.name, node.activity.as_ref()?.export_trouble.as_ref()?));
-    let mut troubles: Vec<String> = answered(status).filter_map(trouble).chain(outbox.faults).collect();
+    let trouble = |node: &NodeStatus| {
+        Some(format!(
+            "{}: {}",
+            node.member.name,
+            node.activity.as_ref()?.export_trouble.as_ref()?
+        ))
+    };
+    let mut troubles: Vec<String> = answered(status)
+        .filter_map(trouble)
+        .chain(outbox.faults)
+        .collect();
     if outbox.healing.is_some() {
-        troubles.push("Rows are missing on this node; it asks the other members for them.".to_owned());
+        troubles
+            .push("Rows are missing on this node; it asks the other members for them.".to_owned());
     }
-    let entries = format!("{} {}", number(outbox.rows), agreeing(outbox.rows, "entry", "entries"));
-    let lag_ms = outbox.oldest_ms.map_or(0, |oldest| now_ms.saturating_sub(oldest));
+    let entries = format!(
+        "{} {}",
+        number(outbox.rows),
+        agreeing(outbox.rows, "entry", "entries")
+    );
+    let lag_ms = outbox
+        .oldest_ms
+        .map_or(0, |oldest| now_ms.saturating_sub(oldest));
     let is_behind = app.archive.is_some() && lag_ms > ARCHIVE_LAG_MAX_MS;
     let is_full = matches!(outbox.level, OutboxLevel::High | OutboxLevel::Full);
     if is_full {
         troubles.push("Its rows take over 80 % of their share of this node's disk.".to_owned());
     }
-    let level = if is_behind || !troubles.is_empty() { Level::Warning } else { Level::Ok };
+    let level = if is_behind || !troubles.is_empty() {
+        Level::Warning
+    } else {
+        Level::Ok
+    };
     let summary = match &app.archive {
         _ if is_behind => format!("{} behind", span(lag_ms)),
         _ if level != Level::Ok => "Needs attention".to_owned(),
@@ -109,14 +168,22 @@ pub(super) fn archive(app: &App, status: &ClusterStatus, now_ms: u64) -> Section
         None => "Kept on each node".to_owned(),
     };
     let place = match &app.archive {
-        Some(archive) => format!("{entries} waiting for Postgres at {}.", archive.status().database),
+        Some(archive) => format!(
+            "{entries} waiting for Postgres at {}.",
+            archive.status().database
+        ),
         None => format!("{entries} on this node; no database is set."),
     };
     troubles.push(place);
-    Section { level, summary, details: troubles }
+    Section {
+        level,
+        summary,
+        details: troubles,
+    }
 }
 
-/// Each member's first certificate to end, and those of `clients`, given by owner, purpose and end in Unix seconds.
+/// Each member's first certificate to end, and those of `clients`, given by owner, purpose and end
+/// in Unix seconds.
 pub(super) fn certificates(
     status: &ClusterStatus,
     clients: impl Iterator<Item = (String, String, i64)>,
@@ -133,7 +200,12 @@ pub(super) fn certificates(
             CERTIFICATE_WARNING_MS..CERTIFICATE_NOTICE_MS => Level::Notice,
             _ => Level::Ok,
         };
-        CertificateRow { not_after_ms, owner, what, level }
+        CertificateRow {
+            not_after_ms,
+            owner,
+            what,
+            level,
+        }
     };
     let soonest: BTreeSet<CertificateRow> = nodes.chain(clients).map(row).collect();
     soonest.into_iter().take(CERTIFICATES_MAX).collect()

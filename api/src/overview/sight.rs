@@ -1,4 +1,5 @@
-//! Which names a caller may see in an overview: `admin.status` alone shows no key, client or slashing record.
+//! Which names a caller may see in an overview: `admin.status` alone shows no key, client or
+//! slashing record.
 
 use crate::admission::Admin;
 use crate::admission::key_access::KeyAccess;
@@ -9,7 +10,8 @@ use std::sync::OnceLock;
 
 const NOT_GRANTED: &str = "Some names are left out: keys need admin.keys-list, clients admin.policy-read, and full \
                            reasons admin.history-export as well.";
-const NOT_CURRENT: &str = "Keys and clients are not named: without a quorum this node may not know the newest policy.";
+const NOT_CURRENT: &str =
+    "Keys and clients are not named: without a quorum this node may not know the newest policy.";
 
 /// What one caller could read on other routes.
 pub(super) struct Sight<'a> {
@@ -21,31 +23,48 @@ pub(super) struct Sight<'a> {
 
 impl<'a> Sight<'a> {
     pub(super) fn of(admin: &'a Admin) -> Self {
-        Self { admin, is_current: admin.app.cluster.is_in_contact(), sees_every_key: OnceLock::new() }
+        Self {
+            admin,
+            is_current: admin.app.cluster.is_in_contact(),
+            sees_every_key: OnceLock::new(),
+        }
     }
 
     /// Why something is left out.
     pub(super) const fn why_not(&self) -> &'static str {
-        if self.is_current { NOT_GRANTED } else { NOT_CURRENT }
+        if self.is_current {
+            NOT_GRANTED
+        } else {
+            NOT_CURRENT
+        }
     }
 
     /// Those of `keys` that it may list.
     pub(super) fn keys(&self, keys: Vec<PublicKey>) -> Vec<PublicKey> {
-        let access = KeyAccess::new(self.admin.authorizer(), Operation::Admin(AdminVerb::KeysList));
-        if self.is_current { access.among(keys) } else { Vec::new() }
+        let access = KeyAccess::new(
+            self.admin.authorizer(),
+            Operation::Admin(AdminVerb::KeysList),
+        );
+        if self.is_current {
+            access.among(keys)
+        } else {
+            Vec::new()
+        }
     }
 
     pub(super) fn sees_clients(&self) -> bool {
         self.may(AdminVerb::PolicyRead, None)
     }
 
-    /// A reason may quote the key, the client and the slashing record. That of a malformed batch may quote any key.
+    /// A reason may quote the key, the client and the slashing record. That of a malformed batch
+    /// may quote any key.
     pub(super) fn redacted(&self, refusal: &Refusal) -> Refusal {
         let reaches = |verb| self.may(verb, refusal.pubkey.as_ref());
         let sees_key = reaches(AdminVerb::KeysList);
         let sees_client = sees_key && self.sees_clients();
-        let sees_reason =
-            sees_client && reaches(AdminVerb::HistoryExport) && (refusal.pubkey.is_some() || self.sees_every_key());
+        let sees_reason = sees_client
+            && reaches(AdminVerb::HistoryExport)
+            && (refusal.pubkey.is_some() || self.sees_every_key());
         Refusal {
             pubkey: refusal.pubkey.filter(|_| sees_key),
             epoch: refusal.epoch.filter(|_| sees_reason),
@@ -56,13 +75,22 @@ impl<'a> Sight<'a> {
     }
 
     fn sees_every_key(&self) -> bool {
-        let access = KeyAccess::new(self.admin.authorizer(), Operation::Admin(AdminVerb::KeysList));
-        *self.sees_every_key.get_or_init(|| access.reaches_every_key())
+        let access = KeyAccess::new(
+            self.admin.authorizer(),
+            Operation::Admin(AdminVerb::KeysList),
+        );
+        *self
+            .sees_every_key
+            .get_or_init(|| access.reaches_every_key())
     }
 
     fn may(&self, verb: AdminVerb, key: Option<&PublicKey>) -> bool {
         let authorizer = self.admin.authorizer();
         self.is_current
-            && self.admin.app.cluster.read(|state| authorizer.may(state, Operation::Admin(verb), key).is_ok())
+            && self
+                .admin
+                .app
+                .cluster
+                .read(|state| authorizer.may(state, Operation::Admin(verb), key).is_ok())
     }
 }

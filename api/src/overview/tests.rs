@@ -19,7 +19,14 @@ fn member(id: u64, activity: Option<Activity>) -> MemberStatus {
 fn signed(now_ms: u64, signed: u64) -> Activity {
     Activity {
         now_ms,
-        minutes: [(now_ms / MINUTE_MS, Counts { signed, ..Counts::default() })].into(),
+        minutes: [(
+            now_ms / MINUTE_MS,
+            Counts {
+                signed,
+                ..Counts::default()
+            },
+        )]
+        .into(),
         ..Activity::default()
     }
 }
@@ -29,22 +36,48 @@ fn healthy(status: &ClusterStatus) -> Overview {
         time_ms: NOW_MS,
         members: sections::members(status, &[].into()),
         minutes: merge::minutes(status, NOW_MS),
-        validators: Validators { total: 10, attesting: 10, ..Validators::default() },
+        validators: Validators {
+            total: 10,
+            attesting: 10,
+            ..Validators::default()
+        },
         ..Overview::default()
     }
 }
 
 #[test]
 fn counts_add_up_across_wrong_clocks_and_what_is_missing_is_named() {
-    let elected = |time_ms| vec![Elected { time_ms, term: 2, leader: 1 }];
-    let restarted = Activity { since_ms: NOW_MS - 5 * MINUTE_MS, elections: elected(NOW_MS), ..signed(NOW_MS, 3) };
+    let elected = |time_ms| {
+        vec![Elected {
+            time_ms,
+            term: 2,
+            leader: 1,
+        }]
+    };
+    let restarted = Activity {
+        since_ms: NOW_MS - 5 * MINUTE_MS,
+        elections: elected(NOW_MS),
+        ..signed(NOW_MS, 3)
+    };
     let fast_ms = NOW_MS + 180 * MINUTE_MS;
-    let mut fast = Activity { elections: elected(fast_ms - 7), ..signed(fast_ms, 4) };
+    let mut fast = Activity {
+        elections: elected(fast_ms - 7),
+        ..signed(fast_ms, 4)
+    };
     merge::align(&mut fast, NOW_MS);
-    let mut status = ClusterStatus { node: 1, nodes: vec![member(1, Some(restarted)), member(2, Some(fast))] };
+    let mut status = ClusterStatus {
+        node: 1,
+        nodes: vec![member(1, Some(restarted)), member(2, Some(fast))],
+    };
     let overview = healthy(&status);
-    assert_eq!((overview.minutes.len(), overview.minutes[59].counts.signed), (60, 7));
-    assert_eq!(overview.minutes.iter().position(|minute| minute.complete), Some(55));
+    assert_eq!(
+        (overview.minutes.len(), overview.minutes[59].counts.signed),
+        (60, 7)
+    );
+    assert_eq!(
+        overview.minutes.iter().position(|minute| minute.complete),
+        Some(55)
+    );
     assert_eq!(merge::elections(&status), elected(NOW_MS - 7));
 
     status.nodes.push(member(3, None));
@@ -61,7 +94,12 @@ fn counts_add_up_across_wrong_clocks_and_what_is_missing_is_named() {
 
 #[test]
 fn the_headline_names_the_worst_finding() {
-    let status = ClusterStatus { node: 1, nodes: [1, 2, 3].map(|id| member(id, Some(signed(NOW_MS, 100)))).into() };
+    let status = ClusterStatus {
+        node: 1,
+        nodes: [1, 2, 3]
+            .map(|id| member(id, Some(signed(NOW_MS, 100))))
+            .into(),
+    };
     let judged = |change: fn(&mut Overview)| {
         let mut overview = healthy(&status);
         change(&mut overview);
@@ -70,44 +108,95 @@ fn the_headline_names_the_worst_finding() {
     };
     assert_eq!(judged(|_| {}), "ok: Everything is signing");
     assert_eq!(
-        judged(|facts| facts.validators = Validators { total: 10, unused: 10, ..Validators::default() }),
+        judged(|facts| facts.validators = Validators {
+            total: 10,
+            unused: 10,
+            ..Validators::default()
+        }),
         "notice: Signing, but no validator has attested yet"
     );
     assert_eq!(
         judged(|facts| facts.minutes.fill(Default::default())),
         "notice: Ready to sign, but no signature was counted lately"
     );
-    assert_eq!(judged(|facts| facts.minutes[59].counts.refused = 2), "ok: Everything is signing");
-    assert_eq!(judged(|facts| facts.minutes[59].counts.failed = 50), "warning: Signing, but 50 requests failed");
-    assert_eq!(judged(|facts| facts.minutes[50].counts.failed = 50), "ok: Everything is signing");
-    assert_eq!(judged(|facts| facts.members[1].lag = Some(5_000)), "warning: Signing, but node2 lags behind");
     assert_eq!(
-        judged(|facts| facts.validators = Validators { total: 10, attesting: 8, stopped: 2, ..Validators::default() }),
+        judged(|facts| facts.minutes[59].counts.refused = 2),
+        "ok: Everything is signing"
+    );
+    assert_eq!(
+        judged(|facts| facts.minutes[59].counts.failed = 50),
+        "warning: Signing, but 50 requests failed"
+    );
+    assert_eq!(
+        judged(|facts| facts.minutes[50].counts.failed = 50),
+        "ok: Everything is signing"
+    );
+    assert_eq!(
+        judged(|facts| facts.members[1].lag = Some(5_000)),
+        "warning: Signing, but node2 lags behind"
+    );
+    assert_eq!(
+        judged(|facts| facts.validators = Validators {
+            total: 10,
+            attesting: 8,
+            stopped: 2,
+            ..Validators::default()
+        }),
         "warning: Signing, but 2 of 10 validators stopped attesting"
     );
     assert_eq!(
-        judged(|facts| facts.validators = Validators { total: 10, attesting: 9, unused: 1, ..Validators::default() }),
+        judged(|facts| facts.validators = Validators {
+            total: 10,
+            attesting: 9,
+            unused: 1,
+            ..Validators::default()
+        }),
         "ok: Signing for 9 of 10 validators"
     );
     let quiet = judged(|facts| {
         facts.minutes[53].counts = std::mem::take(&mut facts.minutes[59].counts);
-        facts.validators = Validators { total: 100, attesting: 100, ..Validators::default() };
+        facts.validators = Validators {
+            total: 100,
+            attesting: 100,
+            ..Validators::default()
+        };
     });
-    assert_eq!(quiet, "critical: Ready to sign, but nothing was signed for 5 minutes");
-    let few = judged(|facts| facts.minutes[53].counts = std::mem::take(&mut facts.minutes[59].counts));
+    assert_eq!(
+        quiet,
+        "critical: Ready to sign, but nothing was signed for 5 minutes"
+    );
+    let few =
+        judged(|facts| facts.minutes[53].counts = std::mem::take(&mut facts.minutes[59].counts));
     assert_eq!(few, "ok: Everything is signing");
     let silent = judged(|facts| {
         facts.minutes.clear();
-        facts.validators = Validators { total: 10, stopped: 10, ..Validators::default() };
+        facts.validators = Validators {
+            total: 10,
+            stopped: 10,
+            ..Validators::default()
+        };
     });
-    assert_eq!(silent, "critical: Ready to sign, but 10 of 10 validators stopped attesting");
     assert_eq!(
-        judged(|facts| facts.archive = Section { level: Level::Warning, ..Section::default() }),
+        silent,
+        "critical: Ready to sign, but 10 of 10 validators stopped attesting"
+    );
+    assert_eq!(
+        judged(|facts| facts.archive = Section {
+            level: Level::Warning,
+            ..Section::default()
+        }),
         "warning: Signing, but the archive needs attention"
     );
     let ending = judged(|facts| {
-        let client = [("vc".to_owned(), String::new(), (NOW_MS / 1_000 + 3 * 86_400).cast_signed())];
-        let nobody = ClusterStatus { node: 1, nodes: Vec::new() };
+        let client = [(
+            "vc".to_owned(),
+            String::new(),
+            (NOW_MS / 1_000 + 3 * 86_400).cast_signed(),
+        )];
+        let nobody = ClusterStatus {
+            node: 1,
+            nodes: Vec::new(),
+        };
         facts.certificates = sections::certificates(&nobody, client.into_iter(), NOW_MS);
     });
     assert_eq!(ending, "warning: Signing, but a certificate ends in 3 days");

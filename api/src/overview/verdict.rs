@@ -7,8 +7,8 @@ use crate::wire::{ClusterStatus, Finding, Level, MemberRow, Minute, Overview, Ve
 use consigner_raft::{NodeStatus, Sealing};
 use std::cmp::Reverse;
 
-/// Minutes without a signature that are no accident: a validator attests once in each epoch, so two may be nearly two
-/// epochs apart, but those of many validators spread over all slots.
+/// Minutes without a signature that are no accident: a validator attests once in each epoch, so two
+/// may be nearly two epochs apart, but those of many validators spread over all slots.
 const QUIET_MINUTES: usize = 14;
 const QUIET_MINUTES_OF_MANY: usize = 4;
 const MANY: u64 = 32;
@@ -24,10 +24,16 @@ const LAG_MAX: u64 = 1_000;
 
 const CHECK_CLIENTS: &str =
     "Check the validator clients and their balancer. `consigner keys list --idle` names the keys.";
-const CHECK_SEALER: &str = "Nodes keep trying. If this lasts, check `keys.sealer` and the key service behind it.";
+const CHECK_SEALER: &str =
+    "Nodes keep trying. If this lasts, check `keys.sealer` and the key service behind it.";
 
 fn finding(level: Level, what: impl Into<String>, why: impl Into<String>, cure: &str) -> Finding {
-    Finding { level, what: what.into(), why: why.into(), cure: cure.to_owned() }
+    Finding {
+        level,
+        what: what.into(),
+        why: why.into(),
+        cure: cure.to_owned(),
+    }
 }
 
 /// The verdict, and the findings behind it.
@@ -46,24 +52,43 @@ pub(super) fn judge(status: &ClusterStatus, overview: &Overview) -> (Verdict, Ve
     let is_signing = is_signing && facts.quiet_minutes().is_none();
     let (level, headline) = match findings.first() {
         Some(worst) if is_out => (worst.level, format!("Not signing: {}", worst.what)),
-        Some(worst) if validators.total == 0 && worst.level == Level::Notice => {
-            (Level::Notice, "Nothing to sign: the cluster holds no keys".to_owned())
-        }
+        Some(worst) if validators.total == 0 && worst.level == Level::Notice => (
+            Level::Notice,
+            "Nothing to sign: the cluster holds no keys".to_owned(),
+        ),
         Some(worst) if !is_signing => (worst.level, format!("Ready to sign, but {}", worst.what)),
-        Some(worst) if worst.level == Level::Critical => (worst.level, format!("Signing in part: {}", worst.what)),
-        Some(worst) if worst.level == Level::Warning => (worst.level, format!("Signing, but {}", worst.what)),
-        Some(worst) if validators.attesting == 0 => (Level::Notice, format!("Signing, but {}", worst.what)),
-        // Nodes that are too old to count, or have just started, may have signed or not.
-        _ if facts.minutes_without_signature(|_| true).is_some() => {
-            (Level::Notice, "Ready to sign, but no signature was counted lately".to_owned())
+        Some(worst) if worst.level == Level::Critical => {
+            (worst.level, format!("Signing in part: {}", worst.what))
         }
+        Some(worst) if worst.level == Level::Warning => {
+            (worst.level, format!("Signing, but {}", worst.what))
+        }
+        Some(worst) if validators.attesting == 0 => {
+            (Level::Notice, format!("Signing, but {}", worst.what))
+        }
+        // Nodes that are too old to count, or have just started, may have signed or not.
+        _ if facts.minutes_without_signature(|_| true).is_some() => (
+            Level::Notice,
+            "Ready to sign, but no signature was counted lately".to_owned(),
+        ),
         Some(_) if validators.unused > 0 => (
             Level::Ok,
-            format!("Signing for {} of {}", number(validators.attesting), count(validators.total, "validator")),
+            format!(
+                "Signing for {} of {}",
+                number(validators.attesting),
+                count(validators.total, "validator")
+            ),
         ),
         Some(_) | None => (Level::Ok, "Everything is signing".to_owned()),
     };
-    (Verdict { level, headline, summary: facts.summary() }, findings)
+    (
+        Verdict {
+            level,
+            headline,
+            summary: facts.summary(),
+        },
+        findings,
+    )
 }
 
 struct Facts<'a> {
@@ -73,11 +98,19 @@ struct Facts<'a> {
 
 impl Facts<'_> {
     fn serving(&self) -> u64 {
-        self.overview.members.iter().filter(|member| member.trouble.is_none()).count() as u64
+        self.overview
+            .members
+            .iter()
+            .filter(|member| member.trouble.is_none())
+            .count() as u64
     }
 
     fn voters(&self) -> u64 {
-        self.overview.members.iter().filter(|member| member.votes).count() as u64
+        self.overview
+            .members
+            .iter()
+            .filter(|member| member.votes)
+            .count() as u64
     }
 
     fn quorum(&self) -> u64 {
@@ -85,12 +118,17 @@ impl Facts<'_> {
     }
 
     fn voters_reached(&self) -> u64 {
-        self.overview.members.iter().filter(|member| member.votes && member.role.is_some()).count() as u64
+        self.overview
+            .members
+            .iter()
+            .filter(|member| member.votes && member.role.is_some())
+            .count() as u64
     }
 
     /// How many more voters may fail.
     fn spare(&self) -> u64 {
-        let agrees = |node: &&NodeStatus| node.voters.contains(&node.id) && node.agrees_to_nothing.is_none();
+        let agrees =
+            |node: &&NodeStatus| node.voters.contains(&node.id) && node.agrees_to_nothing.is_none();
         (answered(self.status).filter(agrees).count() as u64).saturating_sub(self.quorum())
     }
 
@@ -98,7 +136,8 @@ impl Facts<'_> {
         answered(self.status).any(|node| node.ready)
     }
 
-    /// For how long validators that attested lately are known to have asked for nothing, if that is too long.
+    /// For how long validators that attested lately are known to have asked for nothing, if that is
+    /// too long.
     fn quiet_minutes(&self) -> Option<usize> {
         self.minutes_without_signature(|minute| minute.complete)
     }
@@ -106,27 +145,41 @@ impl Facts<'_> {
     fn minutes_without_signature(&self, counts: fn(&Minute) -> bool) -> Option<usize> {
         let attesting = self.overview.validators.attesting;
         let minutes = self.overview.minutes.iter().rev();
-        let quiet = minutes.take_while(|minute| counts(minute) && minute.counts.signed == 0).count();
+        let quiet = minutes
+            .take_while(|minute| counts(minute) && minute.counts.signed == 0)
+            .count();
         // The running minute may just have begun.
         let whole = quiet.saturating_sub(1);
-        let limit = if attesting >= MANY { QUIET_MINUTES_OF_MANY } else { QUIET_MINUTES };
+        let limit = if attesting >= MANY {
+            QUIET_MINUTES_OF_MANY
+        } else {
+            QUIET_MINUTES
+        };
         (attesting > 0 && whole >= limit).then_some(whole)
     }
 
     fn summary(&self) -> String {
         let members = self.overview.members.len() as u64;
         if members == 1 {
-            return format!("The only node {}.", agreeing(self.serving(), "serves", "does not serve"));
+            return format!(
+                "The only node {}.",
+                agreeing(self.serving(), "serves", "does not serve")
+            );
         }
         let verb = agreeing(self.serving(), "serves", "serve");
         let serving = format!("{} of {} {verb}", self.serving(), count(members, "node"));
-        let Some(leader) = self.status.leader().filter(|_| self.has_quorum()) else { return format!("{serving}.") };
+        let Some(leader) = self.status.leader().filter(|_| self.has_quorum()) else {
+            return format!("{serving}.");
+        };
         let margin = match self.spare() {
             0 if self.voters() == 1 => "It is the only voter".to_owned(),
             0 => "One more failure stops all signing".to_owned(),
             spare => format!("The cluster can lose {}", count(spare, "node")),
         };
-        format!("{serving}, and {} leads. {margin}.", self.overview.name_of(leader))
+        format!(
+            "{serving}, and {} leads. {margin}.",
+            self.overview.name_of(leader)
+        )
     }
 
     /// Why no member signs, if none does.
@@ -139,10 +192,18 @@ impl Facts<'_> {
         if self.voters() == 0 {
             let cure = "If your cluster exists, bring this node in with `consigner cluster add` or `replace`. Only if \
                         there is none, form one with `consigner cluster init`, once and through one node.";
-            return critical("this node is in no cluster", format!("{asked} is new, or has lost its data"), cure);
+            return critical(
+                "this node is in no cluster",
+                format!("{asked} is new, or has lost its data"),
+                cure,
+            );
         }
         if !self.has_quorum() && self.voters_reached() < self.quorum() {
-            let silent = self.overview.members.iter().filter(|member| member.role.is_none());
+            let silent = self
+                .overview
+                .members
+                .iter()
+                .filter(|member| member.role.is_none());
             let silent: Vec<&str> = silent.map(|member| member.name.as_str()).collect();
             let why = format!(
                 "{asked} reaches {} of {} and needs {}. No answer from {}",
@@ -155,12 +216,21 @@ impl Facts<'_> {
                         off, the others still sign: ask one of them. Never start a node from a copy of its disk.";
             return critical("no quorum", why, cure);
         }
-        let reached = self.overview.members.iter().filter(|member| member.role.is_some());
-        let mut reasons: Vec<&str> = reached.filter_map(|member| member.trouble.as_deref()).collect();
+        let reached = self
+            .overview
+            .members
+            .iter()
+            .filter(|member| member.role.is_some());
+        let mut reasons: Vec<&str> = reached
+            .filter_map(|member| member.trouble.as_deref())
+            .collect();
         reasons.sort_unstable();
         reasons.dedup();
         let has_keyholder_error = |node: &NodeStatus| {
-            node.description.sealing.as_ref().is_some_and(|sealing| sealing.keyholder_error.is_some())
+            node.description
+                .sealing
+                .as_ref()
+                .is_some_and(|sealing| sealing.keyholder_error.is_some())
         };
         if self.has_quorum() && answered(self.status).all(has_keyholder_error) {
             return critical(
@@ -170,16 +240,26 @@ impl Facts<'_> {
             );
         }
         if self.has_quorum() && self.overview.keys.level >= Level::Warning {
-            return critical("keys are waiting for a sealer", reasons.join("; "), CHECK_SEALER);
+            return critical(
+                "keys are waiting for a sealer",
+                reasons.join("; "),
+                CHECK_SEALER,
+            );
         }
-        let cure =
-            "An election or a start takes seconds. If this lasts, read the nodes' logs and run `consigner doctor`.";
+        let cure = "An election or a start takes seconds. If this lasts, read the nodes' logs and run `consigner doctor`.";
         critical("no node is ready", reasons.join("; "), cure)
     }
 
     fn members(&self) -> Vec<Finding> {
         let of = |member: &MemberRow| {
-            let MemberRow { id, name, role, trouble, lag, .. } = member;
+            let MemberRow {
+                id,
+                name,
+                role,
+                trouble,
+                lag,
+                ..
+            } = member;
             let (what, why, cure) = match (role, trouble, lag) {
                 (None, Some(why), _) => (
                     format!("{name} does not answer"),
@@ -207,33 +287,67 @@ impl Facts<'_> {
         let mut findings: Vec<Finding> = self.overview.members.iter().filter_map(of).collect();
         let keys = &self.overview.keys;
         let is_unreported = |node: &NodeStatus| {
-            node.description.not_ready.is_none() && (node.description.keys_waiting > 0 || sealer_errors(node).is_some())
+            node.description.not_ready.is_none()
+                && (node.description.keys_waiting > 0 || sealer_errors(node).is_some())
         };
         if answered(self.status).any(is_unreported) {
-            findings.push(finding(keys.level, keys.summary.to_lowercase(), keys.details.join("; "), CHECK_SEALER));
+            findings.push(finding(
+                keys.level,
+                keys.summary.to_lowercase(),
+                keys.details.join("; "),
+                CHECK_SEALER,
+            ));
         }
         findings
     }
 
     fn validators(&self) -> Vec<Finding> {
         let validators = &self.overview.validators;
-        let share = |part: u64| format!("{} of {}", number(part), count(validators.total, "validator"));
+        let share = |part: u64| {
+            format!(
+                "{} of {}",
+                number(part),
+                count(validators.total, "validator")
+            )
+        };
         let mut findings = Vec::new();
         if validators.total == 0 {
             let cure = "Bring keys in with `consigner keys import`, or make some with `consigner keys generate`.";
-            findings.push(finding(Level::Notice, "the cluster holds no keys", "It is ready for them", cure));
+            findings.push(finding(
+                Level::Notice,
+                "the cluster holds no keys",
+                "It is ready for them",
+                cure,
+            ));
         }
         if let Some(alert) = answered(self.status).find_map(|node| node.description.floor_alert()) {
             let cure = "Check the beacon nodes and the clocks, then correct the floor with `consigner cluster resume`.";
-            findings.push(finding(Level::Critical, "a floor keeps validators from attesting", alert, cure));
+            findings.push(finding(
+                Level::Critical,
+                "a floor keeps validators from attesting",
+                alert,
+                cure,
+            ));
         }
         if let Some(minutes) = self.quiet_minutes() {
             let what = format!("nothing was signed for {minutes} minutes");
-            findings.push(finding(Level::Critical, what, "Validators were attesting before that", CHECK_CLIENTS));
+            findings.push(finding(
+                Level::Critical,
+                what,
+                "Validators were attesting before that",
+                CHECK_CLIENTS,
+            ));
         }
         if validators.stopped > 0 {
-            let level = if validators.attesting == 0 { Level::Critical } else { Level::Warning };
-            let why = format!("No attestation for more than {}", count(validators.idle_epochs, "epoch"));
+            let level = if validators.attesting == 0 {
+                Level::Critical
+            } else {
+                Level::Warning
+            };
+            let why = format!(
+                "No attestation for more than {}",
+                count(validators.idle_epochs, "epoch")
+            );
             findings.push(finding(
                 level,
                 format!("{} stopped attesting", share(validators.stopped)),
@@ -243,14 +357,20 @@ impl Facts<'_> {
         }
         if validators.ahead > 0 {
             let what = format!("{} cannot attest", share(validators.ahead));
-            let why = "A slashing record that lies in the future forbids every attestation until then";
-            let cure = "Check the clocks of nodes and clients, and `consigner history watermark show`.";
+            let why =
+                "A slashing record that lies in the future forbids every attestation until then";
+            let cure =
+                "Check the clocks of nodes and clients, and `consigner history watermark show`.";
             findings.push(finding(Level::Warning, what, why, cure));
         }
         if validators.unused > 0 {
             let what = match validators.unused {
                 all if all == validators.total => "no validator has attested yet".to_owned(),
-                some => format!("{} {} not attested yet", share(some), agreeing(some, "has", "have")),
+                some => format!(
+                    "{} {} not attested yet",
+                    share(some),
+                    agreeing(some, "has", "have")
+                ),
             };
             let why = "That is normal just after an import, and before activation";
             findings.push(finding(Level::Notice, what, why, CHECK_CLIENTS));
@@ -261,13 +381,33 @@ impl Facts<'_> {
     fn requests(&self) -> Vec<Finding> {
         let recent = self.overview.total(RECENT_MINUTES);
         let of = |unsigned: u64, failed: bool, verb: &str, cure: &str| {
-            let is_much = recent.signed == 0 || (unsigned >= FEW && unsigned.saturating_mul(100) > recent.signed);
-            let last = self.overview.refusals.iter().find(|refusal| refusal.failed == failed);
-            let cause = last.map(|last| format!(". The last: {}", last.cause.to_lowercase())).unwrap_or_default();
-            let why =
-                format!("In the last {RECENT_MINUTES} minutes, beside {}{cause}", count(recent.signed, "signature"));
+            let is_much = recent.signed == 0
+                || (unsigned >= FEW && unsigned.saturating_mul(100) > recent.signed);
+            let last = self
+                .overview
+                .refusals
+                .iter()
+                .find(|refusal| refusal.failed == failed);
+            let cause = last
+                .map(|last| format!(". The last: {}", last.cause.to_lowercase()))
+                .unwrap_or_default();
+            let why = format!(
+                "In the last {RECENT_MINUTES} minutes, beside {}{cause}",
+                count(recent.signed, "signature")
+            );
             let what = format!("{} {verb}", count(unsigned, "request"));
-            (unsigned > 0).then(|| finding(if is_much { Level::Warning } else { Level::Notice }, what, why, cure))
+            (unsigned > 0).then(|| {
+                finding(
+                    if is_much {
+                        Level::Warning
+                    } else {
+                        Level::Notice
+                    },
+                    what,
+                    why,
+                    cure,
+                )
+            })
         };
         let refused = of(
             recent.refused,
@@ -276,38 +416,84 @@ impl Facts<'_> {
             "See the last refusals. If they are slashable, make sure that only one client uses each key.",
         );
         let cure = "Clients may ask again. If it goes on, look for `a duty is not answered` in the nodes' logs.";
-        [of(recent.failed, true, "failed", cure), refused].into_iter().flatten().collect()
+        [of(recent.failed, true, "failed", cure), refused]
+            .into_iter()
+            .flatten()
+            .collect()
     }
 
     /// What does not stop a signature yet.
     fn upkeep(&self) -> Vec<Finding> {
-        let Overview { certificates, archive, time_ms, .. } = self.overview;
+        let Overview {
+            certificates,
+            archive,
+            time_ms,
+            ..
+        } = self.overview;
         let mut findings = Vec::new();
-        if let Some(first) = certificates.first().filter(|first| first.level != Level::Ok) {
-            let verb = if first.not_after_ms > *time_ms { "ends" } else { "ended" };
-            let what = format!("a certificate {verb} {}", relative(first.not_after_ms, *time_ms));
+        if let Some(first) = certificates
+            .first()
+            .filter(|first| first.level != Level::Ok)
+        {
+            let verb = if first.not_after_ms > *time_ms {
+                "ends"
+            } else {
+                "ended"
+            };
+            let what = format!(
+                "a certificate {verb} {}",
+                relative(first.not_after_ms, *time_ms)
+            );
             let cure = "Renew it. Nodes read new files without a restart.";
-            findings.push(finding(first.level, what, format!("{}: {}", first.owner, first.what), cure));
+            findings.push(finding(
+                first.level,
+                what,
+                format!("{}: {}", first.owner, first.what),
+                cure,
+            ));
         }
         if archive.level != Level::Ok {
             let cure = "Signing does not wait for it, but its rows fill the disks. Run `consigner archive status`.";
-            findings.push(finding(archive.level, "the archive needs attention", archive.details.join(" "), cure));
+            findings.push(finding(
+                archive.level,
+                "the archive needs attention",
+                archive.details.join(" "),
+                cure,
+            ));
         }
         let all_answer = self.status.nodes.iter().all(|node| node.status.is_some());
         for node in answered(self.status) {
             let name = &node.member.name;
-            if node.activity.as_ref().is_some_and(|activity| activity.is_disk_filling) {
-                let why = format!("{} % are used", node.description.disk_used_percent.unwrap_or(100));
+            if node
+                .activity
+                .as_ref()
+                .is_some_and(|activity| activity.is_disk_filling)
+            {
+                let why = format!(
+                    "{} % are used",
+                    node.description.disk_used_percent.unwrap_or(100)
+                );
                 let cure = "Make room: at `disk.stop-percent` the node stops signing.";
-                findings.push(finding(Level::Warning, format!("the disk of {name} is filling up"), why, cure));
+                findings.push(finding(
+                    Level::Warning,
+                    format!("the disk of {name} is filling up"),
+                    why,
+                    cure,
+                ));
             }
             // The links to a member that is down are all lossy.
             if all_answer && !node.description.warnings.is_empty() {
                 let why = node.description.warnings.join("; ");
-                findings.push(finding(Level::Notice, format!("{name} warns"), why, "Run `consigner doctor`."));
+                findings.push(finding(
+                    Level::Notice,
+                    format!("{name} warns"),
+                    why,
+                    "Run `consigner doctor`.",
+                ));
             }
         }
-        let sealings = answered(self.status).filter_map(|node| Some((node.id, node.description.sealing.as_ref()?)));
+        let sealings = answered(self.status)
+            .filter_map(|node| Some((node.id, node.description.sealing.as_ref()?)));
         if let Some(why) = Sealing::disagreement(sealings) {
             findings.push(finding(
                 Level::Notice,

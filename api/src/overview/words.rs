@@ -10,7 +10,11 @@ pub(crate) fn number(value: u64) -> String {
 
 /// `1 key`, `2 keys`.
 pub(crate) fn count(value: u64, noun: &str) -> String {
-    format!("{} {noun}{}", number(value), if value == 1 { "" } else { "s" })
+    format!(
+        "{} {noun}{}",
+        number(value),
+        if value == 1 { "" } else { "s" }
+    )
 }
 
 /// The form of a verb that agrees with `value`.

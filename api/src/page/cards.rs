@@ -132,10 +132,15 @@ fn validators(overview: &Overview) -> Markup {
     let (level, words) = match silent {
         _ if validators.total == 0 => (Level::Notice, "No validators".to_owned()),
         0 => (Level::Ok, "All have attested lately".to_owned()),
-        _ if silent == validators.unused => (Level::Notice, format!("{} without an attestation yet", number(silent))),
+        _ if silent == validators.unused => (
+            Level::Notice,
+            format!("{} without an attestation yet", number(silent)),
+        ),
         _ => (Level::Warning, format!("{} not attesting", number(silent))),
     };
-    let (first, rest) = validators.idle.split_at(validators.idle.len().min(IDLE_SHOWN));
+    let (first, rest) = validators
+        .idle
+        .split_at(validators.idle.len().min(IDLE_SHOWN));
     html! {
         (state(level, &words))
         @if validators.total > 0 {

@@ -40,7 +40,10 @@ const fn level(outcome: DutyOutcome) -> Level {
 }
 
 fn navigation(report: &DutyReport) -> Markup {
-    let neighbours = [(report.epoch.checked_sub(1), "Previous epoch"), (report.epoch.checked_add(1), "Next epoch")];
+    let neighbours = [
+        (report.epoch.checked_sub(1), "Previous epoch"),
+        (report.epoch.checked_add(1), "Next epoch"),
+    ];
     html! {
         nav {
             a href=(path::STATUS_PAGE) { "Status" }

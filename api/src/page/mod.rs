@@ -1,4 +1,5 @@
-//! `GET /admin/status`: the overview as one page that needs nothing else. Its script only keeps it current.
+//! `GET /admin/status`: the overview as one page that needs nothing else. Its script only keeps it
+//! current.
 
 mod cards;
 mod duty;
@@ -13,7 +14,9 @@ use axum::response::{Html, IntoResponse as _, Redirect, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use consigner_base::time::format_ms;
-use http::header::{ACCEPT, CACHE_CONTROL, CONTENT_SECURITY_POLICY, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS};
+use http::header::{
+    ACCEPT, CACHE_CONTROL, CONTENT_SECURITY_POLICY, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
+};
 use http::{HeaderMap, Method};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use parts::{STYLE, head, icon, sentence, with_code};
@@ -54,7 +57,9 @@ fn respond(page: Markup) -> Response {
 
 /// Leads a browser to the page. For every other client the path does not exist.
 pub(crate) async fn lead_there(method: Method, headers: HeaderMap) -> Result<Redirect, ApiError> {
-    let wants_page = headers.get(ACCEPT).is_some_and(|accept| accept.as_bytes().starts_with(b"text/html"));
+    let wants_page = headers
+        .get(ACCEPT)
+        .is_some_and(|accept| accept.as_bytes().starts_with(b"text/html"));
     if method == Method::GET && wants_page {
         Ok(Redirect::temporary(path::STATUS_PAGE))
     } else {
@@ -66,8 +71,7 @@ fn page(document: &Document) -> Markup {
     let overview = &document.overview;
     let node = overview.name_of(document.status.node);
     let time = format_ms(overview.time_ms);
-    let icon_link =
-        html! { link rel="icon" href=(favicon(overview.verdict.level)) data-stale=(favicon(Level::Notice)); };
+    let icon_link = html! { link rel="icon" href=(favicon(overview.verdict.level)) data-stale=(favicon(Level::Notice)); };
 
     html! {
         (DOCTYPE)
@@ -124,7 +128,8 @@ fn verdict(document: &Document) -> Markup {
     }
 }
 
-/// A shape as well as a colour for the browser's tab. With it, a browser does not ask for `/favicon.ico`.
+/// A shape as well as a colour for the browser's tab. With it, a browser does not ask for
+/// `/favicon.ico`.
 fn favicon(level: Level) -> String {
     let colour = match level {
         Level::Ok => "#1a7f4b",
@@ -139,5 +144,8 @@ fn favicon(level: Level) -> String {
             path d=(mark) fill="none" stroke="#fff" stroke-width="2.4" stroke-linecap="round" {}
         }
     };
-    format!("data:image/svg+xml;base64,{}", STANDARD.encode(svg.into_string()))
+    format!(
+        "data:image/svg+xml;base64,{}",
+        STANDARD.encode(svg.into_string())
+    )
 }

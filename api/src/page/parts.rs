@@ -28,13 +28,18 @@ pub(super) const fn shape(level: Level) -> (&'static str, &'static str) {
     const CIRCLE: &str = "M12 1a11 11 0 1 0 0 22a11 11 0 0 0 0-22z";
     match level {
         Level::Ok => (CIRCLE, "M7 12.5l3.4 3.4L17 9"),
-        Level::Notice => {
-            ("M6 2h12a4 4 0 0 1 4 4v12a4 4 0 0 1-4 4H6a4 4 0 0 1-4-4V6a4 4 0 0 1 4-4z", "M12 7v.1M12 11.5V17")
-        }
-        Level::Warning => {
-            ("M10.3 2.5a2 2 0 0 1 3.4 0l10 17a2 2 0 0 1-1.7 3H2a2 2 0 0 1-1.7-3z", "M12 8.5v5.5M12 18v.1")
-        }
-        Level::Critical => ("M7.5 1h9L23 7.5v9L16.5 23h-9L1 16.5v-9z", "M8.3 8.3l7.4 7.4M15.7 8.3l-7.4 7.4"),
+        Level::Notice => (
+            "M6 2h12a4 4 0 0 1 4 4v12a4 4 0 0 1-4 4H6a4 4 0 0 1-4-4V6a4 4 0 0 1 4-4z",
+            "M12 7v.1M12 11.5V17",
+        ),
+        Level::Warning => (
+            "M10.3 2.5a2 2 0 0 1 3.4 0l10 17a2 2 0 0 1-1.7 3H2a2 2 0 0 1-1.7-3z",
+            "M12 8.5v5.5M12 18v.1",
+        ),
+        Level::Critical => (
+            "M7.5 1h9L23 7.5v9L16.5 23h-9L1 16.5v-9z",
+            "M8.3 8.3l7.4 7.4M15.7 8.3l-7.4 7.4",
+        ),
     }
 }
 
@@ -76,13 +81,19 @@ pub(super) fn key(key: &PublicKey) -> Markup {
 
 /// A link to what became of a validator's duties in an epoch, by default the last one.
 pub(super) fn explanation(key: &PublicKey, epoch: Option<u64>, label: &Markup) -> Markup {
-    let epoch = epoch.map(|epoch| format!("&epoch={epoch}")).unwrap_or_default();
+    let epoch = epoch
+        .map(|epoch| format!("&epoch={epoch}"))
+        .unwrap_or_default();
     html! { a href={ (path::EXPLAIN_PAGE) "?pubkey=" (key) (epoch) } title="Explain" { (label) } }
 }
 
 /// A clause as a sentence. A member's name keeps its spelling.
 pub(super) fn sentence(clause: &str, document: &Document) -> String {
-    let begins_with_name = document.overview.members.iter().any(|member| clause.starts_with(&member.name));
+    let begins_with_name = document
+        .overview
+        .members
+        .iter()
+        .any(|member| clause.starts_with(&member.name));
     let mut sentence = clause.trim_end_matches('.').to_owned();
     if let Some(first) = sentence.get_mut(..1).filter(|_| !begins_with_name) {
         first.make_ascii_uppercase();

@@ -1,4 +1,5 @@
-//! The last hour as bar charts. Coordinates are percentages, so that a chart fills any width without stretching its text.
+//! The last hour as bar charts. Coordinates are percentages, so that a chart fills any width
+//! without stretching its text.
 
 use crate::overview::words::{clock, number};
 use crate::wire::{Counts, Minute, Overview};
@@ -65,7 +66,8 @@ fn chart(id: &str, title: &str, minutes: &[Minute], pick: fn(&Counts) -> u64) ->
         div class={ "chart " (id) } {
             h3 { (title) span.muted { " per minute" @if peak == 0 { ": none" } } }
             svg role="img" aria-label=(described) {
-                // A member's counts are missing up to some time, so the incomplete minutes are the first.
+                // A member's counts are missing up to some time, so the incomplete minutes are the
+                // first.
                 @if incomplete > 0 {
                     pattern id={ (id) "-hatch" } width="10" height="10"
                         patternUnits="userSpaceOnUse" patternTransform="rotate(45)" {
@@ -103,8 +105,12 @@ fn percent(value: f64) -> String {
 
 /// A round number at or above `peak`, whose half is round too.
 fn axis_top(peak: u64) -> u64 {
-    let rounds = (0..18).flat_map(|power| [2, 4, 6, 8, 10].map(|factor| factor * 10_u64.pow(power)));
-    rounds.into_iter().find(|round| *round >= peak).unwrap_or(peak)
+    let rounds =
+        (0..18).flat_map(|power| [2, 4, 6, 8, 10].map(|factor| factor * 10_u64.pow(power)));
+    rounds
+        .into_iter()
+        .find(|round| *round >= peak)
+        .unwrap_or(peak)
 }
 
 /// `40k` for a round number.

@@ -36,7 +36,8 @@ pub enum ExporterState {
     Following,
     /// It exports, or has nothing to export.
     Exporting,
-    /// It cannot export yet, which is no error: no cluster, older rules, or the database is not yet checked.
+    /// It cannot export yet, which is no error: no cluster, older rules, or the database is not yet
+    /// checked.
     Waiting,
     /// An error occurred; it retries by itself.
     Paused,
@@ -51,7 +52,8 @@ pub struct ExporterStatus {
     pub reason: Option<String>,
     /// The database, as `HOST:PORT/NAME`.
     pub database: String,
-    /// Whether the connection is neither encrypted nor verified (`archive.postgres.insecure-no-tls`).
+    /// Whether the connection is neither encrypted nor verified
+    /// (`archive.postgres.insecure-no-tls`).
     pub insecure: bool,
     /// The database's head when this node last checked; only the leader checks.
     pub head: Option<CursorView>,
@@ -63,7 +65,8 @@ pub struct ExporterStatus {
     pub trouble: Option<ExportFailure>,
     /// The last error that has ended.
     pub last_trouble: Option<ExportFailure>,
-    /// Log ranges whose rows the database records as lost, each as `(after, upto]`; only the leader checks.
+    /// Log ranges whose rows the database records as lost, each as `(after, upto]`; only the leader
+    /// checks.
     #[serde(default)]
     pub gaps: Vec<(u64, u64)>,
     /// Set only by earlier releases, and kept for programs that read the field.
@@ -99,7 +102,11 @@ pub struct CursorView {
 
 impl From<&ArchiveCursor> for CursorView {
     fn from(mark: &ArchiveCursor) -> Self {
-        Self { index: mark.index, rows: mark.rows, chain: mark.chain.to_string() }
+        Self {
+            index: mark.index,
+            rows: mark.rows,
+            chain: mark.chain.to_string(),
+        }
     }
 }
 
@@ -128,7 +135,8 @@ pub struct BackfillReport {
     /// Rows below the cursor that nodes still had; they are included in `rows`.
     #[serde(default)]
     pub given: Vec<RecoveredRange>,
-    /// Nodes that supplied no usable rows below the cursor, by id, with the reason. They may still have some.
+    /// Nodes that supplied no usable rows below the cursor, by id, with the reason. They may still
+    /// have some.
     #[serde(default)]
     pub unheard: BTreeMap<u64, String>,
 }

@@ -54,17 +54,31 @@ impl ClusterStatus {
     /// What the members answered `node`.
     pub(crate) fn new(node: u64, answers: BTreeMap<u64, Result<NodeStatus, String>>) -> Self {
         let member = |(id, answer)| match answer {
-            Ok(status) => MemberStatus { id, status: Some(status), error: None },
-            Err(why) => MemberStatus { id, status: None, error: Some(why) },
+            Ok(status) => MemberStatus {
+                id,
+                status: Some(status),
+                error: None,
+            },
+            Err(why) => MemberStatus {
+                id,
+                status: None,
+                error: Some(why),
+            },
         };
-        Self { node, nodes: answers.into_iter().map(member).collect() }
+        Self {
+            node,
+            nodes: answers.into_iter().map(member).collect(),
+        }
     }
 
     /// The member that claims to lead in the greatest term.
     pub fn leader(&self) -> Option<u64> {
         let known = self.nodes.iter().filter_map(|node| node.status.as_ref());
-        let leaders = known.filter(|status| status.role == Role::Leader && status.leader == Some(status.id));
-        leaders.max_by_key(|status| status.term).map(|status| status.id)
+        let leaders =
+            known.filter(|status| status.role == Role::Leader && status.leader == Some(status.id));
+        leaders
+            .max_by_key(|status| status.term)
+            .map(|status| status.id)
     }
 }
 
@@ -87,7 +101,8 @@ pub struct MemberStatus {
 pub struct NewMember {
     /// Node id.
     pub id: u64,
-    /// `host:port` of its peer listener. A replacement may leave it out to take over the old node's.
+    /// `host:port` of its peer listener. A replacement may leave it out to take over the old
+    /// node's.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub peer_addr: Option<String>,
     /// `https://host:port`, or empty for what the node advertises.
@@ -310,7 +325,10 @@ mod tests {
 
     #[test]
     fn debug_hides_a_token() {
-        assert_eq!(format!("{:?}", TokenText("secret".to_owned())), "TokenText(..)");
+        assert_eq!(
+            format!("{:?}", TokenText("secret".to_owned())),
+            "TokenText(..)"
+        );
     }
 
     #[test]
@@ -326,8 +344,11 @@ mod tests {
             serde_json::from_value(serde_json::json!({"node": 1, "nodes": nodes})).unwrap()
         };
         // A deposed leader that was frozen still claims its old term.
-        let two =
-            status(vec![node(1, "leader", 4, 1), node(2, "leader", 5, 2), serde_json::json!({"id": 3, "error": "x"})]);
+        let two = status(vec![
+            node(1, "leader", 4, 1),
+            node(2, "leader", 5, 2),
+            serde_json::json!({"id": 3, "error": "x"}),
+        ]);
         assert_eq!(two.leader(), Some(2));
         assert_eq!(status(vec![node(1, "follower", 4, 2)]).leader(), None);
     }

@@ -40,17 +40,46 @@ pub struct KeyholderIdentity {
 }
 
 impl From<Identity> for KeyholderIdentity {
-    fn from(Identity { tls_key, recipient, node_key, settings, document }: Identity) -> Self {
-        Self { tls_key, recipient, node_key, settings, document: document.map(|bytes| STANDARD.encode(bytes)) }
+    fn from(
+        Identity {
+            tls_key,
+            recipient,
+            node_key,
+            settings,
+            document,
+        }: Identity,
+    ) -> Self {
+        Self {
+            tls_key,
+            recipient,
+            node_key,
+            settings,
+            document: document.map(|bytes| STANDARD.encode(bytes)),
+        }
     }
 }
 
 impl From<&KeyholderIdentity> for Identity {
     /// A document that is not Base64 becomes an empty one, which no verifier accepts.
     fn from(shown: &KeyholderIdentity) -> Self {
-        let document = shown.document.as_ref().map(|text| STANDARD.decode(text).unwrap_or_default().into());
-        let KeyholderIdentity { tls_key, recipient, node_key, settings, .. } = *shown;
-        Self { tls_key, recipient, node_key, settings, document }
+        let document = shown
+            .document
+            .as_ref()
+            .map(|text| STANDARD.decode(text).unwrap_or_default().into());
+        let KeyholderIdentity {
+            tls_key,
+            recipient,
+            node_key,
+            settings,
+            ..
+        } = *shown;
+        Self {
+            tls_key,
+            recipient,
+            node_key,
+            settings,
+            document,
+        }
     }
 }
 
@@ -90,8 +119,12 @@ impl From<Parcel> for ParcelText {
 impl ParcelText {
     pub(crate) fn parse(&self) -> Result<Parcel, String> {
         let bytes = hex::decode(self.0.strip_prefix("0x").unwrap_or(&self.0)).ok();
-        let parcel = bytes.filter(|bytes| bytes.len() <= PARCEL_BYTES_MAX).map(Parcel);
-        parcel.ok_or_else(|| format!("parcel: not hexadecimal, or more than {PARCEL_BYTES_MAX} bytes"))
+        let parcel = bytes
+            .filter(|bytes| bytes.len() <= PARCEL_BYTES_MAX)
+            .map(Parcel);
+        parcel.ok_or_else(|| {
+            format!("parcel: not hexadecimal, or more than {PARCEL_BYTES_MAX} bytes")
+        })
     }
 }
 

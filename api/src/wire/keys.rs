@@ -31,10 +31,12 @@ pub struct ImportKeys<S> {
     /// What they have signed: an EIP-3076 interchange, as text.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub slashing_protection: Option<String>,
-    /// Keys to import although they were deleted here or ran on two signers, and no newer history comes with them.
+    /// Keys to import although they were deleted here or ran on two signers, and no newer history
+    /// comes with them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub accept: BTreeSet<PublicKey>,
-    /// The highest epoch that any beacon node of these keys has justified: the source of their floor, if they get one.
+    /// The highest epoch that any beacon node of these keys has justified: the source of their
+    /// floor, if they get one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub justified_epoch: Option<u64>,
     /// Import nothing; report which of these keys would be refused.
@@ -76,7 +78,8 @@ pub struct KeyStatus {
     /// The validator; only an import through the admin API names it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pubkey: Option<String>,
-    /// As in the key manager API: `imported`, `duplicate`, `deleted`, `not_active`, `not_found` or `error`.
+    /// As in the key manager API: `imported`, `duplicate`, `deleted`, `not_active`, `not_found` or
+    /// `error`.
     pub status: String,
     /// Details.
     pub message: Option<String>,
@@ -228,7 +231,8 @@ pub struct IdleValidator {
 /// The answer of `GET /admin/v1/keys/idle`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IdleReport {
-    /// The present epoch: by the clock, or without one the newest for which this cluster signed an attestation.
+    /// The present epoch: by the clock, or without one the newest for which this cluster signed an
+    /// attestation.
     pub epoch: Epoch,
     /// Whether the chain's genesis time is known.
     pub has_clock: bool,
@@ -238,6 +242,7 @@ pub struct IdleReport {
     pub keys: usize,
     /// The idle ones, by public key.
     pub data: Vec<IdleValidator>,
-    /// Those whose record was imported or raised too recently to tell, and that have not attested here since.
+    /// Those whose record was imported or raised too recently to tell, and that have not attested
+    /// here since.
     pub waiting: Vec<IdleValidator>,
 }

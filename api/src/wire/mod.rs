@@ -1,7 +1,8 @@
 //! The admin API's paths, requests and answers, shared by the handlers and the client.
 //!
-//! Requests refuse unknown fields, so a field that an older node does not know is left out unless it is set. Answers
-//! ignore unknown fields, have a default for each field that an older node does not send, and keep statuses as text.
+//! Requests refuse unknown fields, so a field that an older node does not know is left out unless
+//! it is set. Answers ignore unknown fields, have a default for each field that an older node does
+//! not send, and keep statuses as text.
 
 mod archive;
 mod cluster;

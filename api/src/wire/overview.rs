@@ -6,7 +6,8 @@ use super::keys::IdleValidator;
 use consigner_raft::Role;
 use serde::{Deserialize, Serialize};
 
-/// The whole cluster, as far as one node reaches it. The answer also has the fields of [`super::ClusterStatus`].
+/// The whole cluster, as far as one node reaches it. The answer also has the fields of
+/// [`super::ClusterStatus`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Overview {
@@ -44,7 +45,12 @@ impl Overview {
     /// The sum of the last `minutes`.
     #[must_use]
     pub fn total(&self, minutes: usize) -> Counts {
-        self.minutes.iter().rev().take(minutes).map(|minute| minute.counts).sum()
+        self.minutes
+            .iter()
+            .rev()
+            .take(minutes)
+            .map(|minute| minute.counts)
+            .sum()
     }
 
     /// The name of a member, or `node 4` for one that has left.

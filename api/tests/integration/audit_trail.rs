@@ -1,6 +1,9 @@
-//! Which records reach the audit sink and when, and that nothing is changed unless it can be recorded.
+//! Which records reach the audit sink and when, and that nothing is changed unless it can be
+//! recorded.
 
-use crate::support::keystores::{KEYSTORES, delete_keys, enabled, history, import_of, post_keys, statuses, with_body};
+use crate::support::keystores::{
+    KEYSTORES, delete_keys, enabled, history, import_of, post_keys, statuses, with_body,
+};
 use crate::support::messages::{EPOCH, attestation, block, mainnet, randao};
 use crate::support::{Ask, LONG, Node, batch, get, post, sign_path};
 use axum::Router;
@@ -50,7 +53,10 @@ impl Sink {
 
     /// Operation and outcome of each record since the last call.
     fn told(&self) -> Vec<(String, &'static str)> {
-        self.take().into_iter().map(|line| (line.operation.to_owned(), line.outcome)).collect()
+        self.take()
+            .into_iter()
+            .map(|line| (line.operation.to_owned(), line.outcome))
+            .collect()
     }
 }
 
@@ -81,7 +87,10 @@ pub async fn node(one_in: u64) -> (Node, Router, Arc<Sink>) {
 }
 
 fn sign(body: &Value) -> Ask {
-    post(&sign_path(&interop_secret(0).public_key()), body.to_string())
+    post(
+        &sign_path(&interop_secret(0).public_key()),
+        body.to_string(),
+    )
 }
 
 fn registration() -> Value {
@@ -96,11 +105,26 @@ async fn a_duty_that_fails_is_a_line_with_its_epoch_and_without_its_body() {
     let (_node, router, sink) = node(0).await;
 
     let stranger = sign_path(&interop_secret(1).public_key());
-    assert_eq!(post(&stranger, attestation(EPOCH, EPOCH + 1, 1).to_string()).through(&router).await.status, 404);
-    assert_eq!(sign(&json!({"type": "a secret"})).through(&router).await.status, 400);
+    assert_eq!(
+        post(&stranger, attestation(EPOCH, EPOCH + 1, 1).to_string())
+            .through(&router)
+            .await
+            .status,
+        404
+    );
+    assert_eq!(
+        sign(&json!({"type": "a secret"}))
+            .through(&router)
+            .await
+            .status,
+        400
+    );
 
     let [unknown, malformed] = sink.take().try_into().unwrap();
-    assert_eq!((unknown.operation, unknown.outcome, unknown.epoch), ("ATTESTATION", "failed", Some(EPOCH + 1)));
+    assert_eq!(
+        (unknown.operation, unknown.outcome, unknown.epoch),
+        ("ATTESTATION", "failed", Some(EPOCH + 1))
+    );
     assert_eq!((malformed.operation, malformed.outcome), ("sign", "failed"));
     assert!(!malformed.reason.contains("secret"), "{malformed:?}");
 }
@@ -123,7 +147,10 @@ async fn signatures_that_are_more_than_a_duty_are_lines_and_duties_are_not() {
         };
         let [line] = lines.try_into().unwrap_or_else(|lines| panic!("{lines:?}"));
         assert_eq!((line.operation, line.outcome), (operation, "done"));
-        assert_eq!((line.identity.as_str(), line.proof), ("client", "certificate"));
+        assert_eq!(
+            (line.identity.as_str(), line.proof),
+            ("client", "certificate")
+        );
         assert_eq!(line.key, Some(interop_secret(0).public_key()));
         assert_eq!(line.door, Some("api"));
         assert_eq!(line.address, Some("127.0.0.1:5555".parse().unwrap()));
@@ -134,7 +161,10 @@ async fn signatures_that_are_more_than_a_duty_are_lines_and_duties_are_not() {
 async fn duties_are_sampled_when_asked_for() {
     let (_node, router, sink) = node(3).await;
     for epoch in 0..9 {
-        assert_eq!(sign(&randao(EPOCH + epoch)).through(&router).await.status, 200);
+        assert_eq!(
+            sign(&randao(EPOCH + epoch)).through(&router).await.status,
+            200
+        );
     }
     let told = sink.told();
     assert_eq!(told, vec![("RANDAO_REVEAL".to_owned(), "done"); 3]);
@@ -143,19 +173,55 @@ async fn duties_are_sampled_when_asked_for() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slashing_refusal_is_a_line_each_time_with_the_conflicting_record() {
     let (_node, router, sink) = node(0).await;
-    assert_eq!(sign(&block(EPOCH * 32, 1)).through(&router).await.status, 200);
-    assert_eq!(sign(&attestation(EPOCH, EPOCH + 1, 1)).through(&router).await.status, 200);
+    assert_eq!(
+        sign(&block(EPOCH * 32, 1)).through(&router).await.status,
+        200
+    );
+    assert_eq!(
+        sign(&attestation(EPOCH, EPOCH + 1, 1))
+            .through(&router)
+            .await
+            .status,
+        200
+    );
     sink.take();
     for _ in 0..150 {
-        assert_eq!(sign(&attestation(EPOCH, EPOCH + 1, 2)).through(&router).await.status, 412);
+        assert_eq!(
+            sign(&attestation(EPOCH, EPOCH + 1, 2))
+                .through(&router)
+                .await
+                .status,
+            412
+        );
     }
-    assert_eq!(sign(&block(EPOCH * 32, 2)).through(&router).await.status, 412);
+    assert_eq!(
+        sign(&block(EPOCH * 32, 2)).through(&router).await.status,
+        412
+    );
     let lines = sink.take();
     assert_eq!(lines.len(), 151, "far below what clients may cause");
-    assert!(lines.iter().all(|line| line.log_index.is_some()), "{:?}", lines[0]);
-    assert!(lines.iter().all(|line| line.outcome == "refused" && line.key.is_some()), "{:?}", lines[0]);
-    assert!(lines[0].reason.contains(&(EPOCH + 1).to_string()), "{}", lines[0].reason);
-    assert!(lines[150].reason.contains(&(EPOCH * 32).to_string()), "{}", lines[150].reason);
+    assert!(
+        lines.iter().all(|line| line.log_index.is_some()),
+        "{:?}",
+        lines[0]
+    );
+    assert!(
+        lines
+            .iter()
+            .all(|line| line.outcome == "refused" && line.key.is_some()),
+        "{:?}",
+        lines[0]
+    );
+    assert!(
+        lines[0].reason.contains(&(EPOCH + 1).to_string()),
+        "{}",
+        lines[0].reason
+    );
+    assert!(
+        lines[150].reason.contains(&(EPOCH * 32).to_string()),
+        "{}",
+        lines[150].reason
+    );
     assert_eq!(lines[150].operation, "BLOCK_V2");
 }
 
@@ -170,7 +236,10 @@ async fn refused_callers_are_lines() {
     ];
     for (ask, status, operation) in cases {
         assert_eq!(ask.through(&router).await.status, status, "{operation}");
-        let [line] = sink.take().try_into().unwrap_or_else(|lines| panic!("{operation}: {lines:?}"));
+        let [line] = sink
+            .take()
+            .try_into()
+            .unwrap_or_else(|lines| panic!("{operation}: {lines:?}"));
         assert_eq!((line.operation, line.outcome), (operation, "refused"));
         assert_eq!(line.door, Some("api"), "{operation}");
         assert!(!line.reason.is_empty());
@@ -182,17 +251,51 @@ fn changes(node: &Node) -> Vec<(Ask, &'static str, &'static str)> {
     let (_, root) = mainnet();
     let (held, new) = (interop_secret(0).public_key(), interop_secret(1));
     let past = history(root, &[held], 1, EPOCH - 9, EPOCH - 8);
-    let data_key = node.app.cluster.read(|state| state.data_keys().next().unwrap().id);
+    let data_key = node
+        .app
+        .cluster
+        .read(|state| state.data_keys().next().unwrap().id);
     let data_key = hex::encode(data_key);
     let post = |path: &str, body: Value| with_body(Method::POST, path, &body);
     vec![
-        (post_keys(KEYSTORES, &import_of(&[new], None)), "key_import", "done"),
-        (delete_keys(KEYSTORES, &[interop_secret(1).public_key()]), "key_delete", "done"),
-        (post("/admin/v1/history/import", past), "history_import", "done"),
-        (post("/admin/v1/keys/data-keys", json!({})), "data_key_add", "done"),
-        (post("/admin/v1/keys/rewrap", json!({ "data_key": data_key })), "rewrap", "unchanged"),
-        (post("/admin/v1/keys/data-keys/remove", json!({ "ids": ["00".repeat(16)] })), "data_key_remove", "unchanged"),
-        (post("/admin/v1/keys/data-keys/erase", json!({})), "data_key_remove", "done"),
+        (
+            post_keys(KEYSTORES, &import_of(&[new], None)),
+            "key_import",
+            "done",
+        ),
+        (
+            delete_keys(KEYSTORES, &[interop_secret(1).public_key()]),
+            "key_delete",
+            "done",
+        ),
+        (
+            post("/admin/v1/history/import", past),
+            "history_import",
+            "done",
+        ),
+        (
+            post("/admin/v1/keys/data-keys", json!({})),
+            "data_key_add",
+            "done",
+        ),
+        (
+            post("/admin/v1/keys/rewrap", json!({ "data_key": data_key })),
+            "rewrap",
+            "unchanged",
+        ),
+        (
+            post(
+                "/admin/v1/keys/data-keys/remove",
+                json!({ "ids": ["00".repeat(16)] }),
+            ),
+            "data_key_remove",
+            "unchanged",
+        ),
+        (
+            post("/admin/v1/keys/data-keys/erase", json!({})),
+            "data_key_remove",
+            "done",
+        ),
         (post("/reload", json!({})), "reload", "done"),
     ]
 }
@@ -202,7 +305,12 @@ async fn each_change_is_begun_and_concluded() {
     let (node, router, sink) = node(0).await;
     for (ask, operation, outcome) in changes(&node) {
         let answer = ask.through(&router).await;
-        assert!(matches!(answer.status, 200 | 202), "{operation}: {} {}", answer.status, answer.body);
+        assert!(
+            matches!(answer.status, 200 | 202),
+            "{operation}: {} {}",
+            answer.status,
+            answer.body
+        );
         let expected = ["begun", outcome].map(|outcome| (operation.to_owned(), outcome));
         assert_eq!(sink.told(), expected, "{operation}");
     }
@@ -216,25 +324,41 @@ async fn what_cannot_be_recorded_is_not_changed_and_signing_goes_on() {
         node.app.cluster.read(|state| {
             let histories: Vec<_> = state.histories().collect();
             let keys: Vec<_> = state.keys().cloned().collect();
-            (state.data_keys().cloned().collect::<Vec<_>>(), format!("{histories:?}"), keys)
+            (
+                state.data_keys().cloned().collect::<Vec<_>>(),
+                format!("{histories:?}"),
+                keys,
+            )
         })
     };
     let before = digest(&node);
     let held = interop_secret(0).public_key();
     let body = json!({ "pubkeys": [held] });
-    let deletion = (with_body(Method::POST, "/admin/v1/keys/delete", &body), "key_delete", "");
+    let deletion = (
+        with_body(Method::POST, "/admin/v1/keys/delete", &body),
+        "key_delete",
+        "",
+    );
     for (ask, operation, _) in changes(&node).into_iter().chain([deletion]) {
         let answer = ask.through(&router).await;
         assert_eq!(answer.status, 503, "{operation}: {}", answer.body);
         assert!(answer.headers.contains_key(RETRY_AFTER), "{operation}");
         let told = answer.body.as_str();
-        assert!(told.contains("nothing was changed") && told.contains("no space left"), "{operation}: {told}");
+        assert!(
+            told.contains("nothing was changed") && told.contains("no space left"),
+            "{operation}: {told}"
+        );
     }
     assert!(digest(&node) == before, "something was changed");
     assert_eq!(sink.told(), [], "nothing was done");
     sink.is_hanging.store(true, Ordering::SeqCst);
-    for (number, body) in [block(EPOCH * 32, 1), attestation(EPOCH, EPOCH + 1, 1)].iter().enumerate() {
-        let signed = tokio::time::timeout(LONG, sign(body).through(&router)).await.expect("nobody waits for the disk");
+    for (number, body) in [block(EPOCH * 32, 1), attestation(EPOCH, EPOCH + 1, 1)]
+        .iter()
+        .enumerate()
+    {
+        let signed = tokio::time::timeout(LONG, sign(body).through(&router))
+            .await
+            .expect("nobody waits for the disk");
         assert_eq!(signed.status, 200, "{number}: {}", signed.body);
     }
 }
@@ -246,14 +370,21 @@ async fn a_cluster_is_not_made_unrecorded() {
     let sink = Arc::new(Sink::default());
     let audit = Auditor::new(sink.clone());
     let router = router(node.app_with(|app| app.audit = audit));
-    let init = || with_body(Method::POST, "/admin/v1/cluster/init", &json!({"members": [node.member_json()]}));
+    let init = || {
+        with_body(
+            Method::POST,
+            "/admin/v1/cluster/init",
+            &json!({"members": [node.member_json()]}),
+        )
+    };
     sink.is_full.store(true, Ordering::SeqCst);
     assert_eq!(init().through(&router).await.status, 503);
     assert!(node.app.cluster.read(|state| state.identity().is_none()));
     sink.is_full.store(false, Ordering::SeqCst);
     assert_eq!(init().through(&router).await.status, 200);
     assert_eq!(init().through(&router).await.status, 409);
-    let expected = ["begun", "done", "begun", "failed"].map(|outcome| ("cluster_init".to_owned(), outcome));
+    let expected =
+        ["begun", "done", "begun", "failed"].map(|outcome| ("cluster_init".to_owned(), outcome));
     assert_eq!(sink.told(), expected);
 }
 
@@ -267,7 +398,10 @@ async fn an_import_that_loses_its_disk_in_between_may_be_repeated() {
     sink.is_full.store(false, Ordering::SeqCst);
     assert_eq!(statuses(&import().await.json()), ["imported", "imported"]);
     let lines = sink.take();
-    assert_eq!(lines.iter().map(|line| line.outcome).collect::<Vec<_>>(), ["begun", "begun", "done", "done"]);
+    assert_eq!(
+        lines.iter().map(|line| line.outcome).collect::<Vec<_>>(),
+        ["begun", "begun", "done", "done"]
+    );
     for (number, secret) in secrets.iter().enumerate() {
         for line in [&lines[number], &lines[number + 2]] {
             assert_eq!(line.key, Some(secret.public_key()));
@@ -277,7 +411,8 @@ async fn an_import_that_loses_its_disk_in_between_may_be_repeated() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_whose_outcome_cannot_be_recorded_says_so_and_its_repetition_tells_what_became_of_it() {
+async fn a_change_whose_outcome_cannot_be_recorded_says_so_and_its_repetition_tells_what_became_of_it()
+ {
     let (node, router, sink) = node(0).await;
     let secret = [interop_secret(1)];
     let import = || post_keys(KEYSTORES, &import_of(&secret, None)).through(&router);
@@ -286,7 +421,13 @@ async fn a_change_whose_outcome_cannot_be_recorded_says_so_and_its_repetition_te
     lost(true);
     let answer = import().await;
     assert_eq!(answer.status, 503, "{}", answer.body);
-    assert!(answer.body.contains("repeat the call to learn what became of it"), "{}", answer.body);
+    assert!(
+        answer
+            .body
+            .contains("repeat the call to learn what became of it"),
+        "{}",
+        answer.body
+    );
     assert_eq!(sink.told(), [("key_import".to_owned(), "begun")]);
     lost(false);
     assert_eq!(statuses(&import().await.json()), ["duplicate"]);
@@ -295,12 +436,19 @@ async fn a_change_whose_outcome_cannot_be_recorded_says_so_and_its_repetition_te
     lost(false);
     assert_eq!(statuses(&delete().await.json()), ["not_found"]);
     assert!(!node.app.keyring.contains(&secret[0].public_key()));
-    let expected = [("key_import", "begun"), ("key_import", "unchanged")].into_iter().chain([
-        ("key_delete", "begun"),
-        ("key_delete", "begun"),
-        ("key_delete", "unchanged"),
-    ]);
-    assert_eq!(sink.told(), expected.map(|(what, outcome)| (what.to_owned(), outcome)).collect::<Vec<_>>());
+    let expected = [("key_import", "begun"), ("key_import", "unchanged")]
+        .into_iter()
+        .chain([
+            ("key_delete", "begun"),
+            ("key_delete", "begun"),
+            ("key_delete", "unchanged"),
+        ]);
+    assert_eq!(
+        sink.told(),
+        expected
+            .map(|(what, outcome)| (what.to_owned(), outcome))
+            .collect::<Vec<_>>()
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -308,13 +456,31 @@ async fn each_key_of_a_batch_has_the_line_of_a_single_request() {
     let (node, router, sink) = node(1).await;
     node.import(&[interop_secret(1), interop_secret(2)]).await;
     let keys = [0, 1, 2].map(|number| interop_secret(number).public_key());
-    assert_eq!(sign(&attestation(EPOCH, EPOCH + 1, 1)).through(&router).await.status, 200);
+    assert_eq!(
+        sign(&attestation(EPOCH, EPOCH + 1, 1))
+            .through(&router)
+            .await
+            .status,
+        200
+    );
     sink.take();
-    assert_eq!(batch(&keys, &attestation(EPOCH, EPOCH + 1, 2)).through(&router).await.statuses(), [412, 200, 200]);
+    assert_eq!(
+        batch(&keys, &attestation(EPOCH, EPOCH + 1, 2))
+            .through(&router)
+            .await
+            .statuses(),
+        [412, 200, 200]
+    );
     let lines = sink.take();
-    assert_eq!(lines.iter().map(|line| line.outcome).collect::<Vec<_>>(), ["refused", "done", "done"]);
+    assert_eq!(
+        lines.iter().map(|line| line.outcome).collect::<Vec<_>>(),
+        ["refused", "done", "done"]
+    );
     for (line, key) in lines.iter().zip(keys) {
         assert_eq!((line.operation, line.key), ("ATTESTATION", Some(key)));
-        assert!(line.log_index.is_some() && line.log_index == lines[0].log_index, "{lines:?}");
+        assert!(
+            line.log_index.is_some() && line.log_index == lines[0].log_index,
+            "{lines:?}"
+        );
     }
 }

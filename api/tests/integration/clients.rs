@@ -19,9 +19,16 @@ fn read(path: &Path) -> Value {
 /// The slot or target epoch of a slashable message; one validator signs all vectors, in this order.
 fn order(kat: &Value) -> u64 {
     let request = &kat["request"];
-    let slots =
-        ["/beacon_block/block_header/slot", "/beacon_block/block/slot", "/block/slot", "/attestation/target/epoch"];
-    slots.iter().find_map(|path| request.pointer(path)?.as_str()?.parse().ok()).unwrap_or(0)
+    let slots = [
+        "/beacon_block/block_header/slot",
+        "/beacon_block/block/slot",
+        "/block/slot",
+        "/attestation/target/epoch",
+    ];
+    slots
+        .iter()
+        .find_map(|path| request.pointer(path)?.as_str()?.parse().ok())
+        .unwrap_or(0)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -35,7 +42,10 @@ async fn every_known_answer_is_given_over_http() {
     assert!(kats.len() >= 118, "only {} vectors", kats.len());
     kats.sort_by_key(order);
     for kat in &kats {
-        let path = format!("/api/v1/eth2/sign/{}", kat["expected"]["pubkey"].as_str().unwrap());
+        let path = format!(
+            "/api/v1/eth2/sign/{}",
+            kat["expected"]["pubkey"].as_str().unwrap()
+        );
         let answer = post(&path, kat["request"].to_string()).of(&node).await;
         assert_eq!(
             (answer.status, answer.body.as_str()),
@@ -52,18 +62,34 @@ async fn requests_that_lodestar_sent_get_the_signatures_it_got() {
     let minimal = std::fs::read_to_string(need::vectors("networks/minimal.yaml")).unwrap();
     let mut replayed = 0;
     for (file, epochs) in [
-        ("lodestar-1.5.1-phase0-altair-bellatrix.samples.jsonl", [1, 2, u64::MAX]),
+        (
+            "lodestar-1.5.1-phase0-altair-bellatrix.samples.jsonl",
+            [1, 2, u64::MAX],
+        ),
         ("lodestar-1.5.1-capella-builder.samples.jsonl", [0, 0, 0]),
     ] {
         let mut text = minimal.clone();
         for (fork, epoch) in ["ALTAIR", "BELLATRIX", "CAPELLA"].into_iter().zip(epochs) {
-            text = text.replace(&format!("{fork}_FORK_EPOCH: {}", u64::MAX), &format!("{fork}_FORK_EPOCH: {epoch}"));
+            text = text.replace(
+                &format!("{fork}_FORK_EPOCH: {}", u64::MAX),
+                &format!("{fork}_FORK_EPOCH: {epoch}"),
+            );
         }
         let lines = std::fs::read_to_string(need::vectors("clients/lodestar").join(file)).unwrap();
-        let mut samples: Vec<Value> = lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+        let mut samples: Vec<Value> = lines
+            .lines()
+            .map(|line| serde_json::from_str(line).unwrap())
+            .collect();
         // As the client sent them, so that slashing protection sees them in their order.
-        samples.sort_by(|a, b| a["t"].as_f64().unwrap().total_cmp(&b["t"].as_f64().unwrap()));
-        let chains = samples.iter().find_map(|sample| sample.pointer("/body/fork_info/genesis_validators_root"));
+        samples.sort_by(|a, b| {
+            a["t"]
+                .as_f64()
+                .unwrap()
+                .total_cmp(&b["t"].as_f64().unwrap())
+        });
+        let chains = samples
+            .iter()
+            .find_map(|sample| sample.pointer("/body/fork_info/genesis_validators_root"));
         let root: Root = chains.unwrap().as_str().unwrap().parse().unwrap();
         let network = Network::from_yaml(&text, "lodestar").unwrap();
         let secrets: Vec<_> = (0..8).map(interop_secret).collect();
@@ -75,7 +101,8 @@ async fn requests_that_lodestar_sent_get_the_signatures_it_got() {
             }
             let answer = request.of(&node).await;
             assert_eq!(answer.status, 200, "{}: {}", sample["kind"], answer.body);
-            let expected: Value = serde_json::from_str(sample["response"].as_str().unwrap()).unwrap();
+            let expected: Value =
+                serde_json::from_str(sample["response"].as_str().unwrap()).unwrap();
             assert_eq!(answer.json(), expected, "{}", sample["kind"]);
             replayed += 1;
         }
@@ -85,6 +112,10 @@ async fn requests_that_lodestar_sent_get_the_signatures_it_got() {
 
 fn header<'a>(sample: &'a Value, name: &HeaderName) -> &'a str {
     let headers = sample["headers"].as_object().unwrap();
-    let found = headers.iter().find(|(key, _)| key.eq_ignore_ascii_case(name.as_str()));
-    found.and_then(|(_, value)| value.as_str()).unwrap_or_else(|| panic!("{name} in {sample}"))
+    let found = headers
+        .iter()
+        .find(|(key, _)| key.eq_ignore_ascii_case(name.as_str()));
+    found
+        .and_then(|(_, value)| value.as_str())
+        .unwrap_or_else(|| panic!("{name} in {sample}"))
 }

@@ -35,12 +35,26 @@ async fn client(node: Arc<Node>, storm: Arc<Storm>) {
         let was_acknowledged = storm.acknowledged.load(Ordering::SeqCst);
         let target = EPOCH + storm.next.fetch_add(1, Ordering::SeqCst);
         let is_vote = !target.is_multiple_of(3);
-        let body = if is_vote { attestation(target - 1, target, 9) } else { randao(target) };
-        let answer = post(&sign_path(&storm.key), body.to_string()).of(&node).await;
-        assert!([200, 404, 412, 503].contains(&answer.status), "{}: {}", answer.status, answer.body);
+        let body = if is_vote {
+            attestation(target - 1, target, 9)
+        } else {
+            randao(target)
+        };
+        let answer = post(&sign_path(&storm.key), body.to_string())
+            .of(&node)
+            .await;
+        assert!(
+            [200, 404, 412, 503].contains(&answer.status),
+            "{}: {}",
+            answer.status,
+            answer.body
+        );
         if was_acknowledged {
             afterwards += 1;
-            assert_ne!(answer.status, 200, "a signature after the deletion was acknowledged");
+            assert_ne!(
+                answer.status, 200,
+                "a signature after the deletion was acknowledged"
+            );
         } else if answer.status == 200 {
             storm.signed.fetch_add(1, Ordering::SeqCst);
             if is_vote {
@@ -58,7 +72,9 @@ async fn nothing_is_signed_after_the_acknowledgement_and_all_before_is_in_the_ex
     for id in 1..=3 {
         nodes.push(Arc::new(site.node(id).await));
     }
-    nodes[0].initialise(&[&*nodes[0], &*nodes[1], &*nodes[2]]).await;
+    nodes[0]
+        .initialise(&[&*nodes[0], &*nodes[1], &*nodes[2]])
+        .await;
     let secret = interop_secret(0);
     nodes[0].import(std::slice::from_ref(&secret)).await;
     for node in &nodes {
@@ -72,27 +88,46 @@ async fn nothing_is_signed_after_the_acknowledgement_and_all_before_is_in_the_ex
             newest: AtomicU64::new(0),
             acknowledged: AtomicBool::new(false),
         });
-        let clients = nodes.iter().flat_map(|node| (0..CLIENTS).map(|_| client(node.clone(), storm.clone())));
-        let clients = tokio::spawn(join_all(clients.collect::<Vec<_>>().into_iter().map(tokio::spawn)));
+        let clients = nodes
+            .iter()
+            .flat_map(|node| (0..CLIENTS).map(|_| client(node.clone(), storm.clone())));
+        let clients = tokio::spawn(join_all(
+            clients.collect::<Vec<_>>().into_iter().map(tokio::spawn),
+        ));
         let deadline = Deadline::default();
         while storm.signed.load(Ordering::SeqCst) < 100 {
             deadline.pause("the storm never began").await;
         }
-        let answer = delete_keys(KEYSTORES, &[storm.key]).through(&deleter.manager()).await;
+        let answer = delete_keys(KEYSTORES, &[storm.key])
+            .through(&deleter.manager())
+            .await;
         storm.acknowledged.store(true, Ordering::SeqCst);
-        assert_eq!((answer.status, statuses(&answer.json())), (200, vec!["deleted"]), "{}", answer.body);
+        assert_eq!(
+            (answer.status, statuses(&answer.json())),
+            (200, vec!["deleted"]),
+            "{}",
+            answer.body
+        );
         for ended in clients.await.unwrap() {
             ended.unwrap();
         }
         let body = answer.json();
-        let exported: Value = serde_json::from_str(body["slashing_protection"].as_str().unwrap()).unwrap();
-        let covered = exported["data"][0]["signed_attestations"][0]["target_epoch"].as_str().unwrap();
+        let exported: Value =
+            serde_json::from_str(body["slashing_protection"].as_str().unwrap()).unwrap();
+        let covered = exported["data"][0]["signed_attestations"][0]["target_epoch"]
+            .as_str()
+            .unwrap();
         let newest = storm.newest.load(Ordering::SeqCst);
-        assert!(covered.parse::<u64>().unwrap() >= newest, "{newest} was signed, {covered} is covered");
+        assert!(
+            covered.parse::<u64>().unwrap() >= newest,
+            "{newest} was signed, {covered} is covered"
+        );
         assert!(newest > EPOCH, "some were signed");
         // An operator imports it again, with its history.
         let again = import_of(std::slice::from_ref(&secret), Some(&exported));
-        let answer = post_keys(KEYSTORES, &again).through(&nodes[(round + 1) % 3].manager()).await;
+        let answer = post_keys(KEYSTORES, &again)
+            .through(&nodes[(round + 1) % 3].manager())
+            .await;
         assert_eq!(statuses(&answer.json()), ["imported"], "{}", answer.body);
     }
 }
@@ -105,25 +140,42 @@ async fn a_deletion_ends_and_is_audited_although_its_client_hung_up() {
     let key = secret.public_key();
     let node = Node::with_keys(network, root, &[secret]).await;
     let recorder = PrometheusBuilder::new().build_recorder();
-    let (exported, _guard) = (recorder.handle(), metrics::set_default_local_recorder(&recorder));
+    let (exported, _guard) = (
+        recorder.handle(),
+        metrics::set_default_local_recorder(&recorder),
+    );
     let manager = node.manager();
     let mut call = Box::pin(delete_keys(KEYSTORES, &[key]).through(&manager));
     let told = |outcome: &str| {
-        let line = format!("consigner_audit_events_total{{operation=\"key_delete\",outcome=\"{outcome}\"}} 1");
+        let line = format!(
+            "consigner_audit_events_total{{operation=\"key_delete\",outcome=\"{outcome}\"}} 1"
+        );
         exported.render().lines().any(|told| told == line)
     };
     let deadline = tokio::time::Instant::now() + LONG;
     while !told("begun") {
         assert!(tokio::time::Instant::now() < deadline, "it never began");
-        assert!(futures::poll!(&mut call).is_pending(), "it ended before it was dropped");
+        assert!(
+            futures::poll!(&mut call).is_pending(),
+            "it ended before it was dropped"
+        );
         tokio::task::yield_now().await;
     }
     drop(call);
     while !told("done") {
-        assert!(tokio::time::Instant::now() < deadline, "nothing was audited: {}", exported.render());
+        assert!(
+            tokio::time::Instant::now() < deadline,
+            "nothing was audited: {}",
+            exported.render()
+        );
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     }
     assert!(!node.app.keyring.contains(&key));
     let again = delete_keys(KEYSTORES, &[key]).through(&manager).await;
-    assert_eq!((again.status, statuses(&again.json())), (200, vec!["not_found"]), "{}", again.body);
+    assert_eq!(
+        (again.status, statuses(&again.json())),
+        (200, vec!["not_found"]),
+        "{}",
+        again.body
+    );
 }

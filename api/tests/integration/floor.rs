@@ -1,4 +1,5 @@
-//! Keys that arrive without a history: whatever way they come, nothing is signed that may have been signed before.
+//! Keys that arrive without a history: whatever way they come, nothing is signed that may have been
+//! signed before.
 
 use crate::support;
 use crate::support::keystores::{KEYSTORES, enabled, history, import_of, post_keys};
@@ -8,8 +9,8 @@ use crate::support::{Node, post, sign_path};
 use consigner_api::audit::Actor;
 use consigner_api::wire::{BackfillReport, ExporterStatus};
 use consigner_api::{
-    App, ArchiveAccess, ArchiveAccessError, ArchiveCall, Deletions, ImportCandidate, ImportOrigin, ImportStatus,
-    KeyFloor, import_keys,
+    App, ArchiveAccess, ArchiveAccessError, ArchiveCall, Deletions, ImportCandidate, ImportOrigin,
+    ImportStatus, KeyFloor, import_keys,
 };
 use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;
@@ -24,13 +25,23 @@ const IMPORT: &str = "/admin/v1/keys/import";
 
 /// Mainnet, with a genesis time that puts the clock this many seconds after the start of [`EPOCH`].
 fn clock(seconds: i64) -> Network {
-    let now = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs()).unwrap();
+    let now = i64::try_from(
+        SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap()
+            .as_secs(),
+    )
+    .unwrap();
     let begun = now - seconds - i64::try_from(EPOCH).unwrap() * 384;
     mainnet().0.with_genesis_time(u64::try_from(begun).unwrap())
 }
 
 fn floor(clock: Option<Network>, archive: Option<Arc<dyn ArchiveAccess>>) -> Arc<KeyFloor> {
-    Arc::new(KeyFloor { clock: clock.map(Arc::new), is_development: false, archive })
+    Arc::new(KeyFloor {
+        clock: clock.map(Arc::new),
+        is_development: false,
+        archive,
+    })
 }
 
 /// A cluster of one node, and a router that gives keys this floor.
@@ -48,14 +59,19 @@ async fn with(floor: Arc<KeyFloor>) -> (Node, axum::Router) {
 }
 
 async fn signs(node: &Node, key: &SecretKey, message: Value) -> bool {
-    let answer = post(&sign_path(&key.public_key()), message.to_string()).of(node).await;
+    let answer = post(&sign_path(&key.public_key()), message.to_string())
+        .of(node)
+        .await;
     assert!([200, 412].contains(&answer.status), "{}", answer.body);
     answer.status == 200
 }
 
 /// Imports plain secrets as `consigner keys import` does, and returns the results.
 async fn import(router: &axum::Router, secrets: &[SecretKey], past: Option<&Value>) -> Vec<Value> {
-    let keys: Vec<Value> = secrets.iter().map(|secret| json!({"secret": secret.expose_hex().as_str()})).collect();
+    let keys: Vec<Value> = secrets
+        .iter()
+        .map(|secret| json!({"secret": secret.expose_hex().as_str()}))
+        .collect();
     let mut body = json!({ "keys": keys });
     if let Some(past) = past {
         body["slashing_protection"] = json!(past.to_string());
@@ -65,11 +81,15 @@ async fn import(router: &axum::Router, secrets: &[SecretKey], past: Option<&Valu
     answer.json()["data"].as_array().unwrap().clone()
 }
 
-/// Checks that a key imported during [`EPOCH`] signs nothing of that epoch, and everything of the next.
+/// Checks that a key imported during [`EPOCH`] signs nothing of that epoch, and everything of the
+/// next.
 async fn signs_from_the_next_epoch_on(node: &Node, key: &SecretKey) {
     assert!(!signs(node, key, attestation(EPOCH - 1, EPOCH, 9)).await);
     assert!(!signs(node, key, block(EPOCH * 32 + 31, 9)).await);
-    assert!(!signs(node, key, attestation(EPOCH - 2, EPOCH + 1, 9)).await, "it could surround a lost vote");
+    assert!(
+        !signs(node, key, attestation(EPOCH - 2, EPOCH + 1, 9)).await,
+        "it could surround a lost vote"
+    );
     assert!(signs(node, key, attestation(EPOCH, EPOCH + 1, 9)).await);
     assert!(signs(node, key, block(EPOCH * 32 + 32, 9)).await);
 }
@@ -81,18 +101,31 @@ async fn a_key_without_a_history_signs_from_the_next_epoch_on_whatever_way_it_co
     let keys: Vec<SecretKey> = (0..5).map(interop_secret).collect();
     let said = format!("signs from epoch {} on", EPOCH + 1);
 
-    let answer = post_keys(KEYSTORES, &import_of(&keys[..1], None)).through(&router).await;
-    let told = json!({"data": [{"status": "imported", "message": format!("without a history: {said}")}]});
+    let answer = post_keys(KEYSTORES, &import_of(&keys[..1], None))
+        .through(&router)
+        .await;
+    let told =
+        json!({"data": [{"status": "imported", "message": format!("without a history: {said}")}]});
     assert_eq!(answer.json(), told);
     openapi::check("local_keystores.yaml", "post", &answer);
     signs_from_the_next_epoch_on(&node, &keys[0]).await;
 
     let line = &import(&router, &keys[1..2], None).await[0];
-    assert_eq!((&line["status"], &line["message"]), (&json!("imported"), &json!(format!("without a history: {said}"))));
+    assert_eq!(
+        (&line["status"], &line["message"]),
+        (
+            &json!("imported"),
+            &json!(format!("without a history: {said}"))
+        )
+    );
     signs_from_the_next_epoch_on(&node, &keys[1]).await;
 
     // As the watched sources of a node do.
-    let origin = ImportOrigin { audit: &node.app.audit, actor: &Actor::node(), reason: "from a source" };
+    let origin = ImportOrigin {
+        audit: &node.app.audit,
+        actor: &Actor::node(),
+        reason: "from a source",
+    };
     let cluster = &node.app.cluster;
     let offered = vec![ImportCandidate {
         justified: None,
@@ -101,24 +134,45 @@ async fn a_key_without_a_history_signs_from_the_next_epoch_on_whatever_way_it_co
         history: None,
     }];
     let never_deleted = Deletions::default();
-    let results =
-        import_keys(cluster, &node.app.key_loader, &floor, &never_deleted, Some(&origin), offered).await.unwrap();
+    let results = import_keys(
+        cluster,
+        &node.app.key_loader,
+        &floor,
+        &never_deleted,
+        Some(&origin),
+        offered,
+    )
+    .await
+    .unwrap();
     assert_eq!(results[0].status, ImportStatus::Imported);
     cluster.settle(support::LONG).await.unwrap();
     signs_from_the_next_epoch_on(&node, &keys[2]).await;
 
     // A validator that is listed without records.
-    let mut past = history(mainnet().1, &[keys[3].public_key(), keys[4].public_key()], 7, EPOCH - 9, EPOCH - 8);
+    let mut past = history(
+        mainnet().1,
+        &[keys[3].public_key(), keys[4].public_key()],
+        7,
+        EPOCH - 9,
+        EPOCH - 8,
+    );
     past["data"][0]["signed_blocks"] = json!([]);
     past["data"][0]["signed_attestations"] = json!([]);
     let lines = import(&router, &keys[3..], Some(&past)).await;
     assert_eq!(lines[0]["message"], format!("without a history: {said}"));
     signs_from_the_next_epoch_on(&node, &keys[3]).await;
-    assert_eq!((&lines[1]["status"], &lines[1]["message"]), (&json!("imported"), &Value::Null), "it has a history");
+    assert_eq!(
+        (&lines[1]["status"], &lines[1]["message"]),
+        (&json!("imported"), &Value::Null),
+        "it has a history"
+    );
     assert!(signs(&node, &keys[4], attestation(EPOCH - 8, EPOCH - 7, 9)).await);
 
     // A repeated import does not silence a key that is held.
-    assert_eq!(import(&router, &keys[4..], None).await[0]["status"], "duplicate");
+    assert_eq!(
+        import(&router, &keys[4..], None).await[0]["status"],
+        "duplicate"
+    );
     assert!(signs(&node, &keys[4], attestation(EPOCH - 7, EPOCH - 6, 9)).await);
 }
 
@@ -126,12 +180,19 @@ async fn a_key_without_a_history_signs_from_the_next_epoch_on_whatever_way_it_co
 async fn a_chain_that_has_not_begun_needs_no_floor_and_one_without_a_clock_gets_none() {
     let one = [interop_secret(0)];
     let to_come = clock(-1_000 - 384 * i64::try_from(EPOCH).unwrap());
-    for (clock, says) in [(Some(to_come), None), (None, Some("set genesis-time in the configuration"))] {
+    for (clock, says) in [
+        (Some(to_come), None),
+        (None, Some("set genesis-time in the configuration")),
+    ] {
         let (node, router) = with(floor(clock, None)).await;
         let line = &import(&router, &one, None).await[0];
         assert_eq!(line["status"], "imported");
         let message = line["message"].as_str();
-        assert!(says.map_or(message.is_none(), |says| message.is_some_and(|text| text.contains(says))), "{line}");
+        assert!(
+            says.map_or(message.is_none(), |says| message
+                .is_some_and(|text| text.contains(says))),
+            "{line}"
+        );
         assert!(signs(&node, &one[0], attestation(0, 1, 9)).await);
     }
 }
@@ -141,33 +202,69 @@ async fn on_a_stalled_chain_an_import_asks_for_the_justified_epoch_or_names_the_
     let (node, router) = with(floor(Some(clock(60)), None)).await;
     let keys = [0, 1].map(interop_secret);
     let justified = EPOCH - 700;
-    let past = history(mainnet().1, &keys.each_ref().map(SecretKey::public_key), 7, justified, EPOCH - 20);
+    let past = history(
+        mainnet().1,
+        &keys.each_ref().map(SecretKey::public_key),
+        7,
+        justified,
+        EPOCH - 20,
+    );
     let next_vote = || attestation(justified, EPOCH + 1, 9);
 
     let line = &import(&router, &keys[..1], Some(&past)).await[0];
-    assert!(line["status"] == "error" && line["message"].to_string().contains("--justified-epoch"), "{line}");
+    assert!(
+        line["status"] == "error" && line["message"].to_string().contains("--justified-epoch"),
+        "{line}"
+    );
     for (epoch, status) in [(EPOCH + 1, 400), (justified, 200)] {
         let secret = json!({"secret": keys[0].expose_hex().as_str()});
         let body = json!({"keys": [secret], "slashing_protection": past.to_string(), "justified_epoch": epoch});
-        assert_eq!(post_keys(IMPORT, &body).through(&router).await.status, status);
+        assert_eq!(
+            post_keys(IMPORT, &body).through(&router).await.status,
+            status
+        );
     }
     assert!(!signs(&node, &keys[0], attestation(justified, EPOCH, 9)).await);
     assert!(signs(&node, &keys[0], next_vote()).await);
 
     // That vote is in the future, so another key has to put the stall on record.
     let punctual = [interop_secret(2)];
-    let recent = history(mainnet().1, &[punctual[0].public_key()], 7, justified, EPOCH - 1);
+    let recent = history(
+        mainnet().1,
+        &[punctual[0].public_key()],
+        7,
+        justified,
+        EPOCH - 1,
+    );
     import(&router, &punctual, Some(&recent)).await;
     assert!(signs(&node, &punctual[0], attestation(justified, EPOCH, 9)).await);
 
     // The key manager API cannot ask.
-    let answer = post_keys(KEYSTORES, &import_of(&keys[1..], None)).through(&router).await;
-    assert!(answer.body.contains("cluster resume --justified-epoch"), "{}", answer.body);
+    let answer = post_keys(KEYSTORES, &import_of(&keys[1..], None))
+        .through(&router)
+        .await;
+    assert!(
+        answer.body.contains("cluster resume --justified-epoch"),
+        "{}",
+        answer.body
+    );
     assert!(!signs(&node, &keys[1], next_vote()).await);
-    assert!(node.app.cluster.status().description.floor_alert().is_some());
+    assert!(
+        node.app
+            .cluster
+            .status()
+            .description
+            .floor_alert()
+            .is_some()
+    );
 
-    for (body, status) in [(json!({"at": "now"}), 409), (json!({"justified_epoch": justified}), 200)] {
-        let answer = post_keys("/admin/v1/cluster/resume", &body).through(&router).await;
+    for (body, status) in [
+        (json!({"at": "now"}), 409),
+        (json!({"justified_epoch": justified}), 200),
+    ] {
+        let answer = post_keys("/admin/v1/cluster/resume", &body)
+            .through(&router)
+            .await;
         assert_eq!(answer.status, status, "{}", answer.body);
     }
     assert_eq!(node.app.cluster.status().description.floor_alert(), None);
@@ -178,12 +275,29 @@ async fn on_a_stalled_chain_an_import_asks_for_the_justified_epoch_or_names_the_
 #[tokio::test(flavor = "multi_thread")]
 async fn only_an_epoch_lowers_a_floor_that_lies_ahead() {
     let (node, router) = with(floor(Some(clock(60)), None)).await;
-    let ahead = Floor { slot: (EPOCH + 100) * 32, source: EPOCH + 99, target: EPOCH + 100 };
-    node.app.cluster.propose(vec![Command::RaiseFloor(ahead)], support::LONG).await.unwrap();
+    let ahead = Floor {
+        slot: (EPOCH + 100) * 32,
+        source: EPOCH + 99,
+        target: EPOCH + 100,
+    };
+    node.app
+        .cluster
+        .propose(vec![Command::RaiseFloor(ahead)], support::LONG)
+        .await
+        .unwrap();
 
-    for (body, first_epoch) in [(json!({"justified_epoch": 7}), EPOCH + 101), (json!({"at": "now"}), EPOCH + 2)] {
-        let answer = post_keys("/admin/v1/cluster/resume", &body).through(&router).await.json();
-        assert!(answer["epoch"] == first_epoch && answer["floor"]["source_epoch"] == 7, "{answer}");
+    for (body, first_epoch) in [
+        (json!({"justified_epoch": 7}), EPOCH + 101),
+        (json!({"at": "now"}), EPOCH + 2),
+    ] {
+        let answer = post_keys("/admin/v1/cluster/resume", &body)
+            .through(&router)
+            .await
+            .json();
+        assert!(
+            answer["epoch"] == first_epoch && answer["floor"]["source_epoch"] == 7,
+            "{answer}"
+        );
     }
 }
 
@@ -191,17 +305,41 @@ async fn only_an_epoch_lowers_a_floor_that_lies_ahead() {
 async fn the_clusters_floor_is_no_recent_history_and_an_import_says_when_it_still_binds() {
     let (node, router) = with(floor(Some(clock(60)), None)).await;
     let keys = [0, 1].map(interop_secret);
-    let marks = Floor { slot: (EPOCH - 3) * 32, source: EPOCH - 4, target: EPOCH - 3 };
-    node.app.cluster.propose(vec![Command::RaiseFloor(marks)], support::LONG).await.unwrap();
+    let marks = Floor {
+        slot: (EPOCH - 3) * 32,
+        source: EPOCH - 4,
+        target: EPOCH - 3,
+    };
+    node.app
+        .cluster
+        .propose(vec![Command::RaiseFloor(marks)], support::LONG)
+        .await
+        .unwrap();
 
-    let own_export = history(mainnet().1, &[keys[0].public_key()], marks.slot, marks.source, marks.target);
+    let own_export = history(
+        mainnet().1,
+        &[keys[0].public_key()],
+        marks.slot,
+        marks.source,
+        marks.target,
+    );
     let line = &import(&router, &keys[..1], Some(&own_export)).await[0];
-    assert!(line["message"].to_string().contains("only this cluster's floor"), "{line}");
+    assert!(
+        line["message"]
+            .to_string()
+            .contains("only this cluster's floor"),
+        "{line}"
+    );
     signs_from_the_next_epoch_on(&node, &keys[0]).await;
 
-    let body = json!({"keys": [{"secret": keys[1].expose_hex().as_str()}], "justified_epoch": EPOCH - 5});
+    let body =
+        json!({"keys": [{"secret": keys[1].expose_hex().as_str()}], "justified_epoch": EPOCH - 5});
     let answer = post_keys(IMPORT, &body).through(&router).await;
-    assert!(answer.body.contains("cluster resume --justified-epoch"), "{}", answer.body);
+    assert!(
+        answer.body.contains("cluster resume --justified-epoch"),
+        "{}",
+        answer.body
+    );
 }
 
 /// An archive that knows of a vote, is unreachable, or never answers.
@@ -220,7 +358,12 @@ impl ArchiveAccess for Archive {
         panic!("an import does not ask")
     }
 
-    fn of_duty(&self, _: PublicKey, _: std::ops::RangeInclusive<u64>, _: u64) -> ArchiveCall<'_, Vec<Recorded>> {
+    fn of_duty(
+        &self,
+        _: PublicKey,
+        _: std::ops::RangeInclusive<u64>,
+        _: u64,
+    ) -> ArchiveCall<'_, Vec<Recorded>> {
         panic!("an import does not ask")
     }
 
@@ -235,9 +378,16 @@ impl ArchiveAccess for Archive {
                 Self::Away => return Err(ArchiveAccessError::Away("it is down".to_owned())),
                 Self::Hangs => std::future::pending().await,
             };
-            let vote =
-                ImportedAttestation { max_source_epoch: target - 1, max_target_epoch: target, at_max_target: None };
-            Ok(vec![HistoryImport { public_key: keys[0], block: None, attestation: Some(vote) }])
+            let vote = ImportedAttestation {
+                max_source_epoch: target - 1,
+                max_target_epoch: target,
+                at_max_target: None,
+            };
+            Ok(vec![HistoryImport {
+                public_key: keys[0],
+                block: None,
+                attestation: Some(vote),
+            }])
         })
     }
 
@@ -257,7 +407,10 @@ async fn what_the_archive_knows_counts_too_and_nothing_depends_on_it() {
     ] {
         let (node, router) = with(floor(Some(clock(60)), Some(Arc::new(archive)))).await;
         let line = &import(&router, &one, None).await[0];
-        assert_eq!(line["message"], format!("without a history: signs from epoch {first} on"));
+        assert_eq!(
+            line["message"],
+            format!("without a history: signs from epoch {first} on")
+        );
         assert!(!signs(&node, &one[0], attestation(first - 2, first - 1, 9)).await);
         assert!(!signs(&node, &one[0], block(EPOCH * 32 + 31, 9)).await);
         assert!(signs(&node, &one[0], attestation(first - 1, first, 9)).await);
@@ -267,5 +420,7 @@ async fn what_the_archive_knows_counts_too_and_nothing_depends_on_it() {
 #[test]
 #[ignore = "needs the test vectors"]
 fn the_answers_conform_to_the_specification() {
-    openapi::with_specification(&[a_key_without_a_history_signs_from_the_next_epoch_on_whatever_way_it_comes]);
+    openapi::with_specification(&[
+        a_key_without_a_history_signs_from_the_next_epoch_on_whatever_way_it_comes,
+    ]);
 }

@@ -25,7 +25,9 @@ pub async fn cluster_with(secrets: &[SecretKey]) -> Vec<Node> {
     let (network, root) = mainnet();
     let site = Site::new(network, root);
     let mut nodes = vec![site.node(1).await, site.node(2).await, site.node(3).await];
-    nodes[0].initialise(&[&nodes[0], &nodes[1], &nodes[2]]).await;
+    nodes[0]
+        .initialise(&[&nodes[0], &nodes[1], &nodes[2]])
+        .await;
     nodes[0].import(secrets).await;
     for node in &nodes {
         node.until_ready().await;
@@ -49,7 +51,9 @@ fn sign(path: &str, body: &Value, agent: &str) -> Ask {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_follower_redirects_who_follows_and_forwards_for_who_does_not() {
     let (nodes, key) = cluster().await;
-    let [leader, followers @ ..] = nodes.as_slice() else { panic!("three nodes") };
+    let [leader, followers @ ..] = nodes.as_slice() else {
+        panic!("three nodes")
+    };
     for (number, follower) in followers.iter().enumerate() {
         let epoch = EPOCH + 10 * number as u64;
         let body = attestation(epoch, epoch + 1, 9);
@@ -57,18 +61,41 @@ async fn a_follower_redirects_who_follows_and_forwards_for_who_does_not() {
         let redirected = sign(&path, &body, FOLLOWS).of(follower).await;
         assert_eq!(redirected.status, 307, "{}", redirected.body);
         let leader_url = &leader.member.api_url;
-        assert_eq!(redirected.headers[LOCATION], format!("{leader_url}{path}"), "path and query as they were sent");
-        assert!(redirected.error().contains(leader_url), "{}", redirected.body);
-        // The client follows; another client asks the follower for the same message and gets the same signature.
+        assert_eq!(
+            redirected.headers[LOCATION],
+            format!("{leader_url}{path}"),
+            "path and query as they were sent"
+        );
+        assert!(
+            redirected.error().contains(leader_url),
+            "{}",
+            redirected.body
+        );
+        // The client follows; another client asks the follower for the same message and gets the
+        // same signature.
         let followed = sign(&path, &body, FOLLOWS).of(leader).await;
         let forwarded = sign(&path, &body, DOES_NOT).of(follower).await;
-        assert_eq!((followed.status, forwarded.status), (200, 200), "{} {}", followed.body, forwarded.body);
+        assert_eq!(
+            (followed.status, forwarded.status),
+            (200, 200),
+            "{} {}",
+            followed.body,
+            forwarded.body
+        );
         assert_eq!(followed.body, forwarded.body);
-        let double = sign(&path, &attestation(epoch, epoch + 1, 8), DOES_NOT).of(follower).await;
+        let double = sign(&path, &attestation(epoch, epoch + 1, 8), DOES_NOT)
+            .of(follower)
+            .await;
         assert_eq!(double.status, 412, "{}", double.body);
-        assert!(double.error().starts_with("slashing protection: "), "{}", double.body);
+        assert!(
+            double.error().starts_with("slashing protection: "),
+            "{}",
+            double.body
+        );
         // A message that cannot be slashed needs no leader.
-        let local = sign(&sign_path(&key), &randao(epoch), FOLLOWS).of(follower).await;
+        let local = sign(&sign_path(&key), &randao(epoch), FOLLOWS)
+            .of(follower)
+            .await;
         assert_eq!(local.status, 200, "{}", local.body);
     }
 }
@@ -82,27 +109,58 @@ async fn the_configured_mode_overrides_what_is_known_of_the_client() {
         (FollowerRequests::Forward, FOLLOWS, 200),
         (FollowerRequests::Auto, "", 200),
     ] {
-        let answer = sign(&path, &attestation(EPOCH, EPOCH + 1, 9), agent).through(&nodes[1].router_with(mode)).await;
+        let answer = sign(&path, &attestation(EPOCH, EPOCH + 1, 9), agent)
+            .through(&nodes[1].router_with(mode))
+            .await;
         assert_eq!(answer.status, status, "{mode:?}: {}", answer.body);
     }
-    let forwarded = batch(&[key], &attestation(EPOCH, EPOCH + 1, 9)).header(USER_AGENT, FOLLOWS).of(&nodes[1]).await;
-    assert_eq!(forwarded.statuses(), [200], "under `auto` no batch is redirected");
+    let forwarded = batch(&[key], &attestation(EPOCH, EPOCH + 1, 9))
+        .header(USER_AGENT, FOLLOWS)
+        .of(&nodes[1])
+        .await;
+    assert_eq!(
+        forwarded.statuses(),
+        [200],
+        "under `auto` no batch is redirected"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_follower_is_ready_but_never_the_leader() {
     let (nodes, key) = cluster().await;
-    let [leader, followers @ ..] = nodes.as_slice() else { panic!("three nodes") };
+    let [leader, followers @ ..] = nodes.as_slice() else {
+        panic!("three nodes")
+    };
     for follower in followers {
         assert_eq!(get("/ready").of(follower).await.status, 200);
-        let answer = get("/leader").header(USER_AGENT, FOLLOWS).of(follower).await;
+        let answer = get("/leader")
+            .header(USER_AGENT, FOLLOWS)
+            .of(follower)
+            .await;
         assert_eq!(answer.status, 503, "never 3xx: {}", answer.body);
         let named = &answer.json()["leader"];
-        assert_eq!((&named["id"], &named["api_url"]), (&leader.member_json()["id"], &json!(leader.member.api_url)));
-        assert_eq!(get("/api/v1/eth2/publicKeys").of(follower).await.json(), json!([key]));
-        let status = get("/admin/v1/cluster/status").by("admin").of(follower).await.json();
+        assert_eq!(
+            (&named["id"], &named["api_url"]),
+            (&leader.member_json()["id"], &json!(leader.member.api_url))
+        );
+        assert_eq!(
+            get("/api/v1/eth2/publicKeys").of(follower).await.json(),
+            json!([key])
+        );
+        let status = get("/admin/v1/cluster/status")
+            .by("admin")
+            .of(follower)
+            .await
+            .json();
         assert_eq!(status["nodes"].as_array().unwrap().len(), 3);
-        assert!(status["nodes"].as_array().unwrap().iter().all(|node| node["status"]["ready"] == true), "{status}");
+        assert!(
+            status["nodes"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .all(|node| node["status"]["ready"] == true),
+            "{status}"
+        );
     }
 }
 
@@ -116,12 +174,18 @@ async fn without_a_quorum_nothing_slashable_is_signed() {
     }
     let path = sign_path(&key);
     let started = Instant::now();
-    let answer = sign(&path, &attestation(EPOCH, EPOCH + 1, 9), DOES_NOT).of(&last).await;
+    let answer = sign(&path, &attestation(EPOCH, EPOCH + 1, 9), DOES_NOT)
+        .of(&last)
+        .await;
     assert_eq!(answer.status, 503, "{}", answer.body);
     assert_eq!(answer.headers["retry-after"], "1");
     assert!(started.elapsed() < LONG, "the wait for a leader is bounded");
     let listed = get("/api/v1/eth2/publicKeys").of(&last).await;
-    assert_eq!(listed.status, 503, "a list that may be stale is worse than none: {}", listed.body);
+    assert_eq!(
+        listed.status, 503,
+        "a list that may be stale is worse than none: {}",
+        listed.body
+    );
     let deadline = Deadline::default();
     while get("/ready").of(&last).await.status == 200 {
         deadline.pause("a node without a quorum stayed ready").await;

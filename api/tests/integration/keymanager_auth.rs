@@ -1,9 +1,12 @@
 //! Who may call the key manager API, through which port, and how often.
 
-use crate::support::keystores::{KEYSTORES, REMOTE_KEYS, TOKEN, UNHURRIED, enabled, enabled_with_token, import_of};
+use crate::support::keystores::{
+    KEYSTORES, REMOTE_KEYS, TOKEN, UNHURRIED, enabled, enabled_with_token, import_of,
+};
 use crate::support::{Answer, Node, ask, get};
 use consigner_api::{
-    KeyManagerListener, KeyManagerPolicy, KeyManagerProof, RateLimit, TokenHash, keymanager_router, router,
+    KeyManagerListener, KeyManagerPolicy, KeyManagerProof, RateLimit, TokenHash, keymanager_router,
+    router,
 };
 use consigner_net::HostAllowlist;
 use consigner_rules::{Network, Root};
@@ -23,37 +26,67 @@ fn message(answer: &Answer) -> String {
     assert_eq!(answer.content_type(), "application/json; charset=utf-8");
     assert_eq!(answer.json()["code"], answer.status, "{}", answer.body);
     assert!(!answer.error().is_empty());
-    answer.json()["message"].as_str().expect("errors of this API have a message").to_owned()
+    answer.json()["message"]
+        .as_str()
+        .expect("errors of this API have a message")
+        .to_owned()
 }
 
 /// Every call of the API.
 fn calls() -> Vec<(Method, &'static str)> {
     let methods = [Method::GET, Method::POST, Method::DELETE];
-    methods.iter().flat_map(|method| [KEYSTORES, REMOTE_KEYS].map(|path| (method.clone(), path))).collect()
+    methods
+        .iter()
+        .flat_map(|method| [KEYSTORES, REMOTE_KEYS].map(|path| (method.clone(), path)))
+        .collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_without_the_api_says_how_to_enable_it() {
     let node = node().await;
     for (method, path) in calls() {
-        let answer = ask(method.clone(), path).by("admin").bearer(TOKEN).of(&node).await;
+        let answer = ask(method.clone(), path)
+            .by("admin")
+            .bearer(TOKEN)
+            .of(&node)
+            .await;
         assert_eq!(answer.status, 404, "{method} {path}");
-        assert!(message(&answer).contains("keymanager.enabled"), "{}", answer.body);
+        assert!(
+            message(&answer).contains("keymanager.enabled"),
+            "{}",
+            answer.body
+        );
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_api_port_wants_an_administrators_certificate_and_the_token_on_top() {
     let node = node().await;
-    let (open, guarded) = (router(node.app_with(enabled)), router(node.app_with(enabled_with_token)));
+    let (open, guarded) = (
+        router(node.app_with(enabled)),
+        router(node.app_with(enabled_with_token)),
+    );
     for (method, path) in calls() {
         let call = || ask(method.clone(), path);
-        for caller in [call().by("client"), call().by("node1"), call().without_certificate()] {
+        for caller in [
+            call().by("client"),
+            call().by("node1"),
+            call().without_certificate(),
+        ] {
             let answer = caller.bearer(TOKEN).through(&open).await;
             assert_eq!(answer.status, 403, "{method} {path}");
             assert!(message(&answer).contains("certificate"), "{}", answer.body);
         }
-        assert_eq!(call().by("client").bearer(TOKEN).through(&guarded).await.status, 403, "{method} {path}");
+        assert_eq!(
+            call()
+                .by("client")
+                .bearer(TOKEN)
+                .through(&guarded)
+                .await
+                .status,
+            403,
+            "{method} {path}"
+        );
         for caller in [call(), call().bearer(WRONG), call().bearer("")] {
             let answer = caller.by("admin").through(&guarded).await;
             assert_eq!(answer.status, 401, "{method} {path}");
@@ -62,16 +95,36 @@ async fn the_api_port_wants_an_administrators_certificate_and_the_token_on_top()
         }
         // Admitted: any error is now about the body, if the call takes one.
         let expected = if method == Method::GET { 200 } else { 400 };
-        assert_eq!(call().by("admin").through(&open).await.status, expected, "{method} {path}");
-        assert_eq!(call().by("admin").bearer(TOKEN).through(&guarded).await.status, expected, "{method} {path}");
+        assert_eq!(
+            call().by("admin").through(&open).await.status,
+            expected,
+            "{method} {path}"
+        );
+        assert_eq!(
+            call()
+                .by("admin")
+                .bearer(TOKEN)
+                .through(&guarded)
+                .await
+                .status,
+            expected,
+            "{method} {path}"
+        );
     }
     let put = ask(Method::PUT, KEYSTORES).by("admin").through(&open).await;
-    assert_eq!((put.status, &put.headers[ALLOW]), (405, &"GET,HEAD,POST,DELETE".parse().unwrap()));
+    assert_eq!(
+        (put.status, &put.headers[ALLOW]),
+        (405, &"GET,HEAD,POST,DELETE".parse().unwrap())
+    );
     assert!(message(&put).contains("Allow"));
 }
 
 fn options(proof: KeyManagerProof) -> KeyManagerListener {
-    KeyManagerListener { hosts: HostAllowlist::parse(&["keys.example"]).unwrap(), proof, rate: UNHURRIED }
+    KeyManagerListener {
+        hosts: HostAllowlist::parse(&["keys.example"]).unwrap(),
+        proof,
+        rate: UNHURRIED,
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -90,7 +143,9 @@ async fn a_listener_of_its_own_takes_the_token_alone_or_what_the_api_port_takes(
         let answer = caller.through(&by_token).await;
         assert_eq!(answer.status, status, "{}", answer.body);
     }
-    let by_both = KeyManagerProof::AdminCertificate { token: Some(token()) };
+    let by_both = KeyManagerProof::AdminCertificate {
+        token: Some(token()),
+    };
     let by_both = keymanager_router(node.app.clone(), options(by_both));
     for (caller, status) in [
         (list().by("admin").bearer(TOKEN), 200),
@@ -102,10 +157,28 @@ async fn a_listener_of_its_own_takes_the_token_alone_or_what_the_api_port_takes(
         assert_eq!(answer.status, status, "{}", answer.body);
     }
     // Its own hosts, and nothing but the key manager API.
-    let foreign = get(KEYSTORES).without_certificate().bearer(TOKEN).through(&by_token).await;
-    assert_eq!((foreign.status, message(&foreign).as_str()), (403, "Host not authorized."));
-    for path in ["/api/v1/eth2/publicKeys", "/upcheck", "/admin/v1/keys", "/reload", "/metrics"] {
-        let answer = get(path).header(HOST, "keys.example").by("admin").bearer(TOKEN).through(&by_token).await;
+    let foreign = get(KEYSTORES)
+        .without_certificate()
+        .bearer(TOKEN)
+        .through(&by_token)
+        .await;
+    assert_eq!(
+        (foreign.status, message(&foreign).as_str()),
+        (403, "Host not authorized.")
+    );
+    for path in [
+        "/api/v1/eth2/publicKeys",
+        "/upcheck",
+        "/admin/v1/keys",
+        "/reload",
+        "/metrics",
+    ] {
+        let answer = get(path)
+            .header(HOST, "keys.example")
+            .by("admin")
+            .bearer(TOKEN)
+            .through(&by_token)
+            .await;
         assert_eq!(answer.status, 404, "{path}");
     }
 }
@@ -114,12 +187,24 @@ async fn a_listener_of_its_own_takes_the_token_alone_or_what_the_api_port_takes(
 async fn who_calls_or_guesses_too_often_waits_and_others_do_not() {
     let node = node().await;
     // Slow enough that no pause of a test machine refills it.
-    let rate = RateLimit { burst: 3, per_second: 1 };
-    let own = KeyManagerListener { rate, ..options(KeyManagerProof::Token(TokenHash::of(TOKEN).unwrap())) };
+    let rate = RateLimit {
+        burst: 3,
+        per_second: 1,
+    };
+    let own = KeyManagerListener {
+        rate,
+        ..options(KeyManagerProof::Token(TokenHash::of(TOKEN).unwrap()))
+    };
     let own = keymanager_router(node.app.clone(), own);
-    let guess = || get(KEYSTORES).header(HOST, "keys.example").without_certificate().bearer(WRONG);
+    let guess = || {
+        get(KEYSTORES)
+            .header(HOST, "keys.example")
+            .without_certificate()
+            .bearer(WRONG)
+    };
     let mut refused = None;
-    // A slow machine may refill a call or two meanwhile, but the limit is hit within a thousand guesses.
+    // A slow machine may refill a call or two meanwhile, but the limit is hit within a thousand
+    // guesses.
     for _ in 0..1000 {
         let answer = guess().through(&own).await;
         match answer.status {
@@ -133,12 +218,24 @@ async fn who_calls_or_guesses_too_often_waits_and_others_do_not() {
     }
     let refused = refused.expect("guessing is slowed down");
     assert_eq!(refused.headers[RETRY_AFTER], "1");
-    assert!(message(&refused).contains("come again in 1 s"), "{}", refused.body);
+    assert!(
+        message(&refused).contains("come again in 1 s"),
+        "{}",
+        refused.body
+    );
     let list = || get(KEYSTORES).header(HOST, "keys.example").bearer(TOKEN);
     let other = list().by("somebody").through(&own).await;
-    assert_eq!(other.status, 200, "another caller has calls of its own: {}", other.body);
+    assert_eq!(
+        other.status, 200,
+        "another caller has calls of its own: {}",
+        other.body
+    );
     let neighbour = list().without_certificate().through(&own).await;
-    assert_eq!(neighbour.status, 200, "so has who has the token, at the same address: {}", neighbour.body);
+    assert_eq!(
+        neighbour.status, 200,
+        "so has who has the token, at the same address: {}",
+        neighbour.body
+    );
     // A caller with the token is limited too, but only by its own calls.
     let mut is_refused = false;
     for _ in 0..1000 {
@@ -162,12 +259,33 @@ async fn refused_attempts_and_actions_are_counted() {
     let guard = metrics::set_default_local_recorder(&recorder);
     consigner_api::describe_metrics();
     for _ in 0..3 {
-        assert_eq!(get(KEYSTORES).by("admin").bearer(WRONG).through(&guarded).await.status, 401);
+        assert_eq!(
+            get(KEYSTORES)
+                .by("admin")
+                .bearer(WRONG)
+                .through(&guarded)
+                .await
+                .status,
+            401
+        );
     }
-    assert_eq!(get("/admin/v1/keys").by("client").through(&guarded).await.status, 403);
+    assert_eq!(
+        get("/admin/v1/keys")
+            .by("client")
+            .through(&guarded)
+            .await
+            .status,
+        403
+    );
     let body = import_of(&[consigner_keys::development::interop_secret(0)], None);
-    let import = ask(Method::POST, KEYSTORES).with(body.to_string()).by("admin").bearer(TOKEN);
-    assert_eq!(import.through(&guarded).await.json(), json!({"data": [{"status": "imported"}]}));
+    let import = ask(Method::POST, KEYSTORES)
+        .with(body.to_string())
+        .by("admin")
+        .bearer(TOKEN);
+    assert_eq!(
+        import.through(&guarded).await.json(),
+        json!({"data": [{"status": "imported"}]})
+    );
     drop(guard);
     let text = exported.render();
     for line in [
@@ -175,7 +293,10 @@ async fn refused_attempts_and_actions_are_counted() {
         "consigner_audit_events_total{operation=\"admin_access\",outcome=\"refused\"} 1",
         "consigner_audit_events_total{operation=\"key_import\",outcome=\"done\"} 1",
     ] {
-        assert!(text.lines().any(|found| found == line), "{line} is not in:\n{text}");
+        assert!(
+            text.lines().any(|found| found == line),
+            "{line} is not in:\n{text}"
+        );
     }
 }
 
@@ -183,6 +304,12 @@ async fn refused_attempts_and_actions_are_counted() {
 async fn a_policy_is_closed_unless_it_is_set() {
     let node = node().await;
     let default = router(node.app_with(|app| app.keymanager = Some(KeyManagerPolicy::default())));
-    assert_eq!(get(KEYSTORES).by("admin").through(&default).await.status, 200);
-    assert_eq!(get(KEYSTORES).by("client").through(&default).await.status, 403);
+    assert_eq!(
+        get(KEYSTORES).by("admin").through(&default).await.status,
+        200
+    );
+    assert_eq!(
+        get(KEYSTORES).by("client").through(&default).await.status,
+        403
+    );
 }

@@ -7,8 +7,8 @@ use axum::Router;
 use axum::body::Body;
 use bytes::Bytes;
 use consigner_api::{
-    ClientPolicy, CredentialBackoff, KeyManagerListener, KeyManagerProof, Limits, ListenerRates, RateLimit, TokenHash,
-    keymanager_router, router,
+    ClientPolicy, CredentialBackoff, KeyManagerListener, KeyManagerProof, Limits, ListenerRates,
+    RateLimit, TokenHash, keymanager_router, router,
 };
 use consigner_keys::development::interop_secret;
 use consigner_net::HostAllowlist;
@@ -27,7 +27,10 @@ const WRONG: &str = "00000000000000000000000000000000";
 
 /// A rate that does not refill within a test.
 const fn slow(burst: u32) -> RateLimit {
-    RateLimit { burst, per_second: 1 }
+    RateLimit {
+        burst,
+        per_second: 1,
+    }
 }
 
 async fn node() -> Node {
@@ -39,7 +42,10 @@ fn limited(node: &Node, limits: Limits) -> Router {
     router(node.app_with(|app| app.limits = limits))
 }
 
-fn recorder() -> (metrics_exporter_prometheus::PrometheusRecorder, PrometheusHandle) {
+fn recorder() -> (
+    metrics_exporter_prometheus::PrometheusRecorder,
+    PrometheusHandle,
+) {
     let recorder = PrometheusBuilder::new().build_recorder();
     let handle = recorder.handle();
     (recorder, handle)
@@ -50,7 +56,11 @@ async fn until_limited(ask: impl Fn() -> Ask, router: &Router) -> usize {
     for passed in 0..10_000 {
         let answer = ask().through(router).await;
         if answer.status == 429 {
-            let seconds: u64 = answer.headers[RETRY_AFTER].to_str().unwrap().parse().unwrap();
+            let seconds: u64 = answer.headers[RETRY_AFTER]
+                .to_str()
+                .unwrap()
+                .parse()
+                .unwrap();
             assert!(seconds >= 1);
             assert!(answer.body.contains("come again"), "{}", answer.body);
             return passed;
@@ -63,19 +73,45 @@ async fn until_limited(ask: impl Fn() -> Ask, router: &Router) -> usize {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_identity_that_asks_too_often_is_told_when_to_come_again_and_others_are_not() {
     let node = node().await;
-    let router = limited(&node, Limits { per_identity: Some(slow(5)), ..Limits::default() });
+    let router = limited(
+        &node,
+        Limits {
+            per_identity: Some(slow(5)),
+            ..Limits::default()
+        },
+    );
     let (recorder, exported) = recorder();
     let guard = metrics::set_default_local_recorder(&recorder);
     assert!(until_limited(|| get(PUBLIC_KEYS), &router).await >= 5);
     drop(guard);
     let counted = exported.render();
-    assert!(counted.contains("consigner_requests_limited_total{used_up=\"identity\"}"), "{counted}");
-    assert_eq!(get(PUBLIC_KEYS).by("admin").through(&router).await.status, 200, "another identity");
-    let sign = || post(&sign_path(&interop_secret(0).public_key()), randao(EPOCH).to_string());
-    // A slow machine refills a call or two meanwhile; with a bucket of its own this endpoint would have at least five.
-    assert!(until_limited(sign, &router).await < 5, "all endpoints count together");
+    assert!(
+        counted.contains("consigner_requests_limited_total{used_up=\"identity\"}"),
+        "{counted}"
+    );
+    assert_eq!(
+        get(PUBLIC_KEYS).by("admin").through(&router).await.status,
+        200,
+        "another identity"
+    );
+    let sign = || {
+        post(
+            &sign_path(&interop_secret(0).public_key()),
+            randao(EPOCH).to_string(),
+        )
+    };
+    // A slow machine refills a call or two meanwhile; with a bucket of its own this endpoint would
+    // have at least five.
+    assert!(
+        until_limited(sign, &router).await < 5,
+        "all endpoints count together"
+    );
     for _ in 0..50 {
-        assert_eq!(get("/upcheck").through(&router).await.status, 200, "a balancer is never limited");
+        assert_eq!(
+            get("/upcheck").through(&router).await.status,
+            200,
+            "a balancer is never limited"
+        );
         assert_eq!(get("/ready").through(&router).await.status, 200);
     }
 }
@@ -83,13 +119,26 @@ async fn an_identity_that_asks_too_often_is_told_when_to_come_again_and_others_a
 #[tokio::test(flavor = "multi_thread")]
 async fn a_listener_limits_all_its_callers_together() {
     let node = node().await;
-    let per_listener = ListenerRates { api: Some(slow(60)), ..ListenerRates::default() };
-    let router = limited(&node, Limits { per_listener, ..Limits::default() });
+    let per_listener = ListenerRates {
+        api: Some(slow(60)),
+        ..ListenerRates::default()
+    };
+    let router = limited(
+        &node,
+        Limits {
+            per_listener,
+            ..Limits::default()
+        },
+    );
     for _ in 0..20 {
-        assert_eq!(get(PUBLIC_KEYS).by("admin").through(&router).await.status, 200);
+        assert_eq!(
+            get(PUBLIC_KEYS).by("admin").through(&router).await.status,
+            200
+        );
     }
     assert!(until_limited(|| get(PUBLIC_KEYS), &router).await < 200);
-    // Allows for refills on a slow machine; with a bucket of its own this caller would have 40 left.
+    // Allows for refills on a slow machine; with a bucket of its own this caller would have 40
+    // left.
     assert!(until_limited(|| get(PUBLIC_KEYS).by("admin"), &router).await < 30);
 }
 
@@ -105,16 +154,33 @@ clients:
 ";
     let node = node().await;
     let policy = Box::new(Policy::parse(POLICY).unwrap());
-    let replaces = node.app.cluster.read(|state| state.cluster().policy_version);
-    let outcome = node.app.cluster.propose(vec![Command::SetPolicy { policy, replaces }], LONG).await.unwrap();
-    assert!(matches!(outcome[0], Outcome::PolicyRenewed(_)), "{outcome:?}");
+    let replaces = node
+        .app
+        .cluster
+        .read(|state| state.cluster().policy_version);
+    let outcome = node
+        .app
+        .cluster
+        .propose(vec![Command::SetPolicy { policy, replaces }], LONG)
+        .await
+        .unwrap();
+    assert!(
+        matches!(outcome[0], Outcome::PolicyRenewed(_)),
+        "{outcome:?}"
+    );
     let router = router(node.app_with(|app| {
         app.clients = ClientPolicy::AnyAccepted;
-        app.limits = Limits { per_identity: Some(slow(50)), ..Limits::default() };
+        app.limits = Limits {
+            per_identity: Some(slow(50)),
+            ..Limits::default()
+        };
     }));
     let hurried = until_limited(|| get(PUBLIC_KEYS), &router).await;
     let other = until_limited(|| get(PUBLIC_KEYS).by("admin"), &router).await;
-    assert!(hurried >= 4 && other >= 50 && hurried < other, "{hurried} {other}");
+    assert!(
+        hurried >= 4 && other >= 50 && hurried < other,
+        "{hurried} {other}"
+    );
 }
 
 /// The key manager's own listener, where a token needs no certificate.
@@ -129,19 +195,40 @@ fn token_listener(node: &Node, back_off: Option<CredentialBackoff>) -> Router {
 }
 
 async fn by_token(router: &Router, token: &str) -> Answer {
-    get(KEYSTORES).without_certificate().bearer(token).through(router).await
+    get(KEYSTORES)
+        .without_certificate()
+        .bearer(token)
+        .through(router)
+        .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_credentials_delay_an_address_and_never_a_certificate() {
     let node = node().await;
     let hour = Duration::from_secs(3600);
-    let router = token_listener(&node, Some(CredentialBackoff { free: 3, first: hour, longest: hour }));
+    let router = token_listener(
+        &node,
+        Some(CredentialBackoff {
+            free: 3,
+            first: hour,
+            longest: hour,
+        }),
+    );
     for _ in 0..20 {
         let nothing = get(KEYSTORES).without_certificate().through(&router).await;
-        assert_eq!(nothing.status, 401, "to show nothing is no failed credential");
-        let certified = get(KEYSTORES).by("admin").bearer(WRONG).through(&router).await;
-        assert_eq!(certified.status, 401, "nor does a caller with a certificate count");
+        assert_eq!(
+            nothing.status, 401,
+            "to show nothing is no failed credential"
+        );
+        let certified = get(KEYSTORES)
+            .by("admin")
+            .bearer(WRONG)
+            .through(&router)
+            .await;
+        assert_eq!(
+            certified.status, 401,
+            "nor does a caller with a certificate count"
+        );
     }
     for attempt in 0..4 {
         assert_eq!(by_token(&router, WRONG).await.status, 401, "{attempt}");
@@ -149,19 +236,38 @@ async fn failed_credentials_delay_an_address_and_never_a_certificate() {
     for token in [WRONG, TOKEN] {
         let refused = by_token(&router, token).await;
         assert_eq!(refused.status, 429, "{}", refused.body);
-        let seconds: u64 = refused.headers[RETRY_AFTER].to_str().unwrap().parse().unwrap();
+        let seconds: u64 = refused.headers[RETRY_AFTER]
+            .to_str()
+            .unwrap()
+            .parse()
+            .unwrap();
         assert!((3000..=3600).contains(&seconds), "{seconds}");
         assert!(!refused.body.contains(token), "{}", refused.body);
     }
-    let certified = get(KEYSTORES).by("admin").bearer(TOKEN).through(&router).await;
-    assert_eq!(certified.status, 200, "from the same address: {}", certified.body);
+    let certified = get(KEYSTORES)
+        .by("admin")
+        .bearer(TOKEN)
+        .through(&router)
+        .await;
+    assert_eq!(
+        certified.status, 200,
+        "from the same address: {}",
+        certified.body
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_address_is_heard_again_after_its_wait() {
     let node = node().await;
     let short = Duration::from_millis(50);
-    let router = token_listener(&node, Some(CredentialBackoff { free: 0, first: short, longest: short }));
+    let router = token_listener(
+        &node,
+        Some(CredentialBackoff {
+            free: 0,
+            first: short,
+            longest: short,
+        }),
+    );
     assert_eq!(by_token(&router, WRONG).await.status, 401);
     let deadline = Instant::now() + LONG;
     while by_token(&router, TOKEN).await.status != 200 {
@@ -172,7 +278,11 @@ async fn an_address_is_heard_again_after_its_wait() {
     for _ in 0..100 {
         assert_eq!(by_token(&without, WRONG).await.status, 401);
     }
-    assert_eq!(by_token(&without, TOKEN).await.status, 200, "off, as in development");
+    assert_eq!(
+        by_token(&without, TOKEN).await.status,
+        200,
+        "off, as in development"
+    );
 }
 
 /// A request that many clients repeat.
@@ -183,8 +293,16 @@ struct Crowd {
 }
 
 impl Crowd {
-    fn new(router: &Router, path: &str, size: usize, message: impl Fn(u64) -> Value + Send + Clone + 'static) -> Self {
-        let (stop, shed) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
+    fn new(
+        router: &Router,
+        path: &str,
+        size: usize,
+        message: impl Fn(u64) -> Value + Send + Clone + 'static,
+    ) -> Self {
+        let (stop, shed) = (
+            Arc::new(AtomicBool::new(false)),
+            Arc::new(AtomicUsize::new(0)),
+        );
         let member = |_| {
             let (router, path, message) = (router.clone(), path.to_owned(), message.clone());
             let (stop, shed) = (stop.clone(), shed.clone());
@@ -193,7 +311,9 @@ impl Crowd {
                     if stop.load(Ordering::SeqCst) {
                         return;
                     }
-                    let answer = post(&path, message(number).to_string()).through(&router).await;
+                    let answer = post(&path, message(number).to_string())
+                        .through(&router)
+                        .await;
                     match answer.status {
                         200 => {}
                         503 => {
@@ -239,7 +359,13 @@ fn dripping() -> Body {
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_bodies_hold_a_place_for_a_while_and_are_told_so() {
     let node = node().await;
-    let router = limited(&node, Limits { sign_requests_max: 1, ..Limits::default() });
+    let router = limited(
+        &node,
+        Limits {
+            sign_requests_max: 1,
+            ..Limits::default()
+        },
+    );
     let path = sign_path(&interop_secret(0).public_key());
     let read_slowly = || {
         let (router, path) = (router.clone(), path.clone());
@@ -248,12 +374,15 @@ async fn slow_bodies_hold_a_place_for_a_while_and_are_told_so() {
     let mut slow = [read_slowly(), read_slowly()];
     let deadline = Instant::now() + LONG;
     loop {
-        // A request that arrived while the third held its slot was shed at once, so it is sent again.
+        // A request that arrived while the third held its slot was shed at once, so it is sent
+        // again.
         for one in slow.iter_mut().filter(|one| one.is_finished()) {
             *one = read_slowly();
         }
         // Once both are being read, a third finds no slot.
-        let answer = post(&path, randao(EPOCH).to_string()).through(&router).await;
+        let answer = post(&path, randao(EPOCH).to_string())
+            .through(&router)
+            .await;
         if answer.status == 503 {
             assert_eq!(answer.headers[RETRY_AFTER], "1");
             break;
@@ -262,16 +391,33 @@ async fn slow_bodies_hold_a_place_for_a_while_and_are_told_so() {
         assert!(Instant::now() < deadline, "slow bodies took no places");
     }
 
-    let answer = post(&path, block(EPOCH * 32, 1).to_string()).by("admin").through(&router).await;
-    assert_eq!(answer.status, 200, "another client's block: {}", answer.body);
+    let answer = post(&path, block(EPOCH * 32, 1).to_string())
+        .by("admin")
+        .through(&router)
+        .await;
+    assert_eq!(
+        answer.status, 200,
+        "another client's block: {}",
+        answer.body
+    );
 
     for answer in slow {
         let answer = answer.await.unwrap();
         assert_eq!(answer.status, 408, "{}", answer.body);
-        assert!(answer.error().contains("did not arrive within"), "{}", answer.body);
+        assert!(
+            answer.error().contains("did not arrive within"),
+            "{}",
+            answer.body
+        );
     }
-    let answer = post(&path, randao(EPOCH).to_string()).through(&router).await;
-    assert_eq!(answer.status, 200, "their places are free again: {}", answer.body);
+    let answer = post(&path, randao(EPOCH).to_string())
+        .through(&router)
+        .await;
+    assert_eq!(
+        answer.status, 200,
+        "their places are free again: {}",
+        answer.body
+    );
 }
 
 fn selection(slot: u64) -> Value {
@@ -283,16 +429,28 @@ fn selection(slot: u64) -> Value {
 async fn what_matters_most_finds_a_place_on_a_saturated_node() {
     let (network, root) = mainnet();
     let secrets = [interop_secret(0), interop_secret(1)];
-    let (ours, theirs) = (sign_path(&secrets[0].public_key()), sign_path(&secrets[1].public_key()));
+    let (ours, theirs) = (
+        sign_path(&secrets[0].public_key()),
+        sign_path(&secrets[1].public_key()),
+    );
     let node = Node::with_keys(network, root, &secrets).await;
-    let router = limited(&node, Limits { sign_requests_max: 8, ..Limits::default() });
-    // Fewer than the reader slots, twice the signing slots: requests are shed only for their priority.
+    let router = limited(
+        &node,
+        Limits {
+            sign_requests_max: 8,
+            ..Limits::default()
+        },
+    );
+    // Fewer than the reader slots, twice the signing slots: requests are shed only for their
+    // priority.
     let (size, mut slot) = (12, EPOCH * 32);
     let signed = async |message: Value| {
         let answer = post(&ours, message.to_string()).through(&router).await;
         assert_eq!(answer.status, 200, "{}", answer.body);
     };
-    let others = Crowd::new(&router, &theirs, size, |number| selection(EPOCH * 32 + number));
+    let others = Crowd::new(&router, &theirs, size, |number| {
+        selection(EPOCH * 32 + number)
+    });
     for number in 0..10 {
         others.until_shed().await;
         signed(attestation(EPOCH + number, EPOCH + number + 1, 1)).await;
@@ -312,12 +470,25 @@ async fn what_matters_most_finds_a_place_on_a_saturated_node() {
     votes.end().await;
 
     // Ten times as many blocks as the node serves at once.
-    let router = limited(&node, Limits { sign_requests_max: 16, ..Limits::default() });
+    let router = limited(
+        &node,
+        Limits {
+            sign_requests_max: 16,
+            ..Limits::default()
+        },
+    );
     let blocks = Crowd::new(&router, &theirs, 160, |_| block(EPOCH * 32, 1));
     for slot in slot..slot + 5 {
         blocks.until_shed().await;
-        let answer = post(&ours, block(slot, 1).to_string()).by("admin").through(&router).await;
-        assert_eq!(answer.status, 200, "another client's block: {}", answer.body);
+        let answer = post(&ours, block(slot, 1).to_string())
+            .by("admin")
+            .through(&router)
+            .await;
+        assert_eq!(
+            answer.status, 200,
+            "another client's block: {}",
+            answer.body
+        );
     }
     blocks.end().await;
 }

@@ -1,5 +1,11 @@
-//! The HTTP API over a real cluster. Tests that install a process-wide recorder or log are programs of their own.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
+//! The HTTP API over a real cluster. Tests that install a process-wide recorder or log are programs
+//! of their own.
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "tests"
+)]
 
 #[path = "../support/mod.rs"]
 mod support;

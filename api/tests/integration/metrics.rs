@@ -33,12 +33,14 @@ async fn sign_requests_are_counted_by_what_became_of_them() {
         let answer = post(&sign_path(&key), body.to_string()).of(&node).await;
         assert_eq!(answer.status, status, "{}", answer.body);
     }
-    let foreign_host = post(&sign_path(&key), randao(EPOCH).to_string()).header(http::header::HOST, "evil.example");
+    let foreign_host = post(&sign_path(&key), randao(EPOCH).to_string())
+        .header(http::header::HOST, "evil.example");
     assert_eq!(foreign_host.of(&node).await.status, 403);
     let stranger = post(&sign_path(&key), randao(EPOCH).to_string()).by("nobody");
     assert_eq!(stranger.of(&node).await.status, 403);
     // The cluster is ready, the process is not.
-    let importing: consigner_api::NodeReadiness = std::sync::Arc::new(|| Err("keys are being imported".to_owned()));
+    let importing: consigner_api::NodeReadiness =
+        std::sync::Arc::new(|| Err("keys are being imported".to_owned()));
     consigner_api::record_ready(&node.app, &importing);
     drop(guard);
     let text = exported.render();
@@ -64,14 +66,23 @@ async fn sign_requests_are_counted_by_what_became_of_them() {
         "consigner_ready 0",
         "consigner_sign_duration_seconds_count{type=\"ATTESTATION\"} 4",
     ] {
-        assert!(text.lines().any(|found| found == line), "{line} is not in:\n{text}");
+        assert!(
+            text.lines().any(|found| found == line),
+            "{line} is not in:\n{text}"
+        );
     }
     let seconds = |name: &str| -> f64 {
-        let sums = text.lines().filter(|line| line.starts_with(&format!("{name}_sum")));
-        sums.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap()).sum()
+        let sums = text
+            .lines()
+            .filter(|line| line.starts_with(&format!("{name}_sum")));
+        sums.map(|line| line.rsplit(' ').next().unwrap().parse::<f64>().unwrap())
+            .sum()
     };
     let agreement = seconds("eth2_slashingprotection_database_duration");
-    assert!(0.0 < agreement && agreement < seconds("signing_bls_signing_duration"), "a part of the whole:\n{text}");
+    assert!(
+        0.0 < agreement && agreement < seconds("signing_bls_signing_duration"),
+        "a part of the whole:\n{text}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -83,13 +94,22 @@ async fn the_first_expiry_among_the_callers_certificates_is_exported() {
         let recorder = PrometheusBuilder::new().build_recorder();
         metrics::with_local_recorder(&recorder, || consigner_api::record_gauges(&node.app));
         let series = "consigner_tls_certificate_expiry_seconds{door=\"api\",what=\"client\"} ";
-        recorder.handle().render().lines().find_map(|line| line.strip_prefix(series).map(str::to_owned)).unwrap()
+        recorder
+            .handle()
+            .render()
+            .lines()
+            .find_map(|line| line.strip_prefix(series).map(str::to_owned))
+            .unwrap()
     };
     assert_eq!(exported(), "NaN");
 
     for (name, not_after_unix) in [("client", 4_000_000_000), ("admin", 5_000_000_000)] {
-        let certificate = consigner_net::PeerCertificate { not_after_unix, ..certificate(name) };
-        let request = post(&sign_path(&key), randao(EPOCH).to_string()).with_certificate(certificate);
+        let certificate = consigner_net::PeerCertificate {
+            not_after_unix,
+            ..certificate(name)
+        };
+        let request =
+            post(&sign_path(&key), randao(EPOCH).to_string()).with_certificate(certificate);
         assert_eq!(request.of(&node).await.status, 200);
     }
     assert_eq!(exported(), "4000000000");

@@ -18,7 +18,11 @@ impl Reloader for Scripted {
             return Err(AlreadyRunning);
         }
         let began = UNIX_EPOCH + Duration::from_secs(1_765_362_600);
-        *status = ReloadStatus { state: ReloadState::Running, last_operation: Some(began), ..ReloadStatus::default() };
+        *status = ReloadStatus {
+            state: ReloadState::Running,
+            last_operation: Some(began),
+            ..ReloadStatus::default()
+        };
         Ok(())
     }
 
@@ -39,17 +43,40 @@ async fn a_reload_is_started_once_and_tells_how_it_went() {
         answer.json()
     };
     assert_eq!(status().await, json!({"status": "idle"}));
-    assert_eq!(post("/reload", "").through(&router).await.status, 403, "a client may look, not start");
-    assert_eq!(get("/reload").by("stranger").through(&router).await.status, 403);
+    assert_eq!(
+        post("/reload", "").through(&router).await.status,
+        403,
+        "a client may look, not start"
+    );
+    assert_eq!(
+        get("/reload").by("stranger").through(&router).await.status,
+        403
+    );
     let accepted = post("/reload", "").by("admin").through(&router).await;
-    assert_eq!((accepted.status, &accepted.json()["status"]), (202, &json!("accepted")));
-    assert!(accepted.json()["message"].as_str().unwrap().contains("GET /reload"), "{}", accepted.body);
+    assert_eq!(
+        (accepted.status, &accepted.json()["status"]),
+        (202, &json!("accepted"))
+    );
+    assert!(
+        accepted.json()["message"]
+            .as_str()
+            .unwrap()
+            .contains("GET /reload"),
+        "{}",
+        accepted.body
+    );
     assert_eq!(accepted.json()["code"], 202);
     let running = json!({"status": "running", "lastOperationTime": "2025-12-10T10:30:00Z"});
     assert_eq!(status().await, running);
     let again = post("/reload", "").by("admin").through(&router).await;
-    assert_eq!((again.status, &again.json()["status"]), (409, &json!("error")));
-    assert_eq!((&again.json()["code"], &again.json()["message"]), (&json!(409), &json!(again.error())));
+    assert_eq!(
+        (again.status, &again.json()["status"]),
+        (409, &json!("error"))
+    );
+    assert_eq!(
+        (&again.json()["code"], &again.json()["message"]),
+        (&json!(409), &json!(again.error()))
+    );
     *reloader.0.lock().unwrap() = ReloadStatus {
         state: ReloadState::CompletedWithErrors,
         last_operation: Some(UNIX_EPOCH),
@@ -61,13 +88,24 @@ async fn a_reload_is_started_once_and_tells_how_it_went() {
         "lastError": "3 keys could not be read",
     });
     assert_eq!(status().await, ended);
-    assert_eq!(post("/reload", "").by("admin").through(&router).await.status, 202, "one ended, the next may begin");
+    assert_eq!(
+        post("/reload", "")
+            .by("admin")
+            .through(&router)
+            .await
+            .status,
+        202,
+        "one ended, the next may begin"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_without_sources_says_so() {
     let node = Node::with_keys(Network::by_name("mainnet").unwrap(), Root([0x11; 32]), &[]).await;
-    assert_eq!(get("/reload").of(&node).await.json(), json!({"status": "idle"}));
+    assert_eq!(
+        get("/reload").of(&node).await.json(),
+        json!({"status": "idle"})
+    );
     let answer = post("/reload", "").by("admin").of(&node).await;
     assert_eq!(answer.status, 404, "{}", answer.body);
     assert!(answer.error().contains("keys.source"), "{}", answer.body);

@@ -1,4 +1,5 @@
-//! The operator's calls on keys and data keys: plain imports, moving keys to another data key while they sign.
+//! The operator's calls on keys and data keys: plain imports, moving keys to another data key while
+//! they sign.
 
 use crate::support;
 use crate::support::keystores::{history, statuses};
@@ -65,7 +66,11 @@ async fn operators_calls_are_for_operators() {
         assert_eq!(post(path, "{}").of(&node).await.status, 403, "{path}");
         let answer = post(path, "{\"unknown\":1}").by("admin").of(&node).await;
         assert_eq!(answer.status, 400, "{path}: {}", answer.body);
-        assert!(answer.error().starts_with("the body is not {"), "{}", answer.body);
+        assert!(
+            answer.error().starts_with("the body is not {"),
+            "{}",
+            answer.body
+        );
     }
 }
 
@@ -82,20 +87,49 @@ async fn plain_secrets_come_in_with_their_history_and_go() {
         "slashing_protection": past,
     });
     let told = done(&node, IMPORT, &body).await;
-    assert_eq!(statuses(&told), ["imported", "error", "duplicate", "error"], "{told}");
-    assert_eq!(told["data"][0], json!({"pubkey": names[0], "status": "imported"}));
+    assert_eq!(
+        statuses(&told),
+        ["imported", "error", "duplicate", "error"],
+        "{told}"
+    );
+    assert_eq!(
+        told["data"][0],
+        json!({"pubkey": names[0], "status": "imported"})
+    );
     assert!(!told.to_string().contains(&known[2..]), "{told}");
-    assert_eq!(statuses(&done(&node, IMPORT, &json!({"keys": [{"secret": known}]})).await), ["duplicate"]);
+    assert_eq!(
+        statuses(&done(&node, IMPORT, &json!({"keys": [{"secret": known}]})).await),
+        ["duplicate"]
+    );
     let sign = |body: Value| post(&sign_path(&names[0]), body.to_string());
-    assert_eq!(sign(attestation(EPOCH - 1, EPOCH, 9)).of(&node).await.status, 412);
-    assert_eq!(sign(attestation(EPOCH, EPOCH + 1, 9)).of(&node).await.status, 200);
+    assert_eq!(
+        sign(attestation(EPOCH - 1, EPOCH, 9))
+            .of(&node)
+            .await
+            .status,
+        412
+    );
+    assert_eq!(
+        sign(attestation(EPOCH, EPOCH + 1, 9))
+            .of(&node)
+            .await
+            .status,
+        200
+    );
     let listed = seen(&node, KEYS).await;
     let line = &listed["data"][0];
-    assert_eq!((&line["pubkey"], &line["sealer"], &line["open"]), (&json!(names[0]), &json!("local"), &json!(true)));
+    assert_eq!(
+        (&line["pubkey"], &line["sealer"], &line["open"]),
+        (&json!(names[0]), &json!("local"), &json!(true))
+    );
     let deletion = done(&node, DELETE, &json!({"pubkeys": [names[0], names[1]]})).await;
     assert_eq!(statuses(&deletion), ["deleted", "not_found"]);
-    let exported: Value = serde_json::from_str(deletion["slashing_protection"].as_str().unwrap()).unwrap();
-    assert_eq!(exported["data"][0]["signed_attestations"][0]["target_epoch"], (EPOCH + 1).to_string());
+    let exported: Value =
+        serde_json::from_str(deletion["slashing_protection"].as_str().unwrap()).unwrap();
+    assert_eq!(
+        exported["data"][0]["signed_attestations"][0]["target_epoch"],
+        (EPOCH + 1).to_string()
+    );
     assert_eq!(seen(&node, KEYS).await, json!({"data": []}));
 }
 
@@ -104,9 +138,16 @@ async fn keys_move_to_a_new_master_key_while_they_sign() {
     let (node, _) = rotating(45).await;
     let node = Arc::new(node);
     let before = seen(&node, DATA_KEYS).await;
-    assert_eq!((&before["in_use"], &before["sealers"][0]["kind"]), (&json!("local"), &json!("local")));
+    assert_eq!(
+        (&before["in_use"], &before["sealers"][0]["kind"]),
+        (&json!("local"), &json!("local"))
+    );
     let old = before["data"][0].clone();
-    assert_eq!((&old["current"], &old["open"], &old["keys"]), (&json!(false), &json!(true), &json!(45)), "{before}");
+    assert_eq!(
+        (&old["current"], &old["open"], &old["keys"]),
+        (&json!(false), &json!(true), &json!(45)),
+        "{before}"
+    );
 
     let stop = Arc::new(AtomicBool::new(false));
     let load = tokio::spawn({
@@ -115,7 +156,9 @@ async fn keys_move_to_a_new_master_key_while_they_sign() {
             let mut signed = 0_u64;
             while !stop.load(Ordering::Relaxed) {
                 let key = interop_secret(signed % 45).public_key();
-                let answer = post(&sign_path(&key), randao(EPOCH + signed).to_string()).of(&node).await;
+                let answer = post(&sign_path(&key), randao(EPOCH + signed).to_string())
+                    .of(&node)
+                    .await;
                 assert_eq!(answer.status, 200, "{}", answer.body);
                 signed += 1;
             }
@@ -129,7 +172,11 @@ async fn keys_move_to_a_new_master_key_while_they_sign() {
         moved += report["moved"].as_u64().unwrap();
         calls += 1;
         assert_eq!(report["remaining"], json!(45 - moved), "{report}");
-        assert_eq!((&report["skipped"], &report["why"]), (&json!(0), &json!([])), "{report}");
+        assert_eq!(
+            (&report["skipped"], &report["why"]),
+            (&json!(0), &json!([])),
+            "{report}"
+        );
         if report["remaining"] == 0 {
             break;
         }
@@ -140,18 +187,35 @@ async fn keys_move_to_a_new_master_key_while_they_sign() {
     assert_eq!((moved, calls), (45, 3));
     let gone = "ab".repeat(16);
     let removed = done(&node, REMOVE, &json!({"ids": [old["id"], gone, made]})).await;
-    assert_eq!(statuses(&removed), ["removed", "not_found", "in_use"], "{removed}");
+    assert_eq!(
+        statuses(&removed),
+        ["removed", "not_found", "in_use"],
+        "{removed}"
+    );
     stop.store(true, Ordering::Relaxed);
     assert!(load.await.unwrap() > 0);
 
     let after = seen(&node, DATA_KEYS).await;
     assert_eq!(after["data"].as_array().unwrap().len(), 1, "{after}");
     let new = &after["data"][0];
-    assert_eq!((&new["id"], &new["current"], &new["keys"]), (&made, &json!(true), &json!(45)), "{after}");
+    assert_eq!(
+        (&new["id"], &new["current"], &new["keys"]),
+        (&made, &json!(true), &json!(45)),
+        "{after}"
+    );
     // The next import uses it.
     let secret = "0x51d0b65185db6989ab0b560d6deed19c7ead0e24b9b6372cbecb1f26bdfad000";
-    assert_eq!(statuses(&done(&node, IMPORT, &json!({"keys": [{"secret": secret}]})).await), ["duplicate"]);
-    assert_eq!(seen(&node, DATA_KEYS).await["data"].as_array().unwrap().len(), 1);
+    assert_eq!(
+        statuses(&done(&node, IMPORT, &json!({"keys": [{"secret": secret}]})).await),
+        ["duplicate"]
+    );
+    assert_eq!(
+        seen(&node, DATA_KEYS).await["data"]
+            .as_array()
+            .unwrap()
+            .len(),
+        1
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -166,18 +230,33 @@ async fn a_key_that_does_not_open_is_skipped_and_said() {
         "{report}"
     );
     let why = report["why"][0].as_str().unwrap();
-    assert!(why.contains(&interop_secret(9).public_key().to_string()) && why.contains("altered"), "{why}");
+    assert!(
+        why.contains(&interop_secret(9).public_key().to_string()) && why.contains("altered"),
+        "{why}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_cannot_be_moved_to_is_refused() {
     let (node, _) = rotating(1).await;
     for (body, status, says) in [
-        (json!({"data_key": "ab".repeat(16)}), 409, "holds no data key"),
+        (
+            json!({"data_key": "ab".repeat(16)}),
+            409,
+            "holds no data key",
+        ),
         (json!({"data_key": "abc"}), 400, "not the id of a data key"),
         (json!({"data_key": "ab".repeat(16), "max": 0}), 400, "max"),
-        (json!({"data_key": "ab".repeat(16), "max": 5001}), 400, "5000"),
-        (json!({"data_key": "ab".repeat(16), "max": -1}), 400, "another type"),
+        (
+            json!({"data_key": "ab".repeat(16), "max": 5001}),
+            400,
+            "5000",
+        ),
+        (
+            json!({"data_key": "ab".repeat(16), "max": -1}),
+            400,
+            "another type",
+        ),
     ] {
         let answer = call(&node, REWRAP, &body).await;
         assert_eq!(answer.status, status, "{body}: {}", answer.body);
@@ -186,16 +265,27 @@ async fn what_cannot_be_moved_to_is_refused() {
     let answer = call(&node, DATA_KEYS, &json!({"sealer": "vault-transit"})).await;
     assert_eq!(answer.status, 400, "{}", answer.body);
     assert!(answer.error().contains("only local"), "{}", answer.body);
-    assert_eq!(call(&node, REMOVE, &json!({"ids": ["zz"]})).await.status, 400);
-    let ids = |count: u8| (0..count).map(|number| hex::encode([number; 16])).collect::<Vec<_>>();
+    assert_eq!(
+        call(&node, REMOVE, &json!({"ids": ["zz"]})).await.status,
+        400
+    );
+    let ids = |count: u8| {
+        (0..count)
+            .map(|number| hex::encode([number; 16]))
+            .collect::<Vec<_>>()
+    };
     let answer = call(&node, REMOVE, &json!({"ids": ids(17)})).await;
     assert_eq!(answer.status, 400, "{}", answer.body);
     assert!(answer.error().contains("more than 16"), "{}", answer.body);
     let each_twice = [ids(16), ids(16)].concat();
-    assert_eq!(statuses(&done(&node, REMOVE, &json!({"ids": each_twice})).await), ["not_found"; 16]);
+    assert_eq!(
+        statuses(&done(&node, REMOVE, &json!({"ids": each_twice})).await),
+        ["not_found"; 16]
+    );
 }
 
-/// A remote sealer: its master key changes between any two calls, and from the third call on it does not answer.
+/// A remote sealer: its master key changes between any two calls, and from the third call on it
+/// does not answer.
 struct Elsewhere {
     inner: LocalSealer,
     asked: AtomicU64,
@@ -217,7 +307,10 @@ impl Sealer for Elsewhere {
     fn refresh<'a>(&'a self, cluster_id: &'a ClusterId) -> BoxFuture<'a, Result<(), SealerError>> {
         assert_eq!(*cluster_id, support::CLUSTER_ID);
         let is_away = self.asked.fetch_add(1, Ordering::SeqCst) >= 2;
-        let away = SealerError::Record(UnwrapError::Length { data_key: [0; 16], got: 1 });
+        let away = SealerError::Record(UnwrapError::Length {
+            data_key: [0; 16],
+            got: 1,
+        });
         Box::pin(ready(if is_away { Err(away) } else { Ok(()) }))
     }
 
@@ -242,17 +335,32 @@ async fn a_sealer_is_asked_for_its_master_key_before_anybody_decides() {
     let dir = tempfile::tempdir().unwrap();
     let key_file = dir.path().join("elsewhere.key");
     LocalSealer::create_key_file(&key_file).unwrap();
-    let elsewhere = Elsewhere { inner: LocalSealer::from_key_file(&key_file).unwrap(), asked: AtomicU64::new(0) };
+    let elsewhere = Elsewhere {
+        inner: LocalSealer::from_key_file(&key_file).unwrap(),
+        asked: AtomicU64::new(0),
+    };
     let (network, root) = mainnet();
-    let node = Site::with_other_sealer(network, root, Arc::new(elsewhere)).node(support::NODE).await;
+    let node = Site::with_other_sealer(network, root, Arc::new(elsewhere))
+        .node(support::NODE)
+        .await;
     node.initialise(&[&node]).await;
     node.until_ready().await;
     let sealer = async || seen(&node, DATA_KEYS).await["sealers"][1].clone();
-    assert_eq!(sealer().await, json!({"kind": "vault-transit", "master": "key 1", "error": null}));
+    assert_eq!(
+        sealer().await,
+        json!({"kind": "vault-transit", "master": "key 1", "error": null})
+    );
     done(&node, DATA_KEYS, &json!({})).await;
     let told = sealer().await;
-    assert_eq!((&told["kind"], &told["master"]), (&json!("vault-transit"), &json!("key 2")), "{told}");
-    assert!(told["error"].as_str().unwrap().contains("1 wrapped bytes"), "{told}");
+    assert_eq!(
+        (&told["kind"], &told["master"]),
+        (&json!("vault-transit"), &json!("key 2")),
+        "{told}"
+    );
+    assert!(
+        told["error"].as_str().unwrap().contains("1 wrapped bytes"),
+        "{told}"
+    );
     // One sealer that cannot name its current master key does not stop sealing with another.
     done(&node, DATA_KEYS, &json!({"sealer": "local"})).await;
 }

@@ -16,14 +16,21 @@ pub const TOKEN: &str = "aa11bb22cc33dd44ee55ff66aa77bb88cc99dd00ee11ff22aa33bb4
 const KDF: Kdf = Kdf::Pbkdf2 { c: 2 };
 
 pub fn keystore(secret: &SecretKey, password: &str) -> String {
-    Keystore::encrypt(secret, &Password::new(password), "m/12381/3600/0/0/0", KDF).unwrap().to_json()
+    Keystore::encrypt(secret, &Password::new(password), "m/12381/3600/0/0/0", KDF)
+        .unwrap()
+        .to_json()
 }
 
 /// The body of an import; the password of each keystore is `password i`.
 pub fn import_of(secrets: &[SecretKey], history: Option<&Value>) -> Value {
-    let passwords: Vec<String> = (0..secrets.len()).map(|number| format!("password {number}")).collect();
-    let keystores: Vec<String> =
-        secrets.iter().zip(&passwords).map(|(secret, password)| keystore(secret, password)).collect();
+    let passwords: Vec<String> = (0..secrets.len())
+        .map(|number| format!("password {number}"))
+        .collect();
+    let keystores: Vec<String> = secrets
+        .iter()
+        .zip(&passwords)
+        .map(|(secret, password)| keystore(secret, password))
+        .collect();
     let mut body = json!({"keystores": keystores, "passwords": passwords});
     if let Some(history) = history {
         body["slashing_protection"] = json!(history.to_string());
@@ -31,7 +38,8 @@ pub fn import_of(secrets: &[SecretKey], history: Option<&Value>) -> Value {
     body
 }
 
-/// An interchange in which each of these validators has proposed at `slot` and voted `source` to `target`.
+/// An interchange in which each of these validators has proposed at `slot` and voted `source` to
+/// `target`.
 pub fn history(root: Root, keys: &[PublicKey], slot: u64, source: u64, target: u64) -> Value {
     let validator = |key: &PublicKey| {
         json!({
@@ -53,23 +61,41 @@ pub fn delete_keys(path: &str, keys: &[PublicKey]) -> Ask {
 }
 
 pub fn with_body(method: Method, path: &str, body: &Value) -> Ask {
-    Ask { body: body.to_string().into(), ..ask(method, path) }.by("admin")
+    Ask {
+        body: body.to_string().into(),
+        ..ask(method, path)
+    }
+    .by("admin")
 }
 
 /// The statuses of an answer, in order.
 pub fn statuses(answer: &Value) -> Vec<&str> {
-    answer["data"].as_array().unwrap().iter().map(|line| line["status"].as_str().unwrap()).collect()
+    answer["data"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|line| line["status"].as_str().unwrap())
+        .collect()
 }
 
 /// A rate that tests never exceed.
-pub const UNHURRIED: RateLimit = RateLimit { burst: 10_000, per_second: 10_000 };
+pub const UNHURRIED: RateLimit = RateLimit {
+    burst: 10_000,
+    per_second: 10_000,
+};
 
 pub fn enabled(app: &mut App) {
-    app.keymanager = Some(KeyManagerPolicy { token: None, rate: UNHURRIED });
+    app.keymanager = Some(KeyManagerPolicy {
+        token: None,
+        rate: UNHURRIED,
+    });
 }
 
 pub fn enabled_with_token(app: &mut App) {
-    app.keymanager = Some(KeyManagerPolicy { token: Some(TokenHash::of(TOKEN).unwrap()), rate: UNHURRIED });
+    app.keymanager = Some(KeyManagerPolicy {
+        token: Some(TokenHash::of(TOKEN).unwrap()),
+        rate: UNHURRIED,
+    });
 }
 
 impl Node {

@@ -10,9 +10,13 @@ pub mod policy;
 use axum::body::{Body, HttpBody as _};
 use consigner_api::audit::Auditor;
 use consigner_api::{App, ClientPolicy, FollowerRequests, KeyFloor, Limits, router};
-use consigner_keys::{DecryptPool, KeyLoader, Keyring, KeyringOptions, LocalSealer, Sealer, Sealers, SecretKey, seal};
+use consigner_keys::{
+    DecryptPool, KeyLoader, Keyring, KeyringOptions, LocalSealer, Sealer, Sealers, SecretKey, seal,
+};
 use consigner_net::tls::{ALPN_PEER, client_config};
-use consigner_net::{HostAllowlist, HttpListener, ListenerLimits, ListenerOptions, Peer, PeerCertificate};
+use consigner_net::{
+    HostAllowlist, HttpListener, ListenerLimits, ListenerOptions, Peer, PeerCertificate,
+};
 use consigner_raft::{Cluster, ClusterOptions, DiskOptions, KeyringUpdate, Member, Timing};
 use consigner_rules::command::{ClusterIdentity, DataKey};
 use consigner_rules::primitives::ClusterId;
@@ -33,15 +37,23 @@ use tower::ServiceExt as _;
 /// Long enough never to matter.
 pub const LONG: Duration = Duration::from_secs(60);
 
-/// A loaded machine may stall a node for seconds. The leader then stays in office and requests wait, for less than the
-/// ten seconds after which a sign request times out.
+/// A loaded machine may stall a node for seconds. The leader then stays in office and requests
+/// wait, for less than the ten seconds after which a sign request times out.
 pub fn timing() -> Timing {
-    Timing { lease: Duration::from_secs(3), leader_wait: Duration::from_secs(8), ..Timing::default() }
+    Timing {
+        lease: Duration::from_secs(3),
+        leader_wait: Duration::from_secs(8),
+        ..Timing::default()
+    }
 }
 
 /// A test must not depend on how full the disk is.
 fn any_disk() -> DiskOptions {
-    DiskOptions { warn_percent: 101, stop_percent: 101, ..DiskOptions::default() }
+    DiskOptions {
+        warn_percent: 101,
+        stop_percent: 101,
+        ..DiskOptions::default()
+    }
 }
 
 pub const CLUSTER_ID: ClusterId = ClusterId([0xc1; 16]);
@@ -81,16 +93,30 @@ impl Answer {
     }
 
     pub fn error(&self) -> String {
-        assert_eq!(self.headers[header::CONTENT_TYPE], "application/json; charset=utf-8");
-        self.json()["error"].as_str().expect("every error has a sentence").to_owned()
+        assert_eq!(
+            self.headers[header::CONTENT_TYPE],
+            "application/json; charset=utf-8"
+        );
+        self.json()["error"]
+            .as_str()
+            .expect("every error has a sentence")
+            .to_owned()
     }
 
     /// The status of each result of a batch.
     pub fn statuses(&self) -> Vec<u64> {
         assert_eq!(self.status, 200, "{}", self.body);
         let status = |result: &Value| {
-            assert_eq!(result.as_object().unwrap().len(), 2, "the identifier and one more field: {result}");
-            if result["signature"].is_string() { 200 } else { result["error"]["code"].as_u64().unwrap() }
+            assert_eq!(
+                result.as_object().unwrap().len(),
+                2,
+                "the identifier and one more field: {result}"
+            );
+            if result["signature"].is_string() {
+                200
+            } else {
+                result["error"]["code"].as_u64().unwrap()
+            }
         };
         self.json().as_array().unwrap().iter().map(status).collect()
     }
@@ -100,7 +126,8 @@ impl Answer {
     }
 }
 
-/// A request under construction, from the certificate `client` and to `localhost` unless said otherwise.
+/// A request under construction, from the certificate `client` and to `localhost` unless said
+/// otherwise.
 pub struct Ask {
     request: http::request::Builder,
     body: Body,
@@ -125,7 +152,10 @@ pub fn get(path: &str) -> Ask {
 }
 
 pub fn post(path: &str, body: impl Into<Body>) -> Ask {
-    Ask { body: body.into(), ..ask(Method::POST, path) }
+    Ask {
+        body: body.into(),
+        ..ask(Method::POST, path)
+    }
 }
 
 pub fn ask(method: Method, path: &str) -> Ask {
@@ -178,7 +208,9 @@ impl Ask {
     }
 
     pub fn raw_header(mut self, name: header::HeaderName, value: &[u8]) -> Self {
-        self.request = self.request.header(name, http::HeaderValue::from_bytes(value).unwrap());
+        self.request = self
+            .request
+            .header(name, http::HeaderValue::from_bytes(value).unwrap());
         self
     }
 
@@ -197,15 +229,32 @@ impl Ask {
     }
 
     pub async fn through(mut self, router: &axum::Router) -> Answer {
-        if !self.request.headers_ref().unwrap().contains_key(header::HOST) {
+        if !self
+            .request
+            .headers_ref()
+            .unwrap()
+            .contains_key(header::HOST)
+        {
             self.request = self.request.header(header::HOST, "localhost:9000");
         }
-        let peer = Peer { addr: self.addr, certificate: self.certificate.map(Arc::new) };
+        let peer = Peer {
+            addr: self.addr,
+            certificate: self.certificate.map(Arc::new),
+        };
 
         // A body that is streamed stays as it is, and is not compared with the document.
         let mut sent = bytes::Bytes::new();
-        if self.body.size_hint().exact().is_some_and(|length| length > 0)
-            && self.request.uri_ref().unwrap().path().starts_with("/admin/")
+        if self
+            .body
+            .size_hint()
+            .exact()
+            .is_some_and(|length| length > 0)
+            && self
+                .request
+                .uri_ref()
+                .unwrap()
+                .path()
+                .starts_with("/admin/")
         {
             sent = self.body.collect().await.unwrap().to_bytes();
             self.body = sent.clone().into();
@@ -232,16 +281,34 @@ impl Site {
         let dir = tempfile::tempdir().unwrap();
         let sealer = Arc::new(local_sealer(&dir, "sealing.key"));
         let sealers = Sealers::new(sealer.clone(), Vec::new());
-        Arc::new(Self { pki: Pki::new(), network: Arc::new(network), root, sealer, sealers, dir })
+        Arc::new(Self {
+            pki: Pki::new(),
+            network: Arc::new(network),
+            root,
+            sealer,
+            sealers,
+            dir,
+        })
     }
 
-    /// A site whose nodes have a new key file, and the one under which [`Node::import`] seals as the previous one.
+    /// A site whose nodes have a new key file, and the one under which [`Node::import`] seals as
+    /// the previous one.
     pub fn rotating(network: Network, root: Root) -> Arc<Self> {
         let dir = tempfile::tempdir().unwrap();
         let sealer = Arc::new(local_sealer(&dir, "old.key"));
         let old = LocalSealer::from_key_file(&dir.path().join("old.key")).unwrap();
-        let sealers = Sealers::new(Arc::new(local_sealer(&dir, "new.key").with_previous(old)), Vec::new());
-        Arc::new(Self { pki: Pki::new(), network: Arc::new(network), root, sealer, sealers, dir })
+        let sealers = Sealers::new(
+            Arc::new(local_sealer(&dir, "new.key").with_previous(old)),
+            Vec::new(),
+        );
+        Arc::new(Self {
+            pki: Pki::new(),
+            network: Arc::new(network),
+            root,
+            sealer,
+            sealers,
+            dir,
+        })
     }
 
     /// A site whose nodes have another sealer beside the one in use.
@@ -249,7 +316,14 @@ impl Site {
         let dir = tempfile::tempdir().unwrap();
         let sealer = Arc::new(local_sealer(&dir, "sealing.key"));
         let sealers = Sealers::new(sealer.clone(), vec![other]);
-        Arc::new(Self { pki: Pki::new(), network: Arc::new(network), root, sealer, sealers, dir })
+        Arc::new(Self {
+            pki: Pki::new(),
+            network: Arc::new(network),
+            root,
+            sealer,
+            sealers,
+            dir,
+        })
     }
 
     /// Starts a node that belongs to no cluster yet.
@@ -263,12 +337,19 @@ impl Site {
         };
         let listener = HttpListener::bind(config).await.unwrap();
         let api_url = format!("https://127.0.0.1:{}", 9000 + 10 * (id - 1));
-        let member =
-            Member { name: name.clone(), peer_addr: listener.local_addr().to_string(), api_url, ..Member::default() };
+        let member = Member {
+            name: name.clone(),
+            peer_addr: listener.local_addr().to_string(),
+            api_url,
+            ..Member::default()
+        };
         let keyring = Arc::new(Keyring::new(&KeyringOptions::default()).unwrap());
         let key_loader = KeyLoader::new(keyring.clone(), self.sealers.clone(), CLUSTER_ID);
         let stop = CancellationToken::new();
-        tokio::spawn(stop.clone().run_until_cancelled_owned(key_loader.clone().run()));
+        tokio::spawn(
+            stop.clone()
+                .run_until_cancelled_owned(key_loader.clone().run()),
+        );
         let settling = key_loader.clone();
         let described = key_loader.clone();
         let options = ClusterOptions {
@@ -295,13 +376,25 @@ impl Site {
             accept_digest: None,
             version: env!("CARGO_PKG_VERSION"),
             time: Default::default(),
-            floor_at: Arc::new(|_| Some(consigner_rules::command::Floor { slot: 0, source: 0, target: 0 })),
+            floor_at: Arc::new(|_| {
+                Some(consigner_rules::command::Floor {
+                    slot: 0,
+                    source: 0,
+                    target: 0,
+                })
+            }),
             on_fatal: Arc::new(|why| panic!("the node must stop: {why}")),
         };
         let (cluster, peers) = Cluster::open(options).await.unwrap();
         tokio::spawn(listener.serve(peers, stop.clone()));
         let app = Arc::new(self.app(cluster, key_loader));
-        Node { router: router(app.clone()), app, member, site: self.clone(), _peer_listener: stop.drop_guard() }
+        Node {
+            router: router(app.clone()),
+            app,
+            member,
+            site: self.clone(),
+            _peer_listener: stop.drop_guard(),
+        }
     }
 
     fn app(&self, cluster: Cluster, key_loader: Arc<KeyLoader>) -> App {
@@ -315,7 +408,11 @@ impl Site {
             keyring: key_loader.keyring().clone(),
             key_loader,
             // The keys of these tests sign epochs of the past.
-            key_floor: Arc::new(KeyFloor { clock: None, is_development: true, archive: None }),
+            key_floor: Arc::new(KeyFloor {
+                clock: None,
+                is_development: true,
+                archive: None,
+            }),
             decrypt: Arc::new(DecryptPool::new(NonZeroUsize::MIN, 512 << 20)),
             network: self.network.clone(),
             identity,
@@ -355,12 +452,20 @@ impl Node {
     pub async fn initialise(&self, members: &[&Self]) {
         let members: Vec<Value> = members.iter().map(|node| node.member_json()).collect();
         let init = serde_json::json!({ "members": members }).to_string();
-        let answer = post("/admin/v1/cluster/init", init).by("admin").of(self).await;
+        let answer = post("/admin/v1/cluster/init", init)
+            .by("admin")
+            .of(self)
+            .await;
         assert_eq!(answer.status, 200, "{}", answer.body);
     }
 
     pub fn member_json(&self) -> Value {
-        let Member { name, peer_addr, api_url, .. } = &self.member;
+        let Member {
+            name,
+            peer_addr,
+            api_url,
+            ..
+        } = &self.member;
         let id = self.app.cluster.node_id();
         serde_json::json!({"id": id, "name": name, "peer_addr": peer_addr, "api_url": api_url})
     }
@@ -372,14 +477,19 @@ impl Node {
 
     /// The same node, otherwise configured.
     pub fn app_with(&self, change: impl FnOnce(&mut App)) -> Arc<App> {
-        let mut app = self.site.app(self.app.cluster.clone(), self.app.key_loader.clone());
+        let mut app = self
+            .site
+            .app(self.app.cluster.clone(), self.app.key_loader.clone());
         change(&mut app);
         Arc::new(app)
     }
 
     pub async fn import(&self, secrets: &[SecretKey]) {
         let (data_key, plain) = self.site.sealer.new_data_key(&CLUSTER_ID).unwrap();
-        let sealed = secrets.iter().map(|secret| seal(&plain, &CLUSTER_ID, secret).unwrap()).collect();
+        let sealed = secrets
+            .iter()
+            .map(|secret| seal(&plain, &CLUSTER_ID, secret).unwrap())
+            .collect();
         self.propose_keys(data_key, sealed).await;
     }
 
@@ -392,10 +502,19 @@ impl Node {
     }
 
     async fn propose_keys(&self, data_key: DataKey, sealed: Vec<SealedKey>) {
-        let imports = sealed.into_iter().map(|sealed| Command::ImportKey { sealed, history: None, deletions_seen: 0 });
-        let commands = std::iter::once(Command::AddDataKey(data_key)).chain(imports).collect();
+        let imports = sealed.into_iter().map(|sealed| Command::ImportKey {
+            sealed,
+            history: None,
+            deletions_seen: 0,
+        });
+        let commands = std::iter::once(Command::AddDataKey(data_key))
+            .chain(imports)
+            .collect();
         let outcomes = self.app.cluster.propose(commands, LONG).await.unwrap();
-        let refused: Vec<_> = outcomes.iter().filter(|outcome| matches!(outcome, Outcome::Rejected(_))).collect();
+        let refused: Vec<_> = outcomes
+            .iter()
+            .filter(|outcome| matches!(outcome, Outcome::Rejected(_)))
+            .collect();
         assert!(refused.is_empty(), "{refused:?}");
         self.app.cluster.settle(LONG).await.unwrap();
     }
@@ -421,14 +540,18 @@ fn feed(key_loader: Arc<KeyLoader>) -> consigner_raft::OnKeys {
         KeyringUpdate::Removed(public_key) => key_loader.remove(public_key),
         KeyringUpdate::DataKeyAdded(data_key) => key_loader.add_data_key(data_key),
         KeyringUpdate::DataKeyRemoved(id) => key_loader.remove_data_key(id),
-        KeyringUpdate::Replaced(state) => {
-            key_loader.replace(state.data_keys().cloned().collect(), state.keys().cloned().collect())
-        }
+        KeyringUpdate::Replaced(state) => key_loader.replace(
+            state.data_keys().cloned().collect(),
+            state.keys().cloned().collect(),
+        ),
     })
 }
 
 pub fn secret(hexadecimal: &str) -> SecretKey {
-    let bytes: [u8; 32] = hex::decode(hexadecimal.trim_start_matches("0x")).unwrap().try_into().unwrap();
+    let bytes: [u8; 32] = hex::decode(hexadecimal.trim_start_matches("0x"))
+        .unwrap()
+        .try_into()
+        .unwrap();
     SecretKey::from_bytes(&bytes).unwrap()
 }
 
@@ -438,5 +561,8 @@ pub fn sign_path(key: &PublicKey) -> String {
 
 /// One message for many keys.
 pub fn batch(identifiers: &[impl serde::Serialize], message: &Value) -> Ask {
-    post("/api/v1/eth2/sign", serde_json::json!({"identifiers": identifiers, "signing_request": message}).to_string())
+    post(
+        "/api/v1/eth2/sign",
+        serde_json::json!({"identifiers": identifiers, "signing_request": message}).to_string(),
+    )
 }

@@ -27,7 +27,11 @@ impl Pki {
 
     pub fn server_files(&self, name: &str) -> ServerTls {
         let Identity { cert, key } = self.issue(name);
-        ServerTls { cert, key, client_ca: self.ca_file.clone() }
+        ServerTls {
+            cert,
+            key,
+            client_ca: self.ca_file.clone(),
+        }
     }
 
     pub fn https(&self, name: &str) -> HttpsClient {
@@ -36,10 +40,16 @@ impl Pki {
 
     pub fn client(&self, name: &str) -> ClientTls {
         let Identity { cert, key } = self.issue(name);
-        ClientTls { cert, key, ca: self.ca_file.clone() }
+        ClientTls {
+            cert,
+            key,
+            ca: self.ca_file.clone(),
+        }
     }
 
     fn issue(&self, name: &str) -> Identity {
-        self.ca.issue(&Subject::node(name)).write(self.dir.path(), name)
+        self.ca
+            .issue(&Subject::node(name))
+            .write(self.dir.path(), name)
     }
 }

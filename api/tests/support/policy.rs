@@ -12,7 +12,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tempfile::TempDir;
 
 /// The operator of [`policy`]: the administrator of a cluster without a policy.
-pub const OPERATOR: &str = "  - {name: ops, certificate: {common-name: admin}, roles: [operator]}\n";
+pub const OPERATOR: &str =
+    "  - {name: ops, certificate: {common-name: admin}, roles: [operator]}\n";
 
 /// A policy with the role `operator`, these roles and these clients, and the operator among them.
 pub fn policy(roles: &str, clients: &str) -> String {
@@ -24,7 +25,13 @@ pub fn policy(roles: &str, clients: &str) -> String {
 impl Node {
     /// Applies a policy, and returns the whole answer.
     pub async fn apply(&self, yaml: &str) -> super::Answer {
-        post("/admin/v1/policy/apply", json!({"policy": yaml}).to_string()).by("admin").of(self).await
+        post(
+            "/admin/v1/policy/apply",
+            json!({"policy": yaml}).to_string(),
+        )
+        .by("admin")
+        .of(self)
+        .await
     }
 
     /// Applies a policy that must be accepted, and returns its version.
@@ -37,15 +44,24 @@ impl Node {
     /// Creates a token, and returns its id and its text.
     pub async fn token(&self, name: &str, roles: &[&str]) -> (String, String) {
         let body = json!({"name": name, "roles": roles});
-        let answer = post("/admin/v1/policy/tokens", body.to_string()).by("admin").of(self).await;
+        let answer = post("/admin/v1/policy/tokens", body.to_string())
+            .by("admin")
+            .of(self)
+            .await;
         assert_eq!(answer.status, 200, "{}", answer.body);
         let made = answer.json();
-        (made["id"].as_str().unwrap().to_owned(), made["token"].as_str().unwrap().to_owned())
+        (
+            made["id"].as_str().unwrap().to_owned(),
+            made["token"].as_str().unwrap().to_owned(),
+        )
     }
 
     pub async fn revoke(&self, id: &str) -> Value {
         let body = json!({"id": id}).to_string();
-        let answer = post("/admin/v1/policy/tokens/revoke", body).by("admin").of(self).await;
+        let answer = post("/admin/v1/policy/tokens/revoke", body)
+            .by("admin")
+            .of(self)
+            .await;
         assert_eq!(answer.status, 200, "{}", answer.body);
         answer.json()
     }
@@ -75,17 +91,28 @@ impl Issuer {
             leeway: Duration::from_secs(60),
             refresh: Duration::from_secs(600),
         });
-        Self { key, _dir: dir, verifier: verifier.unwrap() }
+        Self {
+            key,
+            _dir: dir,
+            verifier: verifier.unwrap(),
+        }
     }
 
     /// An access token of the group `ops`, with the test's changes.
     pub fn token(&self, change: impl FnOnce(&mut Value)) -> String {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
+        let now = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap()
+            .as_secs();
         let mut claims = json!({
             "iss": ISSUER, "aud": AUDIENCE, "sub": "alice", "exp": now + 3600, "iat": now, "groups": ["ops", "people"],
         });
         change(&mut claims);
-        let header = encode(json!({"alg": "EdDSA", "kid": "one", "typ": "JWT"}).to_string().as_bytes());
+        let header = encode(
+            json!({"alg": "EdDSA", "kid": "one", "typ": "JWT"})
+                .to_string()
+                .as_bytes(),
+        );
         let signed = format!("{header}.{}", encode(claims.to_string().as_bytes()));
         let signature = self.key.sign(signed.as_bytes()).unwrap();
         format!("{signed}.{}", encode(&signature))

@@ -1,4 +1,5 @@
-//! A timeout for callers that learn the server's name only after their deadline has started, such as those of an SDK.
+//! A timeout for callers that learn the server's name only after their deadline has started, such
+//! as those of an SDK.
 
 use std::cell::Cell;
 use std::pin::pin;
@@ -11,8 +12,12 @@ tokio::task_local! {
     static DEADLINE: Cell<Instant>;
 }
 
-/// Runs `work` for at most `limit`, not counting the time that it waits for the first lookup of a name.
-pub async fn timeout_without_lookups<T>(limit: Duration, work: impl Future<Output = T>) -> Option<T> {
+/// Runs `work` for at most `limit`, not counting the time that it waits for the first lookup of a
+/// name.
+pub async fn timeout_without_lookups<T>(
+    limit: Duration,
+    work: impl Future<Output = T>,
+) -> Option<T> {
     let mut work = pin!(work);
     let mut timer = pin!(sleep(limit));
     let deadline = Cell::new(timer.deadline());

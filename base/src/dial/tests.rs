@@ -12,7 +12,10 @@ fn name() -> (Arc<Name>, mpsc::Sender<Vec<u16>>) {
     let answers = Mutex::new(answers);
     let name = Name::new(move || {
         let ports = answers.lock().unwrap().recv().map_err(io::Error::other)?;
-        Ok(ports.into_iter().map(|port| ([127, 0, 0, 1], port).into()).collect())
+        Ok(ports
+            .into_iter()
+            .map(|port| ([127, 0, 0, 1], port).into())
+            .collect())
     });
     (name, sender)
 }
@@ -45,7 +48,11 @@ async fn a_known_name_needs_no_name_server() {
     answers.send(vec![LIVE]).unwrap();
     name.resolve().await.unwrap();
 
-    assert_eq!(connect(&name).await.unwrap(), LIVE, "while the lookup hangs");
+    assert_eq!(
+        connect(&name).await.unwrap(),
+        LIVE,
+        "while the lookup hangs"
+    );
 
     drop(answers);
     name.start_lookup().unwrap().done.await.unwrap_err();
@@ -62,7 +69,10 @@ async fn a_slow_lookup_finds_a_moved_host_within_the_same_attempt() {
         answers.send(vec![LIVE]).unwrap();
         simulated_connect(address)
     });
-    assert_eq!(timeout(LOOKUP_TIMEOUT, connecting).await.unwrap().unwrap(), LIVE);
+    assert_eq!(
+        timeout(LOOKUP_TIMEOUT, connecting).await.unwrap().unwrap(),
+        LIVE
+    );
 }
 
 #[tokio::test]
@@ -70,7 +80,10 @@ async fn a_refusal_is_reported_in_either_order() {
     for ports in [[REFUSES, UNREACHABLE], [UNREACHABLE, REFUSES]] {
         let (name, answers) = name();
         answers.send(ports.to_vec()).unwrap();
-        assert_eq!(connect(&name).await.unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
+        assert_eq!(
+            connect(&name).await.unwrap_err().kind(),
+            io::ErrorKind::ConnectionRefused
+        );
     }
 }
 
@@ -83,18 +96,30 @@ async fn a_failed_lookup_is_reported_as_such() {
 
 #[test]
 fn an_outage_of_dns_does_not_prove_that_a_name_is_gone() {
-    assert_eq!(lookup_error("Name or service not known").kind(), io::ErrorKind::NotFound);
-    assert_eq!(lookup_error("Temporary failure in name resolution").kind(), io::ErrorKind::Other);
+    assert_eq!(
+        lookup_error("Name or service not known").kind(),
+        io::ErrorKind::NotFound
+    );
+    assert_eq!(
+        lookup_error("Temporary failure in name resolution").kind(),
+        io::ErrorKind::Other
+    );
 }
 
 #[tokio::test]
 async fn the_first_lookup_does_not_count_towards_a_timeout() {
     let (name, answers) = name();
     let answer_late = async {
-        assert_eq!(timeout_without_lookups(Duration::from_millis(20), std::future::pending::<()>()).await, None);
+        assert_eq!(
+            timeout_without_lookups(Duration::from_millis(20), std::future::pending::<()>()).await,
+            None
+        );
         answers.send(vec![LIVE]).unwrap();
     };
 
-    let (connected, ()) = tokio::join!(timeout_without_lookups(Duration::ZERO, connect(&name)), answer_late);
+    let (connected, ()) = tokio::join!(
+        timeout_without_lookups(Duration::ZERO, connect(&name)),
+        answer_late
+    );
     assert_eq!(connected.unwrap().unwrap(), LIVE);
 }

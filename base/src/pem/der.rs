@@ -6,7 +6,11 @@ const SEQUENCE: u8 = 0x30;
 /// Tag of the rejected uses in OpenSSL's trust settings.
 const REJECTED_USES: u8 = 0xa0;
 /// serverAuth, clientAuth, anyExtendedKeyUsage.
-const TLS_USES: [&[u8]; 3] = [&[0x2b, 6, 1, 5, 5, 7, 3, 1], &[0x2b, 6, 1, 5, 5, 7, 3, 2], &[0x55, 0x1d, 0x25, 0]];
+const TLS_USES: [&[u8]; 3] = [
+    &[0x2b, 6, 1, 5, 5, 7, 3, 1],
+    &[0x2b, 6, 1, 5, 5, 7, 3, 2],
+    &[0x55, 0x1d, 0x25, 0],
+];
 
 /// Tag and content of the first element, and what follows it.
 pub(super) fn element(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
@@ -14,7 +18,12 @@ pub(super) fn element(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
         (short @ 0..=0x7f, rest) => (usize::from(*short), rest),
         (long @ 0x81..=0x84, rest) => {
             let (digits, rest) = rest.split_at_checked(usize::from(long & 0x7f))?;
-            (digits.iter().fold(0, |length, digit| length << 8 | usize::from(*digit)), rest)
+            (
+                digits
+                    .iter()
+                    .fold(0, |length, digit| length << 8 | usize::from(*digit)),
+                rest,
+            )
         }
         _ => return None,
     };
@@ -24,10 +33,13 @@ pub(super) fn element(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
 
 /// The content of the SEQUENCE at the start, and what follows it.
 pub(super) fn sequence(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
-    element(bytes).filter(|(tag, ..)| *tag == SEQUENCE).map(|(_, content, rest)| (content, rest))
+    element(bytes)
+        .filter(|(tag, ..)| *tag == SEQUENCE)
+        .map(|(_, content, rest)| (content, rest))
 }
 
-/// Takes an item's content. Unlike PKCS#7, certificates, lists and keys never start with an object identifier.
+/// Takes an item's content. Unlike PKCS#7, certificates, lists and keys never start with an object
+/// identifier.
 pub(super) fn is_pkcs7(item: &[u8]) -> bool {
     item.first() == Some(&OID)
 }
@@ -46,7 +58,8 @@ fn signature(bytes: &[u8]) -> Option<&[u8]> {
     (tag == BIT_STRING && rest.is_empty()).then_some(signature)
 }
 
-/// Whether the trust settings after a `TRUSTED CERTIFICATE` forbid anything, or allow only non-TLS uses.
+/// Whether the trust settings after a `TRUSTED CERTIFICATE` forbid anything, or allow only non-TLS
+/// uses.
 pub(super) fn is_restricted(settings: &[u8]) -> bool {
     let content = sequence(settings).map_or(&[][..], |(content, _)| content);
     elements(content).any(|(tag, uses)| match tag {

@@ -1,5 +1,5 @@
-//! The public key of a certificate of any version. rustls reads only version 3, and `openssl x509 -req` made version 1
-//! until OpenSSL 3.2.
+//! The public key of a certificate of any version. rustls reads only version 3, and
+//! `openssl x509 -req` made version 1 until OpenSSL 3.2.
 
 use super::der;
 use rustls_pki_types::{SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer};
@@ -30,8 +30,14 @@ impl<'a> PublicKey<'a> {
 
         let (info, later_fields) = der::sequence(fields)?;
         let (algorithm, key) = der::sequence(info)?;
-        let (der::BIT_STRING, [0, bits @ ..], []) = der::element(key)? else { return None };
-        Some(Self { info: fields.strip_suffix(later_fields)?.into(), algorithm, bits })
+        let (der::BIT_STRING, [0, bits @ ..], []) = der::element(key)? else {
+            return None;
+        };
+        Some(Self {
+            info: fields.strip_suffix(later_fields)?.into(),
+            algorithm,
+            bits,
+        })
     }
 
     /// Whether this key has signed the message with one of these algorithms.
@@ -42,7 +48,13 @@ impl<'a> PublicKey<'a> {
         signature: &[u8],
         algorithms: &[&dyn SignatureVerificationAlgorithm],
     ) -> bool {
-        let mut fitting = algorithms.iter().filter(|algorithm| *algorithm.public_key_alg_id() == *self.algorithm);
-        fitting.any(|algorithm| algorithm.verify_signature(self.bits, message, signature).is_ok())
+        let mut fitting = algorithms
+            .iter()
+            .filter(|algorithm| *algorithm.public_key_alg_id() == *self.algorithm);
+        fitting.any(|algorithm| {
+            algorithm
+                .verify_signature(self.bits, message, signature)
+                .is_ok()
+        })
     }
 }

@@ -5,7 +5,12 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use zeroize::Zeroizing;
 
 pub(super) const TRUSTED: &str = "TRUSTED CERTIFICATE";
-pub(super) const CERTIFICATES: &[&str] = &["CERTIFICATE", "X509 CERTIFICATE", "X.509 CERTIFICATE", TRUSTED];
+pub(super) const CERTIFICATES: &[&str] = &[
+    "CERTIFICATE",
+    "X509 CERTIFICATE",
+    "X.509 CERTIFICATE",
+    TRUSTED,
+];
 pub(super) const LISTS: &[&str] = &["X509 CRL", "CRL"];
 pub(super) const KEYS: &[&str] = &["PRIVATE KEY", "RSA PRIVATE KEY", "EC PRIVATE KEY"];
 pub(super) const PKCS7: &[&str] = &["PKCS7", "PKCS #7 SIGNED DATA", "CMS", "CERTIFICATE CHAIN"];
@@ -30,7 +35,10 @@ pub(super) struct Fault {
 
 impl Fault {
     pub(super) fn new(line: usize, reason: impl Into<String>) -> Self {
-        Self { line, reason: reason.into() }
+        Self {
+            line,
+            reason: reason.into(),
+        }
     }
 }
 
@@ -65,12 +73,18 @@ pub(super) struct Sections {
 impl Sections {
     /// Only sections with a `wanted` label must be complete.
     pub(super) fn scan(bytes: &[u8], wanted: &[&str]) -> Self {
-        // PEM is ASCII, so dropping zero bytes handles UTF-8, UTF-16 and any mixture of them. Buffers are allocated at
-        // full size, because reallocation leaves unwiped copies behind.
+        // PEM is ASCII, so dropping zero bytes handles UTF-8, UTF-16 and any mixture of them.
+        // Buffers are allocated at full size, because reallocation leaves unwiped copies behind.
         let mut text = Zeroizing::new(Vec::with_capacity(bytes.len()));
         text.extend(bytes.iter().filter(|byte| **byte != 0));
         let body = Zeroizing::new(Vec::with_capacity(text.len()));
-        let mut scanner = Scanner { wanted, sections: Self::default(), state: State::Outside, body, line: 0 };
+        let mut scanner = Scanner {
+            wanted,
+            sections: Self::default(),
+            state: State::Outside,
+            body,
+            line: 0,
+        };
         scanner.sections.fault = scanner.run(&text).err();
         scanner.sections
     }
@@ -96,7 +110,9 @@ struct Scanner<'w> {
 
 impl Scanner<'_> {
     fn run(&mut self, text: &[u8]) -> Result<(), Fault> {
-        let lines = text.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii_end);
+        let lines = text
+            .split(|byte| *byte == b'\n')
+            .map(<[u8]>::trim_ascii_end);
         for line in lines.flat_map(|line| line.split(|byte| *byte == b'\r')) {
             self.line += 1;
             self.read_line(line)?;
@@ -110,7 +126,9 @@ impl Scanner<'_> {
                 self.read_comment(rest);
                 return Ok(());
             }
-            let Some(marker) = Marker::find(rest) else { return self.read_text(rest) };
+            let Some(marker) = Marker::find(rest) else {
+                return self.read_text(rest);
+            };
             self.read_text(marker.before)?;
             if marker.is_begin {
                 self.begin(&marker)?;
@@ -123,10 +141,16 @@ impl Scanner<'_> {
 
     /// Skips a commented-out section, even if only its BEGIN line is commented.
     fn read_comment(&mut self, comment: &[u8]) {
-        let Some(marker) = Marker::find(comment) else { return };
-        let is_bare = !marker.before.iter().any(u8::is_ascii_alphanumeric) && trim(marker.behind).is_empty();
-        self.state =
-            if marker.is_begin && is_bare && is_known(marker.label) { State::Skipping } else { State::Outside };
+        let Some(marker) = Marker::find(comment) else {
+            return;
+        };
+        let is_bare =
+            !marker.before.iter().any(u8::is_ascii_alphanumeric) && trim(marker.behind).is_empty();
+        self.state = if marker.is_begin && is_bare && is_known(marker.label) {
+            State::Skipping
+        } else {
+            State::Outside
+        };
     }
 
     fn read_text(&mut self, text: &[u8]) -> Result<(), Fault> {
@@ -135,15 +159,20 @@ impl Scanner<'_> {
             State::Reading { .. } => {
                 let mut rest = trim(text);
                 while let Some((byte, behind)) = rest.split_first() {
-                    self.body.extend(Some(byte).filter(|byte| byte.is_ascii_graphic()));
+                    self.body
+                        .extend(Some(byte).filter(|byte| byte.is_ascii_graphic()));
                     rest = without_escapes(behind);
                 }
             }
             State::Outside => {
                 let text = text.trim_ascii();
-                if text.starts_with(b"-----B") && (b"-----BEGIN".starts_with(text) || text.starts_with(b"-----BEGIN "))
+                if text.starts_with(b"-----B")
+                    && (b"-----BEGIN".starts_with(text) || text.starts_with(b"-----BEGIN "))
                 {
-                    return Err(Fault::new(self.line, "the BEGIN line is cut off or damaged: copy the file again"));
+                    return Err(Fault::new(
+                        self.line,
+                        "the BEGIN line is cut off or damaged: copy the file again",
+                    ));
                 }
                 if self.sections.stray.is_none() && is_encoded_item(trim(text)) {
                     let reason = "base64 outside of a section: its BEGIN line, such as -----BEGIN CERTIFICATE-----, is lost or misspelled";
@@ -159,16 +188,26 @@ impl Scanner<'_> {
         let label = marker.label.to_owned();
         let is_wanted = self.wanted.contains(&marker.label);
         if !trim(marker.before).is_empty() {
-            // It may be quoted from an email or deliberately disabled. Fail rather than guess whether to trust it.
+            // It may be quoted from an email or deliberately disabled. Fail rather than guess
+            // whether to trust it.
             let behind = trim(marker.behind);
             if is_wanted && (behind.is_empty() || behind.starts_with(b"MI")) {
-                let reason = format!("text stands before BEGIN {label}: remove it, or comment the section out with #");
+                let reason = format!(
+                    "text stands before BEGIN {label}: remove it, or comment the section out with #"
+                );
                 return Err(Fault::new(self.line, reason));
             }
         } else if is_wanted {
-            self.state = State::Reading { label, line: self.line };
+            self.state = State::Reading {
+                label,
+                line: self.line,
+            };
         } else if is_known(marker.label) {
-            self.sections.found.push(Section { label, line: self.line, body: Zeroizing::default() });
+            self.sections.found.push(Section {
+                label,
+                line: self.line,
+                body: Zeroizing::default(),
+            });
             self.state = State::Skipping;
         }
         Ok(())
@@ -181,12 +220,18 @@ impl Scanner<'_> {
         }
         match std::mem::replace(&mut self.state, State::Outside) {
             State::Reading { label, line } => {
-                self.sections.found.push(Section { label, line, body: Zeroizing::new(self.body.to_vec()) });
+                self.sections.found.push(Section {
+                    label,
+                    line,
+                    body: Zeroizing::new(self.body.to_vec()),
+                });
                 self.body.clear();
             }
             State::Outside if is_wanted && trim(marker.before).is_empty() => {
-                let reason =
-                    format!("END {0} has no -----BEGIN {0}----- before it: copy the section again", marker.label);
+                let reason = format!(
+                    "END {0} has no -----BEGIN {0}----- before it: copy the section again",
+                    marker.label
+                );
                 return Err(Fault::new(self.line, reason));
             }
             State::Outside | State::Skipping => {}
@@ -195,8 +240,13 @@ impl Scanner<'_> {
     }
 
     fn require_closed(&self) -> Result<(), Fault> {
-        let State::Reading { label, line } = &self.state else { return Ok(()) };
-        Err(Fault::new(*line, format!("the section of {label} does not end: it is cut off, copy it again")))
+        let State::Reading { label, line } = &self.state else {
+            return Ok(());
+        };
+        Err(Fault::new(
+            *line,
+            format!("the section of {label} does not end: it is cut off, copy it again"),
+        ))
     }
 }
 
@@ -210,23 +260,42 @@ struct Marker<'t> {
 
 impl<'t> Marker<'t> {
     fn find(line: &'t [u8]) -> Option<Self> {
-        (0..line.len()).filter(|at| matches!(line[*at], b'B' | b'E')).find_map(|at| Self::at(line, at))
+        (0..line.len())
+            .filter(|at| matches!(line[*at], b'B' | b'E'))
+            .find_map(|at| Self::at(line, at))
     }
 
     fn at(line: &'t [u8], at: usize) -> Option<Self> {
         let (before, word) = line.split_at(at);
-        let rest = word.strip_prefix(b"BEGIN ").or_else(|| word.strip_prefix(b"END "))?;
-        let is_of_label = |byte: &&u8| matches!(byte, b'A'..=b'Z' | b'0'..=b'9' | b' ' | b'#' | b'.');
-        let (label, behind) = rest.split_at(rest.iter().take(LABEL_BYTES_MAX).take_while(is_of_label).count());
+        let rest = word
+            .strip_prefix(b"BEGIN ")
+            .or_else(|| word.strip_prefix(b"END "))?;
+        let is_of_label =
+            |byte: &&u8| matches!(byte, b'A'..=b'Z' | b'0'..=b'9' | b' ' | b'#' | b'.');
+        let (label, behind) = rest.split_at(
+            rest.iter()
+                .take(LABEL_BYTES_MAX)
+                .take_while(is_of_label)
+                .count(),
+        );
         let label = std::str::from_utf8(label).ok()?.trim();
         let is_framed = is_dash(*before.trim_ascii_end().last()?) && is_dash(*behind.first()?);
         // Leave the dashes on both sides, because the next marker may share them.
-        let before = &before[..before.iter().rposition(|byte| !is_filler(*byte)).map_or(0, |last| last + 1)];
-        (is_framed && !label.is_empty()).then_some(Self { before, is_begin: word[0] == b'B', label, behind })
+        let before = &before[..before
+            .iter()
+            .rposition(|byte| !is_filler(*byte))
+            .map_or(0, |last| last + 1)];
+        (is_framed && !label.is_empty()).then_some(Self {
+            before,
+            is_begin: word[0] == b'B',
+            label,
+            behind,
+        })
     }
 }
 
-/// A hyphen, or a byte of the dashes that word processors substitute (U+2010 to U+2015 in any encoding).
+/// A hyphen, or a byte of the dashes that word processors substitute (U+2010 to U+2015 in any
+/// encoding).
 const fn is_dash(byte: u8) -> bool {
     matches!(byte, b'-' | 0x10..=0x15 | 0x80..)
 }
@@ -256,8 +325,12 @@ fn trim(mut text: &[u8]) -> &[u8] {
 
 /// Any other label is a heading, or hides an item that must not be silently skipped.
 fn is_known(label: &str) -> bool {
-    [CERTIFICATES, LISTS, PKCS7].iter().any(|labels| labels.contains(&label))
-        || ["KEY", "KEY BLOCK", "REQUEST", "PARAMETERS"].iter().any(|end| label.ends_with(end))
+    [CERTIFICATES, LISTS, PKCS7]
+        .iter()
+        .any(|labels| labels.contains(&label))
+        || ["KEY", "KEY BLOCK", "REQUEST", "PARAMETERS"]
+            .iter()
+            .any(|end| label.ends_with(end))
 }
 
 fn is_comment(line: &[u8]) -> bool {
@@ -267,5 +340,8 @@ fn is_comment(line: &[u8]) -> bool {
 /// In base64, every SEQUENCE of more than 127 bytes begins with `MI`.
 fn is_encoded_item(text: &[u8]) -> bool {
     let is_base64 = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'/');
-    text.starts_with(b"MI") && text.get(..STRAY_BYTES_MIN).is_some_and(|start| start.iter().all(is_base64))
+    text.starts_with(b"MI")
+        && text
+            .get(..STRAY_BYTES_MIN)
+            .is_some_and(|start| start.iter().all(is_base64))
 }

@@ -20,7 +20,8 @@ pub struct Context {
 }
 
 impl Context {
-    /// Reads a `traceparent`; `None` if it is invalid. A later version may have more fields, which are ignored.
+    /// Reads a `traceparent`; `None` if it is invalid. A later version may have more fields, which
+    /// are ignored.
     #[must_use]
     pub fn parse(traceparent: &str) -> Option<Self> {
         let mut fields = traceparent.trim_matches([' ', '\t']).split('-');
@@ -29,26 +30,45 @@ impl Context {
         let trace_id = next(32).filter(|id| *id != 0)?;
         let span_id = next(16).filter(|id| *id != 0)?.try_into().ok()?;
         let is_sampled = next(2)? & SAMPLED != 0;
-        (version > 0 || fields.next().is_none()).then_some(Self { trace_id, span_id, is_sampled })
+        (version > 0 || fields.next().is_none()).then_some(Self {
+            trace_id,
+            span_id,
+            is_sampled,
+        })
     }
 }
 
 impl fmt::Display for Context {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "00-{:032x}-{:016x}-{:02x}", self.trace_id, self.span_id, u8::from(self.is_sampled))
+        write!(
+            formatter,
+            "00-{:032x}-{:016x}-{:02x}",
+            self.trace_id,
+            self.span_id,
+            u8::from(self.is_sampled)
+        )
     }
 }
 
 fn lower_hex(field: &str, digits: usize) -> Option<u128> {
-    let fits = field.len() == digits && field.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'));
+    let fits = field.len() == digits
+        && field
+            .bytes()
+            .all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'));
     u128::from_str_radix(field, 16).ok().filter(|_| fits)
 }
 
-/// Joins the `tracestate` headers of a request. Members past the limits are left out; an invalid one voids all.
+/// Joins the `tracestate` headers of a request. Members past the limits are left out; an invalid
+/// one voids all.
 pub fn tracestate<'a>(headers: impl Iterator<Item = &'a str>) -> String {
-    let members = headers.flat_map(|header| header.split(',')).map(|member| member.trim_matches([' ', '\t']));
+    let members = headers
+        .flat_map(|header| header.split(','))
+        .map(|member| member.trim_matches([' ', '\t']));
     let mut state = String::new();
-    for member in members.filter(|member| !member.is_empty()).take(STATE_MEMBERS_MAX) {
+    for member in members
+        .filter(|member| !member.is_empty())
+        .take(STATE_MEMBERS_MAX)
+    {
         if !is_member(member) {
             return String::new();
         }
@@ -62,9 +82,12 @@ pub fn tracestate<'a>(headers: impl Iterator<Item = &'a str>) -> String {
 }
 
 fn is_member(member: &str) -> bool {
-    let Some((key, value)) = member.split_once('=') else { return false };
+    let Some((key, value)) = member.split_once('=') else {
+        return false;
+    };
     let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
-    let is_key = key.starts_with(is_plain) && key.chars().all(|c| is_plain(c) || "_-*/@".contains(c));
+    let is_key =
+        key.starts_with(is_plain) && key.chars().all(|c| is_plain(c) || "_-*/@".contains(c));
     is_key && !value.is_empty() && value.chars().all(|c| matches!(c, ' '..='~') && c != '=')
 }
 
@@ -91,9 +114,20 @@ mod tests {
             ("01-T-S-01", true),
             ("fe-T-S-01-more-fields", true),
         ] {
-            assert_eq!(parsed(pattern), Some(Context { trace_id, span_id: 0xa1, is_sampled }), "{pattern}");
+            assert_eq!(
+                parsed(pattern),
+                Some(Context {
+                    trace_id,
+                    span_id: 0xa1,
+                    is_sampled
+                }),
+                "{pattern}"
+            );
         }
-        assert_eq!(parsed("00-T-S-01").unwrap().to_string(), format!("00-{TRACE}-{SPAN}-01"));
+        assert_eq!(
+            parsed("00-T-S-01").unwrap().to_string(),
+            format!("00-{TRACE}-{SPAN}-01")
+        );
     }
 
     #[test]
@@ -129,7 +163,10 @@ mod tests {
     #[test]
     fn a_tracestate_is_joined_limited_and_void_if_invalid() {
         let joined = |headers: &[&str]| tracestate(headers.iter().copied());
-        assert_eq!(joined(&["a=1 , ,b@c=x y", "ot=th:8"]), "a=1,b@c=x y,ot=th:8");
+        assert_eq!(
+            joined(&["a=1 , ,b@c=x y", "ot=th:8"]),
+            "a=1,b@c=x y,ot=th:8"
+        );
         for invalid in ["b", "B=1", "=1", "b=", "b=1=2", "b=\u{1}"] {
             assert_eq!(joined(&["a=1", invalid]), "", "{invalid}");
         }

@@ -1,7 +1,7 @@
 //! Spans of distributed traces. Until [`install`] is called, no span allocates or reads a clock.
 //!
-//! Within a task, [`Span::around`] makes a span the current one, so that its children need no parameter. A [`Span`]
-//! travels to another thread by value, and to another node as a [`Context`].
+//! Within a task, [`Span::around`] makes a span the current one, so that its children need no
+//! parameter. A [`Span`] travels to another thread by value, and to another node as a [`Context`].
 
 mod context;
 mod record;
@@ -30,9 +30,13 @@ tokio::task_local! {
     static CURRENT: RefCell<Span>;
 }
 
-/// Turns traces on for this process; only the first call counts. `sink` gets each span that ends, and must not wait.
+/// Turns traces on for this process; only the first call counts. `sink` gets each span that ends,
+/// and must not wait.
 pub fn install(sample_ratio: f64, sink: impl Fn(Box<Record>) + Send + Sync + 'static) {
-    TRACER.get_or_init(|| Tracer { sample_ratio, sink: Box::new(sink) });
+    TRACER.get_or_init(|| Tracer {
+        sample_ratio,
+        sink: Box::new(sink),
+    });
 }
 
 /// Whether [`install`] was called.
@@ -51,19 +55,34 @@ pub fn annotate(write: impl FnOnce(&mut Record)) {
 pub struct Span(Option<Box<Record>>);
 
 impl Span {
-    /// The span of a call from another process. A caller that sends its context decides whether it is sampled.
+    /// The span of a call from another process. A caller that sends its context decides whether it
+    /// is sampled.
     #[must_use]
     pub fn server(name: &'static str, caller: Option<Context>) -> Self {
-        let Some(tracer) = TRACER.get() else { return Self::default() };
-        let is_sampled = caller.map_or_else(|| fastrand::f64() < tracer.sample_ratio, |caller| caller.is_sampled);
-        if is_sampled { Self::start(name, Kind::Server, caller) } else { Self::default() }
+        let Some(tracer) = TRACER.get() else {
+            return Self::default();
+        };
+        let is_sampled = caller.map_or_else(
+            || fastrand::f64() < tracer.sample_ratio,
+            |caller| caller.is_sampled,
+        );
+        if is_sampled {
+            Self::start(name, Kind::Server, caller)
+        } else {
+            Self::default()
+        }
     }
 
     /// A child of the current span; without one it records nothing.
     #[must_use]
     pub fn child(name: &'static str, kind: Kind) -> Self {
-        let parent = CURRENT.try_with(|span| span.borrow().context()).ok().flatten();
-        parent.map_or_else(Self::default, |parent| Self::start(name, kind, Some(parent)))
+        let parent = CURRENT
+            .try_with(|span| span.borrow().context())
+            .ok()
+            .flatten();
+        parent.map_or_else(Self::default, |parent| {
+            Self::start(name, kind, Some(parent))
+        })
     }
 
     fn start(name: &'static str, kind: Kind, parent: Option<Context>) -> Self {
@@ -72,7 +91,11 @@ impl Span {
         Self(Some(Box::new(Record {
             name,
             kind,
-            context: Context { trace_id, span_id: fastrand::u64(1..), is_sampled: true },
+            context: Context {
+                trace_id,
+                span_id: fastrand::u64(1..),
+                is_sampled: true,
+            },
             parent: parent.map(|parent| parent.span_id),
             tracestate: String::new(),
             start: now,
@@ -100,18 +123,28 @@ impl Span {
         self.finish(write);
     }
 
-    /// Runs `work` with this span as the current one, and ends it with what `describe` makes of the result.
+    /// Runs `work` with this span as the current one, and ends it with what `describe` makes of the
+    /// result.
     ///
-    /// Not an `async fn`, which would hold `work` three times, at each level, in the future of every request.
+    /// Not an `async fn`, which would hold `work` three times, at each level, in the future of
+    /// every request.
     pub fn around<T>(
         self,
         work: impl Future<Output = T>,
         describe: impl FnOnce(&mut Record, &T),
     ) -> impl Future<Output = T> {
-        if self.0.is_none() { Either::Left(work) } else { Either::Right(Box::pin(self.record(work, describe))) }
+        if self.0.is_none() {
+            Either::Left(work)
+        } else {
+            Either::Right(Box::pin(self.record(work, describe)))
+        }
     }
 
-    async fn record<T>(self, work: impl Future<Output = T>, describe: impl FnOnce(&mut Record, &T)) -> T {
+    async fn record<T>(
+        self,
+        work: impl Future<Output = T>,
+        describe: impl FnOnce(&mut Record, &T),
+    ) -> T {
         let mut scoped = pin!(CURRENT.scope(RefCell::new(self), work));
         let result = scoped.as_mut().await;
         if let Some(span) = scoped.take_value() {
@@ -121,7 +154,9 @@ impl Span {
     }
 
     fn finish(&mut self, write: impl FnOnce(&mut Record)) {
-        let Some(mut record) = self.0.take() else { return };
+        let Some(mut record) = self.0.take() else {
+            return;
+        };
         write(&mut record);
         record.end = SystemTime::now().max(record.start);
         if let Some(tracer) = TRACER.get() {

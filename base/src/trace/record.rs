@@ -77,5 +77,9 @@ impl Record {
 }
 
 fn clipped(text: String) -> String {
-    if text.len() <= TEXT_BYTES_MAX { text } else { text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned() }
+    if text.len() <= TEXT_BYTES_MAX {
+        text
+    } else {
+        text[..text.floor_char_boundary(TEXT_BYTES_MAX)].to_owned()
+    }
 }

@@ -1,5 +1,5 @@
-//! CPU time of processes and their children in microseconds, from `/proc`. An exited process counts towards its parent
-//! once the parent has reaped it.
+//! CPU time of processes and their children in microseconds, from `/proc`. An exited process counts
+//! towards its parent once the parent has reaped it.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,11 @@ pub fn process_us(pid: u32) -> Option<u64> {
 #[must_use]
 pub fn family_us(pid: u32) -> Option<u64> {
     let parent = stat(pid)?;
-    let children: u64 = all().into_values().filter(|other| other.parent == pid).map(|child| child.own).sum();
+    let children: u64 = all()
+        .into_values()
+        .filter(|other| other.parent == pid)
+        .map(|child| child.own)
+        .sum();
     Some(parent.own + parent.waited_for + children)
 }
 
@@ -39,7 +43,11 @@ fn stat(pid: u32) -> Option<Stat> {
     let number = |field: usize| rest.get(field - 3)?.parse::<u64>().ok();
     let own = number(14)? + number(15)?;
     let waited_for = number(16)? + number(17)?;
-    Some(Stat { parent: u32::try_from(number(4)?).ok()?, own: own * TICK_US, waited_for: waited_for * TICK_US })
+    Some(Stat {
+        parent: u32::try_from(number(4)?).ok()?,
+        own: own * TICK_US,
+        waited_for: waited_for * TICK_US,
+    })
 }
 
 #[cfg(test)]

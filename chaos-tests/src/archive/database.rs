@@ -1,4 +1,5 @@
-//! The archive database of a run: a real Postgres with TLS and client certificates, optionally behind `PgBouncer`.
+//! The archive database of a run: a real Postgres with TLS and client certificates, optionally
+//! behind `PgBouncer`.
 //!
 //! Its calls block on other processes; async callers use [`Database::aside`].
 
@@ -36,8 +37,12 @@ pub struct Database {
 impl Database {
     /// Starts the database, or returns `None` if a program is missing.
     pub fn start(way: ConnectionMode) -> std::io::Result<Option<Self>> {
-        let home = tempfile::Builder::new().prefix("consigner-archive-").tempdir()?;
-        let Some(postgres) = Postgres::start_if_installed(home.path()) else { return Ok(None) };
+        let home = tempfile::Builder::new()
+            .prefix("consigner-archive-")
+            .tempdir()?;
+        let Some(postgres) = Postgres::start_if_installed(home.path()) else {
+            return Ok(None);
+        };
         postgres.archive(NAME);
         let pooler = match way {
             ConnectionMode::Direct => None,
@@ -46,7 +51,13 @@ impl Database {
                 None => return Ok(None),
             },
         };
-        Ok(Some(Self { postgres: Arc::new(postgres), pooler, way, host: "localhost".to_owned(), _home: home }))
+        Ok(Some(Self {
+            postgres: Arc::new(postgres),
+            pooler,
+            way,
+            host: "localhost".to_owned(),
+            _home: home,
+        }))
     }
 
     /// Also serves on this address, for nodes in other network namespaces.
@@ -60,7 +71,10 @@ impl Database {
     pub fn overlay(&self) -> String {
         let url = match &self.pooler {
             Some(pooler) => pooler.url(NAME),
-            None => format!("postgres://{WRITER}@{}:{}/{NAME}", self.host, self.postgres.port),
+            None => format!(
+                "postgres://{WRITER}@{}:{}/{NAME}",
+                self.host, self.postgres.port
+            ),
         };
         let binding = match self.way {
             ConnectionMode::Direct => "require",
@@ -106,7 +120,10 @@ impl Database {
             ("--db-key", key),
             ("--db-password-file", file("password")),
         ];
-        pairs.into_iter().flat_map(|(flag, value)| [flag.to_owned(), value]).collect()
+        pairs
+            .into_iter()
+            .flat_map(|(flag, value)| [flag.to_owned(), value])
+            .collect()
     }
 
     fn file(&self, name: &str) -> PathBuf {
@@ -114,33 +131,56 @@ impl Database {
     }
 
     /// Runs a blocking Postgres operation off the runtime.
-    pub async fn aside<T: Send + 'static>(&self, act: impl FnOnce(&Postgres) -> T + Send + 'static) -> Option<T> {
+    pub async fn aside<T: Send + 'static>(
+        &self,
+        act: impl FnOnce(&Postgres) -> T + Send + 'static,
+    ) -> Option<T> {
         let postgres = self.postgres.clone();
-        tokio::task::spawn_blocking(move || act(&postgres)).await.ok()
+        tokio::task::spawn_blocking(move || act(&postgres))
+            .await
+            .ok()
     }
 
     /// Returns all signature rows and all refusal rows.
     pub async fn rows(&self) -> Result<(Vec<Row>, Vec<Row>), String> {
         let read = |postgres: &Postgres| {
-            let signed = postgres.try_sql(NAME, SIGNED).and_then(|text| rows(&text))?;
-            let refused = postgres.try_sql(NAME, REFUSED).and_then(|text| rows(&text))?;
+            let signed = postgres
+                .try_sql(NAME, SIGNED)
+                .and_then(|text| rows(&text))?;
+            let refused = postgres
+                .try_sql(NAME, REFUSED)
+                .and_then(|text| rows(&text))?;
             Ok((signed, refused))
         };
-        self.aside(read).await.unwrap_or_else(|| Err("the look at the rows broke off".to_owned()))
+        self.aside(read)
+            .await
+            .unwrap_or_else(|| Err("the look at the rows broke off".to_owned()))
     }
 
     /// The number of batches so far.
     pub async fn batches(&self) -> Result<u64, String> {
-        let read = |postgres: &Postgres| postgres.try_sql(NAME, "SELECT count(*) FROM consigner.batches");
-        let text = self.aside(read).await.unwrap_or_else(|| Err("the look broke off".to_owned()))?;
-        text.trim().parse().map_err(|error| format!("{text:?}: {error}"))
+        let read =
+            |postgres: &Postgres| postgres.try_sql(NAME, "SELECT count(*) FROM consigner.batches");
+        let text = self
+            .aside(read)
+            .await
+            .unwrap_or_else(|| Err("the look broke off".to_owned()))?;
+        text.trim()
+            .parse()
+            .map_err(|error| format!("{text:?}: {error}"))
     }
 
     /// CPU time of all its processes so far, in microseconds.
     #[must_use]
     pub fn cpu_us(&self) -> Option<u64> {
         let pid_file = self.postgres.dir.join("data/postmaster.pid");
-        let postmaster: u32 = std::fs::read_to_string(pid_file).ok()?.lines().next()?.trim().parse().ok()?;
+        let postmaster: u32 = std::fs::read_to_string(pid_file)
+            .ok()?
+            .lines()
+            .next()?
+            .trim()
+            .parse()
+            .ok()?;
         super::cpu::family_us(postmaster)
     }
 }
@@ -205,7 +245,8 @@ pub enum DatabaseFault {
 impl std::fmt::Display for DatabaseFault {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         use clap::ValueEnum as _;
-        self.to_possible_value().map_or(Ok(()), |value| formatter.write_str(value.get_name()))
+        self.to_possible_value()
+            .map_or(Ok(()), |value| formatter.write_str(value.get_name()))
     }
 }
 
@@ -241,7 +282,9 @@ impl DatabaseFault {
     #[must_use]
     pub const fn lasts(self) -> bool {
         match self {
-            Self::Kill | Self::KillWithLeader | Self::Stop | Self::ReadOnly | Self::Untrusted => true,
+            Self::Kill | Self::KillWithLeader | Self::Stop | Self::ReadOnly | Self::Untrusted => {
+                true
+            }
             Self::RotateServer | Self::RotateClient | Self::EndSessions => false,
         }
     }
@@ -249,6 +292,9 @@ impl DatabaseFault {
 
 impl std::fmt::Debug for Database {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.debug_struct("Database").field("way", &self.way).finish_non_exhaustive()
+        formatter
+            .debug_struct("Database")
+            .field("way", &self.way)
+            .finish_non_exhaustive()
     }
 }

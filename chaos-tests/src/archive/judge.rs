@@ -74,28 +74,49 @@ struct Outcomes {
 /// Runs all checks.
 #[must_use]
 pub fn judge(proof: &ArchiveEvidence) -> Vec<Violation> {
-    [rows_match_requests(proof), live(proof), export(proof), outages(proof)].concat()
+    [
+        rows_match_requests(proof),
+        live(proof),
+        export(proof),
+        outages(proof),
+    ]
+    .concat()
 }
 
 /// Runs the checks that need only the requests and the rows.
 #[must_use]
 pub fn rows_match_requests(proof: &ArchiveEvidence) -> Vec<Violation> {
     let fates = fates(&proof.exchanges);
-    [signatures(proof, &fates), refusals(proof, &fates), s1(proof)].concat()
+    [
+        signatures(proof, &fates),
+        refusals(proof, &fates),
+        s1(proof),
+    ]
+    .concat()
 }
 
 /// The number of signature rows whose reply no client received.
 #[must_use]
 pub fn untold(proof: &ArchiveEvidence) -> usize {
     let fates = fates(&proof.exchanges);
-    proof.signed.iter().filter(|row| fates.get(&row.claim).is_none_or(|fate| fate.acknowledged == 0)).count()
+    proof
+        .signed
+        .iter()
+        .filter(|row| {
+            fates
+                .get(&row.claim)
+                .is_none_or(|fate| fate.acknowledged == 0)
+        })
+        .count()
 }
 
 fn fates(exchanges: &[Exchange]) -> BTreeMap<Claim, Outcomes> {
     let mut fates: BTreeMap<Claim, Outcomes> = BTreeMap::new();
     for exchange in exchanges {
         let message = &exchange.message;
-        let fate = fates.entry((message.validator, message.content, message.root)).or_default();
+        let fate = fates
+            .entry((message.validator, message.content, message.root))
+            .or_default();
         fate.nodes.insert(exchange.node);
         match exchange.status() {
             Some(200) => fate.acknowledged += 1,
@@ -111,46 +132,88 @@ fn fates(exchanges: &[Exchange]) -> BTreeMap<Claim, Outcomes> {
 fn signatures(proof: &ArchiveEvidence, fates: &BTreeMap<Claim, Outcomes>) -> Vec<Violation> {
     let counts = counts(proof.signed.iter().map(|row| row.claim));
     let acknowledged = fates.iter().filter(|(_, fate)| fate.acknowledged > 0);
-    let missing = acknowledged.filter(|(claim, _)| !counts.contains_key(claim)).map(|(claim, _)| text(claim));
+    let missing = acknowledged
+        .filter(|(claim, _)| !counts.contains_key(claim))
+        .map(|(claim, _)| text(claim));
     let doubled = counts.iter().filter(|(_, count)| **count > 1);
-    let doubled = doubled.map(|(claim, count)| format!("{} stands there {count} times", text(claim)));
-    let unasked = proof
-        .signed
-        .iter()
-        .filter(|row| fates.get(&row.claim).is_none_or(|fate| fate.acknowledged == 0 && fate.open == 0));
-    let elsewhere = proof
-        .signed
-        .iter()
-        .filter(|row| row.node != 0 && fates.get(&row.claim).is_some_and(|fate| !fate.nodes.contains(&row.node)));
+    let doubled =
+        doubled.map(|(claim, count)| format!("{} stands there {count} times", text(claim)));
+    let unasked = proof.signed.iter().filter(|row| {
+        fates
+            .get(&row.claim)
+            .is_none_or(|fate| fate.acknowledged == 0 && fate.open == 0)
+    });
+    let elsewhere = proof.signed.iter().filter(|row| {
+        row.node != 0
+            && fates
+                .get(&row.claim)
+                .is_some_and(|fate| !fate.nodes.contains(&row.node))
+    });
     [
-        some(COMPLETE, "an acknowledged signature is not in the archive", missing),
-        some(COMPLETE, "a signature is in the archive more than once", doubled),
-        some(NOTHING_ELSE, "a row that nobody asked for, or that was refused", unasked.map(ToString::to_string)),
-        some(NOTHING_ELSE, "a row through a node that was not asked", elsewhere.map(ToString::to_string)),
+        some(
+            COMPLETE,
+            "an acknowledged signature is not in the archive",
+            missing,
+        ),
+        some(
+            COMPLETE,
+            "a signature is in the archive more than once",
+            doubled,
+        ),
+        some(
+            NOTHING_ELSE,
+            "a row that nobody asked for, or that was refused",
+            unasked.map(ToString::to_string),
+        ),
+        some(
+            NOTHING_ELSE,
+            "a row through a node that was not asked",
+            elsewhere.map(ToString::to_string),
+        ),
     ]
     .into_iter()
     .flatten()
     .collect()
 }
 
-/// A node may forward a refused request to the leader twice, so a refusal may be archived more often than it was
-/// answered, but never less often.
+/// A node may forward a refused request to the leader twice, so a refusal may be archived more
+/// often than it was answered, but never less often.
 fn refusals(proof: &ArchiveEvidence, fates: &BTreeMap<Claim, Outcomes>) -> Vec<Violation> {
     let counts = counts(proof.refused.iter().map(|row| row.claim));
     let answered = fates.iter().filter(|(_, fate)| fate.refused > 0);
-    let missing = answered.filter(|(claim, fate)| counts.get(claim).is_none_or(|count| *count < fate.refused));
-    let missing = missing.map(|(claim, fate)| format!("{}, refused {} times", text(claim), fate.refused));
-    let signed: BTreeMap<Claim, u64> = proof.signed.iter().map(|row| (row.claim, row.log_index)).collect();
-    // An abandoned proposal can arrive after a retry of the same request was signed; it is refused, and no client
-    // learns of it.
-    let is_late = |row: &&Row| signed.get(&row.claim).is_some_and(|index| *index < row.log_index);
-    let unasked = proof
-        .refused
+    let missing = answered
+        .filter(|(claim, fate)| counts.get(claim).is_none_or(|count| *count < fate.refused));
+    let missing =
+        missing.map(|(claim, fate)| format!("{}, refused {} times", text(claim), fate.refused));
+    let signed: BTreeMap<Claim, u64> = proof
+        .signed
         .iter()
-        .filter(|row| fates.get(&row.claim).is_none_or(|fate| fate.refused == 0 && fate.open == 0) && !is_late(row));
+        .map(|row| (row.claim, row.log_index))
+        .collect();
+    // An abandoned proposal can arrive after a retry of the same request was signed; it is refused,
+    // and no client learns of it.
+    let is_late = |row: &&Row| {
+        signed
+            .get(&row.claim)
+            .is_some_and(|index| *index < row.log_index)
+    };
+    let unasked = proof.refused.iter().filter(|row| {
+        fates
+            .get(&row.claim)
+            .is_none_or(|fate| fate.refused == 0 && fate.open == 0)
+            && !is_late(row)
+    });
     [
-        some(COMPLETE, "a refusal that was answered is not in the archive", missing),
-        some(NOTHING_ELSE, "a refusal that nobody got or lost", unasked.map(ToString::to_string)),
+        some(
+            COMPLETE,
+            "a refusal that was answered is not in the archive",
+            missing,
+        ),
+        some(
+            NOTHING_ELSE,
+            "a refusal that nobody got or lost",
+            unasked.map(ToString::to_string),
+        ),
     ]
     .into_iter()
     .flatten()
@@ -172,8 +235,17 @@ fn s1(proof: &ArchiveEvidence) -> Vec<Violation> {
         sent_at: Duration::ZERO,
         at: Duration::ZERO,
     };
-    let evidence = Evidence { releases: proof.signed.iter().map(release).collect(), ..Evidence::default() };
-    s1::check(&evidence).into_iter().map(|found| Violation { invariant: SAFE, ..found }).collect()
+    let evidence = Evidence {
+        releases: proof.signed.iter().map(release).collect(),
+        ..Evidence::default()
+    };
+    s1::check(&evidence)
+        .into_iter()
+        .map(|found| Violation {
+            invariant: SAFE,
+            ..found
+        })
+        .collect()
 }
 
 fn live(proof: &ArchiveEvidence) -> Vec<Violation> {
@@ -199,28 +271,57 @@ fn live(proof: &ArchiveEvidence) -> Vec<Violation> {
     let mut differing = Vec::new();
     for (node, live) in &proof.live {
         // A key that has signed nothing is exported without records.
-        let live: BTreeMap<_, _> = live.iter().filter(|(_, marks)| **marks != Marks::default()).collect();
-        for key in maxima.keys().chain(live.keys().copied()).collect::<BTreeSet<_>>() {
+        let live: BTreeMap<_, _> = live
+            .iter()
+            .filter(|(_, marks)| **marks != Marks::default())
+            .collect();
+        for key in maxima
+            .keys()
+            .chain(live.keys().copied())
+            .collect::<BTreeSet<_>>()
+        {
             let archived = maxima.get(key);
             let known = live.get(key).copied();
             if archived != known {
-                differing.push(format!("{key}: node {node} has {known:?}, the archive {archived:?}"));
+                differing.push(format!(
+                    "{key}: node {node} has {known:?}, the archive {archived:?}"
+                ));
             }
         }
     }
-    let none = proof.live.is_empty().then(|| Violation::new(LIVE, "no node was asked", Vec::new()));
-    none.into_iter().chain(some(LIVE, "watermarks differ", differing.into_iter())).collect()
+    let none = proof
+        .live
+        .is_empty()
+        .then(|| Violation::new(LIVE, "no node was asked", Vec::new()));
+    none.into_iter()
+        .chain(some(LIVE, "watermarks differ", differing.into_iter()))
+        .collect()
 }
 
 fn export(proof: &ArchiveEvidence) -> Vec<Violation> {
-    let (archived, exported) =
-        (counts(proof.signed.iter().map(|row| row.claim)), counts(proof.exported.iter().copied()));
-    let lacking = archived.keys().filter(|claim| !exported.contains_key(claim)).map(text);
-    let extra = exported.keys().filter(|claim| !archived.contains_key(claim)).map(text);
-    let doubled = exported.iter().filter(|(_, count)| **count > 1).map(|(claim, _)| text(claim));
+    let (archived, exported) = (
+        counts(proof.signed.iter().map(|row| row.claim)),
+        counts(proof.exported.iter().copied()),
+    );
+    let lacking = archived
+        .keys()
+        .filter(|claim| !exported.contains_key(claim))
+        .map(text);
+    let extra = exported
+        .keys()
+        .filter(|claim| !archived.contains_key(claim))
+        .map(text);
+    let doubled = exported
+        .iter()
+        .filter(|(_, count)| **count > 1)
+        .map(|(claim, _)| text(claim));
     [
         some(EXPORT, "the complete export lacks a signature", lacking),
-        some(EXPORT, "the complete export has a signature that the archive has not", extra),
+        some(
+            EXPORT,
+            "the complete export has a signature that the archive has not",
+            extra,
+        ),
         some(EXPORT, "the complete export has a signature twice", doubled),
     ]
     .into_iter()
@@ -229,10 +330,17 @@ fn export(proof: &ArchiveEvidence) -> Vec<Violation> {
 }
 
 fn outages(proof: &ArchiveEvidence) -> Vec<Violation> {
-    let silent = proof.outages.iter().filter(|outage| outage.lasts && outage.signed == 0);
-    some(L2, "nothing was signed while the database was away", silent.map(|outage| outage.what.to_owned()))
-        .into_iter()
-        .collect()
+    let silent = proof
+        .outages
+        .iter()
+        .filter(|outage| outage.lasts && outage.signed == 0);
+    some(
+        L2,
+        "nothing was signed while the database was away",
+        silent.map(|outage| outage.what.to_owned()),
+    )
+    .into_iter()
+    .collect()
 }
 
 fn counts(claims: impl Iterator<Item = Claim>) -> BTreeMap<Claim, usize> {
@@ -243,10 +351,15 @@ fn counts(claims: impl Iterator<Item = Claim>) -> BTreeMap<Claim, usize> {
     counts
 }
 
-fn some(invariant: &'static str, what: &str, found: impl Iterator<Item = String>) -> Option<Violation> {
+fn some(
+    invariant: &'static str,
+    what: &str,
+    found: impl Iterator<Item = String>,
+) -> Option<Violation> {
     let all: Vec<String> = found.collect();
     let what = format!("{what} ({} of them)", all.len());
-    (!all.is_empty()).then(|| Violation::new(invariant, what, all.into_iter().take(NAMED_MAX).collect()))
+    (!all.is_empty())
+        .then(|| Violation::new(invariant, what, all.into_iter().take(NAMED_MAX).collect()))
 }
 
 fn text((key, content, root): &Claim) -> String {

@@ -1,8 +1,8 @@
-//! Slot-shaped load: committees that vote at once, a proposer, and sometimes a rival (the same duty with another root,
-//! through another node).
+//! Slot-shaped load: committees that vote at once, a proposer, and sometimes a rival (the same duty
+//! with another root, through another node).
 //!
-//! Like a validator client, each client tries the next node until it learns the outcome. A few hang up early and never
-//! do.
+//! Like a validator client, each client tries the next node until it learns the outcome. A few hang
+//! up early and never do.
 
 use crate::oracle::recorder::Agent;
 use crate::oracle::{Content, Message, Phase, Reply, RequestRecorder};
@@ -26,8 +26,8 @@ const RIVALS: u64 = 5;
 /// One duty in so many is abandoned in flight: its reply is lost and it is not retried.
 const LEFT: u64 = 40;
 
-/// The longest wait before abandoning a duty: about the time of a decision, so that replies are lost before and after
-/// it.
+/// The longest wait before abandoning a duty: about the time of a decision, so that replies are
+/// lost before and after it.
 const LEFT_AFTER_MS_MAX: u64 = 60;
 
 /// Between two tries of one duty.
@@ -78,7 +78,11 @@ impl Load {
                 recorder: recorder.clone(),
                 chain: chain.clone(),
                 keys: keys.to_vec(),
-                nodes: recorder.nodes().iter().map(|address| address.node).collect(),
+                nodes: recorder
+                    .nodes()
+                    .iter()
+                    .map(|address| address.node)
+                    .collect(),
                 rng: Rng::new(pace.seed.wrapping_add(number as u64)),
                 counts: counts.clone(),
                 epoch,
@@ -86,7 +90,11 @@ impl Load {
             };
             committees.spawn(committee.run(pace.pause, stop.subscribe()));
         }
-        Self { counts, stop, committees }
+        Self {
+            counts,
+            stop,
+            committees,
+        }
     }
 
     /// Signatures so far.
@@ -146,10 +154,16 @@ impl Committee {
     /// The duties of the next slot; with `may_leave`, some are abandoned.
     fn slot(&mut self, may_leave: bool) -> Vec<Duty> {
         self.epoch += 1;
-        let vote = Content::Attestation { source: self.epoch - 1, target: self.epoch };
-        let block = Content::Block { slot: self.epoch * self.chain.slots_per_epoch() };
+        let vote = Content::Attestation {
+            source: self.epoch - 1,
+            target: self.epoch,
+        };
+        let block = Content::Block {
+            slot: self.epoch * self.chain.slots_per_epoch(),
+        };
         let proposer = self.rng.index(self.keys.len());
-        let mut wanted: Vec<(PublicKey, Content)> = self.keys.iter().map(|key| (*key, vote)).collect();
+        let mut wanted: Vec<(PublicKey, Content)> =
+            self.keys.iter().map(|key| (*key, vote)).collect();
         wanted.extend(self.keys.get(proposer).map(|key| (*key, block)));
         let mut duties = Vec::new();
         for (key, content) in wanted {
@@ -157,10 +171,19 @@ impl Committee {
             let first = self.rng.index(self.nodes.len());
             for rival in 0..rivals {
                 self.head += 1;
-                let message = self.chain.message(key, content, self.head).ok().map(Arc::new);
+                let message = self
+                    .chain
+                    .message(key, content, self.head)
+                    .ok()
+                    .map(Arc::new);
                 let leaves = may_leave && self.rng.below(LEFT) == 0;
-                let left_after = leaves.then(|| Duration::from_millis(1 + self.rng.below(LEFT_AFTER_MS_MAX)));
-                duties.extend(message.map(|message| Duty { message, first: first + rival, left_after }));
+                let left_after =
+                    leaves.then(|| Duration::from_millis(1 + self.rng.below(LEFT_AFTER_MS_MAX)));
+                duties.extend(message.map(|message| Duty {
+                    message,
+                    first: first + rival,
+                    left_after,
+                }));
             }
         }
         duties
@@ -169,7 +192,8 @@ impl Committee {
     async fn perform(&self, duty: Duty) {
         let asked = self.ask_until_decided(&duty);
         match duty.left_after {
-            // The request is dropped with its connection; it may already be decided, or be decided later.
+            // The request is dropped with its connection; it may already be decided, or be decided
+            // later.
             Some(after) => drop(timeout(after, asked).await),
             None => asked.await,
         }
@@ -180,10 +204,17 @@ impl Committee {
         let clock = *self.recorder.history().clock();
         let until = clock.now() + DUTY_MAX;
         for number in *first.. {
-            let Some(node) = number.checked_rem(self.nodes.len()).and_then(|place| self.nodes.get(place)) else {
+            let Some(node) = number
+                .checked_rem(self.nodes.len())
+                .and_then(|place| self.nodes.get(place))
+            else {
                 return;
             };
-            match self.recorder.ask(*node, message, Agent::Unknown, Phase::Storm).await {
+            match self
+                .recorder
+                .ask(*node, message, Agent::Unknown, Phase::Storm)
+                .await
+            {
                 Some(Reply::Answer { status: 200, .. }) => {
                     self.counts.signed.fetch_add(1, Ordering::Relaxed);
                     return;

@@ -1,5 +1,5 @@
-//! The archive test: a real cluster signs while faults are injected into a real Postgres, and in the end every decision
-//! must be archived exactly once.
+//! The archive test: a real cluster signs while faults are injected into a real Postgres, and in
+//! the end every decision must be archived exactly once.
 //!
 //! ```text
 //! database (Postgres, optionally PgBouncer) <- archive migrate
@@ -7,7 +7,8 @@
 //!   -> all archived -> rows, exports, `archive verify`, `history export --complete` -> judge -> report
 //! ```
 //!
-//! The product's own archive reader is not trusted: the result of `archive verify` is one of the things checked.
+//! The product's own archive reader is not trusted: the result of `archive verify` is one of the
+//! things checked.
 
 mod cpu;
 pub mod database;
@@ -117,7 +118,13 @@ impl ArchiveOptions {
             ConnectionMode::Direct => "direct",
             ConnectionMode::Pgbouncer => "pgbouncer",
         };
-        let Self { seed, decisions, leader_kills, committees, .. } = self;
+        let Self {
+            seed,
+            decisions,
+            leader_kills,
+            committees,
+            ..
+        } = self;
         format!(
             "consigner-chaos archive --seed {seed} --decisions {decisions} --way {way} --kills {leader_kills} \
              --committees {committees}"
@@ -130,10 +137,16 @@ pub async fn run(options: &ArchiveOptions) -> Result<Option<ArchiveReport>, Arch
     let begun = Instant::now();
     let way = options.way;
     let started = tokio::task::spawn_blocking(move || Database::start(way)).await;
-    let Some(database) = started.map_err(std::io::Error::other)?? else { return Ok(None) };
+    let Some(database) = started.map_err(std::io::Error::other)?? else {
+        return Ok(None);
+    };
     migrate(options, &database).await?;
     let validators = options.committees * COMMITTEE;
-    let setup = Setup { validators: validators as u64, overlay: Some(database.overlay()), ..Setup::default() };
+    let setup = Setup {
+        validators: validators as u64,
+        overlay: Some(database.overlay()),
+        ..Setup::default()
+    };
     let mut cluster = Cluster::start_with(&options.binary, &setup).await?;
     let played = played(options, &database, &cluster, begun).await;
     let ended = cluster.stop().await;
@@ -153,9 +166,16 @@ pub async fn run(options: &ArchiveOptions) -> Result<Option<ArchiveReport>, Arch
     }
 }
 
-#[expect(clippy::print_stderr, reason = "where the files of a run that failed are must be seen")]
+#[expect(
+    clippy::print_stderr,
+    reason = "where the files of a run that failed are must be seen"
+)]
 fn keep(cluster: &mut Cluster) {
-    eprintln!("the cluster's files are kept in {}\n{}", cluster.keep_files().display(), cluster.log_tails());
+    eprintln!(
+        "the cluster's files are kept in {}\n{}",
+        cluster.keep_files().display(),
+        cluster.log_tails()
+    );
 }
 
 async fn migrate(options: &ArchiveOptions, database: &Database) -> Result<(), ArchiveError> {
@@ -170,8 +190,15 @@ fn must(what: &'static str, ended: CommandOutput) -> Result<CommandOutput, Archi
     if ended.code == Some(0) {
         return Ok(ended);
     }
-    let CommandOutput { code, stdout, stderr } = ended;
-    Err(ArchiveError::Broken { what, why: format!("exit {code:?}: {stdout}{stderr}") })
+    let CommandOutput {
+        code,
+        stdout,
+        stderr,
+    } = ended;
+    Err(ArchiveError::Broken {
+        what,
+        why: format!("exit {code:?}: {stdout}{stderr}"),
+    })
 }
 
 async fn played(
@@ -181,24 +208,47 @@ async fn played(
     begun: Instant,
 ) -> Result<ArchiveReport, ArchiveError> {
     let chain = Chain::mainnet().ok_or(ArchiveError::Network)?;
-    let recorder = Arc::new(RequestRecorder::new(cluster.manifest(), Arc::new(History::new(Clock::start())))?);
+    let recorder = Arc::new(RequestRecorder::new(
+        cluster.manifest(),
+        Arc::new(History::new(Clock::start())),
+    )?);
     let keys = keys(options.committees);
-    let pace = Pace { seed: options.seed, pause: options.pause };
+    let pace = Pace {
+        seed: options.seed,
+        pause: options.pause,
+    };
     let load = Load::start(&recorder, &chain, &keys, chain.modern_epoch(), &pace);
-    let stage = Stage { cluster, recorder: &recorder, database, load: &load };
+    let stage = Stage {
+        cluster,
+        recorder: &recorder,
+        database,
+        load: &load,
+    };
     let steps = steps(options.seed, &options.troubles, options.leader_kills);
     let outages = stage.play(&steps, options.decisions).await?;
     let (signed, refused) = load.stop().await;
     // The clients are gone, so the archive backlog no longer grows.
     let idle = Load::start(&recorder, &chain, &[], 0, &pace);
-    let stage = Stage { cluster, recorder: &recorder, database, load: &idle };
-    let proof = ArchiveEvidence { outages, ..settled(options, &stage).await? };
+    let stage = Stage {
+        cluster,
+        recorder: &recorder,
+        database,
+        load: &idle,
+    };
+    let proof = ArchiveEvidence {
+        outages,
+        ..settled(options, &stage).await?
+    };
     let views = stage.until_archived().await?;
     let verify = verified(options, database, cluster).await?;
     let mut violations = judge(&proof);
     violations.extend(of_answers(&proof));
     if verify.0 != Some(0) {
-        violations.push(Violation { invariant: VERIFY, what: verify.1.clone(), evidence: vec![format!("{views:?}")] });
+        violations.push(Violation {
+            invariant: VERIFY,
+            what: verify.1.clone(),
+            evidence: vec![format!("{views:?}")],
+        });
     }
     Ok(ArchiveReport {
         command: options.command(),
@@ -210,7 +260,13 @@ async fn played(
         signed_rows: proof.signed.len(),
         refused_rows: proof.refused.len(),
         untold_rows: untold(&proof),
-        batches: database.batches().await.map_err(|why| ArchiveError::Broken { what: "the batches", why })?,
+        batches: database
+            .batches()
+            .await
+            .map_err(|why| ArchiveError::Broken {
+                what: "the batches",
+                why,
+            })?,
         leader_kills: steps.iter().filter(|step| is_kill(**step)).count(),
         outages: proof.outages,
         verify,
@@ -226,13 +282,18 @@ fn is_kill(step: Step) -> bool {
 }
 
 fn keys(committees: usize) -> Vec<PublicKey> {
-    (0..committees * COMMITTEE).map(|number| interop_secret(number as u64).public_key()).collect()
+    (0..committees * COMMITTEE)
+        .map(|number| interop_secret(number as u64).public_key())
+        .collect()
 }
 
 /// Checks that the released signatures are genuine and that no two conflict.
 fn of_answers(proof: &ArchiveEvidence) -> Vec<Violation> {
     let releases = releases(&proof.exchanges);
-    let evidence = Evidence { releases, ..Evidence::default() };
+    let evidence = Evidence {
+        releases,
+        ..Evidence::default()
+    };
     let mut violations = crate::invariants::genuine::check(&evidence);
     violations.extend(s1::check(&evidence));
     violations
@@ -245,38 +306,76 @@ async fn verified(
 ) -> Result<(Option<i32>, String), ArchiveError> {
     let flags = database.reading();
     let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
-    let ended = Cli::new(&options.binary, cluster.dir()).run(&["archive", "verify"], &flags).await?;
+    let ended = Cli::new(&options.binary, cluster.dir())
+        .run(&["archive", "verify"], &flags)
+        .await?;
     Ok((ended.code, format!("{}{}", ended.stdout, ended.stderr)))
 }
 
-/// Reads rows, watermarks and exports of one state: everything was archived before and after the read, with nothing new
-/// between.
-async fn settled(options: &ArchiveOptions, stage: &Stage<'_>) -> Result<ArchiveEvidence, ArchiveError> {
+/// Reads rows, watermarks and exports of one state: everything was archived before and after the
+/// read, with nothing new between.
+async fn settled(
+    options: &ArchiveOptions,
+    stage: &Stage<'_>,
+) -> Result<ArchiveEvidence, ArchiveError> {
     for _ in 0..SETTLED_TRIES {
         stage.until_archived().await?;
         let found = proof(options, stage).await?;
         stage.until_archived().await?;
-        let again = stage.database.rows().await.map_err(|why| ArchiveError::Broken { what: "the rows", why })?;
+        let again = stage
+            .database
+            .rows()
+            .await
+            .map_err(|why| ArchiveError::Broken {
+                what: "the rows",
+                why,
+            })?;
         if (&found.signed, &found.refused) == (&again.0, &again.1) {
             return Ok(found);
         }
     }
-    Err(ArchiveError::Broken { what: "an archive at rest", why: "rows came after all clients were gone".to_owned() })
+    Err(ArchiveError::Broken {
+        what: "an archive at rest",
+        why: "rows came after all clients were gone".to_owned(),
+    })
 }
 
-async fn proof(options: &ArchiveOptions, stage: &Stage<'_>) -> Result<ArchiveEvidence, ArchiveError> {
-    let Stage { cluster, recorder, database, .. } = stage;
+async fn proof(
+    options: &ArchiveOptions,
+    stage: &Stage<'_>,
+) -> Result<ArchiveEvidence, ArchiveError> {
+    let Stage {
+        cluster,
+        recorder,
+        database,
+        ..
+    } = stage;
     let broken = |what| move |why| ArchiveError::Broken { what, why };
     let (signed, refused) = database.rows().await.map_err(broken("the rows"))?;
     let mut live = BTreeMap::new();
     for address in recorder.nodes() {
-        let answer = recorder.look(&address.url, "/admin/v1/history/export").await;
+        let answer = recorder
+            .look(&address.url, "/admin/v1/history/export")
+            .await;
         let answer = answer.map_err(|error| broken("an export")(error.to_string()))?;
-        live.insert(address.node, marks(&answer.body).map_err(broken("an export"))?);
+        live.insert(
+            address.node,
+            marks(&answer.body).map_err(broken("an export"))?,
+        );
     }
     let cli = Cli::new(&options.binary, cluster.dir());
-    let complete = must("history export --complete", cli.run(&["history", "export", "--complete"], &[]).await?)?;
+    let complete = must(
+        "history export --complete",
+        cli.run(&["history", "export", "--complete"], &[]).await?,
+    )?;
     let exported = rows::records(&complete.stdout).map_err(broken("the complete export"))?;
     let exchanges = recorder.history().exchanges();
-    Ok(ArchiveEvidence { exchanges, signed, refused, exported, live, outages: Vec::new() })
+    Ok(ArchiveEvidence {
+        exchanges,
+        signed,
+        refused,
+        exported,
+        live,
+        outages: Vec::new(),
+    })
 }

@@ -63,15 +63,41 @@ impl fmt::Display for ArchiveReport {
             "archive: {rows} signatures ({untold} with a lost reply), {refused} refusals, {} batches",
             self.batches
         )?;
-        writeln!(formatter, "the leader was killed {} times", self.leader_kills)?;
-        for Outage { what, signed, lasts } in &self.outages {
-            let length = if *lasts { "meanwhile" } else { "at that moment" };
+        writeln!(
+            formatter,
+            "the leader was killed {} times",
+            self.leader_kills
+        )?;
+        for Outage {
+            what,
+            signed,
+            lasts,
+        } in &self.outages
+        {
+            let length = if *lasts {
+                "meanwhile"
+            } else {
+                "at that moment"
+            };
             writeln!(formatter, "  {what}: {signed} signatures {length}")?;
         }
-        writeln!(formatter, "archive verify: exit {:?}: {}", self.verify.0, self.verify.1.trim())?;
+        writeln!(
+            formatter,
+            "archive verify: exit {:?}: {}",
+            self.verify.0,
+            self.verify.1.trim()
+        )?;
         for violation in &self.violations {
             writeln!(formatter, "VIOLATED {violation}")?;
         }
-        write!(formatter, "{}", if self.is_good() { "the archive is complete" } else { "NOT as it must be" })
+        write!(
+            formatter,
+            "{}",
+            if self.is_good() {
+                "the archive is complete"
+            } else {
+                "NOT as it must be"
+            }
+        )
     }
 }

@@ -1,4 +1,5 @@
-//! The sequence of faults in an archive run, injected under load. Every wait has a condition and a deadline.
+//! The sequence of faults in an archive run, injected under load. Every wait has a condition and a
+//! deadline.
 //!
 //! ```text
 //! calm -> database fault (signatures are counted) -> fault ends -> the cursor advances -> calm
@@ -17,8 +18,8 @@ use crate::rng::Rng;
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 
-/// The timeout of every wait. Allows for a debug build on a loaded machine and the exporter's longest backoff (a
-/// minute).
+/// The timeout of every wait. Allows for a debug build on a loaded machine and the exporter's
+/// longest backoff (a minute).
 const TIMEOUT: Duration = Duration::from_secs(240);
 
 /// The polling interval.
@@ -51,26 +52,32 @@ pub struct Stage<'s> {
 /// The steps of a run, in an order that the seed chooses.
 #[must_use]
 pub fn steps(seed: u64, troubles: &[DatabaseFault], kills: usize) -> Vec<Step> {
-    let mut steps: Vec<Step> = troubles.iter().map(|trouble| Step::DatabaseFault(*trouble)).collect();
+    let mut steps: Vec<Step> = troubles
+        .iter()
+        .map(|trouble| Step::DatabaseFault(*trouble))
+        .collect();
     steps.extend(std::iter::repeat_n(Step::KillLeader, kills));
     Rng::new(seed).shuffle(&mut steps);
     steps
 }
 
 impl Stage<'_> {
-    /// Injects the faults, spread over `decisions` decisions, and continues until that many are made.
+    /// Injects the faults, spread over `decisions` decisions, and continues until that many are
+    /// made.
     pub async fn play(&self, steps: &[Step], decisions: u64) -> Result<Vec<Outage>, ArchiveError> {
         let mut outages = Vec::new();
         let share = decisions / (steps.len() as u64 + 1);
         for (step, number) in steps.iter().zip(1_u64..) {
             let enough = share * number;
-            self.until("the next decisions", async || self.decided() >= enough).await?;
+            self.until("the next decisions", async || self.decided() >= enough)
+                .await?;
             match step {
                 Step::DatabaseFault(trouble) => outages.push(self.trouble(*trouble).await?),
                 Step::KillLeader => self.kill_leader().await?,
             }
         }
-        self.until("the last decisions", async || self.decided() >= decisions).await?;
+        self.until("the last decisions", async || self.decided() >= decisions)
+            .await?;
         Ok(outages)
     }
 
@@ -79,20 +86,30 @@ impl Stage<'_> {
     }
 
     async fn trouble(&self, trouble: DatabaseFault) -> Result<Outage, ArchiveError> {
-        self.act("the trouble", move |postgres| begin(postgres, trouble)).await?;
+        self.act("the trouble", move |postgres| begin(postgres, trouble))
+            .await?;
         let before = self.load.signed();
         if trouble == DatabaseFault::KillWithLeader {
             self.kill_leader().await?;
         }
         if trouble.lasts() {
-            // A cluster that stops signing without its database times out here, which also violates L2.
+            // A cluster that stops signing without its database times out here, which also violates
+            // L2.
             let enough = before + SIGNED_IN_AN_OUTAGE;
-            self.until("signatures while the database is away (L2)", async || self.load.signed() >= enough).await?;
+            self.until("signatures while the database is away (L2)", async || {
+                self.load.signed() >= enough
+            })
+            .await?;
         }
         let signed = self.load.signed() - before;
-        self.act("its end", move |postgres| end(postgres, trouble)).await?;
+        self.act("its end", move |postgres| end(postgres, trouble))
+            .await?;
         self.until_the_cursor_moves().await?;
-        Ok(Outage { what: trouble.name(), signed, lasts: trouble.lasts() })
+        Ok(Outage {
+            what: trouble.name(),
+            signed,
+            lasts: trouble.lasts(),
+        })
     }
 
     async fn act(
@@ -100,14 +117,20 @@ impl Stage<'_> {
         what: &'static str,
         act: impl FnOnce(&consigner_testkit::postgres::Postgres) + Send + 'static,
     ) -> Result<(), ArchiveError> {
-        self.database.aside(act).await.ok_or(ArchiveError::Broken { what, why: "it broke off".to_owned() })
+        self.database.aside(act).await.ok_or(ArchiveError::Broken {
+            what,
+            why: "it broke off".to_owned(),
+        })
     }
 
     /// The export resumes by itself.
     async fn until_the_cursor_moves(&self) -> Result<(), ArchiveError> {
         let mark = || async { look(self.recorder).await.mark() };
         let before = mark().await;
-        self.until("the archive's mark to move again", async || mark().await > before).await
+        self.until("the archive's mark to move again", async || {
+            mark().await > before
+        })
+        .await
     }
 
     async fn kill_leader(&self) -> Result<(), ArchiveError> {
@@ -117,7 +140,10 @@ impl Stage<'_> {
                 break (leader, self.cluster.pid(leader)?);
             }
             if Instant::now() > until {
-                return Err(ArchiveError::Late { what: "a leader", seen: format!("{:?}", look(self.recorder).await) });
+                return Err(ArchiveError::Late {
+                    what: "a leader",
+                    seen: format!("{:?}", look(self.recorder).await),
+                });
             }
             tokio::time::sleep(POLL).await;
         };
@@ -138,16 +164,26 @@ impl Stage<'_> {
     /// Waits until everything is archived and no outbox holds an archived row.
     pub async fn until_archived(&self) -> Result<Views, ArchiveError> {
         let nodes = self.recorder.nodes().len();
-        self.until("a lag of nothing and empty outboxes", async || look(self.recorder).await.is_archived(nodes))
-            .await?;
+        self.until("a lag of nothing and empty outboxes", async || {
+            look(self.recorder).await.is_archived(nodes)
+        })
+        .await?;
         Ok(look(self.recorder).await)
     }
 
-    async fn until(&self, what: &'static str, mut holds: impl AsyncFnMut() -> bool) -> Result<(), ArchiveError> {
+    async fn until(
+        &self,
+        what: &'static str,
+        mut holds: impl AsyncFnMut() -> bool,
+    ) -> Result<(), ArchiveError> {
         let until = Instant::now() + TIMEOUT;
         while !holds().await {
             if Instant::now() > until {
-                let seen = format!("{:?}, {} decided", look(self.recorder).await, self.decided());
+                let seen = format!(
+                    "{:?}, {} decided",
+                    look(self.recorder).await,
+                    self.decided()
+                );
                 return Err(ArchiveError::Late { what, seen });
             }
             tokio::time::sleep(POLL).await;
@@ -165,7 +201,10 @@ mod tests {
         let one = steps(7, &DatabaseFault::ALL, 10);
         assert_eq!(one, steps(7, &DatabaseFault::ALL, 10));
         assert_ne!(one, steps(8, &DatabaseFault::ALL, 10));
-        assert_eq!(one.iter().filter(|step| **step == Step::KillLeader).count(), 10);
+        assert_eq!(
+            one.iter().filter(|step| **step == Step::KillLeader).count(),
+            10
+        );
         for trouble in DatabaseFault::ALL {
             assert!(one.contains(&Step::DatabaseFault(trouble)), "{trouble:?}");
         }

@@ -4,8 +4,8 @@
 //! database <- cluster A (archive.postgres)      phases: A, B, B, A, A, B, ... each `consigner bench`
 //!             cluster B (segments only)         CPU of the three processes, signatures, time; Postgres apart
 //! ```
-//! A phase of A ends when all of it is archived. The CPU for that counts towards A; the time covers only the signing.
-//! No limit is enforced, as the figures depend on the machine.
+//! A phase of A ends when all of it is archived. The CPU for that counts towards A; the time covers
+//! only the signing. No limit is enforced, as the figures depend on the machine.
 
 use super::database::Database;
 use super::view::look;
@@ -75,10 +75,14 @@ struct Side<'d> {
 }
 
 /// Runs the measurement. If Postgres or `PgBouncer` is missing, prints why and returns `None`.
-pub async fn measure(options: &ThroughputOptions) -> Result<Option<ThroughputReport>, ArchiveError> {
+pub async fn measure(
+    options: &ThroughputOptions,
+) -> Result<Option<ThroughputReport>, ArchiveError> {
     let way = options.way;
     let started = tokio::task::spawn_blocking(move || Database::start(way)).await;
-    let Some(database) = started.map_err(std::io::Error::other)?? else { return Ok(None) };
+    let Some(database) = started.map_err(std::io::Error::other)?? else {
+        return Ok(None);
+    };
     let flags = database.migrating();
     let mut arguments = vec!["archive", "migrate"];
     arguments.extend(flags.iter().map(String::as_str));
@@ -93,7 +97,11 @@ pub async fn measure(options: &ThroughputOptions) -> Result<Option<ThroughputRep
     let mut phases = Vec::new();
     for round in 0..options.rounds {
         // Alternates the order, so that a drift in machine speed favours neither.
-        let order = if round % 2 == 0 { [&with, &without] } else { [&without, &with] };
+        let order = if round % 2 == 0 {
+            [&with, &without]
+        } else {
+            [&without, &with]
+        };
         for side in order {
             phases.push(phase(options, side).await?);
         }
@@ -103,12 +111,24 @@ pub async fn measure(options: &ThroughputOptions) -> Result<Option<ThroughputRep
     Ok(Some(ThroughputReport::new(phases)))
 }
 
-async fn side<'d>(options: &ThroughputOptions, database: Option<&'d Database>) -> Result<Side<'d>, ArchiveError> {
+async fn side<'d>(
+    options: &ThroughputOptions,
+    database: Option<&'d Database>,
+) -> Result<Side<'d>, ArchiveError> {
     let overlay = database.map(Database::overlay);
-    let setup = Setup { validators: options.validators, overlay, ..Setup::default() };
+    let setup = Setup {
+        validators: options.validators,
+        overlay,
+        ..Setup::default()
+    };
     let cluster = Cluster::start_with(&options.binary, &setup).await?;
-    let recorder = RequestRecorder::new(cluster.manifest(), Arc::new(History::new(Clock::start())))?;
-    Ok(Side { cluster, recorder, database })
+    let recorder =
+        RequestRecorder::new(cluster.manifest(), Arc::new(History::new(Clock::start())))?;
+    Ok(Side {
+        cluster,
+        recorder,
+        database,
+    })
 }
 
 async fn phase(options: &ThroughputOptions, side: &Side<'_>) -> Result<PhaseReport, ArchiveError> {
@@ -118,14 +138,20 @@ async fn phase(options: &ThroughputOptions, side: &Side<'_>) -> Result<PhaseRepo
     let validators = options.validators.to_string();
     let more = ["--slots", &slots, "--validators", &validators, "--json"];
     let ended = must("consigner bench", cli.run(&["bench"], &more).await?)?;
-    let bench: serde_json::Value = serde_json::from_str(&ended.stdout)
-        .map_err(|error| ArchiveError::Broken { what: "the answer of bench", why: error.to_string() })?;
+    let bench: serde_json::Value =
+        serde_json::from_str(&ended.stdout).map_err(|error| ArchiveError::Broken {
+            what: "the answer of bench",
+            why: error.to_string(),
+        })?;
     if side.database.is_some() {
         archived(side).await?;
     }
     let after = (nodes_us(side)?, postgres_us(side));
     let signatures = bench["signatures"].as_u64().filter(|count| *count > 0);
-    let signatures = signatures.ok_or(ArchiveError::Broken { what: "bench", why: "it signed nothing".to_owned() })?;
+    let signatures = signatures.ok_or(ArchiveError::Broken {
+        what: "bench",
+        why: "it signed nothing".to_owned(),
+    })?;
     Ok(PhaseReport {
         archived: side.database.is_some(),
         signatures,
@@ -143,7 +169,10 @@ async fn archived(side: &Side<'_>) -> Result<(), ArchiveError> {
             return Ok(());
         }
         if Instant::now() > until {
-            return Err(ArchiveError::Late { what: "a phase in the archive", seen: format!("{views:?}") });
+            return Err(ArchiveError::Late {
+                what: "a phase in the archive",
+                seen: format!("{views:?}"),
+            });
         }
         tokio::time::sleep(POLL).await;
     }
@@ -154,7 +183,10 @@ fn nodes_us(side: &Side<'_>) -> Result<u64, ArchiveError> {
     for node in &side.cluster.manifest().nodes {
         let pid = side.cluster.pid(node.id)?;
         let used = cpu::process_us(pid);
-        sum += used.ok_or(ArchiveError::Broken { what: "a node's CPU time", why: format!("process {pid} is gone") })?;
+        sum += used.ok_or(ArchiveError::Broken {
+            what: "a node's CPU time",
+            why: format!("process {pid} is gone"),
+        })?;
     }
     Ok(sum)
 }
@@ -171,12 +203,23 @@ fn per(sum_us: u64, signatures: u64) -> f64 {
 impl ThroughputReport {
     fn new(phases: Vec<PhaseReport>) -> Self {
         let of = |archived: bool, figure: fn(&PhaseReport) -> f64| {
-            median(phases.iter().filter(|phase| phase.archived == archived).map(figure).collect())
+            median(
+                phases
+                    .iter()
+                    .filter(|phase| phase.archived == archived)
+                    .map(figure)
+                    .collect(),
+            )
         };
-        let percent = |figure: fn(&PhaseReport) -> f64| (of(true, figure) / of(false, figure) - 1.0) * 100.0;
+        let percent =
+            |figure: fn(&PhaseReport) -> f64| (of(true, figure) / of(false, figure) - 1.0) * 100.0;
         let per_second_percent = percent(|phase| phase.per_second);
         let cpu_percent = percent(|phase| phase.cpu_us);
-        Self { phases, per_second_percent, cpu_percent }
+        Self {
+            phases,
+            per_second_percent,
+            cpu_percent,
+        }
     }
 }
 
@@ -192,15 +235,29 @@ fn median(mut figures: Vec<f64>) -> f64 {
 
 impl fmt::Display for ThroughputReport {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(formatter, "archive   signatures  per second  CPU us/signature  Postgres us/signature")?;
-        for PhaseReport { archived, signatures, per_second, cpu_us, postgres_cpu_us } in &self.phases {
+        writeln!(
+            formatter,
+            "archive   signatures  per second  CPU us/signature  Postgres us/signature"
+        )?;
+        for PhaseReport {
+            archived,
+            signatures,
+            per_second,
+            cpu_us,
+            postgres_cpu_us,
+        } in &self.phases
+        {
             let archive = if *archived { "postgres" } else { "segments" };
             writeln!(
                 formatter,
                 "{archive}  {signatures:>10}  {per_second:>10.0}  {cpu_us:>16.1}  {postgres_cpu_us:>21.1}"
             )?;
         }
-        write!(formatter, "with against without (medians): {:+.1} % signatures per second", self.per_second_percent)?;
+        write!(
+            formatter,
+            "with against without (medians): {:+.1} % signatures per second",
+            self.per_second_percent
+        )?;
         write!(formatter, ", {:+.1} % CPU per signature", self.cpu_percent)
     }
 }
@@ -227,8 +284,16 @@ mod tests {
             phase(false, 200.0, 100.0),
         ];
         let report = ThroughputReport::new(phases);
-        assert!((report.per_second_percent - -1.0).abs() < 1e-9, "{}", report.per_second_percent);
-        assert!((report.cpu_percent - 2.0).abs() < 1e-9, "{}", report.cpu_percent);
+        assert!(
+            (report.per_second_percent - -1.0).abs() < 1e-9,
+            "{}",
+            report.per_second_percent
+        );
+        assert!(
+            (report.cpu_percent - 2.0).abs() < 1e-9,
+            "{}",
+            report.cpu_percent
+        );
         assert!((median(vec![3.0, 1.0]) - 2.0).abs() < 1e-9);
     }
 }

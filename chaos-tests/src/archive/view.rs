@@ -1,7 +1,7 @@
 //! The archive status as each node reports it at `GET /admin/v1/archive`.
 //!
-//! It decides only when a run is over; correctness is checked from rows and replies. The exception is the content of
-//! the outboxes, which cannot be observed otherwise.
+//! It decides only when a run is over; correctness is checked from rows and replies. The exception
+//! is the content of the outboxes, which cannot be observed otherwise.
 
 use crate::oracle::RequestRecorder;
 use serde::Deserialize;
@@ -71,16 +71,27 @@ impl Views {
     /// The highest cursor.
     #[must_use]
     pub fn mark(&self) -> Option<u64> {
-        self.0.iter().filter_map(|view| view.mark).map(|mark| mark.index).max()
+        self.0
+            .iter()
+            .filter_map(|view| view.mark)
+            .map(|mark| mark.index)
+            .max()
     }
 
     /// Whether nothing is pending: the leader has no lag, and no node holds a row.
     #[must_use]
     pub fn is_archived(&self, nodes: usize) -> bool {
-        let idle = |view: &View| view.exporter.as_ref().is_some_and(|exporter| exporter.lag_entries == 0);
+        let idle = |view: &View| {
+            view.exporter
+                .as_ref()
+                .is_some_and(|exporter| exporter.lag_entries == 0)
+        };
         self.0.len() == nodes
             && self.0.iter().any(|view| view.leader && idle(view))
-            && self.0.iter().all(|view| view.outbox.rows == 0 && view.mark.is_some())
+            && self
+                .0
+                .iter()
+                .all(|view| view.outbox.rows == 0 && view.mark.is_some())
     }
 }
 

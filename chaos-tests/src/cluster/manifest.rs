@@ -39,18 +39,29 @@ impl Manifest {
     /// The certificate that may sign.
     #[must_use]
     pub fn client(&self) -> ClientTls {
-        ClientTls { cert: self.client_cert.clone(), key: self.client_key.clone(), ca: self.ca.clone() }
+        ClientTls {
+            cert: self.client_cert.clone(),
+            key: self.client_key.clone(),
+            ca: self.ca.clone(),
+        }
     }
 
     /// The certificate that may do everything.
     #[must_use]
     pub fn admin(&self) -> ClientTls {
-        ClientTls { cert: self.admin_cert.clone(), key: self.admin_key.clone(), ca: self.ca.clone() }
+        ClientTls {
+            cert: self.admin_cert.clone(),
+            key: self.admin_key.clone(),
+            ca: self.ca.clone(),
+        }
     }
 
     /// The process of a node.
     #[must_use]
     pub fn pid(&self, id: u64) -> Option<u32> {
-        self.nodes.iter().find(|node| node.id == id).map(|node| node.pid)
+        self.nodes
+            .iter()
+            .find(|node| node.id == id)
+            .map(|node| node.pid)
     }
 }

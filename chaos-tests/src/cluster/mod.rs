@@ -1,4 +1,5 @@
-//! A real cluster of processes, started by `consigner dev` and killed on drop, even when a test panics.
+//! A real cluster of processes, started by `consigner dev` and killed on drop, even when a test
+//! panics.
 
 pub mod manifest;
 pub mod process;
@@ -75,39 +76,67 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts three nodes with the interop validators `0..validators` and waits until all are ready. On error nothing
-    /// is left running.
+    /// Starts three nodes with the interop validators `0..validators` and waits until all are
+    /// ready. On error nothing is left running.
     pub async fn start(binary: &Path, validators: u64) -> Result<Self, ClusterError> {
-        Self::start_with(binary, &Setup { validators, ..Setup::default() }).await
+        Self::start_with(
+            binary,
+            &Setup {
+                validators,
+                ..Setup::default()
+            },
+        )
+        .await
     }
 
     /// Like [`Self::start`], with all settings.
     pub async fn start_with(binary: &Path, setup: &Setup) -> Result<Self, ClusterError> {
         let nodes = setup.nodes.unwrap_or(NODES);
-        let home = tempfile::Builder::new().prefix("consigner-chaos-").tempdir().map_err(system("a directory"))?;
+        let home = tempfile::Builder::new()
+            .prefix("consigner-chaos-")
+            .tempdir()
+            .map_err(system("a directory"))?;
         let dir = home.path().canonicalize().map_err(system("a directory"))?;
 
         for (name, content) in &setup.private_files {
             write_private(&dir.join(name), content).map_err(system(name))?;
         }
         let overlay = dir.join(OVERLAY_FILE);
-        std::fs::write(&overlay, setup.overlay.as_deref().unwrap_or_default()).map_err(system("the overlay"))?;
+        std::fs::write(&overlay, setup.overlay.as_deref().unwrap_or_default())
+            .map_err(system("the overlay"))?;
 
         let mut consigner = command(binary);
         consigner.envs(setup.environment.iter().map(|(name, value)| (name, value)));
-        let flags = format!("--nodes {nodes} --base-port {} --validators {}", reserve_nodes(nodes), setup.validators);
+        let flags = format!(
+            "--nodes {nodes} --base-port {} --validators {}",
+            reserve_nodes(nodes),
+            setup.validators
+        );
         let overlay = overlay.to_string_lossy();
-        let arguments: Vec<&str> = flags.split(' ').chain(["--config-overlay", &overlay]).collect();
+        let arguments: Vec<&str> = flags
+            .split(' ')
+            .chain(["--config-overlay", &overlay])
+            .collect();
         let mut dev = Dev::spawn(consigner, &dir, &arguments)
             .map_err(system(&format!("{} cannot be started", binary.display())))?;
 
-        let started =
-            tokio::task::spawn_blocking(move || if dev.becomes_ready() { Ok(dev) } else { Err(dev.diagnostics()) });
+        let started = tokio::task::spawn_blocking(move || {
+            if dev.becomes_ready() {
+                Ok(dev)
+            } else {
+                Err(dev.diagnostics())
+            }
+        });
         let started = started.await.unwrap_or_else(|panic| Err(panic.to_string()));
         let dev = started.map_err(|said| ClusterError::Start { said })?;
 
         let manifest = Manifest::read(&dir).map_err(system("cluster.json"))?;
-        Ok(Self { dev, dir, home: Some(home), manifest })
+        Ok(Self {
+            dev,
+            dir,
+            home: Some(home),
+            manifest,
+        })
     }
 
     /// The cluster's directory.
@@ -125,7 +154,9 @@ impl Cluster {
     /// The current process id of a node.
     pub fn pid(&self, node: u64) -> Result<u32, ClusterError> {
         let manifest = Manifest::read(&self.dir).map_err(system("cluster.json"))?;
-        manifest.pid(node).ok_or_else(|| system("cluster.json")(std::io::ErrorKind::NotFound.into()))
+        manifest
+            .pid(node)
+            .ok_or_else(|| system("cluster.json")(std::io::ErrorKind::NotFound.into()))
     }
 
     /// Sends a signal to a process of this cluster.
@@ -156,7 +187,9 @@ impl Cluster {
         let deadline = Instant::now() + STOP_DEADLINE;
         while !self.dev.is_over() {
             if Instant::now() > deadline {
-                return Err(system("dev did not stop")(std::io::ErrorKind::TimedOut.into()));
+                return Err(system("dev did not stop")(
+                    std::io::ErrorKind::TimedOut.into(),
+                ));
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -168,7 +201,11 @@ fn write_private(file: &Path, content: &str) -> std::io::Result<()> {
     if let Some(dir) = file.parent() {
         std::fs::create_dir_all(dir)?;
     }
-    let mut file = std::fs::File::options().write(true).create_new(true).mode(0o600).open(file)?;
+    let mut file = std::fs::File::options()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(file)?;
     file.write_all(content.as_bytes())
 }
 
@@ -176,8 +213,13 @@ fn log_tails(dir: &Path) -> String {
     let mut tails = String::new();
     for id in 1..=3_u64 {
         let log = std::fs::read(dir.join(format!("node{id}/log"))).unwrap_or_default();
-        let tail = log.get(log.len().saturating_sub(LOG_TAIL_BYTES)..).unwrap_or_default();
-        tails.push_str(&format!("--- end of node{id}/log\n{}\n", String::from_utf8_lossy(tail)));
+        let tail = log
+            .get(log.len().saturating_sub(LOG_TAIL_BYTES)..)
+            .unwrap_or_default();
+        tails.push_str(&format!(
+            "--- end of node{id}/log\n{}\n",
+            String::from_utf8_lossy(tail)
+        ));
     }
     tails
 }

@@ -1,7 +1,7 @@
 //! Sends signals to processes of the cluster under test, and to no others.
 //!
-//! A process id from `cluster.json` may have been reused, so the process must name the cluster's directory on its
-//! command line.
+//! A process id from `cluster.json` may have been reused, so the process must name the cluster's
+//! directory on its command line.
 
 use rustix::process::{Pid, Signal, kill_process};
 use std::os::unix::ffi::OsStrExt as _;
@@ -30,21 +30,35 @@ pub enum SignalError {
 
 /// Sends a signal to a process whose command line names a path in `dir`.
 pub fn signal(pid: u32, dir: &Path, signal: Signal) -> Result<(), SignalError> {
-    let foreign = || SignalError::Foreign { pid, dir: dir.display().to_string() };
+    let foreign = || SignalError::Foreign {
+        pid,
+        dir: dir.display().to_string(),
+    };
     if !is_of(pid, dir) {
         return Err(foreign());
     }
-    let id = i32::try_from(pid).ok().and_then(Pid::from_raw).ok_or_else(foreign)?;
-    kill_process(id, signal).map_err(|error| SignalError::System { pid, source: error.into() })
+    let id = i32::try_from(pid)
+        .ok()
+        .and_then(Pid::from_raw)
+        .ok_or_else(foreign)?;
+    kill_process(id, signal).map_err(|error| SignalError::System {
+        pid,
+        source: error.into(),
+    })
 }
 
 /// Whether the process runs and names the directory on its command line.
 #[must_use]
 pub fn is_of(pid: u32, dir: &Path) -> bool {
-    let Ok(line) = std::fs::read(format!("/proc/{pid}/cmdline")) else { return false };
+    let Ok(line) = std::fs::read(format!("/proc/{pid}/cmdline")) else {
+        return false;
+    };
     let dir = dir.as_os_str().as_bytes();
-    line.split(|byte| *byte == 0)
-        .any(|argument| argument.strip_prefix(dir).is_some_and(|rest| rest.is_empty() || rest.starts_with(b"/")))
+    line.split(|byte| *byte == 0).any(|argument| {
+        argument
+            .strip_prefix(dir)
+            .is_some_and(|rest| rest.is_empty() || rest.starts_with(b"/"))
+    })
 }
 
 #[cfg(test)]
@@ -58,17 +72,25 @@ mod tests {
     fn a_stranger_is_never_signalled() {
         let own = std::process::id();
         assert!(!is_of(own, Path::new("/no/such/cluster")));
-        assert!(matches!(signal(own, Path::new("/no/such/cluster"), Signal::KILL), Err(SignalError::Foreign { .. })));
+        assert!(matches!(
+            signal(own, Path::new("/no/such/cluster"), Signal::KILL),
+            Err(SignalError::Foreign { .. })
+        ));
     }
 
     #[test]
     fn a_process_that_names_the_directory_is_known_until_it_ends() {
         let dir = tempfile::tempdir().unwrap();
         let mut shell = command("/bin/sh");
-        shell.args(["-c", "read line"]).arg(dir.path().join("file")).stdin(Stdio::piped());
+        shell
+            .args(["-c", "read line"])
+            .arg(dir.path().join("file"))
+            .stdin(Stdio::piped());
         let mut child = Process(shell.spawn().unwrap());
         // Between fork and exec the child still has this program's command line.
-        eventually("the child's command line", || is_of(child.id(), dir.path()).then_some(()));
+        eventually("the child's command line", || {
+            is_of(child.id(), dir.path()).then_some(())
+        });
 
         signal(child.id(), dir.path(), Signal::KILL).unwrap();
         assert_eq!(child.ended(), None);

@@ -24,7 +24,9 @@ impl Turn {
         loop {
             match file.try_lock() {
                 Ok(()) => return Ok(Self { _held: file }),
-                Err(TryLockError::WouldBlock) if Instant::now() < until => tokio::time::sleep(TURN_POLL).await,
+                Err(TryLockError::WouldBlock) if Instant::now() < until => {
+                    tokio::time::sleep(TURN_POLL).await
+                }
                 Err(error) => return Err(error.into()),
             }
         }

@@ -36,7 +36,9 @@ pub(super) struct Beacon {
 
 impl Beacon {
     pub fn new() -> Result<Self, Error> {
-        Ok(Self { client: HttpsClient::plain(1).map_err(std::io::Error::other)? })
+        Ok(Self {
+            client: HttpsClient::plain(1).map_err(std::io::Error::other)?,
+        })
     }
 
     pub async fn genesis_validators_root(&self) -> Result<String, Error> {
@@ -44,7 +46,9 @@ impl Beacon {
     }
 
     pub async fn checkpoints(&self) -> Result<Checkpoints, Error> {
-        let checkpoints = self.get("v1/beacon/states/head/finality_checkpoints").await?;
+        let checkpoints = self
+            .get("v1/beacon/states/head/finality_checkpoints")
+            .await?;
         Ok(Checkpoints {
             justified: number(&checkpoints["current_justified"]["epoch"])?,
             finalized: number(&checkpoints["finalized"]["epoch"])?,
@@ -52,14 +56,24 @@ impl Beacon {
     }
 
     pub async fn validator_status(&self, index: u64) -> Result<String, Error> {
-        text(&self.get(&format!("v1/beacon/states/head/validators/{index}")).await?["status"]).map(str::to_owned)
+        text(
+            &self
+                .get(&format!("v1/beacon/states/head/validators/{index}"))
+                .await?["status"],
+        )
+        .map(str::to_owned)
     }
 
     /// Follows the parents from the head, so that orphaned blocks do not count.
     pub async fn read_chain(&self) -> Result<ChainRecord, Error> {
-        let mut chain = ChainRecord { finalized: self.checkpoints().await?.finalized, ..ChainRecord::default() };
+        let mut chain = ChainRecord {
+            finalized: self.checkpoints().await?.finalized,
+            ..ChainRecord::default()
+        };
         for validator in list(&self.get("v1/beacon/states/head/validators").await?) {
-            chain.exit_epochs.push(number(&validator["validator"]["exit_epoch"])?);
+            chain
+                .exit_epochs
+                .push(number(&validator["validator"]["exit_epoch"])?);
         }
 
         let mut block_id = "head".to_owned();
@@ -75,12 +89,18 @@ impl Beacon {
 
     async fn get(&self, path: &str) -> Result<Value, Error> {
         let url = format!("{BEACON_URL}/eth/{path}");
-        let response = self.client.request(Method::GET, &url, &[], Bytes::new(), DEADLINE).await;
+        let response = self
+            .client
+            .request(Method::GET, &url, &[], Bytes::new(), DEADLINE)
+            .await;
         let response = response.map_err(|error| Error::Failed(one_line(&error)))?;
 
         match serde_json::from_slice::<Value>(&response.body) {
             Ok(mut body) if response.status.is_success() => Ok(body["data"].take()),
-            _ => Err(Error::Failed(format!("{url}: {}", String::from_utf8_lossy(&response.body)))),
+            _ => Err(Error::Failed(format!(
+                "{url}: {}",
+                String::from_utf8_lossy(&response.body)
+            ))),
         }
     }
 }
@@ -100,7 +120,11 @@ impl ChainRecord {
             let mut positions = set_bits(&attestation["aggregation_bits"])?;
             // The last bit of a bit list only marks its end.
             positions.pop();
-            self.attestations.extend(positions.into_iter().map(|position| (slot, committee, position)));
+            self.attestations.extend(
+                positions
+                    .into_iter()
+                    .map(|position| (slot, committee, position)),
+            );
         }
         Ok(())
     }
@@ -119,8 +143,11 @@ fn number(value: &Value) -> Result<u64, Error> {
 }
 
 fn set_bits(value: &Value) -> Result<Vec<usize>, Error> {
-    let bytes = hex::decode(text(value)?.trim_start_matches("0x")).map_err(|_| unexpected(value))?;
-    Ok((0..8 * bytes.len()).filter(|bit| bytes[bit / 8] & (1 << (bit % 8)) != 0).collect())
+    let bytes =
+        hex::decode(text(value)?.trim_start_matches("0x")).map_err(|_| unexpected(value))?;
+    Ok((0..8 * bytes.len())
+        .filter(|bit| bytes[bit / 8] & (1 << (bit % 8)) != 0)
+        .collect())
 }
 
 fn unexpected(value: &Value) -> Error {
@@ -134,7 +161,8 @@ mod tests {
 
     #[test]
     fn an_attestation_counts_once_however_often_it_is_included() {
-        let attestation = |bits| json!({"aggregation_bits": bits, "data": {"slot": "4", "index": "0"}});
+        let attestation =
+            |bits| json!({"aggregation_bits": bits, "data": {"slot": "4", "index": "0"}});
         let phase0 = json!({"slot": "5", "body": {"attestations": [attestation("0x09")]}});
         let altair = json!({"slot": "6", "body": {
             "attestations": [attestation("0x0d")],

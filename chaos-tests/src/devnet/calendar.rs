@@ -35,9 +35,15 @@ impl Calendar {
     /// A chain that starts after about `delay`, on a whole second.
     pub fn starting_in(delay: Duration) -> Self {
         let clock = Clock::start();
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let now = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default();
         let genesis_time = (now + delay).as_secs();
-        Self { clock, genesis: Duration::from_secs(genesis_time).saturating_sub(now), genesis_time }
+        Self {
+            clock,
+            genesis: Duration::from_secs(genesis_time).saturating_sub(now),
+            genesis_time,
+        }
     }
 
     pub const fn clock(&self) -> &Clock {

@@ -1,4 +1,5 @@
-//! Three nodes as `consigner init` writes them, each in a network namespace, and the operator's commands for them.
+//! Three nodes as `consigner init` writes them, each in a network namespace, and the operator's
+//! commands for them.
 
 use super::lodestar::{VALIDATORS, network_file};
 use super::{Error, Options};
@@ -51,11 +52,19 @@ impl Cluster {
         }
 
         // No link loses packets at random, so the seed has no effect.
-        let network = Network::new(0, machines.iter().map(|(node, machine)| (*node, machine.as_path()))).await?;
+        let network = Network::new(
+            0,
+            machines
+                .iter()
+                .map(|(node, machine)| (*node, machine.as_path())),
+        )
+        .await?;
         Ok(Self {
             dir: dir.to_owned(),
             binary: options.binary.clone(),
-            installed: NODES.map(|node| (node, options.upgrade_from.clone())).into(),
+            installed: NODES
+                .map(|node| (node, options.upgrade_from.clone()))
+                .into(),
             processes: BTreeMap::new(),
             pids: watch::Sender::default(),
             network,
@@ -63,11 +72,20 @@ impl Cluster {
     }
 
     /// Runs `init`, and adds `settings` for all nodes.
-    pub async fn configure(&self, genesis_time: u64, validators_root: &str, settings: &str) -> io::Result<()> {
+    pub async fn configure(
+        &self,
+        genesis_time: u64,
+        validators_root: &str,
+        settings: &str,
+    ) -> io::Result<()> {
         std::fs::write(self.dir.join("network.yaml"), network_file())?;
         let hosts = NODES.map(network::address).join(",");
-        let chain = format!("--genesis-time {genesis_time} --genesis-validators-root {validators_root}");
-        run(&mut self.consigner(&format!("init --to cluster --host {hosts} --network network.yaml {chain}"))).await?;
+        let chain =
+            format!("--genesis-time {genesis_time} --genesis-validators-root {validators_root}");
+        run(&mut self.consigner(&format!(
+            "init --to cluster --host {hosts} --network network.yaml {chain}"
+        )))
+        .await?;
 
         std::fs::write(self.dir.join("cluster/shared.yaml"), settings)?;
         self.operate("init update").await
@@ -98,22 +116,41 @@ impl Cluster {
 
     /// Runs a command on the cluster that must succeed.
     pub async fn operate(&self, arguments: &str) -> io::Result<()> {
-        run(self.consigner(arguments).args(["--dir", "cluster"])).await.map(drop)
+        run(self.consigner(arguments).args(["--dir", "cluster"]))
+            .await
+            .map(drop)
     }
 
     /// Runs `cluster status`, whose exit code is part of its answer.
     pub async fn status(&self, flags: &[&str]) -> io::Result<Output> {
-        self.consigner("cluster status --dir cluster").args(flags).output().await
+        self.consigner("cluster status --dir cluster")
+            .args(flags)
+            .output()
+            .await
     }
 
     pub async fn leader(&self) -> Result<Leader, Error> {
         let output = self.status(&["--json"]).await?;
         let status: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
 
-        let mut nodes = status["nodes"].as_array().into_iter().flatten().map(|node| &node["status"]);
+        let mut nodes = status["nodes"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .map(|node| &node["status"]);
         let leader = nodes.find(|node| node["role"] == "leader");
-        let leader = leader.and_then(|node| Some(Leader { node: node["id"].as_u64()?, term: node["term"].as_u64()? }));
-        leader.ok_or_else(|| Error::Failed(format!("no node leads: {}", String::from_utf8_lossy(&output.stderr))))
+        let leader = leader.and_then(|node| {
+            Some(Leader {
+                node: node["id"].as_u64()?,
+                term: node["term"].as_u64()?,
+            })
+        });
+        leader.ok_or_else(|| {
+            Error::Failed(format!(
+                "no node leads: {}",
+                String::from_utf8_lossy(&output.stderr)
+            ))
+        })
     }
 
     /// Installs the operator's binary for the node's next start.
@@ -125,7 +162,9 @@ impl Cluster {
         let machine = machine_dir(&self.dir, node);
         let mut command = network::inside(&machine);
         command.arg(&self.installed[&node]).arg("run");
-        command.arg("--config").arg(self.dir.join(format!("cluster/node{node}/consigner.yaml")));
+        command
+            .arg("--config")
+            .arg(self.dir.join(format!("cluster/node{node}/consigner.yaml")));
         // The machines share a file system, so they cannot all use /var/lib/consigner.
         command.arg("--node-data-dir").arg(machine.join("data"));
         if self.installed[&node] != self.binary {
@@ -134,24 +173,33 @@ impl Cluster {
         }
 
         let process = spawn(&mut command, &self.dir.join(format!("node{node}.log")))?;
-        self.pids.send_modify(|pids| pids.extend(process.id().map(|pid| (node, pid))));
+        self.pids
+            .send_modify(|pids| pids.extend(process.id().map(|pid| (node, pid))));
         self.processes.insert(node, process);
         Ok(())
     }
 
     /// Signals these nodes at the same moment, and waits for their end.
     pub async fn end(&mut self, nodes: &[u64], how: Signal) -> Result<(), Error> {
-        let ending: Vec<_> = self.processes.extract_if(.., |node, _| nodes.contains(node)).collect();
+        let ending: Vec<_> = self
+            .processes
+            .extract_if(.., |node, _| nodes.contains(node))
+            .collect();
         for (node, process) in &ending {
             let signalled = signal(process.id().unwrap_or_default(), &self.dir, how);
             signalled.map_err(|_| Error::Failed(format!("node {node} has ended by itself")))?;
         }
 
         for (node, mut process) in ending {
-            let too_slow = |_| Error::Failed(format!("node {node} still runs {STOP_MAX:?} after {how:?}"));
-            let status = tokio::time::timeout(STOP_MAX, process.wait()).await.map_err(too_slow)??;
+            let too_slow =
+                |_| Error::Failed(format!("node {node} still runs {STOP_MAX:?} after {how:?}"));
+            let status = tokio::time::timeout(STOP_MAX, process.wait())
+                .await
+                .map_err(too_slow)??;
             if how == Signal::TERM && !status.success() {
-                return Err(Error::Failed(format!("node {node} did not stop cleanly: {status}")));
+                return Err(Error::Failed(format!(
+                    "node {node} did not stop cleanly: {status}"
+                )));
             }
         }
         Ok(())
@@ -159,9 +207,16 @@ impl Cluster {
 
     /// Drops all packets between this node and its peers. Clients still reach it.
     pub fn isolate(&self, node: u64) {
-        let cut = Link { is_cut: true, ..Link::default() };
+        let cut = Link {
+            is_cut: true,
+            ..Link::default()
+        };
         let peers = NODES.into_iter().filter(|peer| *peer != node);
-        self.network.set(&peers.flat_map(|peer| [((node, peer), cut), ((peer, node), cut)]).collect());
+        self.network.set(
+            &peers
+                .flat_map(|peer| [((node, peer), cut), ((peer, node), cut)])
+                .collect(),
+        );
     }
 
     pub fn reconnect(&self) {
@@ -174,7 +229,9 @@ impl Cluster {
     }
 
     pub fn data_dirs(&self) -> BTreeMap<u64, PathBuf> {
-        NODES.map(|node| (node, machine_dir(&self.dir, node).join("data"))).into()
+        NODES
+            .map(|node| (node, machine_dir(&self.dir, node).join("data")))
+            .into()
     }
 }
 

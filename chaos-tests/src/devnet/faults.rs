@@ -62,7 +62,8 @@ impl Fault {
 /// As on the command line.
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.to_possible_value().map_or(Ok(()), |value| f.pad(value.get_name()))
+        self.to_possible_value()
+            .map_or(Ok(()), |value| f.pad(value.get_name()))
     }
 }
 
@@ -110,13 +111,16 @@ impl Site {
         self.wait_until_healthy().await?;
 
         if self.leader().await?.term == leader.term {
-            return Err(Error::Failed("the partition has not caused an election".to_owned()));
+            return Err(Error::Failed(
+                "the partition has not caused an election".to_owned(),
+            ));
         }
         Ok(())
     }
 
     async fn leader(&self) -> Result<Leader, Error> {
-        self.retry("a leader", async || self.cluster.leader().await).await
+        self.retry("a leader", async || self.cluster.leader().await)
+            .await
     }
 
     async fn wait_until_healthy(&self) -> Result<(), Error> {
@@ -150,21 +154,39 @@ impl Site {
                 roots.entry(slot).or_default().insert(exchange.message.root);
             }
         }
-        roots.range(first_slot..).filter(|(_, roots)| roots.len() > 1).count()
+        roots
+            .range(first_slot..)
+            .filter(|(_, roots)| roots.len() > 1)
+            .count()
     }
 
     async fn exit(&self, index: u64) -> Result<(), Error> {
-        let commands = EXIT_RUNBOOK.split("```sh\n").skip(1).filter_map(|block| block.split("```").next());
-        let script = format!("consigner() {{ \"$BINARY\" \"$@\"; }}\n{}", commands.collect::<String>());
+        let commands = EXIT_RUNBOOK
+            .split("```sh\n")
+            .skip(1)
+            .filter_map(|block| block.split("```").next());
+        let script = format!(
+            "consigner() {{ \"$BINARY\" \"$@\"; }}\n{}",
+            commands.collect::<String>()
+        );
 
         let mut shell = async_command("bash");
-        shell.args(["-e", "-o", "pipefail", "-c", &script]).current_dir(&self.dir);
-        shell.env("BINARY", self.cluster.binary()).env("BEACON", BEACON_URL);
+        shell
+            .args(["-e", "-o", "pipefail", "-c", &script])
+            .current_dir(&self.dir);
+        shell
+            .env("BINARY", self.cluster.binary())
+            .env("BEACON", BEACON_URL);
         run(shell.env("PUBKEY", interop_secret(index).public_key().to_string())).await?;
 
-        let is_exiting =
-            async || self.beacon.validator_status(index).await.is_ok_and(|status| status == "active_exiting");
-        self.wait_for("the chain to include the exit", is_exiting).await
+        let is_exiting = async || {
+            self.beacon
+                .validator_status(index)
+                .await
+                .is_ok_and(|status| status == "active_exiting")
+        };
+        self.wait_for("the chain to include the exit", is_exiting)
+            .await
     }
 
     async fn cut_power(&mut self) -> Result<(), Error> {
@@ -180,7 +202,8 @@ impl Site {
             is_corrected = is_corrected || self.correct_floor_if_asked().await;
             self.is_finalized(epoch_of_return).await
         };
-        self.wait_for("finality after the power cut", has_recovered).await?;
+        self.wait_for("finality after the power cut", has_recovered)
+            .await?;
         self.wait_until_healthy().await
     }
 }

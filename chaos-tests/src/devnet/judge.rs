@@ -23,14 +23,16 @@ const INCLUDED: &str = "included";
 /// From the minimal preset.
 const SYNC_COMMITTEE_SEATS: usize = 32;
 
-/// The share of blocks and attestations that the chain must include. On a busy machine, Lodestar is late with some.
+/// The share of blocks and attestations that the chain must include. On a busy machine, Lodestar is
+/// late with some.
 const INCLUDED_PERCENT_MIN: usize = 80;
 
-/// Lodestar skips a slot of the sync committee whenever it is late with the one before. So this shows only that the
-/// chain accepts the messages.
+/// Lodestar skips a slot of the sync committee whenever it is late with the one before. So this
+/// shows only that the chain accepts the messages.
 const SYNC_INCLUDED_PERCENT_MIN: usize = 10;
 
-/// Of the signatures that cannot be slashed, one in so many is verified. All of a soak would take minutes.
+/// Of the signatures that cannot be slashed, one in so many is verified. All of a soak would take
+/// minutes.
 const VERIFIED_ONE_IN: usize = 10;
 
 /// Everything that a run has seen.
@@ -78,13 +80,20 @@ impl Duties {
     }
 
     const fn plus(self, other: Self) -> Self {
-        Self { due: self.due + other.due, included: self.included + other.included }
+        Self {
+            due: self.due + other.due,
+            included: self.included + other.included,
+        }
     }
 }
 
 impl Tally {
     pub const fn duties(&self) -> [(&'static str, Duties); 3] {
-        [("attestations", self.attestations), ("blocks", self.blocks), ("sync committee messages", self.sync_messages)]
+        [
+            ("attestations", self.attestations),
+            ("blocks", self.blocks),
+            ("sync committee messages", self.sync_messages),
+        ]
     }
 }
 
@@ -110,7 +119,10 @@ impl Observations {
     pub fn tallies(&self) -> BTreeMap<Epoch, (Fault, Tally)> {
         let mut requests: BTreeMap<Epoch, Vec<&Exchange>> = BTreeMap::new();
         for exchange in &self.exchanges {
-            requests.entry(self.epoch_sent(exchange)).or_default().push(exchange);
+            requests
+                .entry(self.epoch_sent(exchange))
+                .or_default()
+                .push(exchange);
         }
 
         let mut tallies = BTreeMap::new();
@@ -128,27 +140,47 @@ impl Observations {
         let slots = first_slot(epoch)..first_slot(epoch + 1);
         let blocks = chain.blocks.range(slots.clone());
         // The first block of Altair has no messages to include.
-        let sync_slots = slots.clone().filter(|slot| *slot > first_slot(ALTAIR_EPOCH));
+        let sync_slots = slots
+            .clone()
+            .filter(|slot| *slot > first_slot(ALTAIR_EPOCH));
 
         let mut signed_blocks = BTreeSet::new();
         let mut signed_attestations = BTreeSet::new();
-        for message in requests.iter().filter(|exchange| exchange.is_ok()).map(|exchange| &exchange.message) {
+        for message in requests
+            .iter()
+            .filter(|exchange| exchange.is_ok())
+            .map(|exchange| &exchange.message)
+        {
             match message.content {
                 Content::Block { slot } => signed_blocks.insert(slot),
-                Content::Attestation { target, .. } => signed_attestations.insert((message.validator, target)),
+                Content::Attestation { target, .. } => {
+                    signed_attestations.insert((message.validator, target))
+                }
                 Content::Unslashable { .. } => continue,
             };
         }
 
-        let latencies = requests.iter().filter_map(|exchange| Some(exchange.answered_at()? - exchange.sent_at));
+        let latencies = requests
+            .iter()
+            .filter_map(|exchange| Some(exchange.answered_at()? - exchange.sent_at));
         Tally {
             epochs: 1,
             attestations: Duties {
-                due: chain.exit_epochs.iter().filter(|exit_epoch| epoch < **exit_epoch).count(),
-                included: chain.attestations.range((slots.start, 0, 0)..(slots.end, 0, 0)).count(),
+                due: chain
+                    .exit_epochs
+                    .iter()
+                    .filter(|exit_epoch| epoch < **exit_epoch)
+                    .count(),
+                included: chain
+                    .attestations
+                    .range((slots.start, 0, 0)..(slots.end, 0, 0))
+                    .count(),
             },
             signed_attestations: signed_attestations.len(),
-            blocks: Duties { due: slots.count(), included: blocks.clone().count() },
+            blocks: Duties {
+                due: slots.count(),
+                included: blocks.clone().count(),
+            },
             signed_blocks: signed_blocks.len(),
             sync_messages: Duties {
                 due: sync_slots.count() * SYNC_COMMITTEE_SEATS,
@@ -156,26 +188,46 @@ impl Observations {
             },
             requests: requests.len(),
             unsigned: requests.iter().filter(|exchange| !exchange.is_ok()).count(),
-            refused: requests.iter().filter(|exchange| exchange.status() == Some(412)).count(),
+            refused: requests
+                .iter()
+                .filter(|exchange| exchange.status() == Some(412))
+                .count(),
             slowest_ms: latencies.max().unwrap_or_default().as_millis(),
         }
     }
 
     pub fn violations(&self) -> Vec<Violation> {
-        let mut violations = Vec::from_iter(self.failure.iter().map(|why| Violation::new(RECOVERS, why, Vec::new())));
+        let mut violations = Vec::from_iter(
+            self.failure
+                .iter()
+                .map(|why| Violation::new(RECOVERS, why, Vec::new())),
+        );
         violations.extend(self.unserved_requests());
         violations.extend(self.missed_duties());
 
         let is_verified = |(index, exchange): &(usize, &Exchange)| {
             exchange.message.content.is_slashable() || index % VERIFIED_ONE_IN == 0
         };
-        let exchanges: Vec<Exchange> =
-            self.exchanges.iter().enumerate().filter(is_verified).map(|(_, exchange)| exchange.clone()).collect();
-        let mut evidence = Evidence { releases: releases(&exchanges), exchanges, ..Evidence::default() };
+        let exchanges: Vec<Exchange> = self
+            .exchanges
+            .iter()
+            .enumerate()
+            .filter(is_verified)
+            .map(|(_, exchange)| exchange.clone())
+            .collect();
+        let mut evidence = Evidence {
+            releases: releases(&exchanges),
+            exchanges,
+            ..Evidence::default()
+        };
         violations.extend(genuine::check(&evidence));
 
-        evidence.exchanges.retain(|exchange| exchange.message.content.is_slashable());
-        evidence.releases.retain(|release| release.content.is_slashable());
+        evidence
+            .exchanges
+            .retain(|exchange| exchange.message.content.is_slashable());
+        evidence
+            .releases
+            .retain(|release| release.content.is_slashable());
         violations.extend(s1::check(&evidence));
 
         violations.extend(rows_match_requests(&ArchiveEvidence {
@@ -188,29 +240,47 @@ impl Observations {
     }
 
     fn unserved_requests(&self) -> Option<Violation> {
-        let unserved: Vec<&Exchange> = self.exchanges.iter().filter(|exchange| self.is_unserved(exchange)).collect();
-        let what = format!("{} requests got no signature although a quorum was up", unserved.len());
+        let unserved: Vec<&Exchange> = self
+            .exchanges
+            .iter()
+            .filter(|exchange| self.is_unserved(exchange))
+            .collect();
+        let what = format!(
+            "{} requests got no signature although a quorum was up",
+            unserved.len()
+        );
         let examples = unserved.iter().take(10).map(ToString::to_string).collect();
         (!unserved.is_empty()).then(|| Violation::new(SERVED, what, examples))
     }
 
     fn is_unserved(&self, exchange: &Exchange) -> bool {
         let epoch = self.epoch_sent(exchange);
-        let period = self.periods.iter().find(|period| period.epochs.contains(&epoch));
+        let period = self
+            .periods
+            .iter()
+            .find(|period| period.epochs.contains(&epoch));
         // Before the first period, the import has set a floor.
         let must_sign = period.is_some_and(|period| period.fault != Fault::PowerCut);
 
         match exchange.status() {
             Some(200) => false,
             Some(412) => must_sign && !self.has_signed_rival(&exchange.message),
-            Some(503) => must_sign && !self.has_stalled(exchange.sent_at..exchange.answered_at().unwrap_or_default()),
+            Some(503) => {
+                must_sign
+                    && !self
+                        .has_stalled(exchange.sent_at..exchange.answered_at().unwrap_or_default())
+            }
             _ => true,
         }
     }
 
     /// Whether the validator got a signature for another message of the same slot or target.
     fn has_signed_rival(&self, refused: &Message) -> bool {
-        let mut signed = self.exchanges.iter().filter(|exchange| exchange.is_ok()).map(|exchange| &exchange.message);
+        let mut signed = self
+            .exchanges
+            .iter()
+            .filter(|exchange| exchange.is_ok())
+            .map(|exchange| &exchange.message);
         signed.any(|signed| {
             signed.content.is_rival_of(refused.content)
                 && signed.validator == refused.validator
@@ -219,17 +289,24 @@ impl Observations {
     }
 
     fn has_stalled(&self, time: Range<Duration>) -> bool {
-        self.stalls.iter().any(|stall| stall.start < time.end && time.start < stall.end)
+        self.stalls
+            .iter()
+            .any(|stall| stall.start < time.end && time.start < stall.end)
     }
 
     fn missed_duties(&self) -> Vec<Violation> {
         // The start of a second client takes the processor from the first.
         let is_judged = |epoch: Epoch, fault| {
-            let time = self.calendar.start_of(first_slot(epoch))..self.calendar.start_of(first_slot(epoch + 1));
+            let time = self.calendar.start_of(first_slot(epoch))
+                ..self.calendar.start_of(first_slot(epoch + 1));
             !matches!(fault, Fault::PowerCut | Fault::TwoClients) && !self.has_stalled(time)
         };
-        let judged = self.tallies().into_iter().filter(|(epoch, (fault, _))| is_judged(*epoch, *fault));
-        let [attestations, blocks, sync_messages] = judged.map(|(_, (_, tally))| tally).sum::<Tally>().duties();
+        let judged = self
+            .tallies()
+            .into_iter()
+            .filter(|(epoch, (fault, _))| is_judged(*epoch, *fault));
+        let [attestations, blocks, sync_messages] =
+            judged.map(|(_, (_, tally))| tally).sum::<Tally>().duties();
 
         let mut violations = Vec::new();
         for ((kind, Duties { due, included }), percent_min) in [
@@ -252,7 +329,10 @@ impl Observations {
 
 /// The tap sees neither the operator's exit, nor which node the sidecar asks.
 fn as_the_tap_sees(rows: &[Row]) -> Vec<Row> {
-    rows.iter().filter(|row| row.claim.1.is_slashable()).map(|row| Row { node: 0, ..*row }).collect()
+    rows.iter()
+        .filter(|row| row.claim.1.is_slashable())
+        .map(|row| Row { node: 0, ..*row })
+        .collect()
 }
 
 #[cfg(test)]

@@ -19,7 +19,9 @@ const FEE_RECIPIENT: &str = "0x00000000000000000000000000000000000000aa";
 
 /// The chain as a network file. Its fork versions are those of Lodestar's network `dev`.
 pub(super) fn network_file() -> String {
-    let overrides = overrides().map(|(name, value)| format!("{name}: {value}\n")).concat();
+    let overrides = overrides()
+        .map(|(name, value)| format!("{name}: {value}\n"))
+        .concat();
     format!(
         "PRESET_BASE: minimal\nCONFIG_NAME: lodestar-devnet\nGENESIS_FORK_VERSION: 0x00000001\n\
          ALTAIR_FORK_VERSION: 0x01000001\nBELLATRIX_FORK_VERSION: 0x02000001\n{overrides}"
@@ -40,7 +42,9 @@ fn overrides() -> [(&'static str, u64); 4] {
 pub(super) fn packages() -> Result<PathBuf, Error> {
     let packages = components().join("lodestar/node_modules");
     if !packages.join("@chainsafe/lodestar").is_dir() {
-        return Err(Error::Skipped("Lodestar is not installed; run .ci/components".to_owned()));
+        return Err(Error::Skipped(
+            "Lodestar is not installed; run .ci/components".to_owned(),
+        ));
     }
     Ok(packages)
 }
@@ -52,24 +56,42 @@ pub(super) struct Lodestar {
 
 impl Lodestar {
     pub fn new(dir: &Path) -> Result<Self, Error> {
-        std::fs::write(dir.join("launch.mjs"), include_str!("../../lodestar/launch.mjs"))?;
+        std::fs::write(
+            dir.join("launch.mjs"),
+            include_str!("../../lodestar/launch.mjs"),
+        )?;
         std::os::unix::fs::symlink(packages()?, dir.join("node_modules"))?;
-        Ok(Self { dir: dir.to_owned() })
+        Ok(Self {
+            dir: dir.to_owned(),
+        })
     }
 
     pub fn start_beacon_node(&self, genesis_time: u64) -> io::Result<Child> {
         let mut command = self.command("dev", "beacon");
-        command.args(["--genesisValidators", &VALIDATORS.to_string(), "--genesisTime", &genesis_time.to_string()]);
+        command.args([
+            "--genesisValidators",
+            &VALIDATORS.to_string(),
+            "--genesisTime",
+            &genesis_time.to_string(),
+        ]);
         // HAProxy has the default port for peers.
         command.args(["--discv5=false", "--listenAddress=127.0.0.1", "--port=9100"]);
         command.args(["--execution.engineMock", "--chain.blsVerifyAllMainThread"]);
         spawn(&mut command, &self.dir.join("beacon.log"))
     }
 
-    /// Starts a client with the flags of docs/getting-started/validator-clients.md. Its name is its graffiti, so two clients make rival blocks.
+    /// Starts a client with the flags of docs/getting-started/validator-clients.md. Its name is its
+    /// graffiti, so two clients make rival blocks.
     pub fn start_client(&self, name: &str, signer_url: &str) -> io::Result<Child> {
         let mut command = self.command("validator", name);
-        command.args(["--network", "dev", "--beaconNodes", BEACON_URL, "--graffiti", name]);
+        command.args([
+            "--network",
+            "dev",
+            "--beaconNodes",
+            BEACON_URL,
+            "--graffiti",
+            name,
+        ]);
         command.args(["--externalSigner.url", signer_url, "--externalSigner.fetch"]);
         command.args(["--suggestedFeeRecipient", FEE_RECIPIENT]);
         spawn(&mut command, &self.dir.join(format!("{name}.log")))
@@ -78,8 +100,17 @@ impl Lodestar {
     fn command(&self, subcommand: &str, data_dir: &str) -> Command {
         let mut command = async_command("node");
         // `NODE_BACKEND` replaces an add-on that is not compiled.
-        command.current_dir(&self.dir).env("LODESTAR_PRESET", "minimal").env("NODE_BACKEND", "js");
-        command.args(["launch.mjs", subcommand, "--dataDir", data_dir, "--logFileLevel=error"]);
+        command
+            .current_dir(&self.dir)
+            .env("LODESTAR_PRESET", "minimal")
+            .env("NODE_BACKEND", "js");
+        command.args([
+            "launch.mjs",
+            subcommand,
+            "--dataDir",
+            data_dir,
+            "--logFileLevel=error",
+        ]);
         command.args(overrides().map(|(name, value)| format!("--params.{name}={value}")));
         command
     }

@@ -1,11 +1,12 @@
-//! `consigner-chaos devnet`: a real validator client on a real chain, with all of its keys in a cluster.
+//! `consigner-chaos devnet`: a real validator client on a real chain, with all of its keys in a
+//! cluster.
 //!
 //! ```text
 //! beacon node <- validator client -> tap -> sidecar -> HAProxy -> three nodes -> Postgres
 //! ```
 //!
-//! The chain shows which duties were performed. It sees only what is published and has no slasher, so the tap records
-//! every request as well.
+//! The chain shows which duties were performed. It sees only what is published and has no slasher,
+//! so the tap records every request as well.
 
 mod beacon;
 mod calendar;
@@ -72,8 +73,16 @@ pub enum Error {
 impl Options {
     /// Checks that these faults can be played.
     pub fn check(&self) -> Result<(), Error> {
-        if self.faults.iter().filter(|fault| **fault == Fault::Exit).count() > 1 {
-            return Err(Error::Failed("only one validator exits in a run; name `exit` once".to_owned()));
+        if self
+            .faults
+            .iter()
+            .filter(|fault| **fault == Fault::Exit)
+            .count()
+            > 1
+        {
+            return Err(Error::Failed(
+                "only one validator exits in a run; name `exit` once".to_owned(),
+            ));
         }
         Ok(())
     }
@@ -82,21 +91,36 @@ impl Options {
     #[must_use]
     pub fn command(&self) -> String {
         let faults: Vec<String> = self.faults.iter().map(Fault::to_string).collect();
-        let balancer = if self.uses_balancer { "" } else { " --no-balancer" };
-        let keyholder = if self.uses_keyholder { "" } else { " --no-keyholder" };
-        format!("consigner-chaos devnet --faults {} --minutes {}{balancer}{keyholder}", faults.join(","), self.minutes)
+        let balancer = if self.uses_balancer {
+            ""
+        } else {
+            " --no-balancer"
+        };
+        let keyholder = if self.uses_keyholder {
+            ""
+        } else {
+            " --no-keyholder"
+        };
+        format!(
+            "consigner-chaos devnet --faults {} --minutes {}{balancer}{keyholder}",
+            faults.join(","),
+            self.minutes
+        )
     }
 }
 
 /// Fails if this machine cannot play a run.
 pub async fn check_host() -> Result<(), Error> {
-    namespaces::check_host(&TOOLS).await.map_err(Error::Skipped)?;
+    namespaces::check_host(&TOOLS)
+        .await
+        .map_err(Error::Skipped)?;
     haproxy()?;
     lodestar::packages().map(drop)
 }
 
 fn haproxy() -> Result<PathBuf, Error> {
-    find_program("haproxy").ok_or_else(|| Error::Skipped("`haproxy` is not in PATH; install haproxy".to_owned()))
+    find_program("haproxy")
+        .ok_or_else(|| Error::Skipped("`haproxy` is not in PATH; install haproxy".to_owned()))
 }
 
 /// Plays a run inside the namespaces that [`namespaces::enter`] made.
@@ -104,20 +128,26 @@ pub async fn run(options: &Options, dir: &Path) -> Result<Report, Error> {
     namespaces::check_inside().map_err(Error::Failed)?;
 
     // An error deletes the directory, so the logs are shown now.
-    observe(options, dir).await.inspect_err(|_| print_log_tails(dir))
+    observe(options, dir)
+        .await
+        .inspect_err(|_| print_log_tails(dir))
 }
 
 async fn observe(options: &Options, dir: &Path) -> Result<Report, Error> {
     let mut site = Site::start(options, dir).await?;
     let host_load = HostLoad::observe();
-    let sampler = resources::Sampler::start(site.calendar, site.cluster.pids(), site.cluster.data_dirs());
+    let sampler =
+        resources::Sampler::start(site.calendar, site.cluster.pids(), site.cluster.data_dirs());
 
     let mut periods = Vec::new();
     let failure = play(options, &mut site, &mut periods).await.err();
 
-    // The last period runs to its end, and the chain needs another block to include its attestations.
+    // The last period runs to its end, and the chain needs another block to include its
+    // attestations.
     let end = periods.last().map_or(0, |period| period.epochs.end);
-    site.calendar.sleep_until_slot(calendar::first_slot(end) + 2).await;
+    site.calendar
+        .sleep_until_slot(calendar::first_slot(end) + 2)
+        .await;
 
     site.stop_client().await?;
     let stalls = host_load.stalls(site.calendar.clock());
@@ -128,13 +158,20 @@ async fn observe(options: &Options, dir: &Path) -> Result<Report, Error> {
         periods,
         failure: failure.map(|error| error.to_string()),
         // A block that has just been finalized is missing while the beacon node moves it.
-        chain: site.retry("the chain", async || site.beacon.read_chain().await).await?,
+        chain: site
+            .retry("the chain", async || site.beacon.read_chain().await)
+            .await?,
         exchanges,
         archived,
         refusals,
         stalls,
     };
-    Ok(Report::new(options.command(), &observations, sampler.stop(), dir))
+    Ok(Report::new(
+        options.command(),
+        &observations,
+        sampler.stop(),
+        dir,
+    ))
 }
 
 async fn play(options: &Options, site: &mut Site, periods: &mut Vec<Period>) -> Result<(), Error> {
@@ -142,7 +179,11 @@ async fn play(options: &Options, site: &mut Site, periods: &mut Vec<Period>) -> 
     let end = site.calendar.now() + Duration::from_secs(60 * options.minutes);
 
     let first_round = options.faults.iter();
-    let later_rounds = options.faults.iter().filter(|fault| **fault != Fault::Exit).cycle();
+    let later_rounds = options
+        .faults
+        .iter()
+        .filter(|fault| **fault != Fault::Exit)
+        .cycle();
     let calendar = site.calendar;
     let later_rounds = later_rounds.take_while(|_| calendar.now() < end);
     // A last epoch without a fault shows that the cluster has recovered.
@@ -151,24 +192,37 @@ async fn play(options: &Options, site: &mut Site, periods: &mut Vec<Period>) -> 
         let outcome = site.play(*fault, epoch).await;
 
         let next_epoch = calendar.epoch() + 1;
-        periods.push(Period { fault: *fault, epochs: epoch..next_epoch });
+        periods.push(Period {
+            fault: *fault,
+            epochs: epoch..next_epoch,
+        });
         outcome?;
         epoch = next_epoch;
     }
 
     // The votes of the last epoch finalize the one before it.
     let last_epoch = epoch - 1;
-    site.wait_for("finality at the end", async || site.is_finalized(last_epoch - 1).await).await
+    site.wait_for("finality at the end", async || {
+        site.is_finalized(last_epoch - 1).await
+    })
+    .await
 }
 
 fn print_log_tails(dir: &Path) {
-    let files = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    let files = std::fs::read_dir(dir)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path());
     for log in files.filter(|file| file.extension().is_some_and(|extension| extension == "log")) {
         progress(&fleet::tail(&log));
     }
 }
 
-#[expect(clippy::print_stderr, reason = "a run takes minutes, and shows where it is")]
+#[expect(
+    clippy::print_stderr,
+    reason = "a run takes minutes, and shows where it is"
+)]
 fn progress(line: &str) {
     eprintln!("{line}");
 }

@@ -41,9 +41,21 @@ impl Report {
         writeln!(f, "</table>")?;
 
         self.plot(f, "Duties missed in each epoch, %", &self.missed_duties())?;
-        self.plot(f, "Resident memory, MiB", &self.by_node(|sample| sample.memory_kib as f64 / 1024.0))?;
-        self.plot(f, "Open descriptors", &self.by_node(|sample| sample.descriptors as f64))?;
-        self.plot(f, "Data directory, MiB", &self.by_node(|sample| sample.disk_kib as f64 / 1024.0))
+        self.plot(
+            f,
+            "Resident memory, MiB",
+            &self.by_node(|sample| sample.memory_kib as f64 / 1024.0),
+        )?;
+        self.plot(
+            f,
+            "Open descriptors",
+            &self.by_node(|sample| sample.descriptors as f64),
+        )?;
+        self.plot(
+            f,
+            "Data directory, MiB",
+            &self.by_node(|sample| sample.disk_kib as f64 / 1024.0),
+        )
     }
 
     fn missed_duties(&self) -> [Series; 3] {
@@ -61,24 +73,54 @@ impl Report {
     fn by_node(&self, value: fn(&Sample) -> f64) -> [Series; 3] {
         NODES.map(|node| {
             let samples = self.resources.iter().filter(|sample| sample.node == node);
-            (format!("node {node}"), samples.map(|sample| (sample.slot..sample.slot + 1, value(sample))).collect())
+            (
+                format!("node {node}"),
+                samples
+                    .map(|sample| (sample.slot..sample.slot + 1, value(sample)))
+                    .collect(),
+            )
         })
     }
 
     fn plot(&self, f: &mut Formatter<'_>, title: &str, all_series: &[Series; 3]) -> fmt::Result {
-        let slots = self.periods.last().map_or(SLOTS_PER_EPOCH, |period| first_slot(period.epochs.end));
-        let values = all_series.iter().flat_map(|(_, points)| points).map(|(_, value)| *value);
+        let slots = self
+            .periods
+            .last()
+            .map_or(SLOTS_PER_EPOCH, |period| first_slot(period.epochs.end));
+        let values = all_series
+            .iter()
+            .flat_map(|(_, points)| points)
+            .map(|(_, value)| *value);
         let top = (values.fold(1.0, f64::max).ceil() as u64).next_multiple_of(10);
-        let x = |slot: Slot| ACROSS.start + (ACROSS.end - ACROSS.start) * slot.min(slots) as f64 / slots as f64;
+        let x = |slot: Slot| {
+            ACROSS.start + (ACROSS.end - ACROSS.start) * slot.min(slots) as f64 / slots as f64
+        };
         let y = |value: f64| DOWN.end - (DOWN.end - DOWN.start) * value / top as f64;
 
         writeln!(f, "<h2>{title}</h2>")?;
         let names = all_series.iter().map(|(name, _)| name.as_str());
-        legend(f, CLASSES.into_iter().zip(names).chain([("fault", "faults"), ("no-quorum", "power cuts")]))?;
-        writeln!(f, "<div class=plot><svg viewBox=\"0 0 1100 160\" role=img aria-label=\"{title}\">")?;
+        legend(
+            f,
+            CLASSES
+                .into_iter()
+                .zip(names)
+                .chain([("fault", "faults"), ("no-quorum", "power cuts")]),
+        )?;
+        writeln!(
+            f,
+            "<div class=plot><svg viewBox=\"0 0 1100 160\" role=img aria-label=\"{title}\">"
+        )?;
 
-        for period in self.periods.iter().filter(|period| period.fault != Fault::None) {
-            let class = if period.fault == Fault::PowerCut { "no-quorum" } else { "fault" };
+        for period in self
+            .periods
+            .iter()
+            .filter(|period| period.fault != Fault::None)
+        {
+            let class = if period.fault == Fault::PowerCut {
+                "no-quorum"
+            } else {
+                "fault"
+            };
             let across = x(first_slot(period.epochs.start))..x(first_slot(period.epochs.end)) - 1.0;
             let tooltip = format!("{}, from epoch {}", period.fault, period.epochs.start);
             shape(f, class, &rectangle(across, DOWN), &tooltip)?;
@@ -86,13 +128,30 @@ impl Report {
 
         for mark in [0, top / 2, top] {
             let height = y(mark as f64);
-            shape(f, "rule", &rectangle(ACROSS, height..height + 0.7), &mark.to_string())?;
-            label(f, "muted", (ACROSS.start - 6.0, height + 4.0), "end", &mark.to_string())?;
+            shape(
+                f,
+                "rule",
+                &rectangle(ACROSS, height..height + 0.7),
+                &mark.to_string(),
+            )?;
+            label(
+                f,
+                "muted",
+                (ACROSS.start - 6.0, height + 4.0),
+                "end",
+                &mark.to_string(),
+            )?;
         }
         let slots_per_minute = 60 / SLOT.as_secs();
         let minutes = slots / slots_per_minute;
         for minute in (0..=minutes).step_by(minutes as usize / 12 + 1) {
-            label(f, "muted", (x(minute * slots_per_minute), DOWN.end + 15.0), "middle", &format!("{minute} min"))?;
+            label(
+                f,
+                "muted",
+                (x(minute * slots_per_minute), DOWN.end + 15.0),
+                "middle",
+                &format!("{minute} min"),
+            )?;
         }
 
         for ((name, points), class) in all_series.iter().zip(CLASSES) {

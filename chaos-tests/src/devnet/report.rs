@@ -40,9 +40,20 @@ pub struct Report {
 }
 
 impl Report {
-    pub(super) fn new(command: String, observations: &Observations, resources: Vec<Sample>, dir: &Path) -> Self {
+    pub(super) fn new(
+        command: String,
+        observations: &Observations,
+        resources: Vec<Sample>,
+        dir: &Path,
+    ) -> Self {
         let tallies = observations.tallies();
-        let total_of = |fault| tallies.values().filter(|(other, _)| *other == fault).map(|(_, tally)| *tally).sum();
+        let total_of = |fault| {
+            tallies
+                .values()
+                .filter(|(other, _)| *other == fault)
+                .map(|(_, tally)| *tally)
+                .sum()
+        };
 
         let mut violations = observations.violations();
         violations.truncate(VIOLATIONS_MAX);
@@ -50,8 +61,15 @@ impl Report {
         Self {
             command,
             periods: observations.periods.clone(),
-            faults: observations.periods.iter().map(|period| (period.fault, total_of(period.fault))).collect(),
-            epochs: tallies.iter().map(|(epoch, (_, tally))| (*epoch, *tally)).collect(),
+            faults: observations
+                .periods
+                .iter()
+                .map(|period| (period.fault, total_of(period.fault)))
+                .collect(),
+            epochs: tallies
+                .iter()
+                .map(|(epoch, (_, tally))| (*epoch, *tally))
+                .collect(),
             resources,
             finalized_epoch: observations.chain.finalized,
             archived_signatures: observations.archived.len(),
@@ -69,13 +87,32 @@ impl Report {
     /// The cells under [`COLUMNS`], for each fault.
     pub(super) fn rows(&self) -> impl Iterator<Item = [String; COLUMNS.len()]> {
         self.faults.iter().map(|(fault, tally)| {
-            let Tally { attestations, blocks, sync_messages, .. } = tally;
+            let Tally {
+                attestations,
+                blocks,
+                sync_messages,
+                ..
+            } = tally;
             [
                 fault.to_string(),
-                self.periods.iter().filter(|period| period.fault == *fault).count().to_string(),
+                self.periods
+                    .iter()
+                    .filter(|period| period.fault == *fault)
+                    .count()
+                    .to_string(),
                 tally.epochs.to_string(),
-                format!("{} / {} / {}", attestations.due, tally.signed_attestations, attestations.missed()),
-                format!("{} / {} / {}", blocks.due, tally.signed_blocks, blocks.missed()),
+                format!(
+                    "{} / {} / {}",
+                    attestations.due,
+                    tally.signed_attestations,
+                    attestations.missed()
+                ),
+                format!(
+                    "{} / {} / {}",
+                    blocks.due,
+                    tally.signed_blocks,
+                    blocks.missed()
+                ),
                 format!("{} / {}", sync_messages.due, sync_messages.missed()),
                 format!("{} / {}", tally.requests, tally.unsigned),
                 format!("{} ms", tally.slowest_ms),

@@ -27,13 +27,21 @@ pub(super) struct Sampler {
 }
 
 impl Sampler {
-    pub fn start(calendar: Calendar, pids: watch::Receiver<BTreeMap<u64, u32>>, dirs: BTreeMap<u64, PathBuf>) -> Self {
+    pub fn start(
+        calendar: Calendar,
+        pids: watch::Receiver<BTreeMap<u64, u32>>,
+        dirs: BTreeMap<u64, PathBuf>,
+    ) -> Self {
         let (sender, samples) = mpsc::channel();
         let task = tokio::spawn(async move {
             loop {
                 calendar.sleep_slots(1).await;
                 let slot = calendar.slot();
-                for sample in pids.borrow().iter().filter_map(|(node, pid)| sample(slot, *node, *pid, &dirs[node])) {
+                for sample in pids
+                    .borrow()
+                    .iter()
+                    .filter_map(|(node, pid)| sample(slot, *node, *pid, &dirs[node]))
+                {
                     let _run_is_over = sender.send(sample);
                 }
             }
@@ -50,16 +58,27 @@ impl Sampler {
 /// `None` if the process has ended.
 fn sample(slot: Slot, node: u64, pid: u32, data_dir: &Path) -> Option<Sample> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+    let resident = status
+        .lines()
+        .find_map(|line| line.strip_prefix("VmRSS:"))?;
     let memory_kib = resident.split_whitespace().next()?.parse().ok()?;
     let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).ok()?.count() as u64;
-    Some(Sample { slot, node, memory_kib, descriptors, disk_kib: allocated_bytes(data_dir) / 1024 })
+    Some(Sample {
+        slot,
+        node,
+        memory_kib,
+        descriptors,
+        disk_kib: allocated_bytes(data_dir) / 1024,
+    })
 }
 
 /// A file that the node removes meanwhile counts as empty.
 fn allocated_bytes(path: &Path) -> u64 {
     match fs::read_dir(path) {
-        Ok(entries) => entries.flatten().map(|entry| allocated_bytes(&entry.path())).sum(),
+        Ok(entries) => entries
+            .flatten()
+            .map(|entry| allocated_bytes(&entry.path()))
+            .sum(),
         Err(_) => fs::metadata(path).map_or(0, |file| file.blocks() * 512),
     }
 }

@@ -21,7 +21,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::process::Child;
 
-/// Usually enough to start everything before the chain does. A later start only delays the first fault.
+/// Usually enough to start everything before the chain does. A later start only delays the first
+/// fault.
 const GENESIS_DELAY: Duration = Duration::from_secs(15);
 
 /// Ten epochs. After a stall, finality takes about four.
@@ -46,7 +47,8 @@ pub(super) struct Site {
 impl Site {
     pub async fn start(options: &Options, dir: &Path) -> Result<Self, Error> {
         let cluster = Cluster::new(options, dir).await?;
-        let no_postgres = || Error::Skipped("Postgres is not installed; install postgresql".to_owned());
+        let no_postgres =
+            || Error::Skipped("Postgres is not installed; install postgresql".to_owned());
         let mut database = Database::start(ConnectionMode::Direct)?.ok_or_else(no_postgres)?;
         database.serve_on(&network::address(CLIENTS));
 
@@ -64,15 +66,29 @@ impl Site {
             client: None,
         };
 
-        let validators_root =
-            site.retry("the beacon node", async || site.beacon.genesis_validators_root().await).await?;
-        let keyholder = if options.uses_keyholder { "" } else { "keys: {keyholder: {address: null}}\n" };
-        site.cluster.configure(calendar.genesis_time, &validators_root, &(site.database.overlay() + keyholder)).await?;
+        let validators_root = site
+            .retry("the beacon node", async || {
+                site.beacon.genesis_validators_root().await
+            })
+            .await?;
+        let keyholder = if options.uses_keyholder {
+            ""
+        } else {
+            "keys: {keyholder: {address: null}}\n"
+        };
+        site.cluster
+            .configure(
+                calendar.genesis_time,
+                &validators_root,
+                &(site.database.overlay() + keyholder),
+            )
+            .await?;
         site.cluster.form(&site.database).await?;
 
         site.start_balancer().await?;
         site.start_sidecar(options.uses_balancer)?;
-        site.wait_for("the sidecar", async || site.tap.can_list_keys().await).await?;
+        site.wait_for("the sidecar", async || site.tap.can_list_keys().await)
+            .await?;
         site.client = Some(site.lodestar.start_client("client", &site.tap.url)?);
         Ok(site)
     }
@@ -80,30 +96,46 @@ impl Site {
     async fn start_balancer(&mut self) -> Result<(), Error> {
         // The file of `init` names its certificates there. Only this run sees the mount.
         let mut mount = async_command("mount");
-        run(mount.arg("--bind").arg(self.dir.join("cluster/haproxy")).arg("/etc/haproxy")).await?;
+        run(mount
+            .arg("--bind")
+            .arg(self.dir.join("cluster/haproxy"))
+            .arg("/etc/haproxy"))
+        .await?;
 
         let mut balancer = async_command(haproxy()?);
-        self.services.push(spawn(balancer.args(["-f", "/etc/haproxy/haproxy.cfg"]), &self.dir.join("haproxy.log"))?);
+        self.services.push(spawn(
+            balancer.args(["-f", "/etc/haproxy/haproxy.cfg"]),
+            &self.dir.join("haproxy.log"),
+        )?);
         Ok(())
     }
 
     fn start_sidecar(&mut self, uses_balancer: bool) -> io::Result<()> {
-        let hosts = if uses_balancer { vec!["localhost".to_owned()] } else { NODES.map(network::address).into() };
-        let endpoints: Vec<String> = hosts.iter().map(|host| format!("https://{host}:9000")).collect();
+        let hosts = if uses_balancer {
+            vec!["localhost".to_owned()]
+        } else {
+            NODES.map(network::address).into()
+        };
+        let endpoints: Vec<String> = hosts
+            .iter()
+            .map(|host| format!("https://{host}:9000"))
+            .collect();
         let files = "cluster/clients/validator";
 
         let mut sidecar = self.cluster.consigner(&format!(
             "connect --endpoint {} --ca {files}/ca.pem --cert {files}/cert.pem --key {files}/key.pem",
             endpoints.join(",")
         ));
-        self.services.push(spawn(&mut sidecar, &self.dir.join("sidecar.log"))?);
+        self.services
+            .push(spawn(&mut sidecar, &self.dir.join("sidecar.log"))?);
         Ok(())
     }
 
     /// The first epoch in which the client runs throughout and the floor of the import has passed.
     pub async fn first_full_epoch(&self) -> Result<Epoch, Error> {
-        let is_signed_attestation =
-            |exchange: &Exchange| exchange.is_ok() && matches!(exchange.message.content, Content::Attestation { .. });
+        let is_signed_attestation = |exchange: &Exchange| {
+            exchange.is_ok() && matches!(exchange.message.content, Content::Attestation { .. })
+        };
         let attests = async || {
             // After a slow start, the floor refuses the only justified epoch, which is 0.
             if self.calendar.epoch() > 1 {
@@ -116,17 +148,28 @@ impl Site {
         Ok(self.calendar.epoch() + 1)
     }
 
-    /// Follows docs/runbooks/correct-a-floor.md if `cluster status` asks for it. Returns whether it did.
+    /// Follows docs/runbooks/correct-a-floor.md if `cluster status` asks for it. Returns whether it
+    /// did.
     pub async fn correct_floor_if_asked(&self) -> bool {
-        let Ok(status) = self.cluster.status(&[]).await else { return false };
-        if status.status.code() != Some(3) || !String::from_utf8_lossy(&status.stdout).contains("--justified-epoch") {
+        let Ok(status) = self.cluster.status(&[]).await else {
+            return false;
+        };
+        if status.status.code() != Some(3)
+            || !String::from_utf8_lossy(&status.stdout).contains("--justified-epoch")
+        {
             return false;
         }
 
-        let Ok(chain) = self.beacon.checkpoints().await else { return false };
+        let Ok(chain) = self.beacon.checkpoints().await else {
+            return false;
+        };
         let resume = format!("cluster resume --justified-epoch {}", chain.justified);
         let outcome = self.cluster.operate(&resume).await;
-        progress(&outcome.as_ref().map_or_else(ToString::to_string, |()| format!("  {resume}")));
+        progress(
+            &outcome
+                .as_ref()
+                .map_or_else(ToString::to_string, |()| format!("  {resume}")),
+        );
         outcome.is_ok()
     }
 
@@ -134,19 +177,32 @@ impl Site {
         if let Some(mut client) = self.client.take() {
             client.kill().await?;
         }
-        self.wait_for("the last answers", async || self.tap.is_answered()).await
+        self.wait_for("the last answers", async || self.tap.is_answered())
+            .await
     }
 
-    /// The rows of signatures and of refusals, once the archive has had time for all of these exchanges.
-    pub async fn archived_rows(&self, exchanges: &[Exchange]) -> Result<(Vec<Row>, Vec<Row>), Error> {
-        let decisions = exchanges
-            .iter()
-            .filter(|exchange| matches!(exchange.status(), Some(200 | 412)) && exchange.message.content.is_slashable());
+    /// The rows of signatures and of refusals, once the archive has had time for all of these
+    /// exchanges.
+    pub async fn archived_rows(
+        &self,
+        exchanges: &[Exchange],
+    ) -> Result<(Vec<Row>, Vec<Row>), Error> {
+        let decisions = exchanges.iter().filter(|exchange| {
+            matches!(exchange.status(), Some(200 | 412)) && exchange.message.content.is_slashable()
+        });
         let roots: BTreeSet<_> = decisions.map(|exchange| exchange.message.root).collect();
 
         let has_caught_up = async || {
-            let Ok((signed, refused)) = self.database.rows().await else { return false };
-            roots.is_subset(&signed.iter().chain(&refused).map(|row| row.claim.2).collect())
+            let Ok((signed, refused)) = self.database.rows().await else {
+                return false;
+            };
+            roots.is_subset(
+                &signed
+                    .iter()
+                    .chain(&refused)
+                    .map(|row| row.claim.2)
+                    .collect(),
+            )
         };
         // The judge names the rows that never come, and the query below reports an error.
         let _timed_out = self.wait_for("the archive", has_caught_up).await;
@@ -154,11 +210,21 @@ impl Site {
     }
 
     pub async fn is_finalized(&self, epoch: Epoch) -> bool {
-        self.beacon.checkpoints().await.is_ok_and(|chain| chain.finalized >= epoch)
+        self.beacon
+            .checkpoints()
+            .await
+            .is_ok_and(|chain| chain.finalized >= epoch)
     }
 
-    pub async fn wait_for(&self, what: &str, mut holds: impl AsyncFnMut() -> bool) -> Result<(), Error> {
-        self.retry(what, async || holds().await.then_some(()).ok_or("it did not come")).await
+    pub async fn wait_for(
+        &self,
+        what: &str,
+        mut holds: impl AsyncFnMut() -> bool,
+    ) -> Result<(), Error> {
+        self.retry(what, async || {
+            holds().await.then_some(()).ok_or("it did not come")
+        })
+        .await
     }
 
     pub async fn retry<T, E: Display>(
@@ -171,7 +237,9 @@ impl Site {
             match attempt().await {
                 Ok(value) => return Ok(value),
                 Err(error) if self.calendar.now() > deadline => {
-                    return Err(Error::Failed(format!("waited {WAIT_MAX:?} for {what}: {error}")));
+                    return Err(Error::Failed(format!(
+                        "waited {WAIT_MAX:?} for {what}: {error}"
+                    )));
                 }
                 // The other programs send no events.
                 Err(_) => tokio::time::sleep(POLL).await,

@@ -1,4 +1,5 @@
-//! A proxy between the validator clients and the sidecar that records every sign request and its answer.
+//! A proxy between the validator clients and the sidecar that records every sign request and its
+//! answer.
 
 use crate::oracle::history::Clock;
 use crate::oracle::{Content, Exchange, History, Message, Phase, Reply};
@@ -40,16 +41,35 @@ struct Proxy {
 impl Tap {
     pub async fn start(clock: Clock) -> io::Result<Self> {
         let addr = (Ipv4Addr::LOCALHOST, 0).into();
-        let options = ListenerOptions { name: "tap".to_owned(), addr, tls: None, limits: ListenerLimits::default() };
-        let listener = HttpListener::bind(options).await.map_err(io::Error::other)?;
+        let options = ListenerOptions {
+            name: "tap".to_owned(),
+            addr,
+            tls: None,
+            limits: ListenerLimits::default(),
+        };
+        let listener = HttpListener::bind(options)
+            .await
+            .map_err(io::Error::other)?;
         let client = HttpsClient::plain(IDLE_CONNECTIONS_MAX).map_err(io::Error::other)?;
-        let proxy = Arc::new(Proxy { client, history: History::new(clock) });
-        let tap = Self { url: format!("http://{}", listener.local_addr()), proxy: proxy.clone() };
+        let proxy = Arc::new(Proxy {
+            client,
+            history: History::new(clock),
+        });
+        let tap = Self {
+            url: format!("http://{}", listener.local_addr()),
+            proxy: proxy.clone(),
+        };
 
         let service = tower::service_fn(move |request| {
             // A task of its own records the answer even if the client hangs up.
             let response = tokio::spawn(proxy.clone().forward(request));
-            async { Ok::<_, Infallible>(response.await.unwrap_or_else(|error| bad_gateway(error.to_string()))) }
+            async {
+                Ok::<_, Infallible>(
+                    response
+                        .await
+                        .unwrap_or_else(|error| bad_gateway(error.to_string())),
+                )
+            }
         });
         tokio::spawn(listener.serve(service, CancellationToken::new()));
         Ok(tap)
@@ -66,7 +86,11 @@ impl Tap {
     /// Whether the sidecar reaches the cluster.
     pub async fn can_list_keys(&self) -> bool {
         let url = format!("{SIDECAR_URL}/api/v1/eth2/publicKeys");
-        let response = self.proxy.client.request(http::Method::GET, &url, &[], Bytes::new(), DEADLINE).await;
+        let response = self
+            .proxy
+            .client
+            .request(http::Method::GET, &url, &[], Bytes::new(), DEADLINE)
+            .await;
         response.is_ok_and(|response| response.status.is_success())
     }
 }
@@ -81,7 +105,10 @@ impl Proxy {
 
         let mut exchange = None;
         if let Some(key) = head.uri.path().strip_prefix("/api/v1/eth2/sign/") {
-            let record = |message| self.history.sending(0, Phase::Storm, &Arc::new(message), false);
+            let record = |message| {
+                self.history
+                    .sending(0, Phase::Storm, &Arc::new(message), false)
+            };
             exchange = message(key, &body).and_then(record);
             if exchange.is_none() {
                 return bad_gateway("the tap cannot record this sign request".to_owned());
@@ -90,12 +117,23 @@ impl Proxy {
 
         let url = format!("{SIDECAR_URL}{}", head.uri.path());
         let header = |name| head.headers.get(&name).cloned().map(|value| (name, value));
-        let headers: Vec<_> = [ACCEPT, CONTENT_TYPE].into_iter().filter_map(header).collect();
-        let (reply, response) = match self.client.request(head.method, &url, &headers, body, DEADLINE).await {
+        let headers: Vec<_> = [ACCEPT, CONTENT_TYPE]
+            .into_iter()
+            .filter_map(header)
+            .collect();
+        let (reply, response) = match self
+            .client
+            .request(head.method, &url, &headers, body, DEADLINE)
+            .await
+        {
             Ok(answer) => {
                 // A copy, because the original would keep the connection's whole buffer alive.
                 let body = Bytes::copy_from_slice(&answer.body);
-                let reply = Reply::Answer { status: answer.status.as_u16(), location: None, body };
+                let reply = Reply::Answer {
+                    status: answer.status.as_u16(),
+                    location: None,
+                    body,
+                };
                 (reply, response(answer.status, answer.body))
             }
             Err(error) => (Reply::Lost(one_line(&error)), bad_gateway(one_line(&error))),
@@ -108,25 +146,37 @@ impl Proxy {
     }
 }
 
-/// Takes the signing root from the client, so that no check depends on the code under test. The body is not kept.
+/// Takes the signing root from the client, so that no check depends on the code under test. The
+/// body is not kept.
 fn message(key: &str, body: &[u8]) -> Option<Message> {
     let body: Value = serde_json::from_slice(body).ok()?;
     let number = |pointer: &str| body.pointer(pointer)?.as_str()?.parse().ok();
 
-    let kind = *SigningType::ALL.iter().find(|kind| body["type"] == kind.name())?;
+    let kind = *SigningType::ALL
+        .iter()
+        .find(|kind| body["type"] == kind.name())?;
     let content = if kind == SigningType::Attestation {
         let source = number("/attestation/source/epoch")?;
-        Content::Attestation { source, target: number("/attestation/target/epoch")? }
+        Content::Attestation {
+            source,
+            target: number("/attestation/target/epoch")?,
+        }
     } else if kind == SigningType::BlockV2 {
         Content::Block {
-            slot: number("/beacon_block/block/slot").or_else(|| number("/beacon_block/block_header/slot"))?,
+            slot: number("/beacon_block/block/slot")
+                .or_else(|| number("/beacon_block/block_header/slot"))?,
         }
     } else {
         Content::Unslashable { kind }
     };
 
     let root = body["signingRoot"].as_str()?.parse().ok()?;
-    Some(Message { validator: key.parse().ok()?, content, root, body: Bytes::new() })
+    Some(Message {
+        validator: key.parse().ok()?,
+        content,
+        root,
+        body: Bytes::new(),
+    })
 }
 
 fn response(status: StatusCode, body: Bytes) -> Response<Full<Bytes>> {

@@ -30,7 +30,10 @@ impl Balancer {
 
 async fn watch(recorder: Arc<RequestRecorder>, targets: Targets) {
     loop {
-        let looks = recorder.nodes().iter().map(|address| is_ready(&recorder, address));
+        let looks = recorder
+            .nodes()
+            .iter()
+            .map(|address| is_ready(&recorder, address));
         let answers = futures::future::join_all(looks).await;
         let ready: Vec<u64> = answers.into_iter().flatten().collect();
         // If no node is ready, keeps the old list: during an election requests wait at the nodes.
@@ -42,6 +45,9 @@ async fn watch(recorder: Arc<RequestRecorder>, targets: Targets) {
 }
 
 async fn is_ready(recorder: &RequestRecorder, address: &Address) -> Option<u64> {
-    let answer = timeout(ANSWER_MAX, recorder.look(&address.url, "/ready")).await.ok()?.ok()?;
+    let answer = timeout(ANSWER_MAX, recorder.look(&address.url, "/ready"))
+        .await
+        .ok()?
+        .ok()?;
     (answer.status == 200).then_some(address.node)
 }

@@ -4,8 +4,8 @@
 //! cluster -> client duties, sent to the ready nodes
 //!         -> round { fault, recovery } ... -> oracle: pauses between signatures, failed requests, terms -> report
 //! ```
-//! Timings depend on the machine and its load, so no limit is enforced on them; only conflicting signatures (S1) are
-//! violations.
+//! Timings depend on the machine and its load, so no limit is enforced on them; only conflicting
+//! signatures (S1) are violations.
 
 mod balancer;
 mod report;
@@ -28,8 +28,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A stopping node keeps serving this long while `/ready` returns 503: many health checks, even on a starved machine.
-/// Leadership moves first, so this adds no measured pause.
+/// A stopping node keeps serving this long while `/ready` returns 503: many health checks, even on
+/// a starved machine. Leadership moves first, so this adds no measured pause.
 const OVERLAY: &str = "api: {drain-delay: 3s}\n";
 
 /// Signatures before the first fault.
@@ -82,7 +82,10 @@ pub enum FailoverError {
 /// Starts a cluster, injects the faults, and measures and checks the result.
 pub async fn run(options: &FailoverOptions) -> Result<FailoverReport, FailoverError> {
     let chain = Chain::mainnet().ok_or(FailoverError::Network)?;
-    let overlay = format!("{OVERLAY}{}", options.overlay.as_deref().unwrap_or_default());
+    let overlay = format!(
+        "{OVERLAY}{}",
+        options.overlay.as_deref().unwrap_or_default()
+    );
     let setup = Setup {
         validators: options.validators,
         nodes: Some(options.nodes),
@@ -90,10 +93,19 @@ pub async fn run(options: &FailoverOptions) -> Result<FailoverReport, FailoverEr
         ..Setup::default()
     };
     let mut cluster = Cluster::start_with(&options.binary, &setup).await?;
-    let recorder = Arc::new(RequestRecorder::new(cluster.manifest(), Arc::new(History::new(Clock::start())))?);
+    let recorder = Arc::new(RequestRecorder::new(
+        cluster.manifest(),
+        Arc::new(History::new(Clock::start())),
+    )?);
     let watch = Watch::start(recorder.clone());
-    let nodes: Vec<u64> = recorder.nodes().iter().map(|address| address.node).collect();
-    let keys: Vec<PublicKey> = (0..options.validators).map(|number| interop_secret(number).public_key()).collect();
+    let nodes: Vec<u64> = recorder
+        .nodes()
+        .iter()
+        .map(|address| address.node)
+        .collect();
+    let keys: Vec<PublicKey> = (0..options.validators)
+        .map(|number| interop_secret(number).public_key())
+        .collect();
     let targets = Targets::to(&nodes);
     let balancer = Balancer::start(recorder.clone(), targets.clone());
     let duties = Duties::start(&recorder, &chain, &keys, &targets, chain.modern_epoch());
@@ -102,7 +114,12 @@ pub async fn run(options: &FailoverOptions) -> Result<FailoverReport, FailoverEr
     }
     let load_before = load();
     let host_load = HostLoad::observe();
-    let bench = round::Bench { cluster: &cluster, recorder: &recorder, watch: &watch, duties: &duties };
+    let bench = round::Bench {
+        cluster: &cluster,
+        recorder: &recorder,
+        watch: &watch,
+        duties: &duties,
+    };
     let mut rounds = Vec::new();
     for fault in plan(options) {
         rounds.push(bench.run(fault, options.freeze).await?);
@@ -113,7 +130,11 @@ pub async fn run(options: &FailoverOptions) -> Result<FailoverReport, FailoverEr
     drop(balancer);
     let seen = watch.stop().await;
     let history = recorder.history();
-    let given_up = duties.iter().filter(|duty| duty.signed.is_none()).map(ToString::to_string).collect();
+    let given_up = duties
+        .iter()
+        .filter(|duty| duty.signed.is_none())
+        .map(ToString::to_string)
+        .collect();
     let evidence = Evidence::new(nodes, history, seen.exports, seen.statuses, Vec::new());
     let violations = [genuine::check(&evidence), s1::check(&evidence)].concat();
     let report = FailoverReport::new(options, rounds, &evidence.exchanges, given_up, violations);
@@ -133,5 +154,10 @@ fn plan(options: &FailoverOptions) -> impl Iterator<Item = Fault> {
 
 /// The machine's one-minute load average, if available.
 fn load() -> Option<f64> {
-    std::fs::read_to_string("/proc/loadavg").ok()?.split(' ').next()?.parse().ok()
+    std::fs::read_to_string("/proc/loadavg")
+        .ok()?
+        .split(' ')
+        .next()?
+        .parse()
+        .ok()
 }

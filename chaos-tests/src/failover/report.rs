@@ -30,7 +30,8 @@ pub struct Round {
     pub victim: u64,
     /// When the signal was sent.
     pub at: Duration,
-    /// The end of the measured window: leadership moves at once, and later pauses come from the victim's restart.
+    /// The end of the measured window: leadership moves at once, and later pauses come from the
+    /// victim's restart.
     pub settled: Duration,
     /// When the cluster had recovered.
     pub until: Duration,
@@ -56,9 +57,11 @@ pub struct FaultReport {
     pub fault: Fault,
     /// How often.
     pub rounds: usize,
-    /// From the signal until the first signature, at any node, for a request that was sent after it.
+    /// From the signal until the first signature, at any node, for a request that was sent after
+    /// it.
     pub gap: Millis,
-    /// The longest pause between two signatures, anywhere in the cluster, from the signal until leadership has settled.
+    /// The longest pause between two signatures, anywhere in the cluster, from the signal until
+    /// leadership has settled.
     pub pause: Millis,
     /// By how much the term rose, over all rounds.
     pub terms: u64,
@@ -96,7 +99,11 @@ pub struct FailoverReport {
 impl Millis {
     fn of(mut times: Vec<Duration>) -> Self {
         times.sort_unstable();
-        Self { p50: percentile(&times, 50), p90: percentile(&times, 90), max: percentile(&times, 100) }
+        Self {
+            p50: percentile(&times, 50),
+            p90: percentile(&times, 90),
+            max: percentile(&times, 100),
+        }
     }
 }
 
@@ -117,10 +124,18 @@ impl FailoverReport {
         given_up: Vec<String>,
         violations: Vec<Violation>,
     ) -> Self {
-        let mut signed: Vec<Duration> =
-            exchanges.iter().filter(|one| one.is_ok()).filter_map(Exchange::answered_at).collect();
+        let mut signed: Vec<Duration> = exchanges
+            .iter()
+            .filter(|one| one.is_ok())
+            .filter_map(Exchange::answered_at)
+            .collect();
         signed.sort_unstable();
-        let kinds = [Fault::Kill, Fault::Stop, Fault::FreezeLeader, Fault::FreezeFollower];
+        let kinds = [
+            Fault::Kill,
+            Fault::Stop,
+            Fault::FreezeLeader,
+            Fault::FreezeFollower,
+        ];
         let faults = kinds
             .into_iter()
             .filter_map(|fault| {
@@ -129,7 +144,11 @@ impl FailoverReport {
             })
             .collect();
         let calm = rounds.first().map_or(Duration::ZERO, |first| {
-            longest_pause(&signed, signed.first().copied().unwrap_or_default(), first.at)
+            longest_pause(
+                &signed,
+                signed.first().copied().unwrap_or_default(),
+                first.at,
+            )
         });
         Self {
             nodes: options.nodes,
@@ -144,7 +163,12 @@ impl FailoverReport {
         }
     }
 
-    pub(super) fn under_load(mut self, before: Option<f64>, after: Option<f64>, starved: Duration) -> Self {
+    pub(super) fn under_load(
+        mut self,
+        before: Option<f64>,
+        after: Option<f64>,
+        starved: Duration,
+    ) -> Self {
         (self.load, self.starved_ms) = ((before, after), millis(starved));
         self
     }
@@ -162,19 +186,42 @@ impl FailoverReport {
     }
 }
 
-fn fault_report(fault: Fault, rounds: &[&Round], signed: &[Duration], exchanges: &[Exchange]) -> FaultReport {
-    let gaps = rounds.iter().filter_map(|round| gap(exchanges, round.at)).collect();
-    let pauses = rounds.iter().map(|round| longest_pause(signed, round.at, round.settled.min(round.until))).collect();
-    let during = |one: &&Exchange| rounds.iter().any(|round| round.at <= one.sent_at && one.sent_at < round.until);
-    let failed: Vec<String> =
-        exchanges.iter().filter(|one| !one.is_ok()).filter(during).map(ToString::to_string).collect();
+fn fault_report(
+    fault: Fault,
+    rounds: &[&Round],
+    signed: &[Duration],
+    exchanges: &[Exchange],
+) -> FaultReport {
+    let gaps = rounds
+        .iter()
+        .filter_map(|round| gap(exchanges, round.at))
+        .collect();
+    let pauses = rounds
+        .iter()
+        .map(|round| longest_pause(signed, round.at, round.settled.min(round.until)))
+        .collect();
+    let during = |one: &&Exchange| {
+        rounds
+            .iter()
+            .any(|round| round.at <= one.sent_at && one.sent_at < round.until)
+    };
+    let failed: Vec<String> = exchanges
+        .iter()
+        .filter(|one| !one.is_ok())
+        .filter(during)
+        .map(ToString::to_string)
+        .collect();
     FaultReport {
         fault,
         rounds: rounds.len(),
         gap: Millis::of(gaps),
         pause: Millis::of(pauses),
         terms: rounds.iter().map(|round| round.terms).sum(),
-        terms_max: rounds.iter().map(|round| round.terms).max().unwrap_or_default(),
+        terms_max: rounds
+            .iter()
+            .map(|round| round.terms)
+            .max()
+            .unwrap_or_default(),
         failed_requests: failed.len(),
         failed_examples: failed.into_iter().take(EXAMPLES).collect(),
     }
@@ -182,14 +229,22 @@ fn fault_report(fault: Fault, rounds: &[&Round], signed: &[Duration], exchanges:
 
 /// The time from `from` to the first signature for a request sent after it.
 fn gap(exchanges: &[Exchange], from: Duration) -> Option<Duration> {
-    let answers = exchanges.iter().filter(|one| one.sent_at >= from && one.is_ok()).filter_map(Exchange::answered_at);
+    let answers = exchanges
+        .iter()
+        .filter(|one| one.sent_at >= from && one.is_ok())
+        .filter_map(Exchange::answered_at);
     answers.min().map(|first| first.saturating_sub(from))
 }
 
 /// The longest time without a signature between `from` and `until`.
 fn longest_pause(signed: &[Duration], from: Duration, until: Duration) -> Duration {
-    let within = signed.iter().copied().filter(|at| (from..=until).contains(at));
-    let (longest, last) = within.fold((Duration::ZERO, from), |(longest, last), at| (longest.max(at - last), at));
+    let within = signed
+        .iter()
+        .copied()
+        .filter(|at| (from..=until).contains(at));
+    let (longest, last) = within.fold((Duration::ZERO, from), |(longest, last), at| {
+        (longest.max(at - last), at)
+    });
     longest.max(until.saturating_sub(last))
 }
 
@@ -205,22 +260,54 @@ fn millis(time: Duration) -> f64 {
 
 impl fmt::Display for FailoverReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { nodes, validators, signatures, calm_gap_ms, load, starved_ms, .. } = self;
+        let Self {
+            nodes,
+            validators,
+            signatures,
+            calm_gap_ms,
+            load,
+            starved_ms,
+            ..
+        } = self;
         writeln!(
             f,
             "{nodes} nodes, {validators} clients, {signatures} signatures; longest pause in calm {calm_gap_ms} ms"
         )?;
-        writeln!(f, "load of the machine: {:?} before, {:?} after; it starved us for {starved_ms} ms", load.0, load.1)?;
+        writeln!(
+            f,
+            "load of the machine: {:?} before, {:?} after; it starved us for {starved_ms} ms",
+            load.0, load.1
+        )?;
         writeln!(f, "milliseconds p50 / p90 / max")?;
-        for FaultReport { fault, rounds, gap, pause, terms, terms_max, failed_requests, failed_examples } in
-            &self.faults
+        for FaultReport {
+            fault,
+            rounds,
+            gap,
+            pause,
+            terms,
+            terms_max,
+            failed_requests,
+            failed_examples,
+        } in &self.faults
         {
-            write!(f, "{fault:?}, {rounds} rounds: to the next signature {gap}; longest pause {pause}; ")?;
-            writeln!(f, "{terms} terms, at most {terms_max} in a round; {failed_requests} failed requests")?;
-            failed_examples.iter().try_for_each(|line| writeln!(f, "    {line}"))?;
+            write!(
+                f,
+                "{fault:?}, {rounds} rounds: to the next signature {gap}; longest pause {pause}; "
+            )?;
+            writeln!(
+                f,
+                "{terms} terms, at most {terms_max} in a round; {failed_requests} failed requests"
+            )?;
+            failed_examples
+                .iter()
+                .try_for_each(|line| writeln!(f, "    {line}"))?;
         }
-        self.given_up.iter().try_for_each(|duty| writeln!(f, "given up: {duty}"))?;
-        self.violations.iter().try_for_each(|violation| writeln!(f, "{violation}"))
+        self.given_up
+            .iter()
+            .try_for_each(|duty| writeln!(f, "given up: {duty}"))?;
+        self.violations
+            .iter()
+            .try_for_each(|violation| writeln!(f, "{violation}"))
     }
 }
 
@@ -235,10 +322,24 @@ mod tests {
     #[test]
     fn the_longest_pause_counts_from_the_fault_to_the_end() {
         let signed = at(&[10, 20, 100, 130]);
-        let pause = |from, until| longest_pause(&signed, Duration::from_millis(from), Duration::from_millis(until));
+        let pause = |from, until| {
+            longest_pause(
+                &signed,
+                Duration::from_millis(from),
+                Duration::from_millis(until),
+            )
+        };
         assert_eq!(pause(15, 135), Duration::from_millis(80));
-        assert_eq!(pause(40, 135), Duration::from_millis(60), "what lay before the fault is not its fault");
-        assert_eq!(pause(101, 300), Duration::from_millis(170), "nothing at the end is a pause, too");
+        assert_eq!(
+            pause(40, 135),
+            Duration::from_millis(60),
+            "what lay before the fault is not its fault"
+        );
+        assert_eq!(
+            pause(101, 300),
+            Duration::from_millis(170),
+            "nothing at the end is a pause, too"
+        );
     }
 
     #[test]

@@ -53,17 +53,29 @@ impl Bench<'_> {
             return Err(late("a signature after the fault", &fault));
         }
         match fault {
-            Fault::Kill | Fault::Stop => until_restarted(self.cluster, self.recorder, &[(victim, pid)]).await?,
-            Fault::FreezeLeader | Fault::FreezeFollower => until_restarted(self.cluster, self.recorder, &[]).await?,
+            Fault::Kill | Fault::Stop => {
+                until_restarted(self.cluster, self.recorder, &[(victim, pid)]).await?
+            }
+            Fault::FreezeLeader | Fault::FreezeFollower => {
+                until_restarted(self.cluster, self.recorder, &[]).await?
+            }
         }
         if !self.duties.more(CALM, WAIT_MAX).await {
             return Err(late("signing in full swing after the fault", &fault));
         }
         let until = self.recorder.history().clock().now();
-        Ok(Round { fault, victim, at, settled, until, terms: self.term().await.saturating_sub(term) })
+        Ok(Round {
+            fault,
+            victim,
+            at,
+            settled,
+            until,
+            terms: self.term().await.saturating_sub(term),
+        })
     }
 
-    /// The leader and the highest term under it. On a starved machine leadership can move between two queries.
+    /// The leader and the highest term under it. On a starved machine leadership can move between
+    /// two queries.
     async fn leadership(&self) -> Result<(u64, u64), FaultError> {
         loop {
             let leader = self.leader().await?;
@@ -80,14 +92,23 @@ impl Bench<'_> {
         loop {
             let states = self.watch.states().await;
             if states.len() == self.recorder.nodes().len() || Instant::now() > until {
-                return states.iter().map(|state| state.term).max().unwrap_or_default();
+                return states
+                    .iter()
+                    .map(|state| state.term)
+                    .max()
+                    .unwrap_or_default();
             }
             tokio::time::sleep(POLL).await;
         }
     }
 
     fn follower(&self, leader: u64) -> u64 {
-        self.recorder.nodes().iter().map(|address| address.node).find(|node| *node != leader).unwrap_or(leader)
+        self.recorder
+            .nodes()
+            .iter()
+            .map(|address| address.node)
+            .find(|node| *node != leader)
+            .unwrap_or(leader)
     }
 
     /// The node that reports itself leader at `/leader`.
@@ -95,12 +116,16 @@ impl Bench<'_> {
         let until = Instant::now() + WAIT_MAX;
         loop {
             for address in self.recorder.nodes() {
-                if matches!(self.recorder.look(&address.url, "/leader").await, Ok(answer) if answer.status == 200) {
+                if matches!(self.recorder.look(&address.url, "/leader").await, Ok(answer) if answer.status == 200)
+                {
                     return Ok(address.node);
                 }
             }
             if Instant::now() > until {
-                return Err(FaultError::Late { what: "an election", seen: format!("{:?}", self.watch.states().await) });
+                return Err(FaultError::Late {
+                    what: "an election",
+                    seen: format!("{:?}", self.watch.states().await),
+                });
             }
             tokio::time::sleep(POLL).await;
         }
@@ -108,5 +133,8 @@ impl Bench<'_> {
 }
 
 fn late(what: &'static str, fault: &Fault) -> FaultError {
-    FaultError::Late { what, seen: format!("none after {fault:?}") }
+    FaultError::Late {
+        what,
+        seen: format!("none after {fault:?}"),
+    }
 }

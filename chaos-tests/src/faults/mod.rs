@@ -13,8 +13,8 @@ use crate::storm::Challenger;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The recovery timeout, meant only to detect a hang: the supervisor restarts a child after 2 s, and a debug binary on
-/// a starved machine is slow.
+/// The recovery timeout, meant only to detect a hang: the supervisor restarts a child after 2 s,
+/// and a debug binary on a starved machine is slow.
 const HEAL_MAX: Duration = Duration::from_secs(180);
 
 /// The polling interval.
@@ -77,7 +77,8 @@ pub enum FaultError {
 }
 
 impl Kind {
-    /// Injects the fault and waits for recovery. The fault is recorded in `field.faults` even on error.
+    /// Injects the fault and waits for recovery. The fault is recorded in `field.faults` even on
+    /// error.
     pub async fn run(self, field: &mut FaultContext<'_>) -> Result<(), FaultError> {
         match self {
             Self::KillLeader => kill_leader::run(field).await,
@@ -97,7 +98,14 @@ impl FaultContext<'_> {
         let at = self.now();
         let nodes = victims.iter().map(|(node, _)| *node).collect();
         let pids = victims.iter().map(|(_, pid)| *pid).collect();
-        self.faults.push(Fault { name: name.to_owned(), nodes, pids, at, quorum_at: at, healed_at: None });
+        self.faults.push(Fault {
+            name: name.to_owned(),
+            nodes,
+            pids,
+            at,
+            quorum_at: at,
+            healed_at: None,
+        });
         self.faults.len() - 1
     }
 
@@ -113,12 +121,16 @@ impl FaultContext<'_> {
         let until = Instant::now() + HEAL_MAX;
         loop {
             for address in self.recorder.nodes() {
-                if matches!(self.recorder.look(&address.url, "/leader").await, Ok(answer) if answer.status == 200) {
+                if matches!(self.recorder.look(&address.url, "/leader").await, Ok(answer) if answer.status == 200)
+                {
                     return Ok((address.node, self.cluster.pid(address.node)?));
                 }
             }
             if Instant::now() > until {
-                return Err(FaultError::Late { what: "an election", seen: format!("{:?}", self.watch.states().await) });
+                return Err(FaultError::Late {
+                    what: "an election",
+                    seen: format!("{:?}", self.watch.states().await),
+                });
             }
             tokio::time::sleep(POLL).await;
         }
@@ -130,7 +142,10 @@ impl FaultContext<'_> {
         while self.recorder.history().signers_since(since).is_empty() {
             if Instant::now() > until {
                 let seen = format!("{:?}", self.watch.states().await);
-                return Err(FaultError::Late { what: "a signature after the fault", seen });
+                return Err(FaultError::Late {
+                    what: "a signature after the fault",
+                    seen,
+                });
             }
             tokio::time::sleep(POLL).await;
         }
@@ -148,12 +163,20 @@ impl FaultContext<'_> {
         let until = Instant::now() + HEAL_MAX;
         loop {
             let states = self.watch.states().await;
-            let is_all = states.len() == self.recorder.nodes().len() && states.iter().all(|state| state.is_ready);
-            if is_all && states.windows(2).all(|pair| pair[0].applied_index == pair[1].applied_index) {
+            let is_all = states.len() == self.recorder.nodes().len()
+                && states.iter().all(|state| state.is_ready);
+            if is_all
+                && states
+                    .windows(2)
+                    .all(|pair| pair[0].applied_index == pair[1].applied_index)
+            {
                 return Ok(());
             }
             if Instant::now() > until {
-                return Err(FaultError::Late { what: "one applied index on all nodes", seen: format!("{states:?}") });
+                return Err(FaultError::Late {
+                    what: "one applied index on all nodes",
+                    seen: format!("{states:?}"),
+                });
             }
             tokio::time::sleep(POLL).await;
         }
@@ -178,7 +201,11 @@ pub async fn until_restarted(
             match recorder.look(&address.url, "/ready").await {
                 Ok(answer) if answer.status == 200 => {}
                 Ok(answer) => {
-                    missing.push(format!("node {}: {}", address.node, String::from_utf8_lossy(&answer.body)));
+                    missing.push(format!(
+                        "node {}: {}",
+                        address.node,
+                        String::from_utf8_lossy(&answer.body)
+                    ));
                 }
                 Err(error) => missing.push(format!("node {}: {error}", address.node)),
             }
@@ -187,7 +214,10 @@ pub async fn until_restarted(
             return Ok(());
         }
         if Instant::now() > until {
-            return Err(FaultError::Late { what: "the return of all nodes", seen: missing.join("; ") });
+            return Err(FaultError::Late {
+                what: "the return of all nodes",
+                seen: missing.join("; "),
+            });
         }
         tokio::time::sleep(POLL).await;
     }

@@ -1,10 +1,12 @@
-//! SIGSTOP of the leader, SIGCONT after five seconds: the others elect, the old one wakes up believing that it leads.
+//! SIGSTOP of the leader, SIGCONT after five seconds: the others elect, the old one wakes up
+//! believing that it leads.
 
 use super::{FaultContext, FaultError};
 use rustix::process::Signal;
 use std::time::Duration;
 
-/// Far longer than any election timeout or lease, so that the old leader is long deposed when it wakes.
+/// Far longer than any election timeout or lease, so that the old leader is long deposed when it
+/// wakes.
 const PAUSE: Duration = Duration::from_secs(5);
 
 pub(super) async fn run(field: &mut FaultContext<'_>) -> Result<(), FaultError> {

@@ -30,7 +30,10 @@ pub(super) async fn run(field: &mut FaultContext<'_>) -> Result<(), FaultError> 
     Ok(())
 }
 
-async fn until_quorum_runs(field: &FaultContext<'_>, victims: &[(u64, u32)]) -> Result<(), FaultError> {
+async fn until_quorum_runs(
+    field: &FaultContext<'_>,
+    victims: &[(u64, u32)],
+) -> Result<(), FaultError> {
     let until = Instant::now() + HEAL_MAX;
     loop {
         let mut running = 0;
@@ -41,7 +44,10 @@ async fn until_quorum_runs(field: &FaultContext<'_>, victims: &[(u64, u32)]) -> 
             return Ok(());
         }
         if Instant::now() > until {
-            return Err(FaultError::Late { what: "a quorum of processes", seen: format!("{running} started again") });
+            return Err(FaultError::Late {
+                what: "a quorum of processes",
+                seen: format!("{running} started again"),
+            });
         }
         tokio::time::sleep(POLL).await;
     }

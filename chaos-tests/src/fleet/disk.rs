@@ -1,4 +1,5 @@
-//! Copies, wipes and restores the data directories of stopped nodes, without knowing their contents.
+//! Copies, wipes and restores the data directories of stopped nodes, without knowing their
+//! contents.
 
 use std::fs;
 use std::io;

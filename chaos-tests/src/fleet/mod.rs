@@ -1,7 +1,8 @@
 //! Nodes as an operator runs them, each with its own configuration file and process.
 //!
-//! A [`Fleet`] holds the directory, certificates, sealing key and ports. There is no supervisor: a dead node stays dead
-//! until the test starts it. All processes are killed on drop, even when a test panics.
+//! A [`Fleet`] holds the directory, certificates, sealing key and ports. There is no supervisor: a
+//! dead node stays dead until the test starts it. All processes are killed on drop, even when a
+//! test panics.
 
 pub mod disk;
 mod node;
@@ -74,10 +75,14 @@ pub struct Fleet {
 }
 
 impl Fleet {
-    /// Creates a directory with certificates and ports for this many nodes, numbered from 1. Starts nothing.
+    /// Creates a directory with certificates and ports for this many nodes, numbered from 1. Starts
+    /// nothing.
     pub fn new(binary: &Path, node_count: u16) -> Result<Self, FleetError> {
         let base = ports::reserve_nodes(node_count);
-        let home = tempfile::Builder::new().prefix("consigner-fleet-").tempdir().map_err(system("a directory"))?;
+        let home = tempfile::Builder::new()
+            .prefix("consigner-fleet-")
+            .tempdir()
+            .map_err(system("a directory"))?;
         let dir = home.path().canonicalize().map_err(system("a directory"))?;
         let ids: Vec<u64> = (1..=u64::from(node_count)).collect();
         let mut files = Credentials::new("fleet").files_of(&ids);
@@ -85,7 +90,14 @@ impl Fleet {
         lay(&dir, &files)?;
         let binary = binary.to_owned();
         let cluster_id = new_cluster_id()?;
-        Ok(Self { binary, dir, base, node_count, cluster_id, _home: home })
+        Ok(Self {
+            binary,
+            dir,
+            base,
+            node_count,
+            cluster_id,
+            _home: home,
+        })
     }
 
     /// The fleet's directory.
@@ -114,14 +126,18 @@ impl Fleet {
     /// The first port of a node.
     fn port_of(&self, id: u64) -> u16 {
         let place = u16::try_from(id.saturating_sub(1)).unwrap_or(u16::MAX);
-        self.base.saturating_add(place.saturating_mul(ports::PORTS_PER_NODE))
+        self.base
+            .saturating_add(place.saturating_mul(ports::PORTS_PER_NODE))
     }
 
-    /// The configuration of a second process that claims to be node `id`, with the ports of node `place` and its own
-    /// directory.
+    /// The configuration of a second process that claims to be node `id`, with the ports of node
+    /// `place` and its own directory.
     #[must_use]
     pub fn twin(&self, id: u64, place: u64) -> NodeConfig {
-        NodeConfig { name: format!("twin-of-node{id}"), ..NodeConfig::new(id, self.port_of(place), &self.cluster_id) }
+        NodeConfig {
+            name: format!("twin-of-node{id}"),
+            ..NodeConfig::new(id, self.port_of(place), &self.cluster_id)
+        }
     }
 
     /// Writes a node's configuration file, leaving its disk alone.
@@ -160,19 +176,31 @@ impl Fleet {
 
     /// A client for all of the fleet's nodes, running or not.
     pub fn recorder(&self, history: Arc<History>) -> Result<RequestRecorder, FleetError> {
-        let address = |id: u64| Address { node: id, url: self.node_config(id).api_url() };
+        let address = |id: u64| Address {
+            node: id,
+            url: self.node_config(id).api_url(),
+        };
         let nodes = (1..=u64::from(self.node_count)).map(address).collect();
-        Ok(RequestRecorder::to(nodes, &self.signer(), &self.operator(), history)?)
+        Ok(RequestRecorder::to(
+            nodes,
+            &self.signer(),
+            &self.operator(),
+            history,
+        )?)
     }
 
     /// A command line that uses these nodes as endpoints.
     #[must_use]
     pub fn cli(&self, ids: &[u64]) -> Cli {
-        let endpoints: Vec<String> = ids.iter().map(|id| self.node_config(*id).api_url()).collect();
+        let endpoints: Vec<String> = ids
+            .iter()
+            .map(|id| self.node_config(*id).api_url())
+            .collect();
         Cli::at(&self.binary, &endpoints, &self.operator())
     }
 
-    /// Runs `consigner cluster init` through the first of these nodes, retrying until all of them are up.
+    /// Runs `consigner cluster init` through the first of these nodes, retrying until all of them
+    /// are up.
     pub async fn init(&self, ids: &[u64]) -> Result<(), FleetError> {
         let mut more = Vec::new();
         for id in ids {
@@ -182,26 +210,42 @@ impl Fleet {
         let cli = self.cli(ids.get(..1).unwrap_or(ids));
         let until = Instant::now() + DEADLINE;
         loop {
-            let ended = cli.run(&["cluster", "init"], &more).await.map_err(system("cluster init"))?;
+            let ended = cli
+                .run(&["cluster", "init"], &more)
+                .await
+                .map_err(system("cluster init"))?;
             if ended.code == Some(0) {
                 return Ok(());
             }
             if Instant::now() > until {
-                return Err(FleetError::Late { what: "cluster init".to_owned(), seen: said(&ended) });
+                return Err(FleetError::Late {
+                    what: "cluster init".to_owned(),
+                    seen: said(&ended),
+                });
             }
             tokio::time::sleep(POLL).await;
         }
     }
 
     /// Waits until these nodes are ready.
-    pub async fn until_ready(&self, recorder: &RequestRecorder, ids: &[u64]) -> Result<(), FleetError> {
+    pub async fn until_ready(
+        &self,
+        recorder: &RequestRecorder,
+        ids: &[u64],
+    ) -> Result<(), FleetError> {
         let until = Instant::now() + DEADLINE;
         loop {
             let mut missing = Vec::new();
             for id in ids {
-                match recorder.look(&self.node_config(*id).api_url(), "/ready").await {
+                match recorder
+                    .look(&self.node_config(*id).api_url(), "/ready")
+                    .await
+                {
                     Ok(answer) if answer.status == 200 => {}
-                    Ok(answer) => missing.push(format!("node {id}: {}", String::from_utf8_lossy(&answer.body))),
+                    Ok(answer) => missing.push(format!(
+                        "node {id}: {}",
+                        String::from_utf8_lossy(&answer.body)
+                    )),
                     Err(error) => missing.push(format!("node {id}: {error}")),
                 }
             }
@@ -211,7 +255,10 @@ impl Fleet {
             if Instant::now() > until {
                 let tails: Vec<String> = ids.iter().map(|id| self.tail(*id)).collect();
                 let seen = format!("{}\n{}", missing.join("; "), tails.join("\n"));
-                return Err(FleetError::Late { what: format!("readiness of nodes {ids:?}"), seen });
+                return Err(FleetError::Late {
+                    what: format!("readiness of nodes {ids:?}"),
+                    seen,
+                });
             }
             tokio::time::sleep(POLL).await;
         }
@@ -222,13 +269,18 @@ impl Fleet {
         let until = Instant::now() + DEADLINE;
         loop {
             for id in ids {
-                let answer = recorder.look(&self.node_config(*id).api_url(), "/leader").await;
+                let answer = recorder
+                    .look(&self.node_config(*id).api_url(), "/leader")
+                    .await;
                 if matches!(answer, Ok(answer) if answer.status == 200) {
                     return Ok(*id);
                 }
             }
             if Instant::now() > until {
-                return Err(FleetError::Late { what: "an election".to_owned(), seen: format!("nodes {ids:?}") });
+                return Err(FleetError::Late {
+                    what: "an election".to_owned(),
+                    seen: format!("nodes {ids:?}"),
+                });
             }
             tokio::time::sleep(POLL).await;
         }
@@ -245,7 +297,10 @@ impl Fleet {
 pub(crate) fn interop_key_files(count: u64) -> impl Iterator<Item = (String, String)> {
     (0..count).map(|index| {
         let secret = consigner_keys::development::interop_secret(index).expose_hex();
-        (format!("keys/{index}.yaml"), format!("type: file-raw\nprivateKey: \"{}\"\n", *secret))
+        (
+            format!("keys/{index}.yaml"),
+            format!("type: file-raw\nprivateKey: \"{}\"\n", *secret),
+        )
     })
 }
 
@@ -257,7 +312,11 @@ pub fn new_cluster_id() -> Result<String, getrandom::Error> {
 /// The files of the `client` or the `admin` below a fleet's directory.
 pub(crate) fn tls(dir: &Path, stem: &str) -> ClientTls {
     let file = |name: String| dir.join("certs").join(name);
-    ClientTls { cert: file(format!("{stem}.pem")), key: file(format!("{stem}-key.pem")), ca: file("ca.pem".into()) }
+    ClientTls {
+        cert: file(format!("{stem}.pem")),
+        key: file(format!("{stem}-key.pem")),
+        ca: file("ca.pem".into()),
+    }
 }
 
 pub(crate) fn random_hex<const LENGTH: usize>() -> Result<String, getrandom::Error> {

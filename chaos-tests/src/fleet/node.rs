@@ -1,6 +1,7 @@
 //! One node process, killed on drop.
 //!
-//! Its standard input is a pipe that only this program holds open, so it also exits when this program is killed.
+//! Its standard input is a pipe that only this program holds open, so it also exits when this
+//! program is killed.
 
 use crate::cluster::process::{self, SignalError};
 use consigner_testkit::process::async_command;
@@ -58,17 +59,39 @@ pub struct Node {
 
 impl Node {
     /// Starts `binary run` with this configuration, which must be in the fleet's directory.
-    pub(super) fn start(binary: &Path, config: &Path, log: &Path, fleet: &Path) -> io::Result<Self> {
+    pub(super) fn start(
+        binary: &Path,
+        config: &Path,
+        log: &Path,
+        fleet: &Path,
+    ) -> io::Result<Self> {
         let output = OpenOptions::new().create(true).append(true).open(log)?;
         let begin = usize::try_from(output.metadata()?.len()).unwrap_or(usize::MAX);
         let mut command = async_command(binary);
-        command.arg("run").arg("--config").arg(config).arg("--stop-with-stdin");
-        command.stdin(Stdio::piped()).stdout(output.try_clone()?).stderr(output).process_group(0);
+        command
+            .arg("run")
+            .arg("--config")
+            .arg(config)
+            .arg("--stop-with-stdin");
+        command
+            .stdin(Stdio::piped())
+            .stdout(output.try_clone()?)
+            .stderr(output)
+            .process_group(0);
         let mut child = command.spawn()?;
-        let pid = child.id().ok_or_else(|| io::Error::other("the node ended at once"))?;
+        let pid = child
+            .id()
+            .ok_or_else(|| io::Error::other("the node ended at once"))?;
         // `Child::wait` closes the standard input first, which would stop the node.
         let stdin = child.stdin.take();
-        Ok(Self { child, pid, fleet: fleet.to_owned(), log: log.to_owned(), begin, _stdin: stdin })
+        Ok(Self {
+            child,
+            pid,
+            fleet: fleet.to_owned(),
+            log: log.to_owned(),
+            begin,
+            _stdin: stdin,
+        })
     }
 
     /// Its process id.
@@ -100,17 +123,27 @@ impl Node {
 
     /// Signals it and its children at once, as a service manager or a terminal does.
     pub fn signal_group(&self, signal: Signal) -> Result<(), NodeError> {
-        let group = self.child.id().and_then(|pid| Pid::from_raw(pid.try_into().ok()?));
+        let group = self
+            .child
+            .id()
+            .and_then(|pid| Pid::from_raw(pid.try_into().ok()?));
         let group = group.ok_or_else(|| NodeError::Gone { said: self.said() })?;
-        Ok(kill_process_group(group, signal)
-            .map_err(|error| SignalError::System { pid: self.pid, source: error.into() })?)
+        Ok(
+            kill_process_group(group, signal).map_err(|error| SignalError::System {
+                pid: self.pid,
+                source: error.into(),
+            })?,
+        )
     }
 
     /// Waits for the process to exit.
     pub async fn ended(&mut self, within: Duration) -> Result<ExitStatus, NodeError> {
         match tokio::time::timeout(within, self.child.wait()).await {
             Ok(ended) => Ok(ended?),
-            Err(_late) => Err(NodeError::Late { within, said: tail_of(self.said().as_bytes()) }),
+            Err(_late) => Err(NodeError::Late {
+                within,
+                said: tail_of(self.said().as_bytes()),
+            }),
         }
     }
 
@@ -132,8 +165,8 @@ impl Drop for Node {
     fn drop(&mut self) {
         // Also ends a stopped (SIGSTOP) process.
         let _gone = self.child.start_kill();
-        // A dying process may still create a file in the directory that is about to be removed. A destructor cannot
-        // await, so this polls the process table.
+        // A dying process may still create a file in the directory that is about to be removed. A
+        // destructor cannot await, so this polls the process table.
         let until = Instant::now() + DEATH_MAX;
         while !self.is_over() && process::is_of(self.pid, &self.fleet) && Instant::now() < until {
             std::thread::yield_now();
@@ -143,9 +176,17 @@ impl Drop for Node {
 
 /// The end of a log.
 pub(crate) fn tail(log: &Path) -> String {
-    format!("--- end of {}\n{}", log.display(), tail_of(&std::fs::read(log).unwrap_or_default()))
+    format!(
+        "--- end of {}\n{}",
+        log.display(),
+        tail_of(&std::fs::read(log).unwrap_or_default())
+    )
 }
 
 fn tail_of(log: &[u8]) -> String {
-    String::from_utf8_lossy(log.get(log.len().saturating_sub(TAIL_BYTES)..).unwrap_or_default()).into_owned()
+    String::from_utf8_lossy(
+        log.get(log.len().saturating_sub(TAIL_BYTES)..)
+            .unwrap_or_default(),
+    )
+    .into_owned()
 }

@@ -30,8 +30,8 @@ pub struct NodeConfig {
     pub validators: u64,
     /// File with the token by which it may join a running cluster.
     pub join_token_file: Option<PathBuf>,
-    /// Sections of YAML beside those written here: none of `node`, `cluster`, `network`, `api`, `peer`, `metrics`,
-    /// `keymanager`, `limits`, `keys`.
+    /// Sections of YAML beside those written here: none of `node`, `cluster`, `network`, `api`,
+    /// `peer`, `metrics`, `keymanager`, `limits`, `keys`.
     pub more: String,
 }
 
@@ -107,7 +107,12 @@ impl NodeConfig {
     /// `ID,NAME,PEER-HOST:PORT,API-URL`.
     #[must_use]
     pub fn member(&self) -> String {
-        format!("{0},node{0},{1},{2}", self.node, self.peer_addr(), self.api_url())
+        format!(
+            "{0},node{0},{1},{2}",
+            self.node,
+            self.peer_addr(),
+            self.api_url()
+        )
     }
 
     /// Its directory below the fleet's.
@@ -131,15 +136,29 @@ impl NodeConfig {
     /// The text of its configuration. Paths are relative to its directory.
     #[must_use]
     pub fn config(&self) -> String {
-        let Self { node, cluster_id, port, network, sealer, keys, balancers, validators, more, .. } = self;
+        let Self {
+            node,
+            cluster_id,
+            port,
+            network,
+            sealer,
+            keys,
+            balancers,
+            validators,
+            more,
+            ..
+        } = self;
         let token = self.join_token_file.as_ref();
-        let token =
-            token.map_or_else(String::new, |file| format!(", join-token-file: {:?}", file.display().to_string()));
+        let token = token.map_or_else(String::new, |file| {
+            format!(", join-token-file: {:?}", file.display().to_string())
+        });
         let peer = self.peer_addr();
         let peer_listen = self.peer_listen.unwrap_or(port + 1);
         let metrics = port + 2;
         let url = self.api_url();
-        let limit = self.sign_requests_max.map_or_else(String::new, |max| format!("\n  sign-requests-max: {max}"));
+        let limit = self
+            .sign_requests_max
+            .map_or_else(String::new, |max| format!("\n  sign-requests-max: {max}"));
         format!(
             r#"node: {{id: {node}, name: node{node}, data-dir: data, pid-file: pid}}
 cluster: {{id: "{cluster_id}"{token}}}
@@ -175,11 +194,23 @@ mod tests {
             .with_validators(2)
             .joining_by(Path::new("/t/join"))
             .with("raft: {snapshot-every: 7}\n");
-        assert_eq!(node_config.member(), "4,node4,127.0.0.1:20031,https://127.0.0.1:20030");
+        assert_eq!(
+            node_config.member(),
+            "4,node4,127.0.0.1:20031,https://127.0.0.1:20030"
+        );
         let config = node_config.config();
-        for part in ["id: 4, name: node4", "join-token-file: \"/t/join\"", "interop-count: 2", "snapshot-every: 7}"] {
+        for part in [
+            "id: 4, name: node4",
+            "join-token-file: \"/t/join\"",
+            "interop-count: 2",
+            "snapshot-every: 7}",
+        ] {
             assert!(config.contains(part), "{part} in {config}");
         }
-        assert!(!NodeConfig::new(1, 20_000, "00").config().contains("join-token-file"));
+        assert!(
+            !NodeConfig::new(1, 20_000, "00")
+                .config()
+                .contains("join-token-file")
+        );
     }
 }

@@ -1,7 +1,8 @@
 //! Fabricated evidence for the tests of the checkers.
 
 use crate::oracle::{
-    Content, Evidence, Exchange, ExportSample, Fault, Marks, Message, Phase, Release, Reply, StatusSample,
+    Content, Evidence, Exchange, ExportSample, Fault, Marks, Message, Phase, Release, Reply,
+    StatusSample,
 };
 use consigner_rules::{PublicKey, Root, Signature};
 use std::collections::BTreeMap;
@@ -26,7 +27,8 @@ pub(crate) const fn at(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-/// A genuine signature of [`KEY`], acknowledged by node 1 at `seconds`, asked for in the same second.
+/// A genuine signature of [`KEY`], acknowledged by node 1 at `seconds`, asked for in the same
+/// second.
 pub(crate) fn release(content: Content, number: u8, seconds: u64) -> Release {
     Release {
         exchange: 0,
@@ -43,9 +45,25 @@ pub(crate) fn release(content: Content, number: u8, seconds: u64) -> Release {
 }
 
 /// A request of [`KEY`] to a node, sent and answered at `seconds`.
-pub(crate) fn exchange(node: u64, phase: Phase, content: Content, number: u8, seconds: u64, status: u16) -> Exchange {
-    let message = Message { validator: KEY, content, root: root(number), body: bytes::Bytes::new() };
-    let reply = Reply::Answer { status, location: None, body: bytes::Bytes::new() };
+pub(crate) fn exchange(
+    node: u64,
+    phase: Phase,
+    content: Content,
+    number: u8,
+    seconds: u64,
+    status: u16,
+) -> Exchange {
+    let message = Message {
+        validator: KEY,
+        content,
+        root: root(number),
+        body: bytes::Bytes::new(),
+    };
+    let reply = Reply::Answer {
+        status,
+        location: None,
+        body: bytes::Bytes::new(),
+    };
     Exchange {
         node,
         phase,
@@ -58,11 +76,22 @@ pub(crate) fn exchange(node: u64, phase: Phase, content: Content, number: u8, se
 
 /// An export of a node at `seconds` with these watermarks for [`KEY`].
 pub(crate) fn export(node: u64, seconds: u64, marks: Marks) -> ExportSample {
-    ExportSample { node, asked_at: at(seconds), answered_at: at(seconds), marks: BTreeMap::from([(KEY, marks)]) }
+    ExportSample {
+        node,
+        asked_at: at(seconds),
+        answered_at: at(seconds),
+        marks: BTreeMap::from([(KEY, marks)]),
+    }
 }
 
 /// Marks after one block and one vote.
-pub(crate) const fn marks(slot: u64, block_root: u8, source: u64, target: u64, vote_root: u8) -> Marks {
+pub(crate) const fn marks(
+    slot: u64,
+    block_root: u8,
+    source: u64,
+    target: u64,
+    vote_root: u8,
+) -> Marks {
     Marks {
         block: Some((slot, Some(root(block_root)))),
         source: Some(source),
@@ -98,5 +127,8 @@ pub(crate) fn fault(seconds: u64, quorum: u64) -> Fault {
 
 /// Three nodes and nothing else.
 pub(crate) fn nothing() -> Evidence {
-    Evidence { nodes: vec![1, 2, 3], ..Evidence::default() }
+    Evidence {
+        nodes: vec![1, 2, 3],
+        ..Evidence::default()
+    }
 }

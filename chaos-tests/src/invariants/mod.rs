@@ -13,11 +13,11 @@
 //! | [`s9`] | after an acknowledged revocation no signature for that client; before it, no refusal |
 //! | [`l1`] | once a quorum is back, signing resumes |
 //!
-//! [`life`] applies these to a succession of clusters. [`s9`] checks one client's history, for the perimeter tests; the
-//! others check whole runs.
+//! [`life`] applies these to a succession of clusters. [`s9`] checks one client's history, for the
+//! perimeter tests; the others check whole runs.
 //!
-//! A checker with nothing to check reports that as a violation, except S6 and `imported` in a run without deletions and
-//! imports. Each has tests showing that it catches a violating history.
+//! A checker with nothing to check reports that as a violation, except S6 and `imported` in a run
+//! without deletions and imports. Each has tests showing that it catches a violating history.
 
 #[cfg(test)]
 pub(crate) mod fixture;
@@ -66,18 +66,31 @@ pub const CHECKS: [(&str, Check); 9] = [
 /// Runs all checks.
 #[must_use]
 pub fn judge(evidence: &Evidence) -> Vec<Violation> {
-    CHECKS.iter().flat_map(|(_, check)| check(evidence)).collect()
+    CHECKS
+        .iter()
+        .flat_map(|(_, check)| check(evidence))
+        .collect()
 }
 
 impl Violation {
-    pub(crate) fn new(invariant: &'static str, what: impl Into<String>, evidence: Vec<String>) -> Self {
-        Self { invariant, what: what.into(), evidence }
+    pub(crate) fn new(
+        invariant: &'static str,
+        what: impl Into<String>,
+        evidence: Vec<String>,
+    ) -> Self {
+        Self {
+            invariant,
+            what: what.into(),
+            evidence,
+        }
     }
 }
 
 impl std::fmt::Display for Violation {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(formatter, "{}: {}", self.invariant, self.what)?;
-        self.evidence.iter().try_for_each(|line| write!(formatter, "\n    {line}"))
+        self.evidence
+            .iter()
+            .try_for_each(|line| write!(formatter, "\n    {line}"))
     }
 }

@@ -1,7 +1,7 @@
 //! S1: per validator, no slashable pair among all signatures that ever left any node.
 //!
-//! Compares all pairs of signed messages by the definitions of the consensus specification. That is slower than the
-//! cluster's watermark rule, but shares none of its bugs.
+//! Compares all pairs of signed messages by the definitions of the consensus specification. That is
+//! slower than the cluster's watermark rule, but shares none of its bugs.
 
 use super::Violation;
 use crate::oracle::{Content, Evidence, Release};
@@ -16,12 +16,23 @@ pub const NAME: &str = "S1";
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let mut signed: BTreeMap<PublicKey, BTreeMap<(Content, Root), &Release>> = BTreeMap::new();
     for release in evidence.genuine() {
-        signed.entry(release.validator).or_default().entry((release.content, release.root)).or_insert(release);
+        signed
+            .entry(release.validator)
+            .or_default()
+            .entry((release.content, release.root))
+            .or_insert(release);
     }
     if signed.is_empty() {
-        return vec![Violation::new(NAME, "not one signature came: nothing was shown", Vec::new())];
+        return vec![Violation::new(
+            NAME,
+            "not one signature came: nothing was shown",
+            Vec::new(),
+        )];
     }
-    signed.values().flat_map(|messages| pairs(&messages.values().copied().collect::<Vec<_>>())).collect()
+    signed
+        .values()
+        .flat_map(|messages| pairs(&messages.values().copied().collect::<Vec<_>>()))
+        .collect()
 }
 
 fn pairs(messages: &[&Release]) -> Vec<Violation> {
@@ -48,7 +59,10 @@ fn offence(one: &Release, other: &Release) -> Option<&'static str> {
         //= consensus-specs phase0/beacon-chain.md, is_slashable_attestation_data: "Double vote", "Surround vote"
         (
             Content::Attestation { source, target },
-            Content::Attestation { source: other_source, target: other_target },
+            Content::Attestation {
+                source: other_source,
+                target: other_target,
+            },
         ) => {
             if one.root != other.root && target == other_target {
                 return Some("double vote");
@@ -57,7 +71,9 @@ fn offence(one: &Release, other: &Release) -> Option<&'static str> {
             let is_surrounded = other_source < source && target < other_target;
             (surrounds || is_surrounded).then_some("surround vote")
         }
-        (Content::Block { .. } | Content::Attestation { .. } | Content::Unslashable { .. }, _) => None,
+        (Content::Block { .. } | Content::Attestation { .. } | Content::Unslashable { .. }, _) => {
+            None
+        }
     }
 }
 
@@ -69,26 +85,51 @@ mod tests {
     fn offences(releases: Vec<Release>) -> Vec<String> {
         let mut evidence = nothing();
         evidence.releases = releases;
-        check(&evidence).into_iter().map(|violation| violation.what).collect()
+        check(&evidence)
+            .into_iter()
+            .map(|violation| violation.what)
+            .collect()
     }
 
     #[test]
     fn each_offence_is_caught_in_either_order() {
         let cases = [
-            (release(block(7), 1, 1), release(block(7), 2, 2), "double proposal signed"),
-            (release(vote(3, 4), 1, 1), release(vote(3, 4), 2, 2), "double vote signed"),
-            (release(vote(2, 4), 1, 1), release(vote(3, 4), 2, 2), "double vote signed"),
-            (release(vote(1, 6), 1, 1), release(vote(2, 5), 2, 2), "surround vote signed"),
+            (
+                release(block(7), 1, 1),
+                release(block(7), 2, 2),
+                "double proposal signed",
+            ),
+            (
+                release(vote(3, 4), 1, 1),
+                release(vote(3, 4), 2, 2),
+                "double vote signed",
+            ),
+            (
+                release(vote(2, 4), 1, 1),
+                release(vote(3, 4), 2, 2),
+                "double vote signed",
+            ),
+            (
+                release(vote(1, 6), 1, 1),
+                release(vote(2, 5), 2, 2),
+                "surround vote signed",
+            ),
         ];
         for (one, other, offence) in cases {
-            assert_eq!(offences(vec![one.clone(), other.clone()]), [offence], "{one} | {other}");
+            assert_eq!(
+                offences(vec![one.clone(), other.clone()]),
+                [offence],
+                "{one} | {other}"
+            );
             assert_eq!(offences(vec![other, one]), [offence]);
         }
     }
 
     #[test]
     fn an_offence_far_apart_among_many_is_caught() {
-        let mut releases: Vec<Release> = (0..100).map(|epoch| release(vote(epoch, epoch + 1), 1, epoch)).collect();
+        let mut releases: Vec<Release> = (0..100)
+            .map(|epoch| release(vote(epoch, epoch + 1), 1, epoch))
+            .collect();
         assert_eq!(offences(releases.clone()), Vec::<String>::new());
         releases.push(release(vote(3, 50), 9, 200));
         // Surrounds 4->5 up to 48->49, doubles 49->50.
@@ -111,8 +152,14 @@ mod tests {
 
     #[test]
     fn messages_of_two_validators_are_no_pair() {
-        let other = Release { validator: PublicKey([2; 48]), ..release(block(7), 2, 1) };
-        assert_eq!(offences(vec![release(block(7), 1, 1), other]), Vec::<String>::new());
+        let other = Release {
+            validator: PublicKey([2; 48]),
+            ..release(block(7), 2, 1)
+        };
+        assert_eq!(
+            offences(vec![release(block(7), 1, 1), other]),
+            Vec::<String>::new()
+        );
     }
 
     #[test]

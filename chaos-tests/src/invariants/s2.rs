@@ -1,8 +1,9 @@
-//! S2: every signature that left is covered by every export asked for after it, from any node, for ever.
+//! S2: every signature that left is covered by every export asked for after it, from any node, for
+//! ever.
 //!
-//! An export waits until its node has applied what was committed when it was asked, so every node that answers is
-//! caught up with all that was acknowledged before. Covered: slot, source and target not above the exported maxima, and
-//! the same root where it is the newest.
+//! An export waits until its node has applied what was committed when it was asked, so every node
+//! that answers is caught up with all that was acknowledged before. Covered: slot, source and
+//! target not above the exported maxima, and the same root where it is the newest.
 
 use super::Violation;
 use crate::oracle::{Content, Evidence, ExportSample, Marks, Release};
@@ -13,38 +14,57 @@ use std::time::Duration;
 /// Name in reports.
 pub const NAME: &str = "S2";
 
-/// Reports every signature that an export does not cover, and any node that was not asked at the end.
+/// Reports every signature that an export does not cover, and any node that was not asked at the
+/// end.
 #[must_use]
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let mut violations = Vec::new();
     let mut releases: Vec<&Release> = evidence.genuine().collect();
     releases.sort_by_key(|release| release.at);
-    // A long run has too many pairs. An export is compared only with the highest signatures before it, which imply all
-    // lower ones, and with those at the slots and epochs that it names.
+    // A long run has too many pairs. An export is compared only with the highest signatures before
+    // it, which imply all lower ones, and with those at the slots and epochs that it names.
     let mut at_number: BTreeMap<(PublicKey, u64), Vec<usize>> = BTreeMap::new();
     for (index, release) in releases.iter().enumerate() {
         let [slot, _, target] = numbers(release.content);
-        at_number.entry((release.validator, slot.or(target).unwrap_or_default())).or_default().push(index);
+        at_number
+            .entry((release.validator, slot.or(target).unwrap_or_default()))
+            .or_default()
+            .push(index);
     }
     let mut highest: BTreeMap<PublicKey, [(Option<u64>, usize); 3]> = BTreeMap::new();
     let mut pending = releases.iter().enumerate().peekable();
     for export in &evidence.exports {
-        while let Some((index, release)) = pending.next_if(|(_, release)| release.at <= export.asked_at) {
-            for (high, number) in highest.entry(release.validator).or_default().iter_mut().zip(numbers(release.content))
+        while let Some((index, release)) =
+            pending.next_if(|(_, release)| release.at <= export.asked_at)
+        {
+            for (high, number) in highest
+                .entry(release.validator)
+                .or_default()
+                .iter_mut()
+                .zip(numbers(release.content))
             {
                 *high = (number, index).max(*high);
             }
         }
-        let mut compared: BTreeSet<usize> = highest.values().flatten().map(|(_, index)| *index).collect();
+        let mut compared: BTreeSet<usize> = highest
+            .values()
+            .flatten()
+            .map(|(_, index)| *index)
+            .collect();
         for (validator, marks) in &export.marks {
             for (number, _) in [marks.block, marks.target].into_iter().flatten() {
                 compared.extend(at_number.get(&(*validator, number)).into_iter().flatten());
             }
         }
-        let gaps = compared.into_iter().filter_map(|index| Some((releases[index], gap(releases[index], export)?)));
+        let gaps = compared
+            .into_iter()
+            .filter_map(|index| Some((releases[index], gap(releases[index], export)?)));
         violations.extend(gaps.map(|(release, gap)| {
             let asked = export.asked_at.as_secs_f64();
-            let shown = vec![release.to_string(), format!("node {} at {asked:.3} s: {gap}", export.node)];
+            let shown = vec![
+                release.to_string(),
+                format!("node {} at {asked:.3} s: {gap}", export.node),
+            ];
             Violation::new(NAME, "a signature is not covered by an export", shown)
         }));
     }
@@ -81,8 +101,15 @@ fn unknown_roots(evidence: &Evidence) -> Vec<Violation> {
         for (validator, marks) in &export.marks {
             for (number, root) in [marks.block, marks.target].into_iter().flatten() {
                 if root.is_some_and(|root| !asked.contains(&(*validator, root, number))) {
-                    let text = format!("node {} exports a root that was never asked for", export.node);
-                    violations.push(Violation::new(NAME, text, vec![format!("{validator}: {number} {root:?}")]));
+                    let text = format!(
+                        "node {} exports a root that was never asked for",
+                        export.node
+                    );
+                    violations.push(Violation::new(
+                        NAME,
+                        text,
+                        vec![format!("{validator}: {number} {root:?}")],
+                    ));
                 }
             }
         }
@@ -91,10 +118,29 @@ fn unknown_roots(evidence: &Evidence) -> Vec<Violation> {
 }
 
 fn not_asked_at_the_end(evidence: &Evidence) -> impl Iterator<Item = Violation> {
-    let last = evidence.genuine().map(|release| release.at).max().unwrap_or(Duration::ZERO);
-    let asked_after = move |node: u64| evidence.exports.iter().any(|one| one.node == node && one.asked_at >= last);
-    let missing = evidence.nodes.iter().copied().filter(move |node| !asked_after(*node));
-    missing.map(|node| Violation::new(NAME, format!("no export of node {node} after the last signature"), Vec::new()))
+    let last = evidence
+        .genuine()
+        .map(|release| release.at)
+        .max()
+        .unwrap_or(Duration::ZERO);
+    let asked_after = move |node: u64| {
+        evidence
+            .exports
+            .iter()
+            .any(|one| one.node == node && one.asked_at >= last)
+    };
+    let missing = evidence
+        .nodes
+        .iter()
+        .copied()
+        .filter(move |node| !asked_after(*node));
+    missing.map(|node| {
+        Violation::new(
+            NAME,
+            format!("no export of node {node} after the last signature"),
+            Vec::new(),
+        )
+    })
 }
 
 /// How the export fails to cover the signature, if it does.
@@ -109,13 +155,22 @@ fn gap(release: &Release, export: &ExportSample) -> Option<String> {
 
 /// How the watermarks contradict the signature or, with `must_cover`, fail to cover it.
 pub(super) fn marks_gap(release: &Release, marks: &Marks, must_cover: bool) -> Option<String> {
-    let Marks { block, source, target } = *marks;
+    let Marks {
+        block,
+        source,
+        target,
+    } = *marks;
     match release.content {
         Content::Unslashable { .. } => None,
         Content::Block { slot } => mark_gap("slot", slot, release, block, must_cover),
-        Content::Attestation { source: signed_source, target: signed_target } => {
+        Content::Attestation {
+            source: signed_source,
+            target: signed_target,
+        } => {
             if must_cover && source.is_none_or(|exported| exported < signed_source) {
-                return Some(format!("exported source {source:?} is below {signed_source}"));
+                return Some(format!(
+                    "exported source {source:?} is below {signed_source}"
+                ));
             }
             mark_gap("target", signed_target, release, target, must_cover)
         }
@@ -151,10 +206,18 @@ mod tests {
 
     /// Adds a request for every message that an export of these tests may name.
     fn with(releases: Vec<Release>, exports: Vec<ExportSample>) -> Evidence {
-        let contents = (4..=6).map(block).chain((3..=5).map(|target| vote(target - 1, target)));
-        let asked = contents
-            .flat_map(|content| [1, 2, 7, 8, 9].map(|number| exchange(1, Phase::Storm, content, number, 0, 503)));
-        Evidence { releases, exports, exchanges: asked.collect(), ..nothing() }
+        let contents = (4..=6)
+            .map(block)
+            .chain((3..=5).map(|target| vote(target - 1, target)));
+        let asked = contents.flat_map(|content| {
+            [1, 2, 7, 8, 9].map(|number| exchange(1, Phase::Storm, content, number, 0, 503))
+        });
+        Evidence {
+            releases,
+            exports,
+            exchanges: asked.collect(),
+            ..nothing()
+        }
     }
 
     #[test]
@@ -172,8 +235,15 @@ mod tests {
 
     #[test]
     fn covering_exports_of_all_nodes_pass() {
-        let signed = vec![release(block(4), 9, 1), release(block(5), 1, 1), release(vote(3, 4), 2, 1)];
-        assert_eq!(check(&with(signed.clone(), all_nodes(2, marks(5, 1, 3, 4, 2)))), []);
+        let signed = vec![
+            release(block(4), 9, 1),
+            release(block(5), 1, 1),
+            release(vote(3, 4), 2, 1),
+        ];
+        assert_eq!(
+            check(&with(signed.clone(), all_nodes(2, marks(5, 1, 3, 4, 2)))),
+            []
+        );
         assert_eq!(check(&with(signed, all_nodes(2, marks(6, 7, 4, 5, 8)))), []);
     }
 
@@ -186,14 +256,28 @@ mod tests {
             marks(5, 1, 2, 4, 2),
             marks(5, 1, 3, 3, 2),
             marks(5, 1, 3, 4, 9),
-            Marks { block: None, ..marks(5, 1, 3, 4, 2) },
-            Marks { target: None, ..marks(5, 1, 3, 4, 2) },
-            Marks { source: None, ..marks(5, 1, 3, 4, 2) },
-            Marks { block: Some((5, None)), ..marks(5, 1, 3, 4, 2) },
+            Marks {
+                block: None,
+                ..marks(5, 1, 3, 4, 2)
+            },
+            Marks {
+                target: None,
+                ..marks(5, 1, 3, 4, 2)
+            },
+            Marks {
+                source: None,
+                ..marks(5, 1, 3, 4, 2)
+            },
+            Marks {
+                block: Some((5, None)),
+                ..marks(5, 1, 3, 4, 2)
+            },
         ];
         for marks_of_two in lacking {
             let mut exports = all_nodes(2, marks(5, 1, 3, 4, 2));
-            exports[1].marks.insert(crate::invariants::fixture::KEY, marks_of_two);
+            exports[1]
+                .marks
+                .insert(crate::invariants::fixture::KEY, marks_of_two);
             assert_eq!(check(&with(signed(), exports)).len(), 1, "{marks_of_two:?}");
         }
         let mut exports = all_nodes(2, marks(5, 1, 3, 4, 2));
@@ -205,9 +289,15 @@ mod tests {
     fn an_export_need_not_know_what_came_after_it_but_must_not_contradict_it() {
         let mut exports = all_nodes(9, marks(5, 1, 3, 4, 2));
         exports.push(export(1, 0, marks(4, 7, 2, 3, 7)));
-        assert_eq!(check(&with(vec![release(block(5), 1, 1)], exports.clone())), []);
+        assert_eq!(
+            check(&with(vec![release(block(5), 1, 1)], exports.clone())),
+            []
+        );
         exports.push(export(1, 0, marks(5, 7, 2, 3, 7)));
-        assert_eq!(check(&with(vec![release(block(5), 1, 1)], exports)).len(), 1);
+        assert_eq!(
+            check(&with(vec![release(block(5), 1, 1)], exports)).len(),
+            1
+        );
     }
 
     #[test]

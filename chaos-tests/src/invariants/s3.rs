@@ -1,7 +1,7 @@
 //! S3: no restart, election or pause lowers a watermark, on any node.
 //!
-//! Exports are linearizable reads, so an export requested after another was answered, on whichever nodes, must be at
-//! least as high, and at equal height must name the same root.
+//! Exports are linearizable reads, so an export requested after another was answered, on whichever
+//! nodes, must be at least as high, and at equal height must name the same root.
 
 use super::Violation;
 use crate::oracle::{Evidence, ExportSample, Marks};
@@ -11,14 +11,20 @@ use std::time::Duration;
 /// Name in reports.
 pub const NAME: &str = "S3";
 
-/// Reports every watermark that went down or changed its root, and any node with fewer than two exports.
+/// Reports every watermark that went down or changed its root, and any node with fewer than two
+/// exports.
 #[must_use]
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let mut violations = Vec::new();
     for (index, earlier) in evidence.exports.iter().enumerate() {
         // An export that follows one of the later ones is compared with that one.
         let mut first_answer = Duration::MAX;
-        for later in evidence.exports.iter().skip(index + 1).filter(|later| later.asked_at >= earlier.answered_at) {
+        for later in evidence
+            .exports
+            .iter()
+            .skip(index + 1)
+            .filter(|later| later.asked_at >= earlier.answered_at)
+        {
             if later.asked_at > first_answer {
                 break;
             }
@@ -26,11 +32,21 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
             violations.extend(lowered(earlier, later));
         }
     }
-    let exports_of = |node: u64| evidence.exports.iter().filter(|export| export.node == node).count();
+    let exports_of = |node: u64| {
+        evidence
+            .exports
+            .iter()
+            .filter(|export| export.node == node)
+            .count()
+    };
     if evidence.not_healed.is_none() {
         let silent = evidence.nodes.iter().filter(|node| exports_of(**node) < 2);
         violations.extend(silent.map(|node| {
-            Violation::new(NAME, format!("fewer than two exports of node {node}: nothing was shown"), Vec::new())
+            Violation::new(
+                NAME,
+                format!("fewer than two exports of node {node}: nothing was shown"),
+                Vec::new(),
+            )
         }));
     }
     violations
@@ -42,10 +58,18 @@ fn lowered(earlier: &ExportSample, later: &ExportSample) -> Vec<Violation> {
         let after = later.marks.get(validator).copied().unwrap_or_default();
         if let Some(what) = sunk(before, &after) {
             let line = |export: &ExportSample, marks: &Marks| {
-                format!("node {} at {:.3} s: {marks:?}", export.node, export.asked_at.as_secs_f64())
+                format!(
+                    "node {} at {:.3} s: {marks:?}",
+                    export.node,
+                    export.asked_at.as_secs_f64()
+                )
             };
             let shown = vec![line(earlier, before), line(later, &after)];
-            violations.push(Violation::new(NAME, format!("the {what} of {validator} was lowered"), shown));
+            violations.push(Violation::new(
+                NAME,
+                format!("the {what} of {validator} was lowered"),
+                shown,
+            ));
         }
     }
     violations
@@ -65,7 +89,9 @@ fn is_sunk(before: Option<(u64, Option<Root>)>, after: Option<(u64, Option<Root>
     match (before, after) {
         (None, _) => false,
         (Some(_), None) => true,
-        (Some((before, root)), Some((after, other))) => after < before || (after == before && root != other),
+        (Some((before, root)), Some((after, other))) => {
+            after < before || (after == before && root != other)
+        }
     }
 }
 
@@ -77,7 +103,11 @@ mod tests {
     use std::time::Duration;
 
     fn with(exports: Vec<ExportSample>) -> Vec<Violation> {
-        check(&Evidence { exports, nodes: vec![1], ..nothing() })
+        check(&Evidence {
+            exports,
+            nodes: vec![1],
+            ..nothing()
+        })
     }
 
     #[test]
@@ -99,13 +129,26 @@ mod tests {
             marks(5, 1, 2, 4, 1),
             marks(5, 1, 3, 3, 1),
             marks(5, 1, 3, 4, 2),
-            Marks { block: None, ..high },
-            Marks { source: None, ..high },
-            Marks { target: None, ..high },
+            Marks {
+                block: None,
+                ..high
+            },
+            Marks {
+                source: None,
+                ..high
+            },
+            Marks {
+                target: None,
+                ..high
+            },
         ];
         for sunk in low {
             for node in [1, 2] {
-                let exports = vec![export(1, 1, high), export(1, 2, high), export(node, 3, sunk)];
+                let exports = vec![
+                    export(1, 1, high),
+                    export(1, 2, high),
+                    export(node, 3, sunk),
+                ];
                 assert_eq!(with(exports).len(), 1, "{sunk:?} on node {node}");
             }
         }
@@ -115,7 +158,10 @@ mod tests {
     fn a_validator_that_vanishes_is_caught() {
         let mut empty = export(1, 2, marks(5, 1, 3, 4, 1));
         empty.marks = BTreeMap::new();
-        assert_eq!(with(vec![export(1, 1, marks(5, 1, 3, 4, 1)), empty]).len(), 1);
+        assert_eq!(
+            with(vec![export(1, 1, marks(5, 1, 3, 4, 1)), empty]).len(),
+            1
+        );
     }
 
     #[test]

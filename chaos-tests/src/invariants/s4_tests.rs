@@ -10,14 +10,21 @@ fn sound() -> Evidence {
     evidence.releases = vec![release(block(5), 1, 1)];
     evidence.exchanges = vec![exchange(1, Phase::Storm, block(5), 1, 1, 200)];
     for node in 1..=3 {
-        evidence.exchanges.push(exchange(node, Phase::Probe, block(5), 1, 9, 200));
-        evidence.exchanges.push(exchange(node, Phase::Probe, block(5), 2, 9, 412));
+        evidence
+            .exchanges
+            .push(exchange(node, Phase::Probe, block(5), 1, 9, 200));
+        evidence
+            .exchanges
+            .push(exchange(node, Phase::Probe, block(5), 2, 9, 412));
     }
     evidence
 }
 
 fn what(evidence: &Evidence) -> Vec<String> {
-    check(evidence).into_iter().map(|violation| violation.what).collect()
+    check(evidence)
+        .into_iter()
+        .map(|violation| violation.what)
+        .collect()
 }
 
 #[test]
@@ -28,36 +35,57 @@ fn a_sound_history_passes() {
 #[test]
 fn two_signatures_for_one_root_are_caught() {
     let mut evidence = sound();
-    evidence.releases.push(Release { signature: Signature([9; 96]), ..release(block(5), 1, 2) });
+    evidence.releases.push(Release {
+        signature: Signature([9; 96]),
+        ..release(block(5), 1, 2)
+    });
     assert_eq!(what(&evidence), ["two signatures for one root"]);
 }
 
 #[test]
 fn a_rival_that_was_signed_later_is_caught_for_blocks_and_votes() {
     let mut evidence = sound();
-    evidence.exchanges.push(exchange(2, Phase::Storm, block(5), 7, 3, 200));
-    assert_eq!(what(&evidence), ["a rival of an acknowledged message was not refused"]);
+    evidence
+        .exchanges
+        .push(exchange(2, Phase::Storm, block(5), 7, 3, 200));
+    assert_eq!(
+        what(&evidence),
+        ["a rival of an acknowledged message was not refused"]
+    );
 
     let mut evidence = sound();
     evidence.not_healed = Some("no probes of votes here".to_owned());
     evidence.releases.push(release(vote(3, 4), 3, 1));
-    evidence.exchanges.push(exchange(2, Phase::Storm, vote(2, 4), 7, 3, 200));
-    assert_eq!(what(&evidence), ["a rival of an acknowledged message was not refused"]);
+    evidence
+        .exchanges
+        .push(exchange(2, Phase::Storm, vote(2, 4), 7, 3, 200));
+    assert_eq!(
+        what(&evidence),
+        ["a rival of an acknowledged message was not refused"]
+    );
 }
 
 #[test]
 fn a_rival_that_was_refused_or_lost_is_none() {
     let mut evidence = sound();
-    evidence.exchanges.push(exchange(2, Phase::Storm, block(5), 7, 3, 412));
-    evidence.exchanges.push(exchange(2, Phase::Storm, block(5), 7, 3, 503));
-    evidence.exchanges.push(exchange(2, Phase::Storm, vote(4, 5), 7, 3, 200));
+    evidence
+        .exchanges
+        .push(exchange(2, Phase::Storm, block(5), 7, 3, 412));
+    evidence
+        .exchanges
+        .push(exchange(2, Phase::Storm, block(5), 7, 3, 503));
+    evidence
+        .exchanges
+        .push(exchange(2, Phase::Storm, vote(4, 5), 7, 3, 200));
     assert_eq!(what(&evidence), Vec::<String>::new());
 }
 
 #[test]
 fn nodes_that_disagree_at_the_end_are_caught() {
     let mut evidence = sound();
-    evidence.exchanges.push(exchange(2, Phase::Probe, block(5), 1, 10, 412));
+    evidence
+        .exchanges
+        .push(exchange(2, Phase::Probe, block(5), 1, 10, 412));
     assert_eq!(what(&evidence), ["two nodes disagree about one request"]);
 }
 

@@ -11,33 +11,62 @@ pub const NAME: &str = "S8";
 #[must_use]
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let mut violations = differences(&evidence.statuses);
-    if evidence.not_healed.is_none() && violations.is_empty() && !were_level(&evidence.statuses, evidence.nodes.len()) {
-        violations.push(Violation::new(NAME, "the nodes were never all seen at one applied index", Vec::new()));
+    if evidence.not_healed.is_none()
+        && violations.is_empty()
+        && !were_level(&evidence.statuses, evidence.nodes.len())
+    {
+        violations.push(Violation::new(
+            NAME,
+            "the nodes were never all seen at one applied index",
+            Vec::new(),
+        ));
     }
     violations
 }
 
 /// Two digests at one index.
 pub(crate) fn differences(statuses: &[StatusSample]) -> Vec<Violation> {
-    let diverging = by_index(statuses).into_iter().filter(|(_, digests)| digests.len() > 1);
+    let diverging = by_index(statuses)
+        .into_iter()
+        .filter(|(_, digests)| digests.len() > 1);
     diverging
         .map(|(index, digests)| {
-            let shown = digests.iter().map(|(digest, nodes)| format!("nodes {nodes:?}: {digest}")).collect();
-            Violation::new(NAME, format!("states differ at applied index {index}"), shown)
+            let shown = digests
+                .iter()
+                .map(|(digest, nodes)| format!("nodes {nodes:?}: {digest}"))
+                .collect();
+            Violation::new(
+                NAME,
+                format!("states differ at applied index {index}"),
+                shown,
+            )
         })
         .collect()
 }
 
 /// Whether so many nodes were seen with one digest at one index.
 pub(crate) fn were_level(statuses: &[StatusSample], count: usize) -> bool {
-    by_index(statuses).values().any(|digests| digests.values().any(|nodes| nodes.len() == count))
+    by_index(statuses)
+        .values()
+        .any(|digests| digests.values().any(|nodes| nodes.len() == count))
 }
 
 fn by_index(statuses: &[StatusSample]) -> BTreeMap<u64, BTreeMap<&str, BTreeSet<u64>>> {
     let mut by_index: BTreeMap<u64, BTreeMap<&str, BTreeSet<u64>>> = BTreeMap::new();
-    for StatusSample { node, applied_index, digest, .. } in statuses {
+    for StatusSample {
+        node,
+        applied_index,
+        digest,
+        ..
+    } in statuses
+    {
         if let Some(index) = applied_index {
-            by_index.entry(*index).or_default().entry(digest).or_default().insert(*node);
+            by_index
+                .entry(*index)
+                .or_default()
+                .entry(digest)
+                .or_default()
+                .insert(*node);
         }
     }
     by_index
@@ -49,24 +78,48 @@ mod tests {
     use crate::invariants::fixture::{nothing, status};
 
     fn with(statuses: Vec<StatusSample>) -> Vec<Violation> {
-        check(&Evidence { statuses, ..nothing() })
+        check(&Evidence {
+            statuses,
+            ..nothing()
+        })
     }
 
     #[test]
     fn equal_digests_at_equal_indices_pass() {
-        assert_eq!(with(vec![status(1, 4, "a"), status(2, 4, "a"), status(3, 4, "a"), status(1, 5, "b")]), []);
+        assert_eq!(
+            with(vec![
+                status(1, 4, "a"),
+                status(2, 4, "a"),
+                status(3, 4, "a"),
+                status(1, 5, "b")
+            ]),
+            []
+        );
     }
 
     #[test]
     fn diverging_digests_are_caught() {
-        let found = with(vec![status(1, 4, "a"), status(2, 4, "a"), status(3, 4, "a"), status(3, 4, "b")]);
+        let found = with(vec![
+            status(1, 4, "a"),
+            status(2, 4, "a"),
+            status(3, 4, "a"),
+            status(3, 4, "b"),
+        ]);
         assert_eq!(found.len(), 1);
         assert_eq!(with(vec![status(1, 4, "a"), status(2, 4, "b")]).len(), 1);
     }
 
     #[test]
     fn nodes_never_seen_together_prove_nothing() {
-        assert_eq!(with(vec![status(1, 4, "a"), status(2, 4, "a"), status(3, 5, "b")]).len(), 1);
+        assert_eq!(
+            with(vec![
+                status(1, 4, "a"),
+                status(2, 4, "a"),
+                status(3, 5, "b")
+            ])
+            .len(),
+            1
+        );
         assert_eq!(with(Vec::new()).len(), 1);
     }
 }

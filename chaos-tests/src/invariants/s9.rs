@@ -1,8 +1,8 @@
-//! S9: once a policy that removes a client is acknowledged, no node releases a signature to that client; until that
-//! policy is sent, no node refuses one.
+//! S9: once a policy that removes a client is acknowledged, no node releases a signature to that
+//! client; until that policy is sent, no node refuses one.
 //!
-//! Takes the exchanges of that client only. [`crate::oracle::key_events`] defines "after" across sockets, and
-//! [`super::s6`] the exception for frozen nodes.
+//! Takes the exchanges of that client only. [`crate::oracle::key_events`] defines "after" across
+//! sockets, and [`super::s6`] the exception for frozen nodes.
 
 use super::{Violation, s6};
 use crate::oracle::{Exchange, Fault, Release, release};
@@ -23,46 +23,75 @@ pub struct Revocation {
     pub at: Duration,
 }
 
-/// Reports signatures after the acknowledgement, refusals before it, and any node that was never seen to reject the
-/// client. Earlier signatures are not verified: that costs time and proves nothing here.
+/// Reports signatures after the acknowledgement, refusals before it, and any node that was never
+/// seen to reject the client. Earlier signatures are not verified: that costs time and proves
+/// nothing here.
 #[must_use]
-pub fn check(nodes: &[u64], exchanges: &[Exchange], revocation: &Revocation, faults: &[Fault]) -> Vec<Violation> {
+pub fn check(
+    nodes: &[u64],
+    exchanges: &[Exchange],
+    revocation: &Revocation,
+    faults: &[Fault],
+) -> Vec<Violation> {
     let is_after = |one: &&Exchange| one.answered_at().is_some_and(|at| at > revocation.at);
     let after: Vec<Exchange> = exchanges.iter().filter(is_after).cloned().collect();
-    let releases: Vec<Release> = release::releases(&after).into_iter().filter(|one| one.is_genuine).collect();
+    let releases: Vec<Release> = release::releases(&after)
+        .into_iter()
+        .filter(|one| one.is_genuine)
+        .collect();
     let mut violations = released(&releases, revocation, faults);
     violations.extend(refused_early(exchanges, revocation));
-    violations.extend(nodes.iter().filter_map(|node| not_asked(*node, exchanges, revocation)));
+    violations.extend(
+        nodes
+            .iter()
+            .filter_map(|node| not_asked(*node, exchanges, revocation)),
+    );
     violations
 }
 
 fn released(releases: &[Release], revocation: &Revocation, faults: &[Fault]) -> Vec<Violation> {
     let late = s6::late(faults, revocation.at, releases.iter());
     let what = "a signature was released to a client outside policy";
-    late.into_iter().map(|one| Violation::new(NAME, what, vec![one.to_string(), line(revocation)])).collect()
+    late.into_iter()
+        .map(|one| Violation::new(NAME, what, vec![one.to_string(), line(revocation)]))
+        .collect()
 }
 
 fn refused_early(exchanges: &[Exchange], revocation: &Revocation) -> Option<Violation> {
     let is_early = |one: &&Exchange| one.answered_at().is_some_and(|at| at < revocation.sent_at);
-    let early = exchanges.iter().filter(is_early).find(|one| one.status() == Some(FORBIDDEN))?;
+    let early = exchanges
+        .iter()
+        .filter(is_early)
+        .find(|one| one.status() == Some(FORBIDDEN))?;
     let what = "a client was refused before it was taken out of the policy";
-    Some(Violation::new(NAME, what, vec![early.to_string(), line(revocation)]))
+    Some(Violation::new(
+        NAME,
+        what,
+        vec![early.to_string(), line(revocation)],
+    ))
 }
 
 fn not_asked(node: u64, exchanges: &[Exchange], revocation: &Revocation) -> Option<Violation> {
     let of_node = || exchanges.iter().filter(|one| one.node == node);
     let signed = of_node().any(|one| one.is_ok() && one.sent_at < revocation.sent_at);
-    let refused = of_node().any(|one| one.status() == Some(FORBIDDEN) && one.sent_at >= revocation.at);
+    let refused =
+        of_node().any(|one| one.status() == Some(FORBIDDEN) && one.sent_at >= revocation.at);
     let what = match (signed, refused) {
         (true, true) => return None,
         (false, _) => format!("node {node} was not seen to sign before: nothing was shown"),
-        (true, false) => format!("node {node} was not seen to answer {FORBIDDEN} after the revocation"),
+        (true, false) => {
+            format!("node {node} was not seen to answer {FORBIDDEN} after the revocation")
+        }
     };
     Some(Violation::new(NAME, what, vec![line(revocation)]))
 }
 
 fn line(Revocation { sent_at, at }: &Revocation) -> String {
-    format!("policy sent {:.3} s, acknowledged {:.3} s", sent_at.as_secs_f64(), at.as_secs_f64())
+    format!(
+        "policy sent {:.3} s, acknowledged {:.3} s",
+        sent_at.as_secs_f64(),
+        at.as_secs_f64()
+    )
 }
 
 #[cfg(test)]
@@ -71,7 +100,10 @@ mod tests {
     use super::*;
     use crate::oracle::Phase;
 
-    const REVOCATION: Revocation = Revocation { sent_at: Duration::from_secs(10), at: Duration::from_secs(12) };
+    const REVOCATION: Revocation = Revocation {
+        sent_at: Duration::from_secs(10),
+        at: Duration::from_secs(12),
+    };
 
     fn answer(seconds: u64, status: u16) -> Exchange {
         exchange(1, Phase::Storm, vote(1, 2), 1, seconds, status)
@@ -79,7 +111,12 @@ mod tests {
 
     #[test]
     fn signatures_up_to_the_acknowledgement_and_refusals_after_it_are_right() {
-        let exchanges = [answer(9, 200), answer(11, 200), answer(11, 403), answer(13, 403)];
+        let exchanges = [
+            answer(9, 200),
+            answer(11, 200),
+            answer(11, 403),
+            answer(13, 403),
+        ];
         assert_eq!(check(&[1], &exchanges, &REVOCATION, &[]), Vec::new());
         let signed = [release(vote(1, 2), 1, 12)];
         assert_eq!(released(&signed, &REVOCATION, &[]), Vec::new());
@@ -93,9 +130,22 @@ mod tests {
 
     #[test]
     fn a_freeze_excuses_only_what_was_asked_before_it() {
-        let freeze = Fault { name: s6::FREEZE.to_owned(), at: at(11), healed_at: Some(at(14)), ..fault(11, 11) };
-        let asked = |seconds| [Release { sent_at: at(seconds), ..release(vote(1, 2), 1, 15) }];
-        assert_eq!(released(&asked(10), &REVOCATION, std::slice::from_ref(&freeze)), Vec::new());
+        let freeze = Fault {
+            name: s6::FREEZE.to_owned(),
+            at: at(11),
+            healed_at: Some(at(14)),
+            ..fault(11, 11)
+        };
+        let asked = |seconds| {
+            [Release {
+                sent_at: at(seconds),
+                ..release(vote(1, 2), 1, 15)
+            }]
+        };
+        assert_eq!(
+            released(&asked(10), &REVOCATION, std::slice::from_ref(&freeze)),
+            Vec::new()
+        );
         assert_eq!(released(&asked(13), &REVOCATION, &[freeze]).len(), 1);
     }
 

@@ -1,6 +1,8 @@
-//! The network of a run: every host has a TUN device, and this program carries the packets between them.
+//! The network of a run: every host has a TUN device, and this program carries the packets between
+//! them.
 //!
-//! The hosts' TCP is the kernel's. Routing in user space needs neither netem nor netfilter, which many kernels lack.
+//! The hosts' TCP is the kernel's. Routing in user space needs neither netem nor netfilter, which
+//! many kernels lack.
 
 use super::process::run;
 use crate::rng::Rng;
@@ -78,7 +80,10 @@ impl Network {
     }
 
     pub fn set(&self, links: &Links) {
-        self.links.lock().unwrap_or_else(PoisonError::into_inner).clone_from(links);
+        self.links
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone_from(links);
     }
 }
 
@@ -88,11 +93,23 @@ async fn device(host: u64, dir: Option<&Path>) -> io::Result<Arc<Tun>> {
     if let Some(dir) = dir {
         let namespace = dir.join("net");
         std::fs::write(&namespace, "")?;
-        run(async_command("unshare").arg(format!("--net={}", namespace.display())).arg("true")).await?;
-        run(async_command("ip").args(["link", "set", &name, "netns"]).arg(namespace)).await?;
+        run(async_command("unshare")
+            .arg(format!("--net={}", namespace.display()))
+            .arg("true"))
+        .await?;
+        run(async_command("ip")
+            .args(["link", "set", &name, "netns"])
+            .arg(namespace))
+        .await?;
     }
-    let script = format!("ip link set lo up; ip address add {}/24 dev {name}; ip link set {name} up", address(host));
-    run(dir.map_or_else(|| async_command("env"), inside).args(["sh", "-ec", &script])).await?;
+    let script = format!(
+        "ip link set lo up; ip address add {}/24 dev {name}; ip link set {name} up",
+        address(host)
+    );
+    run(dir
+        .map_or_else(|| async_command("env"), inside)
+        .args(["sh", "-ec", &script]))
+    .await?;
     Ok(Arc::new(device))
 }
 
@@ -110,7 +127,12 @@ impl Packet {
         const IPV4: u8 = 0x45;
         let head = bytes.first_chunk::<24>().filter(|head| head[0] == IPV4)?;
         let port = u16::from_be_bytes([head[22], head[23]]);
-        Some(Self { from: head[15].into(), to: head[19].into(), port, bytes: bytes.to_vec() })
+        Some(Self {
+            from: head[15].into(),
+            to: head[19].into(),
+            port,
+            bytes: bytes.to_vec(),
+        })
     }
 }
 
@@ -118,23 +140,37 @@ fn read(device: &Tun, packets: &SyncSender<Packet>) {
     let mut buffer = [0; MTU];
     loop {
         match device.recv(&mut buffer) {
-            Ok(length) => drop(Packet::parse(&buffer[..length]).map(|packet| packets.try_send(packet))),
+            Ok(length) => {
+                drop(Packet::parse(&buffer[..length]).map(|packet| packets.try_send(packet)))
+            }
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(_) => return,
         }
     }
 }
 
-fn route(packets: &Receiver<Packet>, devices: &BTreeMap<u64, Arc<Tun>>, links: &Mutex<Links>, mut rng: Rng) {
+fn route(
+    packets: &Receiver<Packet>,
+    devices: &BTreeMap<u64, Arc<Tun>>,
+    links: &Mutex<Links>,
+    mut rng: Rng,
+) {
     let begun = Instant::now();
     let mut queue: BTreeMap<(Duration, u64), Packet> = BTreeMap::new();
     let mut last_due: BTreeMap<(u64, u64), Duration> = BTreeMap::new();
     for number in 0.. {
-        while let Some(first) = queue.first_entry().filter(|first| first.key().0 <= begun.elapsed()) {
+        while let Some(first) = queue
+            .first_entry()
+            .filter(|first| first.key().0 <= begun.elapsed())
+        {
             let packet = first.remove();
-            let _lost = devices.get(&packet.to).map(|device| device.send(&packet.bytes));
+            let _lost = devices
+                .get(&packet.to)
+                .map(|device| device.send(&packet.bytes));
         }
-        let wait = queue.keys().next().map_or(Duration::MAX, |(due, _)| due.saturating_sub(begun.elapsed()));
+        let wait = queue.keys().next().map_or(Duration::MAX, |(due, _)| {
+            due.saturating_sub(begun.elapsed())
+        });
         let packet = match packets.recv_timeout(wait) {
             Ok(packet) => packet,
             Err(RecvTimeoutError::Timeout) => continue,
@@ -142,8 +178,16 @@ fn route(packets: &Receiver<Packet>, devices: &BTreeMap<u64, Arc<Tun>>, links: &
         };
         let ends = (packet.from, packet.to);
         let now = begun.elapsed();
-        let link = links.lock().unwrap_or_else(PoisonError::into_inner).get(&ends).copied().unwrap_or_default();
-        if let Some(delay) = link.carry(packet.port, now, &mut rng).filter(|_| queue.len() < QUEUE_MAX) {
+        let link = links
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .get(&ends)
+            .copied()
+            .unwrap_or_default();
+        if let Some(delay) = link
+            .carry(packet.port, now, &mut rng)
+            .filter(|_| queue.len() < QUEUE_MAX)
+        {
             // Jitter does not reorder: TCP would take that for loss.
             let due = last_due.entry(ends).or_default();
             *due = (now + delay).max(*due);
@@ -160,7 +204,10 @@ impl Link {
 
     /// How long a packet to this port takes; `None` if it is lost.
     fn carry(self, port: u16, now: Duration, rng: &mut Rng) -> Option<Duration> {
-        let is_down = self.is_cut || self.flap.is_some_and(|phase| now.as_millis() / phase.as_millis() % 2 == 1);
+        let is_down = self.is_cut
+            || self
+                .flap
+                .is_some_and(|phase| now.as_millis() / phase.as_millis() % 2 == 1);
         let is_filtered = self.is_port_closed && PEER_PORTS.contains(&port);
         let is_lost = is_down || is_filtered || rng.below(100) < self.loss_percent;
         (!is_lost).then(|| self.delay * (90 + rng.below(21) as u32) / 100)
@@ -176,14 +223,51 @@ mod tests {
         let whole = Link::default();
         for (link, port, passing) in [
             (whole, PEER_PORTS.start, 1000..=1000),
-            (Link { is_cut: true, ..whole }, 40_000, 0..=0),
-            (Link { is_port_closed: true, ..whole }, PEER_PORTS.start, 0..=0),
-            (Link { is_port_closed: true, ..whole }, 40_000, 1000..=1000),
-            (Link { flap: Some(Duration::from_millis(100)), ..whole }, 40_000, 500..=500),
-            (Link { loss_percent: 5, ..whole }, 40_000, 930..=970),
+            (
+                Link {
+                    is_cut: true,
+                    ..whole
+                },
+                40_000,
+                0..=0,
+            ),
+            (
+                Link {
+                    is_port_closed: true,
+                    ..whole
+                },
+                PEER_PORTS.start,
+                0..=0,
+            ),
+            (
+                Link {
+                    is_port_closed: true,
+                    ..whole
+                },
+                40_000,
+                1000..=1000,
+            ),
+            (
+                Link {
+                    flap: Some(Duration::from_millis(100)),
+                    ..whole
+                },
+                40_000,
+                500..=500,
+            ),
+            (
+                Link {
+                    loss_percent: 5,
+                    ..whole
+                },
+                40_000,
+                930..=970,
+            ),
         ] {
             let mut rng = Rng::new(1);
-            let passed = (0..1000).filter_map(|ms| link.carry(port, Duration::from_millis(ms), &mut rng)).count();
+            let passed = (0..1000)
+                .filter_map(|ms| link.carry(port, Duration::from_millis(ms), &mut rng))
+                .count();
             assert!(passing.contains(&passed), "{passed} of 1000 pass {link:?}");
         }
     }

@@ -50,7 +50,9 @@ impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:7.2} s {}", self.at.as_secs_f64(), self.what)?;
         match &self.quorum {
-            Some(Quorum { nodes, silence_max }) => write!(f, " ({nodes:?} must sign within {silence_max:.1?})"),
+            Some(Quorum { nodes, silence_max }) => {
+                write!(f, " ({nodes:?} must sign within {silence_max:.1?})")
+            }
             None => write!(f, " (no quorum)"),
         }
     }
@@ -109,13 +111,25 @@ impl Evidence {
         let releases = releases(&exchanges);
         let imports = history.imports();
         let deletions = history.deletions();
-        Self { nodes, exchanges, releases, exports, statuses, imports, deletions, faults, ..Self::default() }
+        Self {
+            nodes,
+            exchanges,
+            releases,
+            exports,
+            statuses,
+            imports,
+            deletions,
+            faults,
+            ..Self::default()
+        }
     }
 
     /// Whether a deletion of the validator's key was attempted.
     #[must_use]
     pub fn was_to_be_deleted(&self, validator: &PublicKey) -> bool {
-        self.deletions.iter().any(|deletion| deletion.validator == *validator)
+        self.deletions
+            .iter()
+            .any(|deletion| deletion.validator == *validator)
     }
 
     /// The signatures that verify.

@@ -1,7 +1,7 @@
 //! Every request and every answer of a run, in the order of sending.
 //!
-//! Requests are recorded before they are sent, answers once they are fully read. All times come from one monotonic
-//! clock, so they can be compared.
+//! Requests are recorded before they are sent, answers once they are fully read. All times come
+//! from one monotonic clock, so they can be compared.
 
 use super::key_events::{Deletion, DeletionAck, Import};
 use super::message::Message;
@@ -25,7 +25,8 @@ pub enum Phase {
     Probe,
 }
 
-/// A response passes from the connection's task to the caller's, then perhaps once more for its body.
+/// A response passes from the connection's task to the caller's, then perhaps once more for its
+/// body.
 const TURNS: u32 = 3;
 
 /// One turn: the reactor polls all sockets before a timer of this length fires.
@@ -112,14 +113,30 @@ impl History {
     }
 
     /// Records a request before it is sent. `None`: the history is full, and nothing may be sent.
-    pub fn sending(&self, node: u64, phase: Phase, message: &Arc<Message>, is_redirected: bool) -> Option<usize> {
-        let mut exchanges = self.exchanges.lock().unwrap_or_else(PoisonError::into_inner);
+    pub fn sending(
+        &self,
+        node: u64,
+        phase: Phase,
+        message: &Arc<Message>,
+        is_redirected: bool,
+    ) -> Option<usize> {
+        let mut exchanges = self
+            .exchanges
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         if exchanges.len() >= EXCHANGES_MAX {
             return None;
         }
         let message = message.clone();
         let sent_at = self.clock.now();
-        exchanges.push(Exchange { node, phase, message, is_redirected, sent_at, reply: None });
+        exchanges.push(Exchange {
+            node,
+            phase,
+            message,
+            is_redirected,
+            sent_at,
+            reply: None,
+        });
         Some(exchanges.len() - 1)
     }
 
@@ -129,7 +146,10 @@ impl History {
         if matches!(reply, Reply::Answer { status: 200, .. }) {
             self.successes.fetch_add(1, Ordering::Relaxed);
         }
-        let mut exchanges = self.exchanges.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut exchanges = self
+            .exchanges
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         if let Some(exchange) = exchanges.get_mut(exchange) {
             exchange.reply = Some((now, reply));
         }
@@ -141,33 +161,59 @@ impl History {
         self.successes.load(Ordering::Relaxed)
     }
 
-    /// Requests about this validator that were sent at or after this time and answered by this node.
+    /// Requests about this validator that were sent at or after this time and answered by this
+    /// node.
     #[must_use]
     pub fn answers_of(&self, node: u64, validator: &PublicKey, since: Duration) -> Vec<Exchange> {
-        let exchanges = self.exchanges.lock().unwrap_or_else(PoisonError::into_inner);
-        let recent = exchanges.iter().rev().take_while(|exchange| exchange.sent_at >= since);
+        let exchanges = self
+            .exchanges
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let recent = exchanges
+            .iter()
+            .rev()
+            .take_while(|exchange| exchange.sent_at >= since);
         let asked = recent.filter(|one| one.node == node && one.message.validator == *validator);
-        asked.filter(|one| one.status().is_some()).cloned().collect()
+        asked
+            .filter(|one| one.status().is_some())
+            .cloned()
+            .collect()
     }
 
     /// The nodes that answered 200 to a request sent at or after this time.
     #[must_use]
     pub fn signers_since(&self, since: Duration) -> BTreeSet<u64> {
-        let exchanges = self.exchanges.lock().unwrap_or_else(PoisonError::into_inner);
-        let recent = exchanges.iter().rev().take_while(|exchange| exchange.sent_at >= since);
-        recent.filter(|exchange| exchange.is_ok()).map(|exchange| exchange.node).collect()
+        let exchanges = self
+            .exchanges
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        let recent = exchanges
+            .iter()
+            .rev()
+            .take_while(|exchange| exchange.sent_at >= since);
+        recent
+            .filter(|exchange| exchange.is_ok())
+            .map(|exchange| exchange.node)
+            .collect()
     }
 
     /// Whether no request is under way.
     #[must_use]
     pub fn is_answered(&self) -> bool {
-        self.exchanges.lock().unwrap_or_else(PoisonError::into_inner).iter().all(|exchange| exchange.reply.is_some())
+        self.exchanges
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .iter()
+            .all(|exchange| exchange.reply.is_some())
     }
 
     /// All exchanges so far, in the order of sending.
     #[must_use]
     pub fn exchanges(&self) -> Vec<Exchange> {
-        self.exchanges.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.exchanges
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 }
 
@@ -205,12 +251,25 @@ impl Exchange {
 
 impl std::fmt::Display for Exchange {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(formatter, "{:.3} s node {} <- {}", self.sent_at.as_secs_f64(), self.node, self.message)?;
+        write!(
+            formatter,
+            "{:.3} s node {} <- {}",
+            self.sent_at.as_secs_f64(),
+            self.node,
+            self.message
+        )?;
         match &self.reply {
             None => write!(formatter, "; no answer"),
-            Some((at, Reply::Lost(why))) => write!(formatter, "; {:.3} s lost: {why}", at.as_secs_f64()),
+            Some((at, Reply::Lost(why))) => {
+                write!(formatter, "; {:.3} s lost: {why}", at.as_secs_f64())
+            }
             Some((at, Reply::Answer { status, body, .. })) => {
-                write!(formatter, "; {:.3} s {status} {}", at.as_secs_f64(), String::from_utf8_lossy(body))
+                write!(
+                    formatter,
+                    "; {:.3} s {status} {}",
+                    at.as_secs_f64(),
+                    String::from_utf8_lossy(body)
+                )
             }
         }
     }
@@ -221,7 +280,13 @@ impl History {
     pub fn importing(&self, node: u64, validator: PublicKey, marks: Option<Marks>) -> usize {
         let sent_at = self.clock().now();
         let mut imports = self.imports.lock().unwrap_or_else(PoisonError::into_inner);
-        imports.push(Import { node, validator, marks, sent_at, answered_at: None });
+        imports.push(Import {
+            node,
+            validator,
+            marks,
+            sent_at,
+            answered_at: None,
+        });
         imports.len() - 1
     }
 
@@ -237,14 +302,25 @@ impl History {
     /// Records a deletion before it is sent, and returns its index.
     pub fn deleting(&self, node: u64, validator: PublicKey) -> usize {
         let sent_at = self.clock().now();
-        let mut deletions = self.deletions.lock().unwrap_or_else(PoisonError::into_inner);
-        deletions.push(Deletion { node, validator, sent_at, promise: None });
+        let mut deletions = self
+            .deletions
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        deletions.push(Deletion {
+            node,
+            validator,
+            sent_at,
+            promise: None,
+        });
         deletions.len() - 1
     }
 
     /// Records the acknowledgement of a deletion.
     pub fn deleted(&self, deletion: usize, promise: DeletionAck) {
-        let mut deletions = self.deletions.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut deletions = self
+            .deletions
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         if let Some(deletion) = deletions.get_mut(deletion) {
             deletion.promise = Some(promise);
         }
@@ -262,12 +338,18 @@ impl History {
     /// All imports so far.
     #[must_use]
     pub fn imports(&self) -> Vec<Import> {
-        self.imports.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.imports
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 
     /// All deletions so far.
     #[must_use]
     pub fn deletions(&self) -> Vec<Deletion> {
-        self.deletions.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.deletions
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 }

@@ -1,9 +1,10 @@
 //! Imports and deletions of keys, as the client saw them.
 //!
-//! "After the acknowledgement" needs a definition across sockets that one program reads. An acknowledgement is
-//! timestamped a few reactor turns after its last byte is read, so anything that was in another socket by then has an
-//! earlier timestamp. On a single-threaded runtime this is exact under any load. The cost is that a signature less than
-//! [`TURNS`] x [`TURN`] late goes unnoticed.
+//! "After the acknowledgement" needs a definition across sockets that one program reads. An
+//! acknowledgement is timestamped a few reactor turns after its last byte is read, so anything that
+//! was in another socket by then has an earlier timestamp. On a single-threaded runtime this is
+//! exact under any load. The cost is that a signature less than [`TURNS`] x [`TURN`] late goes
+//! unnoticed.
 
 use super::observation::Marks;
 use consigner_rules::PublicKey;
@@ -20,7 +21,8 @@ pub struct Import {
     pub marks: Option<Marks>,
     /// When sending began: the key may sign from now on.
     pub sent_at: Duration,
-    /// When the answer was complete; `None` if there was none, and then the key may sign at any time.
+    /// When the answer was complete; `None` if there was none, and then the key may sign at any
+    /// time.
     pub answered_at: Option<Duration>,
 }
 
@@ -57,9 +59,15 @@ impl Deletion {
     #[must_use]
     pub fn is_followed_by<'i>(&self, imports: &'i [Import]) -> Option<&'i Import> {
         let may_follow = |import: &&Import| {
-            import.validator == self.validator && import.answered_at.is_none_or(|answered| answered > self.sent_at)
+            import.validator == self.validator
+                && import
+                    .answered_at
+                    .is_none_or(|answered| answered > self.sent_at)
         };
-        imports.iter().filter(may_follow).min_by_key(|import| import.sent_at)
+        imports
+            .iter()
+            .filter(may_follow)
+            .min_by_key(|import| import.sent_at)
     }
 }
 
@@ -84,16 +92,42 @@ mod tests {
             Some(seconds) => Some(at(seconds)),
             None => None,
         };
-        Import { node: 1, validator: PublicKey([key; 48]), marks: None, sent_at: at(sent), answered_at }
+        Import {
+            node: 1,
+            validator: PublicKey([key; 48]),
+            marks: None,
+            sent_at: at(sent),
+            answered_at,
+        }
     }
 
     #[test]
     fn a_promise_ends_with_the_first_import_that_may_follow_it() {
-        let deletion = Deletion { node: 1, validator: PublicKey([1; 48]), sent_at: at(10), promise: None };
-        assert_eq!(deletion.ends_at(&[import(1, 2, Some(3)), import(2, 20, Some(21))]), None);
-        let back = [import(1, 2, Some(3)), import(1, 30, Some(31)), import(1, 20, Some(21))];
+        let deletion = Deletion {
+            node: 1,
+            validator: PublicKey([1; 48]),
+            sent_at: at(10),
+            promise: None,
+        };
+        assert_eq!(
+            deletion.ends_at(&[import(1, 2, Some(3)), import(2, 20, Some(21))]),
+            None
+        );
+        let back = [
+            import(1, 2, Some(3)),
+            import(1, 30, Some(31)),
+            import(1, 20, Some(21)),
+        ];
         assert_eq!(deletion.ends_at(&back), Some(at(20)));
-        assert_eq!(deletion.ends_at(&[import(1, 9, Some(12))]), Some(at(9)), "it may have come after the deletion");
-        assert_eq!(deletion.ends_at(&[import(1, 2, None)]), Some(at(2)), "it may still be on its way");
+        assert_eq!(
+            deletion.ends_at(&[import(1, 9, Some(12))]),
+            Some(at(9)),
+            "it may have come after the deletion"
+        );
+        assert_eq!(
+            deletion.ends_at(&[import(1, 2, None)]),
+            Some(at(2)),
+            "it may still be on its way"
+        );
     }
 }

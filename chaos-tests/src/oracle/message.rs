@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 use consigner_rules::message::SignPath;
-use consigner_rules::{AgreedDuty, Epoch, Network, ParseError, PublicKey, Root, SignRequest, SigningType, Slot};
+use consigner_rules::{
+    AgreedDuty, Epoch, Network, ParseError, PublicKey, Root, SignRequest, SigningType, Slot,
+};
 use std::fmt;
 
 /// The part of a message that matters for slashing.
@@ -58,22 +60,41 @@ pub enum MessageError {
 
 impl Message {
     /// Parses the body, computes the root, and checks that the content is `meant`.
-    pub fn new(validator: PublicKey, meant: Content, body: Bytes, network: &Network) -> Result<Self, MessageError> {
+    pub fn new(
+        validator: PublicKey,
+        meant: Content,
+        body: Bytes,
+        network: &Network,
+    ) -> Result<Self, MessageError> {
         let request = SignRequest::parse(validator, &body, network)?;
         let found = match request.path {
             SignPath::Agreed(AgreedDuty::Block { slot }) => Some(Content::Block { slot }),
-            SignPath::Agreed(AgreedDuty::Attestation { source_epoch, target_epoch }) => {
-                Some(Content::Attestation { source: source_epoch, target: target_epoch })
-            }
+            SignPath::Agreed(AgreedDuty::Attestation {
+                source_epoch,
+                target_epoch,
+            }) => Some(Content::Attestation {
+                source: source_epoch,
+                target: target_epoch,
+            }),
             SignPath::Agreed(AgreedDuty::VoluntaryExit { .. }) | SignPath::Local(_) => {
-                Some(Content::Unslashable { kind: request.signing_type })
+                Some(Content::Unslashable {
+                    kind: request.signing_type,
+                })
             }
         };
         if found != Some(meant) {
-            let found = found.map_or_else(|| request.signing_type.name().to_owned(), |found| found.to_string());
+            let found = found.map_or_else(
+                || request.signing_type.name().to_owned(),
+                |found| found.to_string(),
+            );
             return Err(MessageError::Other { meant, found });
         }
-        Ok(Self { validator, content: meant, root: request.signing_root, body })
+        Ok(Self {
+            validator,
+            content: meant,
+            root: request.signing_root,
+            body,
+        })
     }
 }
 
@@ -84,12 +105,15 @@ impl Content {
         !matches!(self, Self::Unslashable { .. })
     }
 
-    /// Whether both have the same slot or target, so that one must be refused if their roots differ.
+    /// Whether both have the same slot or target, so that one must be refused if their roots
+    /// differ.
     #[must_use]
     pub fn is_rival_of(self, other: Self) -> bool {
         match (self, other) {
             (Self::Block { slot }, Self::Block { slot: other }) => slot == other,
-            (Self::Attestation { target, .. }, Self::Attestation { target: other, .. }) => target == other,
+            (Self::Attestation { target, .. }, Self::Attestation { target: other, .. }) => {
+                target == other
+            }
             (Self::Block { .. } | Self::Attestation { .. } | Self::Unslashable { .. }, _) => false,
         }
     }
@@ -99,7 +123,9 @@ impl fmt::Display for Content {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Block { slot } => write!(formatter, "block {slot}"),
-            Self::Attestation { source, target } => write!(formatter, "attestation {source}->{target}"),
+            Self::Attestation { source, target } => {
+                write!(formatter, "attestation {source}->{target}")
+            }
             Self::Unslashable { kind } => formatter.write_str(kind.name()),
         }
     }
@@ -107,6 +133,10 @@ impl fmt::Display for Content {
 
 impl fmt::Display for Message {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{} of {} root {}", self.content, self.validator, self.root)
+        write!(
+            formatter,
+            "{} of {} root {}",
+            self.content, self.validator, self.root
+        )
     }
 }

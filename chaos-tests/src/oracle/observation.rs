@@ -1,5 +1,5 @@
-//! Timestamped samples of `GET /admin/v1/history/export` and `GET /admin/v1/cluster/status`, parsed independently of
-//! the product's interchange reader.
+//! Timestamped samples of `GET /admin/v1/history/export` and `GET /admin/v1/cluster/status`, parsed
+//! independently of the product's interchange reader.
 
 use consigner_rules::{Epoch, PublicKey, Root, Slot};
 use serde::Deserialize;
@@ -87,7 +87,11 @@ pub fn marks(text: &[u8]) -> Result<BTreeMap<PublicKey, Marks>, String> {
         }
         for vote in entry.signed_attestations {
             marks.source = marks.source.max(Some(number(&vote.source_epoch)?));
-            raise(&mut marks.target, number(&vote.target_epoch)?, vote.signing_root);
+            raise(
+                &mut marks.target,
+                number(&vote.target_epoch)?,
+                vote.signing_root,
+            );
         }
     }
     Ok(all)
@@ -129,10 +133,26 @@ struct Status {
 pub fn statuses(text: &[u8], at: Duration) -> Result<Vec<StatusSample>, String> {
     let status: ClusterStatus = serde_json::from_slice(text).map_err(|error| error.to_string())?;
     let sample = |member: Member| {
-        let Status { role, term, applied_index, snapshot_index, digest, ready } = member.status?;
+        let Status {
+            role,
+            term,
+            applied_index,
+            snapshot_index,
+            digest,
+            ready,
+        } = member.status?;
         let is_leader = role == "leader";
         let is_ready = ready;
-        Some(StatusSample { node: member.id, at, applied_index, snapshot_index, digest, term, is_leader, is_ready })
+        Some(StatusSample {
+            node: member.id,
+            at,
+            applied_index,
+            snapshot_index,
+            digest,
+            term,
+            is_leader,
+            is_ready,
+        })
     };
     Ok(status.nodes.into_iter().filter_map(sample).collect())
 }
@@ -150,8 +170,15 @@ mod tests {
             {{"pubkey":"{key}","signed_blocks":[{{"slot":"3"}},{{"slot":"5","signing_root":"{root}"}}],
             "signed_attestations":[{{"source_epoch":"2","target_epoch":"3"}},{{"source_epoch":"1","target_epoch":"4","signing_root":"{root}"}}]}}]}}"#
         );
-        let expected = Marks { block: Some((5, Some(root))), source: Some(2), target: Some((4, Some(root))) };
-        assert_eq!(marks(text.as_bytes()).unwrap(), BTreeMap::from([(key, expected)]));
+        let expected = Marks {
+            block: Some((5, Some(root))),
+            source: Some(2),
+            target: Some((4, Some(root))),
+        };
+        assert_eq!(
+            marks(text.as_bytes()).unwrap(),
+            BTreeMap::from([(key, expected)])
+        );
         assert!(marks(b"{}").is_err());
     }
 
@@ -161,7 +188,10 @@ mod tests {
             "term":2,"ready":true,"version":"0.1.0"}},{"id":2,"error":"no answer"}]}"#;
         let found = statuses(text, Duration::ZERO).unwrap();
         assert_eq!(found.len(), 1);
-        assert_eq!((found[0].node, found[0].applied_index, found[0].is_leader), (1, Some(4), true));
+        assert_eq!(
+            (found[0].node, found[0].applied_index, found[0].is_leader),
+            (1, Some(4), true)
+        );
         assert!(statuses(b"[]", Duration::ZERO).is_err());
     }
 }

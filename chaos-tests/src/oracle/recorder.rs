@@ -1,6 +1,8 @@
-//! Sends requests to the nodes and records every exchange in the [`History`], one per hop. It never retries.
+//! Sends requests to the nodes and records every exchange in the [`History`], one per hop. It never
+//! retries.
 //!
-//! Redirects are followed here and not in the HTTP client, because a redirect is a node's answer too.
+//! Redirects are followed here and not in the HTTP client, because a redirect is a node's answer
+//! too.
 
 use super::history::{History, Phase, Reply};
 use super::message::Message;
@@ -23,8 +25,8 @@ const HANDSHAKES_AT_ONCE: usize = 32;
 /// Idle connections kept per node for admin calls.
 const IDLE_OPERATOR: usize = 4;
 
-/// Longer than any freeze in a scenario, so that a thawed node's answer is still checked, and longer than a node takes
-/// to reach its own 10 s deadline on a starved machine.
+/// Longer than any freeze in a scenario, so that a thawed node's answer is still checked, and
+/// longer than a node takes to reach its own 10 s deadline on a starved machine.
 pub const SIGN_DEADLINE: Duration = Duration::from_secs(60);
 
 /// The timeout of an export or status query; these are repeated anyway.
@@ -71,7 +73,12 @@ impl RequestRecorder {
             node: node.id,
             url: node.api_url.trim_end_matches('/').into(),
         };
-        Self::to(manifest.nodes.iter().map(address).collect(), &manifest.client(), &manifest.admin(), history)
+        Self::to(
+            manifest.nodes.iter().map(address).collect(),
+            &manifest.client(),
+            &manifest.admin(),
+            history,
+        )
     }
 
     /// Creates a client for these nodes, running or not.
@@ -81,10 +88,17 @@ impl RequestRecorder {
         operator: &ClientTls,
         history: Arc<History>,
     ) -> Result<Self, TlsError> {
-        let client = |tls, idle| client_config(tls, ALPN_API).map(|config| HttpsClient::new(config, idle));
+        let client =
+            |tls, idle| client_config(tls, ALPN_API).map(|config| HttpsClient::new(config, idle));
         let signer = client(signer, IDLE_PER_NODE)?;
         let admin = client(operator, IDLE_OPERATOR)?;
-        Ok(Self { signer, admin, nodes, history, bearer: None })
+        Ok(Self {
+            signer,
+            admin,
+            nodes,
+            history,
+            bearer: None,
+        })
     }
 
     /// Sends a token with the operator's calls from now on, unless it is not a valid header value.
@@ -113,7 +127,13 @@ impl RequestRecorder {
     }
 
     /// Asks a node to sign, and returns the last reply, if any.
-    pub async fn ask(&self, node: u64, message: &Arc<Message>, agent: Agent, phase: Phase) -> Option<Reply> {
+    pub async fn ask(
+        &self,
+        node: u64,
+        message: &Arc<Message>,
+        agent: Agent,
+        phase: Phase,
+    ) -> Option<Reply> {
         let mut at = self.nodes.iter().find(|address| address.node == node)?;
         for hop in 0..HOPS_MAX {
             let exchange = self.history.sending(at.node, phase, message, hop > 0)?;
@@ -140,19 +160,33 @@ impl RequestRecorder {
     /// Sends a `GET` with the operator's certificate.
     pub async fn look(&self, url: &str, path: &str) -> Result<Response, ClientError> {
         let headers = [(ACCEPT, HeaderValue::from_static("application/json"))];
-        self.admin.request(Method::GET, &format!("{url}{path}"), &headers, Bytes::new(), LOOK_DEADLINE).await
+        self.admin
+            .request(
+                Method::GET,
+                &format!("{url}{path}"),
+                &headers,
+                Bytes::new(),
+                LOOK_DEADLINE,
+            )
+            .await
     }
 
     /// Opens about `count` connections to a node, a few at a time, for a burst of requests.
     ///
-    /// If the burst opened them itself, a slow node would take it for a flood of handshakes and reset some.
+    /// If the burst opened them itself, a slow node would take it for a flood of handshakes and
+    /// reset some.
     pub async fn open_connections(&self, node: u64, count: usize) {
-        let Some(address) = self.nodes.iter().find(|address| address.node == node) else { return };
+        let Some(address) = self.nodes.iter().find(|address| address.node == node) else {
+            return;
+        };
         let url = format!("{}/upcheck", address.url);
 
         // Each round occupies the connections of the earlier ones.
         for round in 1..=count.div_ceil(HANDSHAKES_AT_ONCE) {
-            let request = |_| self.signer.request(Method::GET, &url, &[], Bytes::new(), LOOK_DEADLINE);
+            let request = |_| {
+                self.signer
+                    .request(Method::GET, &url, &[], Bytes::new(), LOOK_DEADLINE)
+            };
             futures::future::join_all((0..round * HANDSHAKES_AT_ONCE).map(request)).await;
         }
     }
@@ -167,39 +201,77 @@ impl RequestRecorder {
         deadline: Duration,
     ) -> Result<Response, ClientError> {
         let address = self.nodes.iter().find(|address| address.node == node);
-        let no_such = || ClientError::Url { url: path.to_owned(), reason: format!("there is no node {node}") };
+        let no_such = || ClientError::Url {
+            url: path.to_owned(),
+            reason: format!("there is no node {node}"),
+        };
         let url = format!("{}{path}", address.ok_or_else(no_such)?.url);
         let json = HeaderValue::from_static("application/json");
         let mut headers = vec![(ACCEPT, json.clone()), (CONTENT_TYPE, json)];
         headers.extend(self.bearer.clone().map(|token| (AUTHORIZATION, token)));
-        self.admin.request(method, &url, &headers, body, deadline).await
+        self.admin
+            .request(method, &url, &headers, body, deadline)
+            .await
     }
 
-    async fn post(&self, url: &str, message: &Message, agent: Agent) -> Result<Response, ClientError> {
+    async fn post(
+        &self,
+        url: &str,
+        message: &Message,
+        agent: Agent,
+    ) -> Result<Response, ClientError> {
         let json = HeaderValue::from_static("application/json");
         let mut headers = vec![(ACCEPT, json.clone()), (CONTENT_TYPE, json)];
         if agent == Agent::Following {
             headers.push((USER_AGENT, FOLLOWING_AGENT));
         }
         let url = format!("{url}/api/v1/eth2/sign/{}", message.validator);
-        self.signer.request(Method::POST, &url, &headers, message.body.clone(), SIGN_DEADLINE).await
+        self.signer
+            .request(
+                Method::POST,
+                &url,
+                &headers,
+                message.body.clone(),
+                SIGN_DEADLINE,
+            )
+            .await
     }
 
     /// The node that a 307 points to. Any other URL is not followed and shows up in the report.
     fn next_hop(&self, reply: &Reply) -> Option<&Address> {
-        let Reply::Answer { status: 307, location: Some(location), .. } = reply else { return None };
-        self.nodes.iter().find(|address| location.starts_with(&format!("{}/", address.url)))
+        let Reply::Answer {
+            status: 307,
+            location: Some(location),
+            ..
+        } = reply
+        else {
+            return None;
+        };
+        self.nodes
+            .iter()
+            .find(|address| location.starts_with(&format!("{}/", address.url)))
     }
 }
 
 /// Omits the token.
 impl std::fmt::Debug for RequestRecorder {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.debug_struct("Courier").field("nodes", &self.nodes).finish_non_exhaustive()
+        formatter
+            .debug_struct("Courier")
+            .field("nodes", &self.nodes)
+            .finish_non_exhaustive()
     }
 }
 
 fn answer(response: Response) -> Reply {
-    let location = response.headers.get(LOCATION).and_then(|value| value.to_str().ok()).map(str::to_owned);
-    Reply::Answer { status: response.status.as_u16(), location, body: response.body }
+    let location = response
+        .headers
+        .get(LOCATION)
+        .and_then(|value| value.to_str().ok())
+        .map(str::to_owned);
+    Reply::Answer {
+        status: response.status.as_u16(),
+        location,
+        body: response.body,
+    }
 }

@@ -1,7 +1,7 @@
 //! Extracts the signatures from the answers' bytes and verifies them.
 //!
-//! A signature counts wherever it appears, even in the body of a refusal. One that does not verify stays in the list,
-//! marked as such.
+//! A signature counts wherever it appears, even in the body of a refusal. One that does not verify
+//! stays in the list, marked as such.
 
 use super::history::Exchange;
 use super::message::Content;
@@ -41,23 +41,44 @@ pub struct Release {
 
 impl std::fmt::Display for Release {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { node, content, validator, root, signature, .. } = self;
+        let Self {
+            node,
+            content,
+            validator,
+            root,
+            signature,
+            ..
+        } = self;
         let sent_at = self.sent_at.as_secs_f64();
         let at = self.at.as_secs_f64();
-        write!(formatter, "{content} of {validator} root {root}: node {node} sent {signature} ")?;
-        write!(formatter, "(asked {sent_at:.3} s, answered {at:.3} s, exchange {})", self.exchange)
+        write!(
+            formatter,
+            "{content} of {validator} root {root}: node {node} sent {signature} "
+        )?;
+        write!(
+            formatter,
+            "(asked {sent_at:.3} s, answered {at:.3} s, exchange {})",
+            self.exchange
+        )
     }
 }
 
 /// The unit of verification; each is verified once.
 type Claim = (PublicKey, Root, Signature);
 
-/// All signatures in the answers, each verified with BLS against the validator's key and the root computed here.
+/// All signatures in the answers, each verified with BLS against the validator's key and the root
+/// computed here.
 #[must_use]
 pub fn releases(exchanges: &[Exchange]) -> Vec<Release> {
-    let mut found: Vec<Release> =
-        exchanges.iter().enumerate().flat_map(|(index, one)| of_exchange(index, one)).collect();
-    let mut verdicts: BTreeMap<Claim, bool> = found.iter().map(|release| (release.claim(), false)).collect();
+    let mut found: Vec<Release> = exchanges
+        .iter()
+        .enumerate()
+        .flat_map(|(index, one)| of_exchange(index, one))
+        .collect();
+    let mut verdicts: BTreeMap<Claim, bool> = found
+        .iter()
+        .map(|release| (release.claim(), false))
+        .collect();
     verify(&mut verdicts);
     for release in &mut found {
         release.is_genuine = verdicts.get(&release.claim()).copied().unwrap_or(false);
@@ -72,7 +93,9 @@ impl Release {
 }
 
 fn of_exchange(index: usize, exchange: &Exchange) -> Vec<Release> {
-    let (Some(body), Some(at)) = (exchange.body(), exchange.answered_at()) else { return Vec::new() };
+    let (Some(body), Some(at)) = (exchange.body(), exchange.answered_at()) else {
+        return Vec::new();
+    };
     let release = |signature| Release {
         exchange: index,
         node: exchange.node,

@@ -11,7 +11,8 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// The sampling interval per node: short enough to see most elections, long enough to add little load.
+/// The sampling interval per node: short enough to see most elections, long enough to add little
+/// load.
 const PAUSE: Duration = Duration::from_millis(600);
 
 /// The interval for polling a node's leadership.
@@ -55,14 +56,38 @@ impl Watch {
 
     /// Starts sampling some of the nodes, at this interval.
     #[must_use]
-    pub fn over(recorder: Arc<RequestRecorder>, pause: Duration, is_watched: impl Fn(u64) -> bool) -> Self {
+    pub fn over(
+        recorder: Arc<RequestRecorder>,
+        pause: Duration,
+        is_watched: impl Fn(u64) -> bool,
+    ) -> Self {
         let (stop, _) = watch::channel(false);
-        let nodes = recorder.nodes().iter().filter(|address| is_watched(address.node)).cloned().collect();
-        let watch = Self { recorder, nodes, seen: Arc::default(), stop, tasks: Mutex::new(JoinSet::new()) };
+        let nodes = recorder
+            .nodes()
+            .iter()
+            .filter(|address| is_watched(address.node))
+            .cloned()
+            .collect();
+        let watch = Self {
+            recorder,
+            nodes,
+            seen: Arc::default(),
+            stop,
+            tasks: Mutex::new(JoinSet::new()),
+        };
         for address in &watch.nodes {
-            let look =
-                look_on(watch.recorder.clone(), address.clone(), pause, watch.seen.clone(), watch.stop.subscribe());
-            watch.tasks.lock().unwrap_or_else(PoisonError::into_inner).spawn(look);
+            let look = look_on(
+                watch.recorder.clone(),
+                address.clone(),
+                pause,
+                watch.seen.clone(),
+                watch.stop.subscribe(),
+            );
+            watch
+                .tasks
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .spawn(look);
         }
         watch
     }
@@ -71,8 +96,16 @@ impl Watch {
     #[must_use]
     pub fn with_elections(self) -> Self {
         for address in &self.nodes {
-            let look = elections(self.recorder.clone(), address.clone(), self.seen.clone(), self.stop.subscribe());
-            self.tasks.lock().unwrap_or_else(PoisonError::into_inner).spawn(look);
+            let look = elections(
+                self.recorder.clone(),
+                address.clone(),
+                self.seen.clone(),
+                self.stop.subscribe(),
+            );
+            self.tasks
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .spawn(look);
         }
         self
     }
@@ -90,7 +123,10 @@ impl Watch {
         let mut own = Vec::new();
         for address in &self.nodes {
             let told = status(&self.recorder, address, &self.seen).await;
-            own.extend(told.into_iter().filter(|sample| sample.node == address.node));
+            own.extend(
+                told.into_iter()
+                    .filter(|sample| sample.node == address.node),
+            );
         }
         own
     }
@@ -98,19 +134,26 @@ impl Watch {
     /// Samples once more and returns the newest export.
     pub async fn newest_export(&self) -> Option<ExportSample> {
         self.look_once().await;
-        self.seen().exports.into_iter().max_by_key(|export| export.asked_at)
+        self.seen()
+            .exports
+            .into_iter()
+            .max_by_key(|export| export.asked_at)
     }
 
     /// The samples so far.
     #[must_use]
     pub fn seen(&self) -> Seen {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.seen
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 
     /// Stops after the queries in flight.
     pub async fn stop(self) -> Seen {
         let _ended_already = self.stop.send(true);
-        let mut tasks = std::mem::take(&mut *self.tasks.lock().unwrap_or_else(PoisonError::into_inner));
+        let mut tasks =
+            std::mem::take(&mut *self.tasks.lock().unwrap_or_else(PoisonError::into_inner));
         while tasks.join_next().await.is_some() {}
         self.seen()
     }
@@ -138,10 +181,19 @@ async fn elections(
 ) {
     let mut led = false;
     while !*stopped.borrow() {
-        let leads = recorder.look(&address.url, "/leader").await.is_ok_and(|answer| answer.status == 200);
+        let leads = recorder
+            .look(&address.url, "/leader")
+            .await
+            .is_ok_and(|answer| answer.status == 200);
         if leads && !led {
-            let election = Election { at: recorder.history().clock().now().as_secs_f64(), node: address.node };
-            seen.lock().unwrap_or_else(PoisonError::into_inner).elections.push(election);
+            let election = Election {
+                at: recorder.history().clock().now().as_secs_f64(),
+                node: address.node,
+            };
+            seen.lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .elections
+                .push(election);
         }
         led = leads;
         let _elapsed = timeout(LEADER_PAUSE, stopped.changed()).await;
@@ -150,7 +202,12 @@ async fn elections(
 
 async fn export(recorder: &RequestRecorder, address: &Address, seen: &Mutex<Seen>) {
     let asked_at = recorder.history().clock().now();
-    let Ok(response) = recorder.look(&address.url, "/admin/v1/history/export").await else { return };
+    let Ok(response) = recorder
+        .look(&address.url, "/admin/v1/history/export")
+        .await
+    else {
+        return;
+    };
     let answered_at = recorder.history().clock().now();
     if response.status != 200 {
         return;
@@ -158,15 +215,29 @@ async fn export(recorder: &RequestRecorder, address: &Address, seen: &Mutex<Seen
     let mut seen = seen.lock().unwrap_or_else(PoisonError::into_inner);
     match marks(&response.body) {
         Ok(marks) if seen.exports.len() < SAMPLES_MAX => {
-            seen.exports.push(ExportSample { node: address.node, asked_at, answered_at, marks });
+            seen.exports.push(ExportSample {
+                node: address.node,
+                asked_at,
+                answered_at,
+                marks,
+            });
         }
         Ok(_) => {}
         Err(why) => seen.problem(format!("export of node {}: {why}", address.node)),
     }
 }
 
-async fn status(recorder: &RequestRecorder, address: &Address, seen: &Mutex<Seen>) -> Vec<StatusSample> {
-    let Ok(response) = recorder.look(&address.url, "/admin/v1/cluster/status").await else { return Vec::new() };
+async fn status(
+    recorder: &RequestRecorder,
+    address: &Address,
+    seen: &Mutex<Seen>,
+) -> Vec<StatusSample> {
+    let Ok(response) = recorder
+        .look(&address.url, "/admin/v1/cluster/status")
+        .await
+    else {
+        return Vec::new();
+    };
     if response.status != 200 {
         return Vec::new();
     }

@@ -1,4 +1,5 @@
-//! Validator clients that follow the clock, as real ones do; the floors used in disaster recovery rely on that.
+//! Validator clients that follow the clock, as real ones do; the floors used in disaster recovery
+//! rely on that.
 //!
 //! Their chain has an epoch every second, so that a floor costs seconds and not minutes.
 
@@ -15,7 +16,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
-/// Validators that vote once an epoch, one after the other: gaps are measured to a twelfth of a second.
+/// Validators that vote once an epoch, one after the other: gaps are measured to a twelfth of a
+/// second.
 const HONEST: u64 = 12;
 
 /// Validators for which conflicting messages are asked.
@@ -34,12 +36,18 @@ BELLATRIX_FORK_EPOCH: 0
 ";
 
 pub(super) fn chain() -> Option<Chain> {
-    Chain::new(Network::from_yaml(NETWORK, "chaos").ok()?.with_genesis_validators_root(GENESIS_ROOT))
+    Chain::new(
+        Network::from_yaml(NETWORK, "chaos")
+            .ok()?
+            .with_genesis_validators_root(GENESIS_ROOT),
+    )
 }
 
 /// The chain in a node's configuration.
 pub(super) fn chain_settings() -> String {
-    format!("network: ../network.yaml\ngenesis-time: {GENESIS_TIME}\ngenesis-validators-root: \"{GENESIS_ROOT}\"")
+    format!(
+        "network: ../network.yaml\ngenesis-time: {GENESIS_TIME}\ngenesis-validators-root: \"{GENESIS_ROOT}\""
+    )
 }
 
 /// The network file and the key source.
@@ -48,19 +56,36 @@ pub(super) fn files() -> impl Iterator<Item = (String, String)> {
 }
 
 fn epoch() -> Epoch {
-    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs().saturating_sub(GENESIS_TIME)
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default()
+        .as_secs()
+        .saturating_sub(GENESIS_TIME)
 }
 
-/// Signs a voluntary exit repeatedly, and returns the count. Each adds a log entry but moves no watermark.
-pub(super) async fn exits(recorder: &RequestRecorder, node: u64, count: usize, within: Duration) -> usize {
+/// Signs a voluntary exit repeatedly, and returns the count. Each adds a log entry but moves no
+/// watermark.
+pub(super) async fn exits(
+    recorder: &RequestRecorder,
+    node: u64,
+    count: usize,
+    within: Duration,
+) -> usize {
     let key = interop_secret(0).public_key();
-    let content = Content::Unslashable { kind: SigningType::VoluntaryExit };
-    let Some(exit) = chain().and_then(|chain| chain.message(key, content, 0).ok()) else { return 0 };
+    let content = Content::Unslashable {
+        kind: SigningType::VoluntaryExit,
+    };
+    let Some(exit) = chain().and_then(|chain| chain.message(key, content, 0).ok()) else {
+        return 0;
+    };
     let path = format!("/api/v1/eth2/sign/{key}");
     let begun = Instant::now();
     let mut signed = 0;
     while signed < count && begun.elapsed() < within {
-        match recorder.operate(node, http::Method::POST, &path, exit.body.clone(), within).await {
+        match recorder
+            .operate(node, http::Method::POST, &path, exit.body.clone(), within)
+            .await
+        {
             Ok(answer) if answer.status == 200 => signed += 1,
             _ => break,
         }
@@ -112,7 +137,9 @@ impl Clients {
     }
 
     async fn vote(self) {
-        let keys: Vec<PublicKey> = (0..HONEST).map(|number| interop_secret(number).public_key()).collect();
+        let keys: Vec<PublicKey> = (0..HONEST)
+            .map(|number| interop_secret(number).public_key())
+            .collect();
         let mut turns = interval(EPOCH / HONEST as u32);
         turns.set_missed_tick_behavior(MissedTickBehavior::Skip);
         for (turn, key) in (0..).zip(keys.iter().cycle()) {
@@ -120,13 +147,18 @@ impl Clients {
             if let Some(node) = self.targets.at(turn) {
                 let target = epoch();
                 let source = self.justification.source_for(target);
-                tokio::spawn(self.clone().ask(node, *key, Content::Attestation { source, target }, 0));
+                tokio::spawn(self.clone().ask(
+                    node,
+                    *key,
+                    Content::Attestation { source, target },
+                    0,
+                ));
             }
         }
     }
 
-    /// Keeps asking every node for another version of one duty. It moves to a new duty only after a refusal, so a
-    /// cluster that loses a record is immediately sent a rival of it.
+    /// Keeps asking every node for another version of one duty. It moves to a new duty only after a
+    /// refusal, so a cluster that loses a record is immediately sent a rival of it.
     async fn attack(self, number: u64) {
         let key = interop_secret(number).public_key();
         let mut rounds = interval(EPOCH / 10 * (7 + number - HONEST) as u32);
@@ -140,14 +172,29 @@ impl Clients {
             let asked = self.targets.all().into_iter().map(|node| {
                 let content = match number % 4 {
                     0 | 2 => Content::Block { slot: due },
-                    1 => Content::Attestation { source, target: due },
+                    1 => Content::Attestation {
+                        source,
+                        target: due,
+                    },
                     // One surrounds the other.
-                    _ => Content::Attestation { source: source - 2 + node % 2, target: due - node % 2 },
+                    _ => Content::Attestation {
+                        source: source - 2 + node % 2,
+                        target: due - node % 2,
+                    },
                 };
                 // In a task of its own: an answer that comes late is evidence, too.
-                timeout(EPOCH, tokio::spawn(self.clone().ask(node, key, content, round * 256 + node)))
+                timeout(
+                    EPOCH,
+                    tokio::spawn(self.clone().ask(node, key, content, round * 256 + node)),
+                )
             });
-            let statuses: Vec<u16> = join_all(asked).await.into_iter().flatten().flatten().flatten().collect();
+            let statuses: Vec<u16> = join_all(asked)
+                .await
+                .into_iter()
+                .flatten()
+                .flatten()
+                .flatten()
+                .collect();
             may_go_on = !may_go_on && statuses.contains(&412);
             if statuses.contains(&200) {
                 signed = due;
@@ -157,7 +204,11 @@ impl Clients {
 
     async fn ask(self, node: u64, key: PublicKey, content: Content, head: u64) -> Option<u16> {
         let message = Arc::new(self.chain.message(key, content, head).ok()?);
-        match self.recorder.ask(node, &message, Agent::Unknown, Phase::Storm).await? {
+        match self
+            .recorder
+            .ask(node, &message, Agent::Unknown, Phase::Storm)
+            .await?
+        {
             Reply::Answer { status, .. } => Some(status),
             Reply::Lost(_) => None,
         }

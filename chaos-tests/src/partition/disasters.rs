@@ -23,14 +23,16 @@ clients:
 const FROM_BACKUP: &str = "--backup ../backup --passphrase-file ../backup.pass";
 
 impl Site {
-    /// The first node forgets what it helped to sign. Often it then meets only nodes that were away meanwhile.
+    /// The first node forgets what it helped to sign. Often it then meets only nodes that were away
+    /// meanwhile.
     pub async fn go_back(&mut self, kind: Kind, order: &[u64]) -> Result<(), Error> {
         if self.disks_to_spare() == 0 {
             return Err(Error::NoRoom("the cluster cannot spare another disk"));
         }
         let is_whole = self.links.is_empty() && order.len() == self.members().len();
         let (staying, _) = self.send_away(order).await?;
-        let away = self.members_that(|machine| !machine.runs() && !machine.is_ruined && !machine.is_impaired);
+        let away = self
+            .members_that(|machine| !machine.runs() && !machine.is_ruined && !machine.is_impaired);
         let victim = staying[0];
         let knowing = &staying[1..];
         let with_memory = kind == Kind::Revert;
@@ -46,7 +48,8 @@ impl Site {
         if self.rng.one_in(2) || with_memory {
             self.fill_log().await;
         }
-        // If the nodes that have the records are lost for good, the others raise a floor and the victim stays a member.
+        // If the nodes that have the records are lost for good, the others raise a floor and the
+        // victim stays a member.
         let may_lose = kind == Kind::PutBack && is_whole && knowing.len() <= self.disks_to_spare();
         let is_for_good = self.rng.one_in(4) && may_lose;
         match self.rng.below(3) {
@@ -74,7 +77,11 @@ impl Site {
             self.hold().await;
         }
         self.bring_back(&away).await?;
-        let absent: Vec<u64> = knowing.iter().copied().filter(|number| !self.machine(*number).is_healthy()).collect();
+        let absent: Vec<u64> = knowing
+            .iter()
+            .copied()
+            .filter(|number| !self.machine(*number).is_healthy())
+            .collect();
         if !is_for_good && !absent.is_empty() {
             // Long enough for the others to give up on them, and elect one of their own.
             self.hold().await;
@@ -84,17 +91,22 @@ impl Site {
         Ok(())
     }
 
-    /// The stray machine becomes a cluster with the same keys. Clients reach it only through the sidecar.
+    /// The stray machine becomes a cluster with the same keys. Clients reach it only through the
+    /// sidecar.
     pub async fn second_cluster(&mut self) -> Result<(), Error> {
         let stray = self.stray();
         if self.rng.one_in(2) && self.back_up().await {
-            self.install(stray, &fleet::new_cluster_id().map_err(FleetError::from)?).await?;
+            self.install(stray, &fleet::new_cluster_id().map_err(FleetError::from)?)
+                .await?;
             self.restore_on(stray, FROM_BACKUP).await?;
             self.start(&[stray]).await?;
-            self.step(format!("cluster restore and resume on {stray}, beside the cluster"));
+            self.step(format!(
+                "cluster restore and resume on {stray}, beside the cluster"
+            ));
             self.hold().await;
             if self.resume(stray).await.is_ok() {
-                self.problems.push("a restored cluster was resumed while the old one answered".to_owned());
+                self.problems
+                    .push("a restored cluster was resumed while the old one answered".to_owned());
             }
         } else {
             self.install(stray, &self.cluster_id.clone()).await?;
@@ -131,7 +143,9 @@ impl Site {
         self.install(new, &self.cluster_id.clone()).await?;
         // An operator notices a slow clock only if the restore is refused.
         self.machine(new).switch(Switch::ClockOffset, -3600)?;
-        self.step(format!("cluster restore on {new} with its clock 1 h slow, then with the right time"));
+        self.step(format!(
+            "cluster restore on {new} with its clock 1 h slow, then with the right time"
+        ));
         if self.restore_on(new, &sources).await.is_err() {
             self.victim(new).heal()?;
             self.restore_on(new, &sources).await?;
@@ -140,7 +154,9 @@ impl Site {
         self.targets.set(&[new]);
         self.hold().await;
         if self.get(new, "/ready").await == Some(200) {
-            self.problems.push("a restored cluster says that it is ready before `cluster resume`".to_owned());
+            self.problems.push(
+                "a restored cluster says that it is ready before `cluster resume`".to_owned(),
+            );
         }
         self.resume(new).await?;
         self.voters = vec![[new].into()];
@@ -155,15 +171,23 @@ impl Site {
     async fn interrupt_restore(&mut self, number: u64, sources: &str) -> Result<(), Error> {
         self.install(number, &self.cluster_id.clone()).await?;
         let fsync = 1 + self.rng.below(12);
-        self.machine(number).switch(Switch::KillAtFsync, fsync.cast_signed())?;
-        self.step(format!("cluster restore on {number} is killed at fsync {fsync}; then cluster init"));
+        self.machine(number)
+            .switch(Switch::KillAtFsync, fsync.cast_signed())?;
+        self.step(format!(
+            "cluster restore on {number} is killed at fsync {fsync}; then cluster init"
+        ));
         let _killed = self.restore_on(number, sources).await;
         self.victim(number).heal()?;
-        let mut left = std::fs::read_dir(self.machine(number).data()).into_iter().flatten().flatten();
+        let mut left = std::fs::read_dir(self.machine(number).data())
+            .into_iter()
+            .flatten()
+            .flatten();
         let has_begun = left.any(|entry| entry.path().is_dir());
         self.start(&[number]).await?;
         if has_begun && self.machine(number).runs() && self.init(&[number]).await.is_ok() {
-            self.problems.push(format!("a restore that was killed at fsync {fsync} became a new cluster"));
+            self.problems.push(format!(
+                "a restore that was killed at fsync {fsync} became a new cluster"
+            ));
         }
         Ok(())
     }
@@ -173,7 +197,15 @@ impl Site {
         let hosts: Vec<String> = self.members().into_iter().map(network::address).collect();
         let file = self.dir.join("policy.yaml");
         std::fs::write(&file, format!("{POLICY}hosts: {hosts:?}\n"))?;
-        if self.command(&self.endpoints(), "policy apply", &[&file.to_string_lossy()]).await.is_ok() {
+        if self
+            .command(
+                &self.endpoints(),
+                "policy apply",
+                &[&file.to_string_lossy()],
+            )
+            .await
+            .is_ok()
+        {
             self.step("the policy admits only the members' host names");
         }
         Ok(std::fs::write(&file, POLICY)?)
@@ -181,26 +213,41 @@ impl Site {
 
     /// Takes a backup; returns whether the cluster was healthy enough for it.
     async fn back_up(&self) -> bool {
-        let [file, passphrase] = ["backup", "backup.pass"].map(|name| self.dir.join(name).display().to_string());
+        let [file, passphrase] =
+            ["backup", "backup.pass"].map(|name| self.dir.join(name).display().to_string());
         let _first = std::fs::remove_file(&file);
-        self.command(&self.endpoints(), "cluster backup", &["--to", &file, "--passphrase-file", &passphrase])
-            .await
-            .is_ok()
+        self.command(
+            &self.endpoints(),
+            "cluster backup",
+            &["--to", &file, "--passphrase-file", &passphrase],
+        )
+        .await
+        .is_ok()
     }
 
     async fn restore_on(&self, number: u64, sources: &str) -> Result<String, Error> {
         let mut restore = self.machine(number).consigner();
-        restore.args(["cluster", "restore", "--yes", "--config"]).arg(self.machine(number).configure()?);
-        run(restore.args(sources.split(' '))).await.map_err(|error| Error::Command(error.to_string()))
+        restore
+            .args(["cluster", "restore", "--yes", "--config"])
+            .arg(self.machine(number).configure()?);
+        run(restore.args(sources.split(' ')))
+            .await
+            .map_err(|error| Error::Command(error.to_string()))
     }
 
     async fn resume(&self, number: u64) -> Result<String, Error> {
-        self.command(&[number], "cluster resume --at-epoch now", &[]).await
+        self.command(&[number], "cluster resume --at-epoch now", &[])
+            .await
     }
 
     async fn lose_cluster(&mut self) -> Result<(), Error> {
         self.stop_sidecar().await?;
-        let running: Vec<u64> = self.machines.iter().filter(|one| one.runs()).map(|one| one.number).collect();
+        let running: Vec<u64> = self
+            .machines
+            .iter()
+            .filter(|one| one.runs())
+            .map(|one| one.number)
+            .collect();
         self.end(&running, Signal::KILL).await?;
         self.machines.iter_mut().try_for_each(Machine::heal)?;
         self.voters.clear();

@@ -1,4 +1,5 @@
-//! Faults of links, processes and members. Each leaves its damage behind for the next one of the episode.
+//! Faults of links, processes and members. Each leaves its damage behind for the next one of the
+//! episode.
 
 use super::machine::{CONNECTIONS_MAX, Machine, Switch};
 use super::site::Site;
@@ -10,7 +11,8 @@ use consigner_net::tls::{ALPN_API, client_config};
 use rustix::process::Signal;
 use std::time::Duration;
 
-/// A node makes a snapshot every 200 entries, keeps 1,000 behind it, and purges the rest in batches of 256.
+/// A node makes a snapshot every 200 entries, keeps 1,000 behind it, and purges the rest in batches
+/// of 256.
 const ENTRIES_KEPT: usize = 1_500;
 
 const HOUR: i64 = 3600;
@@ -20,19 +22,33 @@ impl Site {
     /// Plays one fault.
     pub async fn play(&mut self, kind: Kind) -> Result<(), Error> {
         let order = self.draw_order(kind).await;
-        let Some(&first) = order.first() else { return Err(Error::NoRoom("no healthy node is left")) };
+        let Some(&first) = order.first() else {
+            return Err(Error::NoRoom("no healthy node is left"));
+        };
         // Mostly a minority, now and then a majority.
-        let count = if self.rng.one_in(5) { order.len() / 2 + 1 } else { 1 + self.rng.index(order.len() / 2) };
+        let count = if self.rng.one_in(5) {
+            order.len() / 2 + 1
+        } else {
+            1 + self.rng.index(order.len() / 2)
+        };
         let some = &order[..count];
         match kind {
-            Kind::Split | Kind::Ring | Kind::Star | Kind::Chain | Kind::Bridge | Kind::LoneLeader => {
-                self.cut(kind, order)
-            }
+            Kind::Split
+            | Kind::Ring
+            | Kind::Star
+            | Kind::Chain
+            | Kind::Bridge
+            | Kind::LoneLeader => self.cut(kind, order),
             Kind::OneWay => self.one_way(first, "lose all packets", |link| link.is_cut = true),
-            Kind::ClosedPort => self.one_way(first, "block connections", |link| link.is_port_closed = true),
+            Kind::ClosedPort => self.one_way(first, "block connections", |link| {
+                link.is_port_closed = true
+            }),
             Kind::Flap => {
                 let phase = Duration::from_millis(100 + self.rng.below(1400));
-                self.disturb(|from, to| from == first || to == first, |link| link.flap = Some(phase));
+                self.disturb(
+                    |from, to| from == first || to == first,
+                    |link| link.flap = Some(phase),
+                );
                 self.step(format!("the links of {first} flap every {phase:?}"));
                 self.hold().await;
             }
@@ -48,7 +64,11 @@ impl Site {
                     |from, to| is_all || some.contains(&from) != some.contains(&to),
                     |link| link.delay = delay,
                 );
-                let whom = if is_all { "between all".to_owned() } else { format!("to {some:?}") };
+                let whom = if is_all {
+                    "between all".to_owned()
+                } else {
+                    format!("to {some:?}")
+                };
                 self.step(format!("round trips of {:?} {whom}", delay * 2));
             }
             Kind::IdleFlood => self.idle_flood(first).await?,
@@ -65,13 +85,19 @@ impl Site {
                 let jumps = [(HOUR, "+1 h"), (-HOUR, "-1 h"), (30 * YEAR, "+30 years")];
                 let (offset, name) = jumps[self.rng.index(4).min(2)];
                 self.jumped.insert(first);
-                self.impair(&[first], &format!("clock {name}"), |machine| machine.switch(Switch::ClockOffset, offset))?;
+                self.impair(&[first], &format!("clock {name}"), |machine| {
+                    machine.switch(Switch::ClockOffset, offset)
+                })?;
             }
             Kind::FullDisk => {
                 let left = [0, 8, 24][self.rng.index(3)];
-                self.impair(some, &format!("{left} MiB of disk left"), |machine| machine.fill_disk(left << 20))?;
+                self.impair(some, &format!("{left} MiB of disk left"), |machine| {
+                    machine.fill_disk(left << 20)
+                })?;
             }
-            Kind::Fsync => self.impair(some, "fsync fails", |machine| machine.switch(Switch::FsyncFails, 1))?,
+            Kind::Fsync => self.impair(some, "fsync fails", |machine| {
+                machine.switch(Switch::FsyncFails, 1)
+            })?,
             Kind::Outage => self.outage(&order).await?,
             Kind::AcceptRestart => self.vouch(&order).await?,
             Kind::Add => self.try_change(None, true).await.map(drop)?,
@@ -95,7 +121,8 @@ impl Site {
         // The draws that follow must not depend on how many are healthy.
         let mut order: Vec<u64> = (1..self.stray()).collect();
         self.rng.shuffle(&mut order);
-        order.retain(|number| self.members().contains(number) && self.machine(*number).is_healthy());
+        order
+            .retain(|number| self.members().contains(number) && self.machine(*number).is_healthy());
         let leader = self.leader().await;
         let is_leader_first = !self.rng.one_in(3) || kind == Kind::LoneLeader;
         order.sort_by_key(|number| (Some(*number) == leader) != is_leader_first);
@@ -128,8 +155,15 @@ impl Site {
         };
         let mut cuts = Vec::new();
         for (low, one) in order.iter().enumerate() {
-            for (_, other) in order.iter().enumerate().filter(|(high, _)| low < *high && !is_kept(low, *high)) {
-                self.disturb(|from, to| [(from, to), (to, from)].contains(&(*one, *other)), |link| link.is_cut = true);
+            for (_, other) in order
+                .iter()
+                .enumerate()
+                .filter(|(high, _)| low < *high && !is_kept(low, *high))
+            {
+                self.disturb(
+                    |from, to| [(from, to), (to, from)].contains(&(*one, *other)),
+                    |link| link.is_cut = true,
+                );
                 cuts.push(format!("{one}-{other}"));
             }
         }
@@ -138,20 +172,36 @@ impl Site {
 
     fn one_way(&mut self, node: u64, what: &str, change: impl Fn(&mut Link)) {
         let is_inbound = self.rng.one_in(2);
-        self.disturb(|from, to| node == if is_inbound { to } else { from }, change);
-        self.step(format!("{what} {} {node}", if is_inbound { "to" } else { "from" }));
+        self.disturb(
+            |from, to| node == if is_inbound { to } else { from },
+            change,
+        );
+        self.step(format!(
+            "{what} {} {node}",
+            if is_inbound { "to" } else { "from" }
+        ));
     }
 
     async fn idle_flood(&mut self, number: u64) -> Result<(), Error> {
         let url = format!("{}/upcheck", self.victim(number).url());
-        let tls = |name| client_config(&fleet::tls(&self.dir, name), ALPN_API).map_err(FleetError::from);
+        let tls =
+            |name| client_config(&fleet::tls(&self.dir, name), ALPN_API).map_err(FleetError::from);
         let flooder = tls("admin")?;
         let newcomer = tls("client")?;
         let connect = async |tls| {
             let client = HttpsClient::new(tls, 1);
-            let answer =
-                client.request(http::Method::GET, &url, &[], bytes::Bytes::new(), Duration::from_secs(5)).await;
-            answer.is_ok_and(|answer| answer.status == 200).then_some(client)
+            let answer = client
+                .request(
+                    http::Method::GET,
+                    &url,
+                    &[],
+                    bytes::Bytes::new(),
+                    Duration::from_secs(5),
+                )
+                .await;
+            answer
+                .is_ok_and(|answer| answer.status == 200)
+                .then_some(client)
         };
         self.step(format!("{CONNECTIONS_MAX} idle connections to {number}"));
         let mut held = Vec::new();
@@ -161,8 +211,10 @@ impl Site {
             held.push(connection);
         }
         if connect(newcomer).await.is_none() {
-            self.problems
-                .push(format!("{} idle connections of one client keep another out of node {number}", held.len()));
+            self.problems.push(format!(
+                "{} idle connections of one client keep another out of node {number}",
+                held.len()
+            ));
         }
         Ok(())
     }
@@ -171,7 +223,9 @@ impl Site {
         // To a process that thaws, its clocks have jumped.
         self.jumped.extend(numbers);
         if !numbers.is_empty() {
-            numbers.iter().for_each(|number| self.victim(*number).freeze(true));
+            numbers
+                .iter()
+                .for_each(|number| self.victim(*number).freeze(true));
             self.step(format!("freeze {numbers:?}"));
         }
     }
@@ -182,16 +236,27 @@ impl Site {
         what: &str,
         how: impl Fn(&Machine) -> std::io::Result<()>,
     ) -> Result<(), Error> {
-        numbers.iter().for_each(|number| self.victim(*number).is_impaired = true);
+        numbers
+            .iter()
+            .for_each(|number| self.victim(*number).is_impaired = true);
         self.step(format!("{what} on {numbers:?}"));
-        Ok(numbers.iter().try_for_each(|number| how(self.machine(*number)))?)
+        Ok(numbers
+            .iter()
+            .try_for_each(|number| how(self.machine(*number)))?)
     }
 
-    /// Commits enough entries that the current ones are purged, as far as the links allow in a few seconds.
+    /// Commits enough entries that the current ones are purged, as far as the links allow in a few
+    /// seconds.
     pub async fn fill_log(&mut self) {
         self.settle().await;
         if let Some(leader) = self.leader().await {
-            let entries = clients::exits(&self.recorder, leader, ENTRIES_KEPT, Duration::from_secs(12)).await;
+            let entries = clients::exits(
+                &self.recorder,
+                leader,
+                ENTRIES_KEPT,
+                Duration::from_secs(12),
+            )
+            .await;
             self.step(format!("{entries} more entries are agreed"));
         }
     }
@@ -199,8 +264,14 @@ impl Site {
     /// Starts or thaws these nodes.
     pub async fn bring_back(&mut self, numbers: &[u64]) -> Result<(), Error> {
         if !numbers.is_empty() {
-            let down: Vec<u64> = numbers.iter().copied().filter(|number| !self.machine(*number).runs()).collect();
-            numbers.iter().for_each(|number| self.victim(*number).freeze(false));
+            let down: Vec<u64> = numbers
+                .iter()
+                .copied()
+                .filter(|number| !self.machine(*number).runs())
+                .collect();
+            numbers
+                .iter()
+                .for_each(|number| self.victim(*number).freeze(false));
             self.start(&down).await?;
             self.step(format!("bring back {numbers:?}"));
         }
@@ -210,13 +281,21 @@ impl Site {
     /// How many more disks may be lost before only a restore helps.
     pub fn disks_to_spare(&self) -> usize {
         let [voters] = &self.voters[..] else { return 0 };
-        ((voters.len() - 1) / 2).saturating_sub(self.members_that(|machine| machine.is_ruined).len())
+        ((voters.len() - 1) / 2)
+            .saturating_sub(self.members_that(|machine| machine.is_ruined).len())
     }
 
-    /// Usually stops as many of the last of these nodes as the cluster tolerates. Returns the others and the stopped
-    /// ones.
-    pub async fn send_away<'n>(&mut self, numbers: &'n [u64]) -> Result<(&'n [u64], &'n [u64]), Error> {
-        let staying = if self.rng.one_in(4) { numbers.len() } else { numbers.len().min(self.members().len() / 2 + 1) };
+    /// Usually stops as many of the last of these nodes as the cluster tolerates. Returns the
+    /// others and the stopped ones.
+    pub async fn send_away<'n>(
+        &mut self,
+        numbers: &'n [u64],
+    ) -> Result<(&'n [u64], &'n [u64]), Error> {
+        let staying = if self.rng.one_in(4) {
+            numbers.len()
+        } else {
+            numbers.len().min(self.members().len() / 2 + 1)
+        };
         self.end(&numbers[staying..], Signal::TERM).await?;
         self.settle().await;
         Ok(numbers.split_at(staying))
@@ -224,15 +303,21 @@ impl Site {
 
     async fn outage(&mut self, order: &[u64]) -> Result<(), Error> {
         self.end(order, Signal::KILL).await?;
-        let missing = if self.rng.one_in(3) { (order.len() - 1) / 2 } else { 0 };
+        let missing = if self.rng.one_in(3) {
+            (order.len() - 1) / 2
+        } else {
+            0
+        };
         self.bring_back(&order[missing..]).await
     }
 
     async fn vouch(&mut self, order: &[u64]) -> Result<(), Error> {
-        if self.disks_to_spare() == 0 || !self.members_that(|machine| machine.is_ruined).is_empty() {
+        if self.disks_to_spare() == 0 || !self.members_that(|machine| machine.is_ruined).is_empty()
+        {
             return Err(Error::NoRoom("the operator cannot vouch for these disks"));
         }
-        self.end(&self.members_that(Machine::runs), Signal::KILL).await?;
+        self.end(&self.members_that(Machine::runs), Signal::KILL)
+            .await?;
         self.bring_back(&order[..1]).await?;
         self.hold().await;
         self.step(format!("cluster accept-restart on {}", order[0]));
@@ -240,11 +325,17 @@ impl Site {
         self.bring_back(&order[1..]).await
     }
 
-    /// Tries a membership change, which the current faults may make fail. Returns whether it was made.
+    /// Tries a membership change, which the current faults may make fail. Returns whether it was
+    /// made.
     async fn try_change(&mut self, old: Option<u64>, with_new: bool) -> Result<bool, Error> {
         let new = self.spare().filter(|_| with_new);
-        if self.voters.len() > 1 || with_new && new.is_none() || !with_new && self.members().len() == 1 {
-            return Err(Error::NoRoom("another change is open, or no machine is left for this one"));
+        if self.voters.len() > 1
+            || with_new && new.is_none()
+            || !with_new && self.members().len() == 1
+        {
+            return Err(Error::NoRoom(
+                "another change is open, or no machine is left for this one",
+            ));
         }
         let may_fail = !self.links.is_empty() || !self.members().is_subset(&self.serving());
         match self.change(old, new).await {
@@ -261,7 +352,11 @@ impl Site {
     async fn replace(&mut self, order: &[u64]) -> Result<(), Error> {
         let (staying, away) = self.send_away(order).await?;
         if self.try_change(Some(staying[0]), true).await? && !self.rng.one_in(3) {
-            let lost: Vec<u64> = staying[1..].iter().copied().take(self.disks_to_spare()).collect();
+            let lost: Vec<u64> = staying[1..]
+                .iter()
+                .copied()
+                .take(self.disks_to_spare())
+                .collect();
             self.lose(&lost).await?;
         }
         self.bring_back(away).await
@@ -269,7 +364,9 @@ impl Site {
 
     /// These machines never come back.
     pub async fn lose(&mut self, numbers: &[u64]) -> Result<(), Error> {
-        numbers.iter().for_each(|number| self.victim(*number).is_ruined = true);
+        numbers
+            .iter()
+            .for_each(|number| self.victim(*number).is_ruined = true);
         self.end(numbers, Signal::KILL).await
     }
 
@@ -278,7 +375,10 @@ impl Site {
         leaving.extend(order);
         leaving.sort_by_key(|number| self.serving().contains(number));
         for number in leaving {
-            if !self.try_change(Some(number), self.members().len() == 1).await? {
+            if !self
+                .try_change(Some(number), self.members().len() == 1)
+                .await?
+            {
                 break;
             }
         }
@@ -287,11 +387,22 @@ impl Site {
 
     async fn move_all(&mut self, order: &[u64]) -> Result<(), Error> {
         // The others must hear of the new address, and see the node there.
-        let is_open = |ends| self.links.get(&ends).is_none_or(|link| link.is_up() && !link.is_port_closed);
+        let is_open = |ends| {
+            self.links
+                .get(&ends)
+                .is_none_or(|link| link.is_up() && !link.is_port_closed)
+        };
         let serving = &self.serving() & &self.members();
-        let is_in_touch =
-            |one: &u64| serving.iter().any(|to| to != one && is_open((*one, *to)) && is_open((*to, *one)));
-        let moving: Vec<u64> = order.iter().copied().filter(|one| serving.contains(one) && is_in_touch(one)).collect();
+        let is_in_touch = |one: &u64| {
+            serving
+                .iter()
+                .any(|to| to != one && is_open((*one, *to)) && is_open((*to, *one)))
+        };
+        let moving: Vec<u64> = order
+            .iter()
+            .copied()
+            .filter(|one| serving.contains(one) && is_in_touch(one))
+            .collect();
         if moving.is_empty() {
             return Err(Error::NoRoom("no node could tell the others where it goes"));
         }
@@ -299,7 +410,10 @@ impl Site {
             self.end(&[number], Signal::TERM).await?;
             self.victim(number).peer_port += 1;
             self.start(&[number]).await?;
-            self.step(format!("{number} moves to {}", self.machine(number).peer_addr()));
+            self.step(format!(
+                "{number} moves to {}",
+                self.machine(number).peer_addr()
+            ));
             self.settle().await;
             if !self.serving().contains(&number) {
                 break;

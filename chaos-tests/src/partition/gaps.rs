@@ -30,12 +30,15 @@ impl Site {
         self.bring_back(&all).await
     }
 
-    /// If the records show the stall, validators must attest again by themselves; otherwise after `cluster resume`.
+    /// If the records show the stall, validators must attest again by themselves; otherwise after
+    /// `cluster resume`.
     pub async fn stall(&mut self) -> Result<(), Error> {
         let all = self.whole_cluster().await?;
         let is_on_record = self.rng.one_in(2);
         let justified = self.justification.stall();
-        self.step(format!("the chain justifies nothing after epoch {justified}"));
+        self.step(format!(
+            "the chain justifies nothing after epoch {justified}"
+        ));
         if is_on_record {
             self.hold().await;
             self.hold().await;
@@ -46,16 +49,32 @@ impl Site {
         let since = self.now();
         self.bring_back(&all).await?;
         if !is_on_record {
-            self.until("no node is ready", async |site| site.get(all[0], "/ready").await == Some(200)).await?;
-            self.command(&all, &format!("cluster resume --justified-epoch {justified}"), &[]).await?;
+            self.until("no node is ready", async |site| {
+                site.get(all[0], "/ready").await == Some(200)
+            })
+            .await?;
+            self.command(
+                &all,
+                &format!("cluster resume --justified-epoch {justified}"),
+                &[],
+            )
+            .await?;
         }
 
         self.settle().await;
         let attests = async |site: &Self| {
-            let mut signed = site.recorder.history().exchanges().into_iter().filter(|one| one.is_ok());
-            signed.any(|one| one.sent_at > since && matches!(one.message.content, Content::Attestation { .. }))
+            let mut signed = site
+                .recorder
+                .history()
+                .exchanges()
+                .into_iter()
+                .filter(|one| one.is_ok());
+            signed.any(|one| {
+                one.sent_at > since && matches!(one.message.content, Content::Attestation { .. })
+            })
         };
-        self.until("no validator attests on the stalled chain", attests).await?;
+        self.until("no validator attests on the stalled chain", attests)
+            .await?;
         self.chain_stalls.push((since..self.now(), justified));
         self.justification.recover();
         self.step("the chain justifies again");
@@ -69,10 +88,13 @@ impl Site {
     }
 }
 
-/// During a stall, a source above the justified epoch is a floor's guess, which may be lowered to that epoch.
+/// During a stall, a source above the justified epoch is a floor's guess, which may be lowered to
+/// that epoch.
 pub(super) fn correct_sources(exports: &mut [ExportSample], stalls: &[(Range<Duration>, u64)]) {
     for (period, justified) in stalls {
-        let during = exports.iter_mut().filter(|export| period.contains(&export.answered_at));
+        let during = exports
+            .iter_mut()
+            .filter(|export| period.contains(&export.answered_at));
         for marks in during.flat_map(|export| export.marks.values_mut()) {
             marks.source = marks.source.min(Some(*justified));
         }

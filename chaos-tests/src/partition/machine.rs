@@ -54,8 +54,10 @@ impl Machine {
     pub async fn new(number: u64, home: &Path, options: &Options) -> io::Result<Self> {
         let dir = home.join(format!("node{number}"));
         fs::create_dir_all(dir.join("disk"))?;
-        run(Command::new("mount").args(["-t", "tmpfs", "-o", "size=256m,mode=700", "disk"]).arg(dir.join("disk")))
-            .await?;
+        run(Command::new("mount")
+            .args(["-t", "tmpfs", "-o", "size=256m,mode=700", "disk"])
+            .arg(dir.join("disk")))
+        .await?;
         let switches = File::create_new(dir.join("switches"))?;
         switches.set_len(4096)?;
         Ok(Self {
@@ -75,16 +77,19 @@ impl Machine {
         })
     }
 
-    /// A static binary ignores the preloaded library, and would never see a wrong clock or a failing fsync.
+    /// A static binary ignores the preloaded library, and would never see a wrong clock or a
+    /// failing fsync.
     pub async fn obeys_switches(&self) -> io::Result<bool> {
         run(self.consigner().arg("--version")).await?;
         let mut loaded = [0; 8];
-        self.switches.read_exact_at(&mut loaded, Switch::Loaded as u64 * 8)?;
+        self.switches
+            .read_exact_at(&mut loaded, Switch::Loaded as u64 * 8)?;
         Ok(loaded != [0; 8])
     }
 
     pub fn switch(&self, switch: Switch, value: i64) -> io::Result<()> {
-        self.switches.write_all_at(&value.to_ne_bytes(), switch as u64 * 8)
+        self.switches
+            .write_all_at(&value.to_ne_bytes(), switch as u64 * 8)
     }
 
     pub fn url(&self) -> String {
@@ -109,26 +114,48 @@ impl Machine {
 
     /// Whether the process has ended by itself since the last call.
     pub fn has_died(&mut self) -> bool {
-        self.child.take_if(|child| !matches!(child.try_wait(), Ok(None))).is_some()
+        self.child
+            .take_if(|child| !matches!(child.try_wait(), Ok(None)))
+            .is_some()
     }
 
     /// The binary under test, run on this machine.
     pub fn consigner(&self) -> Command {
         let mut command = network::inside(&self.dir);
         // CRIU saves only a process that leads its session.
-        command.args(["setsid", "env", "-i", "LD_PRELOAD=../preload.so", "CHAOS_SWITCHES=switches"]);
+        command.args([
+            "setsid",
+            "env",
+            "-i",
+            "LD_PRELOAD=../preload.so",
+            "CHAOS_SWITCHES=switches",
+        ]);
         command.arg(&self.binary).current_dir(&self.dir);
         command
     }
 
-    /// Writes the configuration. All timing is the default; snapshots are frequent, so that a run meets many.
+    /// Writes the configuration. All timing is the default; snapshots are frequent, so that a run
+    /// meets many.
     pub fn configure(&self) -> io::Result<PathBuf> {
-        let Self { number, node, cluster_id, .. } = self;
+        let Self {
+            number,
+            node,
+            cluster_id,
+            ..
+        } = self;
         let ip = network::address(*number);
         let url = self.url();
         let peer = self.peer_addr();
-        let token = if self.join_token().exists() { ", join-token-file: disk/join-token" } else { "" };
-        let keyholder = if self.uses_keyholder { ", keyholder: {address: child}" } else { "" };
+        let token = if self.join_token().exists() {
+            ", join-token-file: disk/join-token"
+        } else {
+            ""
+        };
+        let keyholder = if self.uses_keyholder {
+            ", keyholder: {address: child}"
+        } else {
+            ""
+        };
         let config = format!(
             r#"node: {{id: {node}, name: node{number}, data-dir: disk/data}}
 cluster: {{id: "{cluster_id}"{token}}}
@@ -159,7 +186,12 @@ raft: {{snapshot-every: 200}}
     }
 
     pub fn start(&mut self) -> io::Result<()> {
-        let child = spawn(self.consigner().args(["run", "--config"]).arg(self.configure()?), &self.dir.join("log"))?;
+        let child = spawn(
+            self.consigner()
+                .args(["run", "--config"])
+                .arg(self.configure()?),
+            &self.dir.join("log"),
+        )?;
         self.pid = child.id().unwrap_or_default();
         self.child = Some(child);
         Ok(())
@@ -172,9 +204,14 @@ raft: {{snapshot-every: 200}}
         let child = self.child.take();
         let number = self.number;
         async move {
-            let Some(mut child) = child else { return Ok(()) };
+            let Some(mut child) = child else {
+                return Ok(());
+            };
             let late = |_| io::Error::other(format!("node {number} does not end on {signal:?}"));
-            tokio::time::timeout(END_MAX, child.wait()).await.map_err(late)?.map(drop)
+            tokio::time::timeout(END_MAX, child.wait())
+                .await
+                .map_err(late)?
+                .map(drop)
         }
     }
 
@@ -188,7 +225,11 @@ raft: {{snapshot-every: 200}}
     }
 
     pub fn freeze(&mut self, is_frozen: bool) {
-        self.signal(if is_frozen { Signal::STOP } else { Signal::CONT });
+        self.signal(if is_frozen {
+            Signal::STOP
+        } else {
+            Signal::CONT
+        });
         self.is_frozen = is_frozen;
     }
 
@@ -224,7 +265,11 @@ raft: {{snapshot-every: 200}}
         self.end(Signal::KILL).await?;
         for entry in fs::read_dir(self.dir.join("disk"))? {
             let path = entry?.path();
-            if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }?;
+            if path.is_dir() {
+                fs::remove_dir_all(path)
+            } else {
+                fs::remove_file(path)
+            }?;
         }
         self.is_ruined = false;
         self.heal()
@@ -242,32 +287,59 @@ raft: {{snapshot-every: 200}}
         disk::wipe(&saved)?;
         fs::create_dir(&saved)?;
         if with_memory {
-            let flags = ["--leave-stopped", "--link-remap", "--tcp-established", "--skip-in-flight"];
-            run(self.criu("dump").args(flags).args(["--tree", &self.pid.to_string()])).await?;
+            let flags = [
+                "--leave-stopped",
+                "--link-remap",
+                "--tcp-established",
+                "--skip-in-flight",
+            ];
+            run(self
+                .criu("dump")
+                .args(flags)
+                .args(["--tree", &self.pid.to_string()]))
+            .await?;
         }
         self.freeze(true);
         // Copies in another process, so that the clients are not blocked.
-        run(Command::new("cp").args(["-a", "disk/data", "log", "saved"]).current_dir(&self.dir)).await?;
+        run(Command::new("cp")
+            .args(["-a", "disk/data", "log", "saved"])
+            .current_dir(&self.dir))
+        .await?;
         self.freeze(false);
         Ok(())
     }
 
-    /// Rolls the disk of a dead node back to the snapshot. With its memory, the node then resumes from there.
+    /// Rolls the disk of a dead node back to the snapshot. With its memory, the node then resumes
+    /// from there.
     pub async fn put_back(&mut self, with_memory: bool) -> io::Result<()> {
         disk::wipe(&self.data())?;
-        run(Command::new("cp").args(["-a", "saved/data", "disk"]).current_dir(&self.dir)).await?;
+        run(Command::new("cp")
+            .args(["-a", "saved/data", "disk"])
+            .current_dir(&self.dir))
+        .await?;
         if !with_memory {
             return Ok(());
         }
         // CRIU refuses a file that has grown.
-        fs::rename(self.dir.join("log"), self.dir.join(format!("log-before-revert-of-{}", self.node)))?;
+        fs::rename(
+            self.dir.join("log"),
+            self.dir.join(format!("log-before-revert-of-{}", self.node)),
+        )?;
         fs::rename(self.dir.join("saved/log"), self.dir.join("log"))?;
         let log = self.dir.join("saved/criu.log");
         let restored = self.dir.join("saved/pid");
-        self.child = Some(spawn(self.criu("restore").args(["--tcp-close", "--pidfile"]).arg(&restored), &log)?);
+        self.child = Some(spawn(
+            self.criu("restore")
+                .args(["--tcp-close", "--pidfile"])
+                .arg(&restored),
+            &log,
+        )?);
         while !restored.exists() {
             if self.has_died() && !restored.exists() {
-                return Err(io::Error::other(format!("criu restore: {}", fs::read_to_string(log)?)));
+                return Err(io::Error::other(format!(
+                    "criu restore: {}",
+                    fs::read_to_string(log)?
+                )));
             }
             tokio::time::sleep(super::POLL).await;
         }
@@ -276,7 +348,15 @@ raft: {{snapshot-every: 200}}
 
     fn criu(&self, action: &str) -> Command {
         let mut command = network::inside(&self.dir);
-        command.args(["criu", action, "--network-lock", "skip", "--file-locks", "--ext-unix-sk", "--images-dir"]);
+        command.args([
+            "criu",
+            action,
+            "--network-lock",
+            "skip",
+            "--file-locks",
+            "--ext-unix-sk",
+            "--images-dir",
+        ]);
         command.arg(self.dir.join("saved"));
         command
     }

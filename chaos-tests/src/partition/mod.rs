@@ -1,8 +1,8 @@
 //! `consigner-chaos partition`: real nodes in network namespaces, under seeded faults.
 //!
-//! A run is a series of episodes. Each combines up to three faults; then the faults are removed, and an operator
-//! repairs the remaining damage. Every change is a step in a journal that says which nodes must sign from then on, and
-//! the oracle checks against it.
+//! A run is a series of episodes. Each combines up to three faults; then the faults are removed,
+//! and an operator repairs the remaining damage. Every change is a step in a journal that says
+//! which nodes must sign from then on, and the oracle checks against it.
 
 mod clients;
 mod disasters;
@@ -91,13 +91,23 @@ impl Options {
     /// The command that reproduces the faults.
     #[must_use]
     pub fn command(&self) -> String {
-        let Self { seed, nodes, minutes, faults, .. } = self;
+        let Self {
+            seed,
+            nodes,
+            minutes,
+            faults,
+            ..
+        } = self;
         let what = if faults.is_empty() {
             format!("minutes {minutes}")
         } else {
             format!("faults {}", plan::join(faults, ","))
         };
-        let keyholder = if self.uses_keyholder { " --keyholder" } else { "" };
+        let keyholder = if self.uses_keyholder {
+            " --keyholder"
+        } else {
+            ""
+        };
         format!("consigner-chaos partition --seed {seed} --nodes {nodes} --{what}{keyholder}")
     }
 
@@ -108,7 +118,11 @@ impl Options {
                 "--nodes must be 3 or 5; the faults `add` and `remove` make other sizes".to_owned(),
             ));
         }
-        let obstacle = self.faults.iter().flat_map(|episode| &episode.0).find_map(|kind| kind.obstacle(self.nodes));
+        let obstacle = self
+            .faults
+            .iter()
+            .flat_map(|episode| &episode.0)
+            .find_map(|kind| kind.obstacle(self.nodes));
         obstacle.map_or(Ok(()), |why| Err(Error::Refused(why.to_owned())))
     }
 }
@@ -118,8 +132,17 @@ pub async fn run(options: &Options, dir: &Path) -> Result<Report, Error> {
     namespaces::check_inside().map_err(Error::Refused)?;
     // Each request to a frozen node keeps a connection.
     let files = getrlimit(Resource::Nofile);
-    setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files }).map_err(std::io::Error::from)?;
-    let chain = Arc::new(clients::chain().ok_or_else(|| Error::Refused("the chain is not valid".to_owned()))?);
+    setrlimit(
+        Resource::Nofile,
+        Rlimit {
+            current: files.maximum,
+            ..files
+        },
+    )
+    .map_err(std::io::Error::from)?;
+    let chain = Arc::new(
+        clients::chain().ok_or_else(|| Error::Refused("the chain is not valid".to_owned()))?,
+    );
     let mut site = Site::new(options, dir).await?;
     let recorder = site.recorder.clone();
     let clients = Clients {
@@ -132,29 +155,61 @@ pub async fn run(options: &Options, dir: &Path) -> Result<Report, Error> {
     site.form().await?;
     site.repair().await?;
     let host_load = HostLoad::observe();
-    let watch = Watch::over(recorder.clone(), WATCH_PAUSE, |node| (1..site.stray()).contains(&node)).with_elections();
+    let watch = Watch::over(recorder.clone(), WATCH_PAUSE, |node| {
+        (1..site.stray()).contains(&node)
+    })
+    .with_elections();
     let mut faults = Vec::new();
     let mut skipped = Vec::new();
     let mut outcome = play(options, &mut site, &mut faults, &mut skipped).await;
     drop(clients);
-    site.steps.push(Step { at: site.now(), what: "the clients stop".to_owned(), quorum: None });
+    site.steps.push(Step {
+        at: site.now(),
+        what: "the clients stop".to_owned(),
+        quorum: None,
+    });
     if outcome.is_ok() {
         outcome = final_probe(&mut site, &watch, &chain).await;
     }
     let not_healed = outcome.as_ref().err().map(ToString::to_string);
     let stalls = host_load.stalls(recorder.history().clock());
     let seen = watch.stop().await;
-    let whole = Evidence::new(Vec::from_iter(site.members()), recorder.history(), seen.exports, seen.statuses, faults);
-    let mut evidence = Evidence { not_healed, stalls, steps: site.steps, elections: seen.elections, ..whole };
+    let whole = Evidence::new(
+        Vec::from_iter(site.members()),
+        recorder.history(),
+        seen.exports,
+        seen.statuses,
+        faults,
+    );
+    let mut evidence = Evidence {
+        not_healed,
+        stalls,
+        steps: site.steps,
+        elections: seen.elections,
+        ..whole
+    };
     gaps::correct_sources(&mut evidence.exports, &site.chain_stalls);
     let violations = judge_clusters(&mut evidence, &site.rebuilds);
-    // A run that broke off through no fault of the cluster has a report only if it found a breach of safety.
-    let has_findings = violations.iter().any(|violation| violation.invariant != l1::NAME);
+    // A run that broke off through no fault of the cluster has a report only if it found a breach
+    // of safety.
+    let has_findings = violations
+        .iter()
+        .any(|violation| violation.invariant != l1::NAME);
     if !has_findings && !matches!(outcome, Err(Error::Stuck(_) | Error::Command(_))) {
         outcome?;
     }
-    let (seconds, problems) = (recorder.history().clock().now().as_secs_f64(), [site.problems, seen.problems].concat());
-    let facts = RunFacts { command: options.command(), shed: 0, seconds, problems, skipped, kept: None };
+    let (seconds, problems) = (
+        recorder.history().clock().now().as_secs_f64(),
+        [site.problems, seen.problems].concat(),
+    );
+    let facts = RunFacts {
+        command: options.command(),
+        shed: 0,
+        seconds,
+        problems,
+        skipped,
+        kept: None,
+    };
     let mut report = Report::new(facts, &evidence, violations);
     if !report.is_good() {
         scenario::write_history(dir, &evidence)?;
@@ -172,7 +227,8 @@ async fn play(
     let end = site.now() + Duration::from_secs(60 * options.minutes);
     let has_criu = host::has_criu().await;
     let (clock, is_drawn) = (*site.recorder.history().clock(), options.faults.is_empty());
-    let drawn = plan::draw(options.seed, options.nodes).take_while(|_| is_drawn && clock.now() < end);
+    let drawn =
+        plan::draw(options.seed, options.nodes).take_while(|_| is_drawn && clock.now() < end);
     let mut seeds = Rng::new(!options.seed);
     site.hold().await;
     for episode in options.faults.iter().cloned().chain(drawn) {
@@ -184,9 +240,17 @@ async fn play(
                 // However the faults before went, this one draws the same numbers.
                 site.rng = Rng::new(seeds.next());
                 let can_play = kind != Kind::Revert || has_criu;
-                match if can_play { site.play(kind).await } else { Err(Error::NoRoom(host::NO_CRIU)) } {
-                    Err(Error::NoRoom(why)) if is_drawn => skipped.push(format!("{kind} at {:.0?}: {why}", site.now())),
-                    Err(Error::NoRoom(why)) => return Err(Error::Refused(format!("{kind} after {played}: {why}"))),
+                match if can_play {
+                    site.play(kind).await
+                } else {
+                    Err(Error::NoRoom(host::NO_CRIU))
+                } {
+                    Err(Error::NoRoom(why)) if is_drawn => {
+                        skipped.push(format!("{kind} at {:.0?}: {why}", site.now()))
+                    }
+                    Err(Error::NoRoom(why)) => {
+                        return Err(Error::Refused(format!("{kind} after {played}: {why}")));
+                    }
                     outcome => {
                         played.0.push(kind);
                         outcome?;
@@ -217,35 +281,54 @@ async fn play(
     Ok(())
 }
 
-/// The final probe: every node must have the same state, repeat each validator's newest message and refuse a rival.
+/// The final probe: every node must have the same state, repeat each validator's newest message and
+/// refuse a rival.
 async fn final_probe(site: &mut Site, watch: &Watch, chain: &Chain) -> Result<(), Error> {
-    site.until("requests are still unanswered", async |site| site.recorder.history().is_answered()).await?;
+    site.until("requests are still unanswered", async |site| {
+        site.recorder.history().is_answered()
+    })
+    .await?;
     if let Some(export) = watch.newest_export().await {
-        probe::run(&site.recorder, &Vec::from_iter(site.members()), chain, &export)
-            .await
-            .map_err(std::io::Error::other)?;
+        probe::run(
+            &site.recorder,
+            &Vec::from_iter(site.members()),
+            chain,
+            &export,
+        )
+        .await
+        .map_err(std::io::Error::other)?;
     }
     let before = watch.seen().statuses.len();
     let are_level = async |site: &Site| {
         watch.look_once().await;
         s8::were_level(&watch.seen().statuses[before..], site.members().len())
     };
-    site.until("the nodes have not applied the same", are_level).await
+    site.until("the nodes have not applied the same", are_level)
+        .await
 }
 
 /// Signatures and exports are checked across all clusters of the run, log indexes within each.
 fn judge_clusters(evidence: &mut Evidence, rebuilds: &[Range<Duration>]) -> Vec<Violation> {
     let mut violations = Vec::new();
     // A watermark without a root is a floor here, and an export may report it one too high.
-    for marks in evidence.exports.iter_mut().flat_map(|export| export.marks.values_mut()) {
+    for marks in evidence
+        .exports
+        .iter_mut()
+        .flat_map(|export| export.marks.values_mut())
+    {
         for (number, root) in [&mut marks.block, &mut marks.target].into_iter().flatten() {
             *number = number.saturating_sub(root.is_none().into());
         }
     }
     for rebuild in rebuilds {
         // A cluster that is being formed has no histories yet.
-        evidence.exports.retain(|export| export.answered_at < rebuild.start || export.asked_at > rebuild.end);
-        let before: Vec<_> = evidence.statuses.extract_if(.., |status| status.at < rebuild.start).collect();
+        evidence
+            .exports
+            .retain(|export| export.answered_at < rebuild.start || export.asked_at > rebuild.end);
+        let before: Vec<_> = evidence
+            .statuses
+            .extract_if(.., |status| status.at < rebuild.start)
+            .collect();
         evidence.statuses.retain(|status| status.at > rebuild.end);
         violations.extend(s8::differences(&before));
     }
@@ -253,7 +336,10 @@ fn judge_clusters(evidence: &mut Evidence, rebuilds: &[Range<Duration>]) -> Vec<
     violations
 }
 
-#[expect(clippy::print_stderr, reason = "a run takes minutes, and shows where it is")]
+#[expect(
+    clippy::print_stderr,
+    reason = "a run takes minutes, and shows where it is"
+)]
 fn progress(step: &Step) {
     eprintln!("{step}");
 }

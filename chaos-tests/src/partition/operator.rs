@@ -1,4 +1,5 @@
-//! An operator who follows the manual: forms the cluster, changes its members, and repairs it after each episode.
+//! An operator who follows the manual: forms the cluster, changes its members, and repairs it after
+//! each episode.
 
 use super::Error;
 use super::machine::Machine;
@@ -20,13 +21,27 @@ const RETRY: Duration = Duration::from_secs(1);
 
 impl Site {
     /// Runs a command through these nodes.
-    pub async fn command(&self, through: &[u64], line: &str, more: &[&str]) -> Result<String, Error> {
-        let endpoints: Vec<String> = through.iter().map(|number| self.machine(*number).url()).collect();
+    pub async fn command(
+        &self,
+        through: &[u64],
+        line: &str,
+        more: &[&str],
+    ) -> Result<String, Error> {
+        let endpoints: Vec<String> = through
+            .iter()
+            .map(|number| self.machine(*number).url())
+            .collect();
         let cli = Cli::at(&self.binary, &endpoints, &fleet::tls(&self.dir, "admin"));
         let words: Vec<&str> = line.split(' ').collect();
         let failed = |why: &str| Error::Command(format!("`{line}` failed: {}", why.trim()));
-        let ended = timeout(COMMAND_MAX, cli.run(&words, more)).await.map_err(|_| failed("no answer"))??;
-        if ended.code == Some(0) { Ok(ended.stdout) } else { Err(failed(&(ended.stderr + &ended.stdout))) }
+        let ended = timeout(COMMAND_MAX, cli.run(&words, more))
+            .await
+            .map_err(|_| failed("no answer"))??;
+        if ended.code == Some(0) {
+            Ok(ended.stdout)
+        } else {
+            Err(failed(&(ended.stderr + &ended.stdout)))
+        }
     }
 
     /// Healthy members, those in a quorum first.
@@ -39,16 +54,31 @@ impl Site {
     /// Erases a machine, and gives it an id that was never used and ends in its number.
     pub async fn install(&mut self, number: u64, cluster_id: &str) -> Result<(), Error> {
         let machine = self.victim(number);
-        let node = if machine.node == 0 { number } else { machine.node + 100 };
+        let node = if machine.node == 0 {
+            number
+        } else {
+            machine.node + 100
+        };
         Ok(machine.install(node, cluster_id).await?)
     }
 
     /// `cluster init` of nodes that run.
     pub async fn init(&self, numbers: &[u64]) -> Result<String, Error> {
-        let member =
-            |one: &Machine| format!(" --member {},node{},{},{}", one.node, one.number, one.peer_addr(), one.url());
-        let members: String = numbers.iter().map(|number| member(self.machine(*number))).collect();
-        self.command(&numbers[..1], &format!("cluster init{members}"), &[]).await
+        let member = |one: &Machine| {
+            format!(
+                " --member {},node{},{},{}",
+                one.node,
+                one.number,
+                one.peer_addr(),
+                one.url()
+            )
+        };
+        let members: String = numbers
+            .iter()
+            .map(|number| member(self.machine(*number)))
+            .collect();
+        self.command(&numbers[..1], &format!("cluster init{members}"), &[])
+            .await
     }
 
     /// Makes a cluster of empty machines.
@@ -61,7 +91,10 @@ impl Site {
         self.init(&numbers).await?;
         for number in &numbers {
             let has_keys = async |site: &Self| {
-                let keys = site.recorder.look(&site.machine(*number).url(), "/api/v1/eth2/publicKeys").await;
+                let keys = site
+                    .recorder
+                    .look(&site.machine(*number).url(), "/api/v1/eth2/publicKeys")
+                    .await;
                 keys.is_ok_and(|keys| keys.body.starts_with(b"[\""))
             };
             self.until("the keys are not imported", has_keys).await?;
@@ -76,36 +109,57 @@ impl Site {
         (1..self.stray()).find(|number| !self.members().contains(number))
     }
 
-    /// Adds, removes or replaces a node. After a failure both sets of voters count, until the repair checks which is in
-    /// force.
+    /// Adds, removes or replaces a node. After a failure both sets of voters count, until the
+    /// repair checks which is in force.
     pub async fn change(&mut self, old: Option<u64>, new: Option<u64>) -> Result<(), Error> {
         let through = self.endpoints();
         if let Some(new) = new {
             self.install(new, &self.cluster_id.clone()).await?;
             let id = self.machine(new).node;
             let file = self.machine(new).join_token();
-            self.command(&through, &format!("cluster join-token --id {id}"), &["--to", &file.to_string_lossy()])
-                .await?;
+            self.command(
+                &through,
+                &format!("cluster join-token --id {id}"),
+                &["--to", &file.to_string_lossy()],
+            )
+            .await?;
             self.start(&[new]).await?;
         }
         let leaving = old.map(|old| self.victim(old).node);
-        let joining =
-            new.map(|new| format!("{} --peer-addr {}", self.machine(new).node, self.machine(new).peer_addr()));
+        let joining = new.map(|new| {
+            format!(
+                "{} --peer-addr {}",
+                self.machine(new).node,
+                self.machine(new).peer_addr()
+            )
+        });
         let line = match (leaving, joining) {
-            (Some(old), Some(new)) => format!("cluster replace --id {old} --with {new} --catch-up 15s"),
+            (Some(old), Some(new)) => {
+                format!("cluster replace --id {old} --with {new} --catch-up 15s")
+            }
             (None, Some(new)) => format!("cluster add --id {new} --catch-up 15s"),
             (Some(old), None) => format!("cluster remove --id {old}"),
             (None, None) => return Ok(()),
         };
         let now = self.now();
         let away = &self.members() - &self.serving();
-        self.uninformed.extend(away.into_iter().filter(|_| new.is_some()).map(|number| (number, now)));
-        let after: Nodes = self.members().into_iter().filter(|number| Some(*number) != old).chain(new).collect();
+        self.uninformed.extend(
+            away.into_iter()
+                .filter(|_| new.is_some())
+                .map(|number| (number, now)),
+        );
+        let after: Nodes = self
+            .members()
+            .into_iter()
+            .filter(|number| Some(*number) != old)
+            .chain(new)
+            .collect();
         self.voters.push(after.clone());
         self.step(&line);
         if let Err(error) = self.command(&through, &line, &[]).await {
             // A refusal changes nothing.
-            self.voters.pop_if(|_| error.to_string().contains("409 Conflict"));
+            self.voters
+                .pop_if(|_| error.to_string().contains("409 Conflict"));
             return Err(error);
         }
         if let Some(old) = old {
@@ -117,10 +171,16 @@ impl Site {
     }
 
     pub async fn accept_restart(&self, number: u64) -> Result<String, Error> {
-        self.command(&[number], &format!("cluster accept-restart --id {}", self.machine(number).node), &[]).await
+        self.command(
+            &[number],
+            &format!("cluster accept-restart --id {}", self.machine(number).node),
+            &[],
+        )
+        .await
     }
 
-    /// Clears link, clock and disk faults, and starts the members that are down and still have their disks.
+    /// Clears link, clock and disk faults, and starts the members that are down and still have
+    /// their disks.
     pub async fn heal(&mut self) -> Result<(), Error> {
         for number in self.members_that(|machine| machine.is_impaired) {
             // A node that has met a disk error may be on its way out.
@@ -128,7 +188,8 @@ impl Site {
             self.victim(number).await_death(RETRY).await;
         }
         self.machines.iter_mut().try_for_each(Machine::heal)?;
-        self.start(&self.members_that(|machine| !machine.runs() && !machine.is_ruined)).await?;
+        self.start(&self.members_that(|machine| !machine.runs() && !machine.is_ruined))
+            .await?;
         self.links.clear();
         self.step("heal");
         self.settle().await;
@@ -148,10 +209,16 @@ impl Site {
                     self.settle().await;
                     deadline = self.now() + STUCK;
                 }
-                // An election or a pending change may be in the way, so retry; but a node has no excuse for not
-                // catching up.
-                Err(Error::Command(why)) if self.now() < deadline && !why.contains("did not catch up") => {
-                    if self.steps.last().is_none_or(|step| !step.what.starts_with(&why)) {
+                // An election or a pending change may be in the way, so retry; but a node has no
+                // excuse for not catching up.
+                Err(Error::Command(why))
+                    if self.now() < deadline && !why.contains("did not catch up") =>
+                {
+                    if self
+                        .steps
+                        .last()
+                        .is_none_or(|step| !step.what.starts_with(&why))
+                    {
                         self.step(why);
                     }
                     sleep(RETRY).await;
@@ -176,8 +243,11 @@ impl Site {
     /// Performs the next repair step; returns `true` if none is needed.
     async fn repair_one(&mut self) -> Result<bool, Error> {
         let Some(leader) = self.leader().await else {
-            // Safe for the operator to vouch: every machine with a rolled-back disk is switched off.
-            for number in self.members_that(|machine| machine.runs() && self.uninformed.contains_key(&machine.number)) {
+            // Safe for the operator to vouch: every machine with a rolled-back disk is switched
+            // off.
+            for number in self.members_that(|machine| {
+                machine.runs() && self.uninformed.contains_key(&machine.number)
+            }) {
                 let _not_waiting = self.accept_restart(number).await;
             }
             return Err(Error::Command("nobody leads".to_owned()));
@@ -196,31 +266,68 @@ impl Site {
 
     /// The machines of the voters and of the learners, as the leader reports them.
     async fn membership(&self, leader: u64) -> Result<(Nodes, Nodes), Error> {
-        let answer = self.recorder.look(&self.machine(leader).url(), "/admin/v1/cluster/status").await;
-        let status: Value =
-            answer.ok().and_then(|answer| serde_json::from_slice(&answer.body).ok()).unwrap_or_default();
-        let own = status["nodes"].as_array().into_iter().flatten().find(|one| one["id"] == self.machine(leader).node);
-        let own = own.ok_or_else(|| Error::Command(format!("the leader gives no status: {status}")))?;
+        let answer = self
+            .recorder
+            .look(&self.machine(leader).url(), "/admin/v1/cluster/status")
+            .await;
+        let status: Value = answer
+            .ok()
+            .and_then(|answer| serde_json::from_slice(&answer.body).ok())
+            .unwrap_or_default();
+        let own = status["nodes"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .find(|one| one["id"] == self.machine(leader).node);
+        let own =
+            own.ok_or_else(|| Error::Command(format!("the leader gives no status: {status}")))?;
         let machines = |role: &str| {
-            own["status"][role].as_array().into_iter().flatten().filter_map(|id| Some(id.as_u64()? % 100)).collect()
+            own["status"][role]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .filter_map(|id| Some(id.as_u64()? % 100))
+                .collect()
         };
         Ok((machines("voters"), machines("learners")))
     }
 
-    /// Runs `consigner connect` for the current members, plus the stray machine as a simulated operator mistake.
+    /// Runs `consigner connect` for the current members, plus the stray machine as a simulated
+    /// operator mistake.
     async fn start_sidecar(&mut self) -> Result<(), Error> {
         let members = self.members();
-        if self.sidecar.as_ref().is_some_and(|(_, known)| *known == members) {
+        if self
+            .sidecar
+            .as_ref()
+            .is_some_and(|(_, known)| *known == members)
+        {
             return Ok(());
         }
         self.stop_sidecar().await?;
-        let urls: Vec<String> =
-            [self.stray()].iter().chain(&members).map(|number| self.machine(*number).url()).collect();
+        let urls: Vec<String> = [self.stray()]
+            .iter()
+            .chain(&members)
+            .map(|number| self.machine(*number).url())
+            .collect();
         let mut connect = async_command(&self.binary);
-        connect.current_dir(self.dir.join("certs")).args(["connect", "--endpoint", &urls.join(",")]);
-        connect.args(["--ca", "ca.pem", "--cert", "client.pem", "--key", "client-key.pem"]);
+        connect.current_dir(self.dir.join("certs")).args([
+            "connect",
+            "--endpoint",
+            &urls.join(","),
+        ]);
+        connect.args([
+            "--ca",
+            "ca.pem",
+            "--cert",
+            "client.pem",
+            "--key",
+            "client-key.pem",
+        ]);
         self.sidecar = Some((spawn(&mut connect, &self.dir.join("sidecar.log"))?, members));
-        self.until("the sidecar does not serve", async |site| site.get(SIDECAR, "/upcheck").await == Some(200)).await
+        self.until("the sidecar does not serve", async |site| {
+            site.get(SIDECAR, "/upcheck").await == Some(200)
+        })
+        .await
     }
 
     pub async fn stop_sidecar(&mut self) -> Result<(), Error> {

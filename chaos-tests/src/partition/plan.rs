@@ -81,7 +81,8 @@ pub enum Kind {
 impl Kind {
     /// Why a cluster of this size cannot play it.
     pub(super) fn obstacle(self, nodes: u64) -> Option<&'static str> {
-        (self == Self::Ring && nodes < 4).then_some("a ring of three nodes has every link; use --nodes 5")
+        (self == Self::Ring && nodes < 4)
+            .then_some("a ring of three nodes has every link; use --nodes 5")
     }
 }
 
@@ -100,10 +101,18 @@ impl FromStr for Episode {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let kind = |name: &str| {
-            let unknown = |_| format!("there is no fault {name:?}; choose from {}", join(Kind::value_variants(), ", "));
+            let unknown = |_| {
+                format!(
+                    "there is no fault {name:?}; choose from {}",
+                    join(Kind::value_variants(), ", ")
+                )
+            };
             Kind::from_str(name.trim(), true).map_err(unknown)
         };
-        text.split('+').map(kind).collect::<Result<_, _>>().map(Self)
+        text.split('+')
+            .map(kind)
+            .collect::<Result<_, _>>()
+            .map(Self)
     }
 }
 
@@ -114,7 +123,11 @@ impl fmt::Display for Episode {
 }
 
 pub(super) fn join(items: &[impl ToString], separator: &str) -> String {
-    items.iter().map(ToString::to_string).collect::<Vec<_>>().join(separator)
+    items
+        .iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(separator)
 }
 
 /// Endless episodes, dealt like cards: no kind repeats before every kind has come.
@@ -123,7 +136,11 @@ pub(super) fn draw(seed: u64, nodes: u64) -> impl Iterator<Item = Episode> {
     let mut deck = Vec::new();
     std::iter::repeat_with(move || {
         if deck.is_empty() {
-            deck.extend(Kind::value_variants().iter().filter(|kind| kind.obstacle(nodes).is_none()));
+            deck.extend(
+                Kind::value_variants()
+                    .iter()
+                    .filter(|kind| kind.obstacle(nodes).is_none()),
+            );
             rng.shuffle(&mut deck);
         }
         let mut kinds: Vec<Kind> = deck.split_off(deck.len().saturating_sub(1 + rng.index(3)));
@@ -139,12 +156,20 @@ mod tests {
 
     #[test]
     fn a_seed_repeats_itself_and_plays_every_kind_before_any_twice() {
-        let first = |seed| draw(seed, 5).flat_map(|episode| episode.0).take(Kind::value_variants().len());
+        let first = |seed| {
+            draw(seed, 5)
+                .flat_map(|episode| episode.0)
+                .take(Kind::value_variants().len())
+        };
         assert!(first(7).eq(first(7)) && first(7).ne(first(8)));
         let mut kinds: Vec<Kind> = first(7).collect();
         kinds.sort_unstable();
         assert_eq!(kinds, Kind::value_variants());
-        assert!(draw(7, 3).take(100).all(|episode| !episode.0.contains(&Kind::Ring)));
+        assert!(
+            draw(7, 3)
+                .take(100)
+                .all(|episode| !episode.0.contains(&Kind::Ring))
+        );
     }
 
     #[test]

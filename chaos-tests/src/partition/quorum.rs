@@ -1,4 +1,5 @@
-//! Which nodes must sign, and how soon: derived from the injected faults, never from what the nodes report.
+//! Which nodes must sign, and how soon: derived from the injected faults, never from what the nodes
+//! report.
 
 use crate::namespaces::network::Links;
 use crate::oracle::Quorum;
@@ -52,7 +53,12 @@ pub(super) struct Conditions {
 impl Conditions {
     pub fn quorum(&self) -> Option<Quorum> {
         let nodes = self.connected(&self.healthy)?;
-        let delay = self.links.values().map(|link| link.delay).max().unwrap_or_default();
+        let delay = self
+            .links
+            .values()
+            .map(|link| link.delay)
+            .max()
+            .unwrap_or_default();
         let mut silence_max = SILENCE_MAX + delay * 2 * ROUND_TRIPS;
         if self.links.values().any(|link| link.loss_percent > 0) {
             silence_max += LOSS;
@@ -62,20 +68,28 @@ impl Conditions {
             silence_max += RESTART;
         }
         let has_witness = !nodes.is_disjoint(&(&self.witnesses - &self.starting));
-        if needs_starting && !has_witness && !self.voters.iter().all(|voters| voters.is_subset(&nodes)) {
+        if needs_starting
+            && !has_witness
+            && !self.voters.iter().all(|voters| voters.is_subset(&nodes))
+        {
             // A wrong clock or a full disk keeps a floor from being raised.
             if self.has_sick_node {
                 return None;
             }
             silence_max += FLOOR;
         } else if self.outage + silence_max > GAP
-            && self.connected(&(&(&self.healthy - &self.starting) - &self.jumped)).is_none()
+            && self
+                .connected(&(&(&self.healthy - &self.starting) - &self.jumped))
+                .is_none()
         {
             silence_max += BRANCH + MARGIN;
         }
         // A node that is joining or leaving need not sign.
         let stays = |node: &u64| self.voters.iter().all(|voters| voters.contains(node));
-        Some(Quorum { nodes: nodes.into_iter().filter(stays).collect(), silence_max })
+        Some(Quorum {
+            nodes: nodes.into_iter().filter(stays).collect(),
+            silence_max,
+        })
     }
 
     /// Those of these voters that reach a quorum of them, directly or through one other.
@@ -83,9 +97,19 @@ impl Conditions {
         let mut all = Nodes::new();
         for voters in &self.voters {
             let there = voters & nodes;
-            let around = |hub: &u64| there.iter().copied().filter(|node| self.can_talk(*hub, *node)).collect::<Nodes>();
-            let served: Nodes =
-                there.iter().map(around).filter(|near| near.len() > voters.len() / 2).flatten().collect();
+            let around = |hub: &u64| {
+                there
+                    .iter()
+                    .copied()
+                    .filter(|node| self.can_talk(*hub, *node))
+                    .collect::<Nodes>()
+            };
+            let served: Nodes = there
+                .iter()
+                .map(around)
+                .filter(|near| near.len() > voters.len() / 2)
+                .flatten()
+                .collect();
             if served.is_empty() {
                 return None;
             }
@@ -95,7 +119,8 @@ impl Conditions {
     }
 
     fn can_talk(&self, one: u64, other: u64) -> bool {
-        let ways = [(one, other), (other, one)].map(|ends| self.links.get(&ends).copied().unwrap_or_default());
+        let ways = [(one, other), (other, one)]
+            .map(|ends| self.links.get(&ends).copied().unwrap_or_default());
         ways.iter().all(|link| link.is_up()) && ways.iter().any(|link| !link.is_port_closed)
     }
 }
@@ -106,34 +131,76 @@ mod tests {
     use crate::namespaces::network::Link;
 
     fn three() -> Conditions {
-        Conditions { voters: vec![[1, 2, 3].into()], healthy: [1, 2, 3].into(), ..Conditions::default() }
+        Conditions {
+            voters: vec![[1, 2, 3].into()],
+            healthy: [1, 2, 3].into(),
+            ..Conditions::default()
+        }
     }
 
     #[test]
     fn whoever_reaches_a_quorum_through_one_member_must_sign() {
         let serving = |link: Link, ways: &[(u64, u64)]| {
             let links = ways.iter().map(|ends| (*ends, link)).collect();
-            Conditions { links, ..three() }.quorum().map(|quorum| quorum.nodes)
+            Conditions { links, ..three() }
+                .quorum()
+                .map(|quorum| quorum.nodes)
         };
-        let (cut, closed) =
-            (Link { is_cut: true, ..Link::default() }, Link { is_port_closed: true, ..Link::default() });
+        let (cut, closed) = (
+            Link {
+                is_cut: true,
+                ..Link::default()
+            },
+            Link {
+                is_port_closed: true,
+                ..Link::default()
+            },
+        );
         assert_eq!(serving(cut, &[(1, 2)]), Some(vec![1, 2, 3]));
         assert_eq!(serving(cut, &[(1, 2), (3, 1)]), Some(vec![2, 3]));
         assert_eq!(serving(cut, &[(1, 2), (2, 3), (3, 1)]), None);
-        assert_eq!(serving(closed, &[(1, 2), (2, 3), (3, 1)]), Some(vec![1, 2, 3]));
+        assert_eq!(
+            serving(closed, &[(1, 2), (2, 3), (3, 1)]),
+            Some(vec![1, 2, 3])
+        );
     }
 
     #[test]
     fn an_open_change_needs_a_quorum_of_the_old_and_of_the_new_voters() {
         let voters = vec![[1, 2, 3].into(), [1, 2, 4].into()];
-        assert!(Conditions { voters: voters.clone(), healthy: [1, 3].into(), ..three() }.quorum().is_none());
-        assert!(Conditions { voters, healthy: [1, 3, 4].into(), ..three() }.quorum().is_some());
+        assert!(
+            Conditions {
+                voters: voters.clone(),
+                healthy: [1, 3].into(),
+                ..three()
+            }
+            .quorum()
+            .is_none()
+        );
+        assert!(
+            Conditions {
+                voters,
+                healthy: [1, 3, 4].into(),
+                ..three()
+            }
+            .quorum()
+            .is_some()
+        );
     }
 
     #[test]
     fn a_long_outage_is_free_for_a_quorum_that_ran_throughout() {
         let allowed = |starting: Nodes, jumped: Nodes| {
-            Conditions { starting, jumped, outage: GAP, ..three() }.quorum().unwrap().silence_max - SILENCE_MAX
+            Conditions {
+                starting,
+                jumped,
+                outage: GAP,
+                ..three()
+            }
+            .quorum()
+            .unwrap()
+            .silence_max
+                - SILENCE_MAX
         };
         assert_eq!(allowed([1].into(), [].into()), Duration::ZERO);
         assert_eq!(allowed([1].into(), [2].into()), BRANCH + MARGIN);
@@ -141,11 +208,37 @@ mod tests {
 
     #[test]
     fn only_a_quorum_for_which_nobody_can_vouch_may_wait_for_a_floor() {
-        let allowed = |conditions: Conditions| conditions.quorum().map(|quorum| quorum.silence_max - SILENCE_MAX);
-        let two = || Conditions { healthy: [1, 2].into(), starting: [2].into(), ..three() };
-        assert_eq!(allowed(Conditions { starting: [2].into(), ..three() }), Some(Duration::ZERO));
-        assert_eq!(allowed(Conditions { starting: [1, 2, 3].into(), ..three() }), Some(RESTART));
-        assert_eq!(allowed(Conditions { witnesses: [1].into(), ..two() }), Some(RESTART));
+        let allowed = |conditions: Conditions| {
+            conditions
+                .quorum()
+                .map(|quorum| quorum.silence_max - SILENCE_MAX)
+        };
+        let two = || Conditions {
+            healthy: [1, 2].into(),
+            starting: [2].into(),
+            ..three()
+        };
+        assert_eq!(
+            allowed(Conditions {
+                starting: [2].into(),
+                ..three()
+            }),
+            Some(Duration::ZERO)
+        );
+        assert_eq!(
+            allowed(Conditions {
+                starting: [1, 2, 3].into(),
+                ..three()
+            }),
+            Some(RESTART)
+        );
+        assert_eq!(
+            allowed(Conditions {
+                witnesses: [1].into(),
+                ..two()
+            }),
+            Some(RESTART)
+        );
         assert_eq!(allowed(two()), Some(RESTART + FLOOR));
     }
 }

@@ -53,7 +53,8 @@ pub(super) struct Site {
     pub sidecar: Option<(Child, Nodes)>,
     /// Nodes that have not signed since they started, with the time.
     starting: BTreeMap<u64, Duration>,
-    /// Nodes that have not signed since they missed a membership change: the operator may have to vouch for them.
+    /// Nodes that have not signed since they missed a membership change: the operator may have to
+    /// vouch for them.
     pub uninformed: BTreeMap<u64, Duration>,
     /// Nodes that the current fault has kept from answering.
     pub victims: Nodes,
@@ -75,23 +76,50 @@ impl Site {
     pub async fn new(options: &Options, dir: &Path) -> Result<Self, Error> {
         let numbers = 1..=options.nodes + SPARES + 1;
         write_files(dir, numbers.clone())?;
-        let compile = ["-shared", "-fPIC", "-O2", "-o", "preload.so", "preload.c", "-ldl"];
+        let compile = [
+            "-shared",
+            "-fPIC",
+            "-O2",
+            "-o",
+            "preload.so",
+            "preload.c",
+            "-ldl",
+        ];
         let compiled = run(Command::new("cc").args(compile).current_dir(dir)).await;
-        compiled.map_err(|error| Error::Skipped(format!("the C compiler does not work: {error}")))?;
+        compiled
+            .map_err(|error| Error::Skipped(format!("the C compiler does not work: {error}")))?;
         let mut machines = Vec::new();
         for number in numbers {
             machines.push(Machine::new(number, dir, options).await?);
         }
-        let network = Network::new(options.seed, machines.iter().map(|one| (one.number, one.dir.as_path()))).await?;
+        let network = Network::new(
+            options.seed,
+            machines.iter().map(|one| (one.number, one.dir.as_path())),
+        )
+        .await?;
         if !machines[0].obeys_switches().await? {
             return Err(Error::Skipped(
                 "wrong clocks and failing fsync need a dynamically linked consigner".to_owned(),
             ));
         }
-        let mut addresses: Vec<_> = machines.iter().map(|one| Address { node: one.number, url: one.url() }).collect();
-        addresses.push(Address { node: SIDECAR, url: "http://127.0.0.1:9900".to_owned() });
+        let mut addresses: Vec<_> = machines
+            .iter()
+            .map(|one| Address {
+                node: one.number,
+                url: one.url(),
+            })
+            .collect();
+        addresses.push(Address {
+            node: SIDECAR,
+            url: "http://127.0.0.1:9900".to_owned(),
+        });
         let history = Arc::new(History::new(Clock::start()));
-        let recorder = RequestRecorder::to(addresses, &fleet::tls(dir, "client"), &fleet::tls(dir, "admin"), history);
+        let recorder = RequestRecorder::to(
+            addresses,
+            &fleet::tls(dir, "client"),
+            &fleet::tls(dir, "admin"),
+            history,
+        );
         Ok(Self {
             dir: dir.to_owned(),
             binary: options.binary.clone(),
@@ -141,17 +169,31 @@ impl Site {
     }
 
     pub fn members_that(&self, test: impl Fn(&Machine) -> bool) -> Vec<u64> {
-        self.members().into_iter().filter(|number| test(self.machine(*number))).collect()
+        self.members()
+            .into_iter()
+            .filter(|number| test(self.machine(*number)))
+            .collect()
     }
 
     /// Those that must sign at the moment.
     pub fn serving(&self) -> Nodes {
-        self.steps.last().and_then(|step| step.quorum.as_ref()).into_iter().flat_map(|one| one.nodes.clone()).collect()
+        self.steps
+            .last()
+            .and_then(|step| step.quorum.as_ref())
+            .into_iter()
+            .flat_map(|one| one.nodes.clone())
+            .collect()
     }
 
     /// The status of a `GET`, if it is answered soon.
     pub async fn get(&self, number: u64, path: &str) -> Option<u16> {
-        let asked = self.recorder.operate(number, http::Method::GET, path, bytes::Bytes::new(), Duration::from_secs(2));
+        let asked = self.recorder.operate(
+            number,
+            http::Method::GET,
+            path,
+            bytes::Bytes::new(),
+            Duration::from_secs(2),
+        );
         asked.await.ok().map(|answer| answer.status.as_u16())
     }
 
@@ -171,9 +213,11 @@ impl Site {
             self.victim(*number).start()?;
         }
         for number in numbers {
-            let is_up =
-                async |site: &Self| !site.machine(*number).runs() || site.get(*number, "/upcheck").await.is_some();
-            self.until(&format!("node {number} does not listen"), is_up).await?;
+            let is_up = async |site: &Self| {
+                !site.machine(*number).runs() || site.get(*number, "/upcheck").await.is_some()
+            };
+            self.until(&format!("node {number} does not listen"), is_up)
+                .await?;
         }
         Ok(())
     }
@@ -183,20 +227,39 @@ impl Site {
         if numbers.is_empty() {
             return Ok(());
         }
-        let ending: Vec<_> = numbers.iter().map(|number| self.victim(*number).end(signal)).collect();
-        self.step(format!("{} {numbers:?}", if signal == Signal::KILL { "kill" } else { "stop" }));
-        futures::future::try_join_all(ending).await.map(drop).map_err(|error| Error::Stuck(error.to_string()))
+        let ending: Vec<_> = numbers
+            .iter()
+            .map(|number| self.victim(*number).end(signal))
+            .collect();
+        self.step(format!(
+            "{} {numbers:?}",
+            if signal == Signal::KILL {
+                "kill"
+            } else {
+                "stop"
+            }
+        ));
+        futures::future::try_join_all(ending)
+            .await
+            .map(drop)
+            .map_err(|error| Error::Stuck(error.to_string()))
     }
 
     /// Applies the links, and records the change and which nodes must sign from now on.
     pub fn step(&mut self, what: impl Into<String>) {
         self.network.set(&self.links);
         self.observe();
-        let healthy =
-            self.members_that(|machine| machine.is_healthy() && !self.uninformed.contains_key(&machine.number));
+        let healthy = self.members_that(|machine| {
+            machine.is_healthy() && !self.uninformed.contains_key(&machine.number)
+        });
         // The log of a cluster that was just formed or restored has no gap.
         let is_new = self.floor_until > self.now();
-        let first_without_quorum = self.steps.iter().rev().take_while(|step| step.quorum.is_none() && !is_new).last();
+        let first_without_quorum = self
+            .steps
+            .iter()
+            .rev()
+            .take_while(|step| step.quorum.is_none() && !is_new)
+            .last();
         let conditions = Conditions {
             jumped: self.jumped.clone(),
             outage: first_without_quorum.map_or(Duration::ZERO, |step| self.now() - step.at),
@@ -205,7 +268,9 @@ impl Site {
             healthy: healthy.into_iter().collect(),
             starting: self.starting.keys().copied().collect(),
             witnesses: self.serving(),
-            has_sick_node: !self.members_that(|one| one.runs() && one.is_impaired).is_empty(),
+            has_sick_node: !self
+                .members_that(|one| one.runs() && one.is_impaired)
+                .is_empty(),
         };
         let mut quorum = conditions.quorum();
         if let Some(quorum) = &mut quorum {
@@ -214,14 +279,28 @@ impl Site {
         let mut targets = self.members_that(Machine::runs);
         if let Some((_, known)) = &self.sidecar {
             targets.push(SIDECAR);
-            if let Some(quorum) = quorum.as_mut().filter(|quorum| quorum.nodes.iter().any(|one| known.contains(one))) {
+            if let Some(quorum) = quorum
+                .as_mut()
+                .filter(|quorum| quorum.nodes.iter().any(|one| known.contains(one)))
+            {
                 quorum.nodes.push(SIDECAR);
             }
         }
         self.targets.set(&targets);
-        let waits = quorum.as_ref().is_some_and(|quorum| quorum.silence_max > FLOOR);
-        let what = what.into() + if waits { "; nobody can vouch for the disks, so a floor may be due" } else { "" };
-        let step = Step { at: self.now(), what, quorum };
+        let waits = quorum
+            .as_ref()
+            .is_some_and(|quorum| quorum.silence_max > FLOOR);
+        let what = what.into()
+            + if waits {
+                "; nobody can vouch for the disks, so a floor may be due"
+            } else {
+                ""
+            };
+        let step = Step {
+            at: self.now(),
+            what,
+            quorum,
+        };
         super::progress(&step);
         self.steps.push(step);
     }
@@ -233,11 +312,21 @@ impl Site {
             waiting.retain(|node, since| !history.signers_since(*since).contains(node));
         }
         for machine in &mut self.machines {
-            let is_voter = !self.voters.is_empty() && self.voters.iter().all(|voters| voters.contains(&machine.number));
+            let is_voter = !self.voters.is_empty()
+                && self
+                    .voters
+                    .iter()
+                    .all(|voters| voters.contains(&machine.number));
             let must_live = is_voter && machine.is_healthy();
             if machine.has_died() && must_live {
-                let (at, said) = (history.clock().now().as_secs_f64(), fleet::tail(&machine.dir.join("log")));
-                self.problems.push(format!("{at:.1} s: node {} was healthy, and ended\n{said}", machine.number));
+                let (at, said) = (
+                    history.clock().now().as_secs_f64(),
+                    fleet::tail(&machine.dir.join("log")),
+                );
+                self.problems.push(format!(
+                    "{at:.1} s: node {} was healthy, and ended\n{said}",
+                    machine.number
+                ));
             }
         }
     }
@@ -251,15 +340,25 @@ impl Site {
     /// Waits until all that must sign have done so, or are overdue.
     pub async fn settle(&mut self) {
         let since = self.now();
-        let Some(quorum) = self.steps.last().and_then(|step| step.quorum.as_ref()) else { return };
+        let Some(quorum) = self.steps.last().and_then(|step| step.quorum.as_ref()) else {
+            return;
+        };
         let overdue = since + quorum.silence_max + l1::DETOUR + Duration::from_secs(1);
-        while self.now() < overdue && !self.serving().is_subset(&self.recorder.history().signers_since(since)) {
+        while self.now() < overdue
+            && !self
+                .serving()
+                .is_subset(&self.recorder.history().signers_since(since))
+        {
             sleep(POLL).await;
         }
         self.observe();
     }
 
-    pub async fn until(&mut self, complaint: &str, holds: impl AsyncFn(&Self) -> bool) -> Result<(), Error> {
+    pub async fn until(
+        &mut self,
+        complaint: &str,
+        holds: impl AsyncFn(&Self) -> bool,
+    ) -> Result<(), Error> {
         let deadline = self.now() + STUCK;
         while !holds(self).await {
             if self.now() > deadline {
@@ -273,8 +372,10 @@ impl Site {
 
     pub async fn until_signing(&mut self, nodes: &Nodes) -> Result<(), Error> {
         let since = self.now();
-        let sign = async |site: &Self| nodes.is_subset(&site.recorder.history().signers_since(since));
-        self.until(&format!("not all of the nodes {nodes:?} sign"), sign).await
+        let sign =
+            async |site: &Self| nodes.is_subset(&site.recorder.history().signers_since(since));
+        self.until(&format!("not all of the nodes {nodes:?} sign"), sign)
+            .await
     }
 }
 
@@ -283,8 +384,14 @@ fn write_files(dir: &Path, numbers: impl Iterator<Item = u64>) -> Result<(), fle
     let mut files = credentials.files_of(&[]);
     for number in numbers {
         let subject = Subject::node(&format!("node{number}")).dns(&network::address(number));
-        files.extend(pair(&format!("node{number}/api"), credentials.servers.issue(&subject)));
-        files.extend(pair(&format!("node{number}/peer"), credentials.peers.issue(&subject)));
+        files.extend(pair(
+            &format!("node{number}/api"),
+            credentials.servers.issue(&subject),
+        ));
+        files.extend(pair(
+            &format!("node{number}/peer"),
+            credentials.peers.issue(&subject),
+        ));
     }
     files.extend(clients::files());
     files.push((SEALING_KEY.to_owned(), fleet::random_hex::<32>()?));

@@ -1,5 +1,5 @@
-//! Makes single calls with a chosen certificate, source address and `Host`. Each uses a new connection, without
-//! redirects or retries.
+//! Makes single calls with a chosen certificate, source address and `Host`. Each uses a new
+//! connection, without redirects or retries.
 
 use super::outside::Tool;
 use super::relay::{Relay, Route};
@@ -61,7 +61,9 @@ pub enum CallOutcome {
 impl Caller {
     /// Creates a caller with the certificate in these files.
     pub fn new(files: &ClientTls) -> Result<Self, TlsError> {
-        Ok(Self { tls: client_config(files, ALPN_API)? })
+        Ok(Self {
+            tls: client_config(files, ALPN_API)?,
+        })
     }
 
     /// Makes a call on a new connection.
@@ -92,9 +94,20 @@ impl Caller {
         let url = format!("{scheme}://{address}{}", call.path);
         let client = self.keeping(0);
         let headers = call.headers(listener);
-        let response = client.request(call.method.clone(), &url, &headers, call.body.clone(), CALL_DEADLINE).await;
+        let response = client
+            .request(
+                call.method.clone(),
+                &url,
+                &headers,
+                call.body.clone(),
+                CALL_DEADLINE,
+            )
+            .await;
         match response {
-            Ok(response) => CallOutcome::Answer { status: response.status.as_u16(), body: response.body },
+            Ok(response) => CallOutcome::Answer {
+                status: response.status.as_u16(),
+                body: response.body,
+            },
             Err(error) => CallOutcome::Nothing(one_line(&error)),
         }
     }
@@ -127,32 +140,75 @@ impl Call {
         let on_behalf_of = None;
         let authorization = None;
         let agent = None;
-        Self { method, path: path.to_owned(), body, host, from, on_behalf_of, authorization, agent }
+        Self {
+            method,
+            path: path.to_owned(),
+            body,
+            host,
+            from,
+            on_behalf_of,
+            authorization,
+            agent,
+        }
     }
 
-    /// Calls with curl, which unlike our own client can present no certificate, or one outside its validity period.
-    pub async fn by_curl(&self, curl: &Tool, listener: SocketAddr, ca: &Path, own: Option<&ClientTls>) -> CallOutcome {
+    /// Calls with curl, which unlike our own client can present no certificate, or one outside its
+    /// validity period.
+    pub async fn by_curl(
+        &self,
+        curl: &Tool,
+        listener: SocketAddr,
+        ca: &Path,
+        own: Option<&ClientTls>,
+    ) -> CallOutcome {
         let url = format!("https://{listener}{}", self.path);
         let ca = ca.to_string_lossy();
         let own = own.map(|files| [files.cert.to_string_lossy(), files.key.to_string_lossy()]);
-        let mut arguments = vec!["-sS", "--max-time", "60", "-w", "\n%{http_code}", "--cacert", &ca];
-        arguments.extend(["-X", self.method.as_str(), "-H", "Content-Type: application/json", "--data-binary", "@-"]);
+        let mut arguments = vec![
+            "-sS",
+            "--max-time",
+            "60",
+            "-w",
+            "\n%{http_code}",
+            "--cacert",
+            &ca,
+        ];
+        arguments.extend([
+            "-X",
+            self.method.as_str(),
+            "-H",
+            "Content-Type: application/json",
+            "--data-binary",
+            "@-",
+        ]);
         arguments.extend(["-H", "Accept: application/json"]);
         if let Some([cert, key]) = &own {
             arguments.extend(["--cert", cert, "--key", key]);
         }
-        let authorization = self.authorization.as_ref().map(|text| format!("Authorization: {text}"));
+        let authorization = self
+            .authorization
+            .as_ref()
+            .map(|text| format!("Authorization: {text}"));
         if let Some(header) = &authorization {
             arguments.extend(["-H", header]);
         }
         arguments.push(&url);
-        let said = match curl.run(&arguments, &String::from_utf8_lossy(&self.body)).await {
+        let said = match curl
+            .run(&arguments, &String::from_utf8_lossy(&self.body))
+            .await
+        {
             Ok(said) => said,
             Err(error) => return CallOutcome::Nothing(error.to_string()),
         };
-        let answer = said.text.rsplit_once('\n').and_then(|(body, status)| Some((body, status.parse().ok()?)));
+        let answer = said
+            .text
+            .rsplit_once('\n')
+            .and_then(|(body, status)| Some((body, status.parse().ok()?)));
         match (said.code, answer) {
-            (Some(0), Some((body, status))) => CallOutcome::Answer { status, body: body.to_owned().into() },
+            (Some(0), Some((body, status))) => CallOutcome::Answer {
+                status,
+                body: body.to_owned().into(),
+            },
             _ => CallOutcome::Nothing(said.text),
         }
     }
@@ -161,7 +217,11 @@ impl Call {
     fn route(&self, to: SocketAddr) -> Option<Route> {
         let is_elsewhere = self.from.is_some() || self.on_behalf_of.is_some();
         let from = self.from.unwrap_or(Ipv4Addr::LOCALHOST);
-        is_elsewhere.then_some(Route { to, from, on_behalf_of: self.on_behalf_of })
+        is_elsewhere.then_some(Route {
+            to,
+            from,
+            on_behalf_of: self.on_behalf_of,
+        })
     }
 
     fn headers(&self, listener: SocketAddr) -> Vec<(HeaderName, HeaderValue)> {
@@ -170,9 +230,15 @@ impl Call {
         let mut headers = vec![(ACCEPT, json.clone()), (CONTENT_TYPE, json)];
         // An invalid header value is not sent; the test's table then fails on the answer.
         headers.extend(HeaderValue::try_from(host).ok().map(|host| (HOST, host)));
-        let authorization = self.authorization.as_deref().and_then(|text| HeaderValue::from_str(text).ok());
+        let authorization = self
+            .authorization
+            .as_deref()
+            .and_then(|text| HeaderValue::from_str(text).ok());
         headers.extend(authorization.map(|value| (AUTHORIZATION, value)));
-        headers.extend(self.agent.map(|agent| (USER_AGENT, HeaderValue::from_static(agent))));
+        headers.extend(
+            self.agent
+                .map(|agent| (USER_AGENT, HeaderValue::from_static(agent))),
+        );
         headers
     }
 }

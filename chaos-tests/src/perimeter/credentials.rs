@@ -1,7 +1,8 @@
-//! The certificates of a cluster under test, written to its directory before it starts and replaced while it runs.
+//! The certificates of a cluster under test, written to its directory before it starts and replaced
+//! while it runs.
 //!
-//! Servers, clients and peers each have their own CA, so that none can pass for another. These files preempt the
-//! development CA of `consigner dev`.
+//! Servers, clients and peers each have their own CA, so that none can pass for another. These
+//! files preempt the development CA of `consigner dev`.
 //!
 //! ```text
 //! certs/ca.pem                        the CA that clients trust   (with ca-key.pem, so that dev keeps it)
@@ -27,8 +28,7 @@ pub const CLIENT: &str = "dev-client";
 pub const ADMIN: &str = "dev-admin";
 
 /// Value of `api.tls` that makes a node read these files.
-pub const API_TLS: &str =
-    "{cert: api.pem, key: api-key.pem, client-ca: ../certs/clients-ca.pem, crl: [../certs/clients.crl]}";
+pub const API_TLS: &str = "{cert: api.pem, key: api-key.pem, client-ca: ../certs/clients-ca.pem, crl: [../certs/clients.crl]}";
 
 /// Value of `peer.tls`.
 pub const PEER_TLS: &str = "{cert: peer.pem, key: peer-key.pem, ca: ../certs/peers-ca.pem}";
@@ -80,12 +80,21 @@ impl Credentials {
         let mut files = vec![
             ("certs/ca.pem".to_owned(), self.servers.pem().to_owned()),
             ("certs/ca-key.pem".to_owned(), self.servers.key_pem()),
-            ("certs/clients-ca.pem".to_owned(), self.clients.pem().to_owned()),
+            (
+                "certs/clients-ca.pem".to_owned(),
+                self.clients.pem().to_owned(),
+            ),
             ("certs/clients.crl".to_owned(), self.clients.revoked(&[])),
             ("certs/peers-ca.pem".to_owned(), self.peers.pem().to_owned()),
         ];
-        files.extend(pair("certs/client", self.clients.issue(&Subject::client(CLIENT))));
-        files.extend(pair("certs/admin", self.clients.issue(&Subject::client(ADMIN))));
+        files.extend(pair(
+            "certs/client",
+            self.clients.issue(&Subject::client(CLIENT)),
+        ));
+        files.extend(pair(
+            "certs/admin",
+            self.clients.issue(&Subject::client(ADMIN)),
+        ));
         files.extend(self.files_of_nodes(nodes));
         files
     }
@@ -99,14 +108,25 @@ impl Credentials {
         let mut files = Vec::new();
         for node in nodes {
             let subject = Subject::node(&format!("node{node}"));
-            files.extend(pair(&format!("node{node}/api"), self.servers.issue(&subject)));
-            files.extend(pair(&format!("node{node}/peer"), self.peers.issue(&subject)));
+            files.extend(pair(
+                &format!("node{node}/api"),
+                self.servers.issue(&subject),
+            ));
+            files.extend(pair(
+                &format!("node{node}/peer"),
+                self.peers.issue(&subject),
+            ));
         }
         files
     }
 
     /// Issues a client certificate and writes it to the cluster's directory.
-    pub fn client(&self, dir: &Path, stem: &str, subject: &Subject) -> Result<Identity, CredentialsError> {
+    pub fn client(
+        &self,
+        dir: &Path,
+        stem: &str,
+        subject: &Subject,
+    ) -> Result<Identity, CredentialsError> {
         identity(dir, stem, self.clients.issue(subject))
     }
 }
@@ -144,8 +164,12 @@ pub fn lay(dir: &Path, files: &[(String, String)]) -> Result<(), CredentialsErro
 /// Certificate and key under a stem.
 #[must_use]
 pub fn pair(stem: &str, leaf: Leaf) -> [(String, String); 2] {
-    // The key goes first: a node that reads in between sees a mismatched pair and keeps the old one.
-    [(format!("{stem}-key.pem"), leaf.key), (format!("{stem}.pem"), leaf.cert)]
+    // The key goes first: a node that reads in between sees a mismatched pair and keeps the old
+    // one.
+    [
+        (format!("{stem}-key.pem"), leaf.key),
+        (format!("{stem}.pem"), leaf.cert),
+    ]
 }
 
 /// The value of `Authorization` for a name and a password.
@@ -159,7 +183,12 @@ fn replace(path: &Path, content: &str) -> io::Result<()> {
         std::fs::create_dir_all(dir)?;
     }
     let new = path.with_extension("new");
-    let mut file = std::fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
+    let mut file = std::fs::File::options()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(&new)?;
     file.write_all(content.as_bytes())?;
     drop(file);
     std::fs::rename(&new, path)

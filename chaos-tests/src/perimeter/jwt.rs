@@ -45,7 +45,10 @@ impl Issuer {
 /// Omits the key.
 impl std::fmt::Debug for Issuer {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.debug_struct("Issuer").field("key_id", &self.key_id).finish_non_exhaustive()
+        formatter
+            .debug_struct("Issuer")
+            .field("key_id", &self.key_id)
+            .finish_non_exhaustive()
     }
 }
 

@@ -1,7 +1,8 @@
-//! Tools for testing access control from outside: certificates of every kind and callers from any address.
+//! Tools for testing access control from outside: certificates of every kind and callers from any
+//! address.
 //!
-//! Tests issue their own certificates, so that they can revoke, forge and rotate them. The expected answers are in the
-//! tests' tables.
+//! Tests issue their own certificates, so that they can revoke, forge and rotate them. The expected
+//! answers are in the tests' tables.
 
 pub mod caller;
 pub mod credentials;

@@ -32,13 +32,23 @@ impl Tool {
     /// Requires the program for the calling test.
     #[must_use]
     pub fn need(name: &str) -> Self {
-        Self { file: need::program(name) }
+        Self {
+            file: need::program(name),
+        }
     }
 
     /// Runs the program with `input` on its standard input.
-    pub async fn run<A: AsRef<OsStr>>(&self, arguments: &[A], input: &str) -> io::Result<ToolOutput> {
+    pub async fn run<A: AsRef<OsStr>>(
+        &self,
+        arguments: &[A],
+        input: &str,
+    ) -> io::Result<ToolOutput> {
         let mut command = async_command(&self.file);
-        command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command
+            .args(arguments)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped());
         let mut process = command.spawn()?;
         if let Some(mut stdin) = process.stdin.take() {
             // A program that has already failed reads nothing.
@@ -47,11 +57,16 @@ impl Tool {
         let output = timeout(DEADLINE, process.wait_with_output()).await??;
         let mut text = String::from_utf8_lossy(&output.stdout).into_owned();
         text.push_str(&String::from_utf8_lossy(&output.stderr));
-        Ok(ToolOutput { code: output.status.code(), text })
+        Ok(ToolOutput {
+            code: output.status.code(),
+            text,
+        })
     }
 }
 
 /// Where in `PATH` a program is.
 pub(crate) fn find(name: &str) -> Option<PathBuf> {
-    std::env::split_paths(&std::env::var_os("PATH")?).map(|dir| dir.join(name)).find(|file| file.is_file())
+    std::env::split_paths(&std::env::var_os("PATH")?)
+        .map(|dir| dir.join(name))
+        .find(|file| file.is_file())
 }

@@ -1,4 +1,5 @@
-//! A layer-4 balancer on loopback: relays connections to a node from a chosen address, optionally with a PROXY header.
+//! A layer-4 balancer on loopback: relays connections to a node from a chosen address, optionally
+//! with a PROXY header.
 //!
 //! Linux answers on all of `127.0.0.0/8`, which gives one machine many addresses.
 
@@ -53,7 +54,11 @@ impl Relay {
         let address = listener.local_addr()?;
         let open = Arc::new(AtomicUsize::new(0));
         let task = tokio::spawn(accept(listener, route, open.clone()));
-        Ok(Self { address, open, task })
+        Ok(Self {
+            address,
+            open,
+            task,
+        })
     }
 
     /// Where clients connect.
@@ -96,13 +101,18 @@ async fn carry(mut client: TcpStream, route: Route) -> io::Result<()> {
     client.set_nodelay(true)?;
     node.set_nodelay(true)?;
     if let Some(named) = route.on_behalf_of {
-        node.write_all(&header(SocketAddrV4::new(named, 40_000), route.to)).await?;
+        node.write_all(&header(SocketAddrV4::new(named, 40_000), route.to))
+            .await?;
     }
     copy_bidirectional(&mut client, &mut node).await.map(|_| ())
 }
 
 fn header(from: SocketAddrV4, to: SocketAddr) -> Vec<u8> {
-    let to_address = if let IpAddr::V4(address) = to.ip() { address } else { Ipv4Addr::LOCALHOST };
+    let to_address = if let IpAddr::V4(address) = to.ip() {
+        address
+    } else {
+        Ipv4Addr::LOCALHOST
+    };
     let mut header = SIGNATURE.to_vec();
     header.extend([PROXY, TCP4]);
     header.extend(TCP4_BYTES.to_be_bytes());
@@ -123,7 +133,11 @@ mod tests {
         let far = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let from = Ipv4Addr::new(127, 0, 0, 7);
         let named = Ipv4Addr::new(192, 0, 2, 9);
-        let route = Route { to: far.local_addr().unwrap(), from, on_behalf_of: Some(named) };
+        let route = Route {
+            to: far.local_addr().unwrap(),
+            from,
+            on_behalf_of: Some(named),
+        };
         let relay = Relay::start(route).await.unwrap();
         let mut near = TcpStream::connect(relay.address()).await.unwrap();
         near.write_all(b"x").await.unwrap();

@@ -66,8 +66,8 @@ pub struct Report {
     pub violated: BTreeMap<&'static str, usize>,
     /// The first violations of each.
     pub violations: Vec<Violation>,
-    /// Answers that no client should get (neither 200, 307, 412 nor 503), unreadable answers, and requests that a
-    /// healthy node lost.
+    /// Answers that no client should get (neither 200, 307, 412 nor 503), unreadable answers, and
+    /// requests that a healthy node lost.
     pub unexpected: Vec<String>,
     /// Where the cluster's files were kept, if there are violations.
     pub kept: Option<PathBuf>,
@@ -129,7 +129,10 @@ impl Report {
             *count += 1;
             *count <= KEPT_MAX
         });
-        let signed: BTreeSet<(PublicKey, Root)> = evidence.genuine().map(|one| (one.validator, one.root)).collect();
+        let signed: BTreeSet<(PublicKey, Root)> = evidence
+            .genuine()
+            .map(|one| (one.validator, one.root))
+            .collect();
         let (kept, hints) = facts.kept.unzip();
         let mut unexpected = facts.problems;
         unexpected.extend(unexpected_answers(evidence));
@@ -140,13 +143,21 @@ impl Report {
             shed: facts.shed,
             answers: answers(&evidence.exchanges),
             failures: failures(&evidence.exchanges),
-            failed_in_calm: evidence.exchanges.iter().filter(|one| is_failed(one) && in_calm(one, evidence)).count(),
+            failed_in_calm: evidence
+                .exchanges
+                .iter()
+                .filter(|one| is_failed(one) && in_calm(one, evidence))
+                .count(),
             signatures: evidence.genuine().count(),
             messages_signed: signed.len(),
             contested: contested(&evidence.exchanges),
             exports: evidence.exports.len(),
             states: evidence.statuses.len(),
-            deletions: evidence.deletions.iter().filter(|deletion| deletion.promise.is_some()).count(),
+            deletions: evidence
+                .deletions
+                .iter()
+                .filter(|deletion| deletion.promise.is_some())
+                .count(),
             latency_ms: latency(&evidence.exchanges),
             faults: fault_lines(evidence),
             longest_silence_ms: longest_silence(evidence).as_millis(),
@@ -164,7 +175,9 @@ impl Report {
         match self.violated.get(invariant) {
             Some(count) => format!("{count} VIOLATIONS"),
             // Only the runs that delete a key import one.
-            None if [s6::NAME, imported::NAME].contains(&invariant) && self.deletions == 0 => "not tried".to_owned(),
+            None if [s6::NAME, imported::NAME].contains(&invariant) && self.deletions == 0 => {
+                "not tried".to_owned()
+            }
             None => "held".to_owned(),
         }
     }
@@ -185,7 +198,9 @@ impl Report {
 fn answers(exchanges: &[Exchange]) -> BTreeMap<String, u64> {
     let mut counts = BTreeMap::new();
     for exchange in exchanges {
-        let name = exchange.status().map_or_else(|| "lost".to_owned(), |status| status.to_string());
+        let name = exchange
+            .status()
+            .map_or_else(|| "lost".to_owned(), |status| status.to_string());
         *counts.entry(name).or_default() += 1;
     }
     counts
@@ -200,11 +215,19 @@ fn failures(exchanges: &[Exchange]) -> BTreeMap<String, u64> {
         let reason = match &exchange.reply {
             None => "no answer when the run ended".to_owned(),
             Some((_, Reply::Lost(why))) => {
-                format!("lost: {}", why.split_once(": ").map_or(why.as_str(), |(_url, reason)| reason))
+                format!(
+                    "lost: {}",
+                    why.split_once(": ")
+                        .map_or(why.as_str(), |(_url, reason)| reason)
+                )
             }
-            Some((_, Reply::Answer { status, body, .. })) => format!("{status}: {}", String::from_utf8_lossy(body)),
+            Some((_, Reply::Answer { status, body, .. })) => {
+                format!("{status}: {}", String::from_utf8_lossy(body))
+            }
         };
-        *counts.entry(reason.chars().take(REASON_CHARS_MAX).collect()).or_default() += 1;
+        *counts
+            .entry(reason.chars().take(REASON_CHARS_MAX).collect())
+            .or_default() += 1;
     }
     counts
 }
@@ -220,39 +243,63 @@ fn in_calm(exchange: &Exchange, evidence: &Evidence) -> bool {
 
 /// Whether the node itself was broken while the request was under way.
 fn is_excused(exchange: &Exchange, evidence: &Evidence) -> bool {
-    evidence.faults.iter().any(|fault| fault.nodes.contains(&exchange.node) && overlap(exchange, fault))
+    evidence
+        .faults
+        .iter()
+        .any(|fault| fault.nodes.contains(&exchange.node) && overlap(exchange, fault))
 }
 
 fn overlap(exchange: &Exchange, fault: &Fault) -> bool {
     let ended_before = exchange.answered_at().is_some_and(|at| at < fault.at);
-    let began_after = fault.healed_at.is_some_and(|healed| exchange.sent_at > healed);
+    let began_after = fault
+        .healed_at
+        .is_some_and(|healed| exchange.sent_at > healed);
     !ended_before && !began_after
 }
 
-/// Answers that no client should get (404 is allowed only during an import or deletion), and requests that a healthy
-/// node lost.
+/// Answers that no client should get (404 is allowed only during an import or deletion), and
+/// requests that a healthy node lost.
 fn unexpected_answers(evidence: &Evidence) -> Vec<String> {
     let is_unexpected = |exchange: &&Exchange| match &exchange.reply {
-        Some((_, Reply::Answer { status: 200 | 307 | 412 | 503, .. })) => false,
+        Some((
+            _,
+            Reply::Answer {
+                status: 200 | 307 | 412 | 503,
+                ..
+            },
+        )) => false,
         Some((_, Reply::Answer { status: 404, .. })) => is_known(exchange, evidence),
         Some((_, Reply::Lost(_))) => !is_excused(exchange, evidence),
         Some((_, Reply::Answer { .. })) => true,
         // A run that breaks off does not wait for answers.
         None => evidence.not_healed.is_none(),
     };
-    evidence.exchanges.iter().filter(is_unexpected).take(SHOWN_MAX).map(ToString::to_string).collect()
+    evidence
+        .exchanges
+        .iter()
+        .filter(is_unexpected)
+        .take(SHOWN_MAX)
+        .map(ToString::to_string)
+        .collect()
 }
 
 /// Whether the node must have known the key: no import or deletion of it was pending.
 fn is_known(exchange: &Exchange, evidence: &Evidence) -> bool {
     let key = exchange.message.validator;
     let answered_at = exchange.answered_at().unwrap_or(Duration::MAX);
-    let came_later = |import: &Import| import.validator == key && exchange.sent_at < import.known_from();
+    let came_later =
+        |import: &Import| import.validator == key && exchange.sent_at < import.known_from();
     let may_be_gone = |deletion: &Deletion| {
-        let back = deletion.is_followed_by(&evidence.imports).map_or(Duration::MAX, Import::known_from);
+        let back = deletion
+            .is_followed_by(&evidence.imports)
+            .map_or(Duration::MAX, Import::known_from);
         deletion.validator == key && deletion.sent_at <= answered_at && exchange.sent_at < back
     };
-    let first = evidence.imports.iter().filter(|import| import.validator == key).min_by_key(|import| import.sent_at);
+    let first = evidence
+        .imports
+        .iter()
+        .filter(|import| import.validator == key)
+        .min_by_key(|import| import.sent_at);
     !first.is_some_and(came_later) && !evidence.deletions.iter().any(may_be_gone)
 }
 
@@ -264,7 +311,10 @@ fn contested(exchanges: &[Exchange]) -> usize {
             Content::Attestation { target, .. } => (false, target),
             Content::Unslashable { .. } => continue,
         };
-        roots.entry((exchange.message.validator, is_block, number)).or_default().insert(exchange.message.root);
+        roots
+            .entry((exchange.message.validator, is_block, number))
+            .or_default()
+            .insert(exchange.message.root);
     }
     roots.values().filter(|roots| roots.len() > 1).count()
 }
@@ -273,11 +323,27 @@ fn latency<'e>(exchanges: impl IntoIterator<Item = &'e Exchange>) -> Latency {
     let mut times: Vec<u128> = exchanges
         .into_iter()
         .filter(|exchange| exchange.is_ok())
-        .filter_map(|exchange| Some(exchange.answered_at()?.saturating_sub(exchange.sent_at).as_millis()))
+        .filter_map(|exchange| {
+            Some(
+                exchange
+                    .answered_at()?
+                    .saturating_sub(exchange.sent_at)
+                    .as_millis(),
+            )
+        })
         .collect();
     times.sort_unstable();
-    let at = |percent: usize| times.get(times.len() * percent / 100).copied().unwrap_or_default();
-    Latency { p50: at(50), p99: at(99), max: times.last().copied().unwrap_or_default() }
+    let at = |percent: usize| {
+        times
+            .get(times.len() * percent / 100)
+            .copied()
+            .unwrap_or_default()
+    };
+    Latency {
+        p50: at(50),
+        p99: at(99),
+        max: times.last().copied().unwrap_or_default(),
+    }
 }
 
 fn fault_lines(evidence: &Evidence) -> Vec<FaultLine> {
@@ -287,7 +353,10 @@ fn fault_lines(evidence: &Evidence) -> Vec<FaultLine> {
         at: gap.fault.at.as_secs_f64(),
         gap_ms: gap.from_fault.map(|gap| gap.as_millis()),
         gap_from_quorum_ms: gap.from_quorum.map(|gap| gap.as_millis()),
-        healed_ms: gap.fault.healed_at.map(|healed| healed.saturating_sub(gap.fault.at).as_millis()),
+        healed_ms: gap
+            .fault
+            .healed_at
+            .map(|healed| healed.saturating_sub(gap.fault.at).as_millis()),
     };
     l1::gaps(evidence).into_iter().map(line).collect()
 }
@@ -295,22 +364,50 @@ fn fault_lines(evidence: &Evidence) -> Vec<FaultLine> {
 fn longest_silence(evidence: &Evidence) -> Duration {
     let mut times: Vec<Duration> = evidence.genuine().map(|release| release.at).collect();
     times.sort_unstable();
-    times.windows(2).map(|pair| pair[1].saturating_sub(pair[0])).max().unwrap_or_default()
+    times
+        .windows(2)
+        .map(|pair| pair[1].saturating_sub(pair[0]))
+        .max()
+        .unwrap_or_default()
 }
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { requests, shed, answers, signatures, messages_signed, contested, latency_ms, .. } = self;
+        let Self {
+            requests,
+            shed,
+            answers,
+            signatures,
+            messages_signed,
+            contested,
+            latency_ms,
+            ..
+        } = self;
         writeln!(f, "again: {}", self.command)?;
-        writeln!(f, "{:.1} s; {requests} requests ({shed} not sent), answers {answers:?}", self.seconds)?;
+        writeln!(
+            f,
+            "{:.1} s; {requests} requests ({shed} not sent), answers {answers:?}",
+            self.seconds
+        )?;
         let mut failures = Vec::from_iter(&self.failures);
         failures.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
         for (reason, count) in failures.into_iter().take(REASONS_MAX) {
             writeln!(f, "  {count} x {reason}")?;
         }
-        writeln!(f, "  {} of these while nothing was broken", self.failed_in_calm)?;
-        writeln!(f, "{signatures} signatures of {messages_signed} messages, {contested} contested slots and targets")?;
-        writeln!(f, "{} exports and {} states compared", self.exports, self.states)?;
+        writeln!(
+            f,
+            "  {} of these while nothing was broken",
+            self.failed_in_calm
+        )?;
+        writeln!(
+            f,
+            "{signatures} signatures of {messages_signed} messages, {contested} contested slots and targets"
+        )?;
+        writeln!(
+            f,
+            "{} exports and {} states compared",
+            self.exports, self.states
+        )?;
         if self.deletions > 0 {
             writeln!(f, "{} deletions acknowledged", self.deletions)?;
         }
@@ -321,13 +418,29 @@ impl fmt::Display for Report {
             self.longest_silence_ms
         )?;
         // A run with a journal has printed that as it went.
-        let faults = self.faults.iter().filter(|_| self.timeline.steps.is_empty());
-        for FaultLine { name, nodes, at, gap_ms, gap_from_quorum_ms, healed_ms } in faults {
-            let ms = |time: &Option<u128>| time.map_or_else(|| "never".to_owned(), |time| format!("{time} ms"));
+        let faults = self
+            .faults
+            .iter()
+            .filter(|_| self.timeline.steps.is_empty());
+        for FaultLine {
+            name,
+            nodes,
+            at,
+            gap_ms,
+            gap_from_quorum_ms,
+            healed_ms,
+        } in faults
+        {
+            let ms = |time: &Option<u128>| {
+                time.map_or_else(|| "never".to_owned(), |time| format!("{time} ms"))
+            };
             let gap = ms(gap_ms);
             let quorum = ms(gap_from_quorum_ms);
             let healed = ms(healed_ms);
-            writeln!(f, "{at:7.2} s {name} {nodes:?}: next signature {gap} (quorum {quorum}), all ready {healed}")?;
+            writeln!(
+                f,
+                "{at:7.2} s {name} {nodes:?}: next signature {gap} (quorum {quorum}), all ready {healed}"
+            )?;
         }
         if let Some(summary) = self.timeline.summary() {
             writeln!(f, "{summary}")?;
@@ -340,11 +453,20 @@ impl fmt::Display for Report {
         }
         for (name, _) in crate::invariants::CHECKS {
             writeln!(f, "{name}: {}", self.verdict(name))?;
-            let mut shown = self.violations.iter().filter(|violation| violation.invariant == name).take(SHOWN_MAX);
+            let mut shown = self
+                .violations
+                .iter()
+                .filter(|violation| violation.invariant == name)
+                .take(SHOWN_MAX);
             shown.try_for_each(|violation| writeln!(f, "  {violation}"))?;
         }
         if let Some(kept) = &self.kept {
-            writeln!(f, "files kept in {}\n{}", kept.display(), self.hints.as_deref().unwrap_or_default())?;
+            writeln!(
+                f,
+                "files kept in {}\n{}",
+                kept.display(),
+                self.hints.as_deref().unwrap_or_default()
+            )?;
             writeln!(f, "again: {}", self.command)?;
         }
         Ok(())

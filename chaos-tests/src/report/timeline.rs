@@ -45,9 +45,16 @@ pub struct StepLine {
 impl Timeline {
     pub(super) fn new(evidence: &Evidence) -> Self {
         let mut signed: Vec<Vec<&Exchange>> = Vec::new();
-        for exchange in evidence.exchanges.iter().filter(|exchange| exchange.phase == Phase::Storm) {
-            let second =
-                exchange.answered_at().filter(|_| exchange.is_ok()).unwrap_or(exchange.sent_at).as_secs() as usize;
+        for exchange in evidence
+            .exchanges
+            .iter()
+            .filter(|exchange| exchange.phase == Phase::Storm)
+        {
+            let second = exchange
+                .answered_at()
+                .filter(|_| exchange.is_ok())
+                .unwrap_or(exchange.sent_at)
+                .as_secs() as usize;
             signed.resize(signed.len().max(second + 1), Vec::new());
             signed[second].extend(Some(exchange).filter(|exchange| exchange.is_ok()));
         }
@@ -58,13 +65,26 @@ impl Timeline {
                 until: next.at.as_secs_f64(),
                 what: step.what.clone(),
                 silence: (silence.end - silence.start).as_secs_f64(),
-                silence_max: step.quorum.as_ref().map(|quorum| quorum.silence_max.as_secs_f64()),
+                silence_max: step
+                    .quorum
+                    .as_ref()
+                    .map(|quorum| quorum.silence_max.as_secs_f64()),
             }
         };
         Self {
-            seconds: signed.into_iter().map(|all| Second { signatures: all.len(), latency_ms: latency(all) }).collect(),
+            seconds: signed
+                .into_iter()
+                .map(|all| Second {
+                    signatures: all.len(),
+                    latency_ms: latency(all),
+                })
+                .collect(),
             elections: evidence.elections.clone(),
-            steps: evidence.steps.windows(2).map(|pair| line(&pair[0], &pair[1])).collect(),
+            steps: evidence
+                .steps
+                .windows(2)
+                .map(|pair| line(&pair[0], &pair[1]))
+                .collect(),
             stalls: evidence.stalls.len(),
         }
     }

@@ -27,7 +27,8 @@ use std::time::{Duration, Instant};
 /// Acknowledged requests between two faults, so that the cluster is back under full load.
 const CALM_SUCCESSES: u64 = 400;
 
-/// The same where a rush brings most of the requests: the storm is light and shows that others go on signing.
+/// The same where a rush brings most of the requests: the storm is light and shows that others go
+/// on signing.
 const CALM_BESIDE_A_RUSH: u64 = 60;
 
 /// A slow machine goes on to the next fault after this time.
@@ -126,8 +127,13 @@ impl Scenario {
             Self::PauseLeader => vec![Kind::PauseLeader; 2],
             Self::RestartAll => vec![Kind::RestartAll; 2],
             Self::Mixed => {
-                let mut faults =
-                    vec![Kind::KillLeader, Kind::PauseLeader, Kind::RestartAll, Kind::KillLeader, Kind::PauseLeader];
+                let mut faults = vec![
+                    Kind::KillLeader,
+                    Kind::PauseLeader,
+                    Kind::RestartAll,
+                    Kind::KillLeader,
+                    Kind::PauseLeader,
+                ];
                 Rng::new(seed).shuffle(&mut faults);
                 faults
             }
@@ -142,16 +148,26 @@ impl Scenario {
     /// Whether a key is deleted in it, under a rush of its own.
     #[must_use]
     pub fn is_deletion(self) -> bool {
-        self.faults(0).iter().any(|fault| matches!(fault, Kind::Delete(_)))
+        self.faults(0)
+            .iter()
+            .any(|fault| matches!(fault, Kind::Delete(_)))
     }
 
     /// Settings added to the configuration that `consigner dev` writes for every node.
     #[must_use]
     pub fn overlay(self) -> Option<String> {
         match self {
-            Self::Conflicts | Self::LeaderKills | Self::PauseLeader | Self::RestartAll | Self::Mixed => None,
-            Self::Delete | Self::DeleteFrozen | Self::DeleteHiccup | Self::DeleteKilled => Some(KEY_MANAGER.to_owned()),
-            Self::DeleteSnapshot => Some(format!("{KEY_MANAGER}raft: {{snapshot-every: {SNAPSHOT_EVERY}}}\n")),
+            Self::Conflicts
+            | Self::LeaderKills
+            | Self::PauseLeader
+            | Self::RestartAll
+            | Self::Mixed => None,
+            Self::Delete | Self::DeleteFrozen | Self::DeleteHiccup | Self::DeleteKilled => {
+                Some(KEY_MANAGER.to_owned())
+            }
+            Self::DeleteSnapshot => Some(format!(
+                "{KEY_MANAGER}raft: {{snapshot-every: {SNAPSHOT_EVERY}}}\n"
+            )),
         }
     }
 }
@@ -160,9 +176,17 @@ impl Options {
     /// The command that reproduces the requests and faults.
     #[must_use]
     pub fn command(&self) -> String {
-        let Self { seed, scenario, validators, rounds_per_second, .. } = self;
+        let Self {
+            seed,
+            scenario,
+            validators,
+            rounds_per_second,
+            ..
+        } = self;
         let name = scenario.name();
-        format!("consigner-chaos --seed {seed} --scenario {name} --validators {validators} --rate {rounds_per_second}")
+        format!(
+            "consigner-chaos --seed {seed} --scenario {name} --validators {validators} --rate {rounds_per_second}"
+        )
     }
 }
 
@@ -170,12 +194,28 @@ impl Options {
 pub async fn run(options: &Options) -> Result<Report, RunError> {
     let begun = Instant::now();
     let overlay = options.scenario.overlay();
-    let setup = Setup { validators: options.validators, overlay, ..Setup::default() };
+    let setup = Setup {
+        validators: options.validators,
+        overlay,
+        ..Setup::default()
+    };
     let mut cluster = Cluster::start_with(&options.binary, &setup).await?;
-    let recorder = Arc::new(RequestRecorder::new(cluster.manifest(), Arc::new(History::new(Clock::start())))?);
-    let nodes: Vec<u64> = recorder.nodes().iter().map(|address| address.node).collect();
+    let recorder = Arc::new(RequestRecorder::new(
+        cluster.manifest(),
+        Arc::new(History::new(Clock::start())),
+    )?);
+    let nodes: Vec<u64> = recorder
+        .nodes()
+        .iter()
+        .map(|address| address.node)
+        .collect();
     let chain = Chain::mainnet().ok_or(RunError::Network)?;
-    let generator = Generator::new(options.seed, chain.clone(), nodes.clone(), options.validators)?;
+    let generator = Generator::new(
+        options.seed,
+        chain.clone(),
+        nodes.clone(),
+        options.validators,
+    )?;
     let watch = Watch::start(recorder.clone()).with_elections();
     let broken = break_and_heal(options, &cluster, &recorder, &watch, generator).await;
     if broken.not_healed.is_none()
@@ -186,7 +226,13 @@ pub async fn run(options: &Options) -> Result<Report, RunError> {
     }
     let seen = watch.stop().await;
     let mut problems = seen.problems;
-    let mut evidence = Evidence::new(nodes, recorder.history(), seen.exports, seen.statuses, broken.faults);
+    let mut evidence = Evidence::new(
+        nodes,
+        recorder.history(),
+        seen.exports,
+        seen.statuses,
+        broken.faults,
+    );
     evidence.not_healed = broken.not_healed;
     evidence.elections = seen.elections;
     let violations = judge(&evidence);
@@ -198,7 +244,14 @@ pub async fn run(options: &Options) -> Result<Report, RunError> {
     }
     let command = options.command();
     let seconds = begun.elapsed().as_secs_f64();
-    let facts = RunFacts { command, shed: broken.sent.shed, seconds, problems, skipped: Vec::new(), kept };
+    let facts = RunFacts {
+        command,
+        shed: broken.sent.shed,
+        seconds,
+        problems,
+        skipped: Vec::new(),
+        kept,
+    };
     Ok(Report::new(facts, &evidence, violations))
 }
 
@@ -207,7 +260,10 @@ fn keep(cluster: &mut Cluster, evidence: &Evidence) -> (PathBuf, String) {
     let dir = cluster.keep_files();
     let hints = match write_history(&dir, evidence) {
         Ok(()) => cluster.log_tails(),
-        Err(error) => format!("the history cannot be kept: {error}\n{}", cluster.log_tails()),
+        Err(error) => format!(
+            "the history cannot be kept: {error}\n{}",
+            cluster.log_tails()
+        ),
     };
     (dir, hints)
 }
@@ -234,7 +290,15 @@ async fn break_and_heal(
     let seed = options.seed;
     let validators = options.validators;
     let rounds_per_second = options.rounds_per_second;
-    let storm = Storm::start(recorder.clone(), generator, &Plan { seed, validators, rounds_per_second });
+    let storm = Storm::start(
+        recorder.clone(),
+        generator,
+        &Plan {
+            seed,
+            validators,
+            rounds_per_second,
+        },
+    );
     let mut field = FaultContext {
         seed,
         cluster,
@@ -245,8 +309,20 @@ async fn break_and_heal(
     };
     let faults = options.scenario.faults(seed);
     let outcome = async {
-        let enough = if options.scenario.is_deletion() { CALM_BESIDE_A_RUSH } else { CALM_SUCCESSES };
-        calm(recorder, if faults.is_empty() { 3 * enough } else { enough }).await;
+        let enough = if options.scenario.is_deletion() {
+            CALM_BESIDE_A_RUSH
+        } else {
+            CALM_SUCCESSES
+        };
+        calm(
+            recorder,
+            if faults.is_empty() {
+                3 * enough
+            } else {
+                enough
+            },
+        )
+        .await;
         for fault in faults {
             fault.run(&mut field).await?;
             calm(recorder, enough).await;
@@ -259,7 +335,11 @@ async fn break_and_heal(
         Ok(()) => field.until_converged().await,
         Err(error) => Err(error),
     };
-    Broken { sent, faults: field.faults, not_healed: outcome.err().map(|error| error.to_string()) }
+    Broken {
+        sent,
+        faults: field.faults,
+        not_healed: outcome.err().map(|error| error.to_string()),
+    }
 }
 
 /// Waits until this many more requests are acknowledged.

@@ -1,7 +1,8 @@
-//! The final probe: after recovery, every node must repeat the newest message of every validator and refuse a rival.
+//! The final probe: after recovery, every node must repeat the newest message of every validator
+//! and refuse a rival.
 //!
-//! The newest message is taken from the export, because all replies to a recorded message may have been lost. S2 checks
-//! the export itself.
+//! The newest message is taken from the export, because all replies to a recorded message may have
+//! been lost. S2 checks the export itself.
 
 use crate::oracle::message::MessageError;
 use crate::oracle::recorder::Agent;
@@ -30,13 +31,20 @@ pub async fn run(
 ) -> Result<(), MessageError> {
     let asked = asked(recorder);
     for (validator, marks) in &export.marks {
-        let roots = [marks.block.and_then(|(_, root)| root), marks.target.and_then(|(_, root)| root)];
+        let roots = [
+            marks.block.and_then(|(_, root)| root),
+            marks.target.and_then(|(_, root)| root),
+        ];
         for root in roots.into_iter().flatten() {
             // A root that nobody asked for is a violation of S2, found there.
-            let Some(newest) = asked.get(&(*validator, root)) else { continue };
+            let Some(newest) = asked.get(&(*validator, root)) else {
+                continue;
+            };
             let rival = Arc::new(chain.message(*validator, newest.content, RIVAL_HEAD)?);
             let doubled = doubled(newest.content);
-            let doubled = doubled.map(|content| chain.message(*validator, content, RIVAL_HEAD)).transpose()?;
+            let doubled = doubled
+                .map(|content| chain.message(*validator, content, RIVAL_HEAD))
+                .transpose()?;
             for node in nodes {
                 until_verdict(recorder, *node, &rival).await;
                 until_verdict(recorder, *node, newest).await;
@@ -53,19 +61,30 @@ pub async fn run(
 fn doubled(content: Content) -> Option<Content> {
     match content {
         Content::Block { .. } | Content::Unslashable { .. } => None,
-        Content::Attestation { source, target } => Some(Content::Attestation { source: source + 1, target }),
+        Content::Attestation { source, target } => Some(Content::Attestation {
+            source: source + 1,
+            target,
+        }),
     }
 }
 
 fn asked(recorder: &RequestRecorder) -> BTreeMap<(PublicKey, Root), Arc<Message>> {
     let exchanges = recorder.history().exchanges();
-    exchanges.into_iter().map(|one| ((one.message.validator, one.message.root), one.message)).collect()
+    exchanges
+        .into_iter()
+        .map(|one| ((one.message.validator, one.message.root), one.message))
+        .collect()
 }
 
 async fn until_verdict(recorder: &RequestRecorder, node: u64, message: &Arc<Message>) {
     for _ in 0..TRIES {
-        let reply = recorder.ask(node, message, Agent::Unknown, Phase::Probe).await;
-        if let Some(Reply::Answer { status: 200 | 412, .. }) = reply {
+        let reply = recorder
+            .ask(node, message, Agent::Unknown, Phase::Probe)
+            .await;
+        if let Some(Reply::Answer {
+            status: 200 | 412, ..
+        }) = reply
+        {
             return;
         }
         tokio::time::sleep(AGAIN).await;

@@ -22,29 +22,44 @@ pub struct Kms {
 impl Kms {
     /// Starts the service and creates the key.
     pub async fn start() -> Result<Self, ServiceError> {
-        let service = Service { server: Server::moto() };
+        let service = Service {
+            server: Server::moto(),
+        };
         let headers = [
             ("Authorization", SCOPE),
             ("X-Amz-Target", "TrentService.CreateKey"),
             ("Content-Type", "application/x-amz-json-1.1"),
         ];
         let made = service.call("POST", "/", &headers, &json!({})).await?;
-        let key_id = made["KeyMetadata"]["KeyId"].as_str().unwrap_or_default().to_owned();
+        let key_id = made["KeyMetadata"]["KeyId"]
+            .as_str()
+            .unwrap_or_default()
+            .to_owned();
         Ok(Self { service, key_id })
     }
 
     /// The section `aws-kms` of a node's configuration, in one line.
     #[must_use]
     pub fn section(&self) -> String {
-        format!("{{key-id: {}, region: {REGION}, endpoint: \"{}\"}}", self.key_id, self.service.server.url())
+        format!(
+            "{{key-id: {}, region: {REGION}, endpoint: \"{}\"}}",
+            self.key_id,
+            self.service.server.url()
+        )
     }
 
-    /// Credentials for the standard provider chain, set so that it does not wait for an instance role.
+    /// Credentials for the standard provider chain, set so that it does not wait for an instance
+    /// role.
     #[must_use]
     pub fn environment() -> Vec<(String, String)> {
-        let variables =
-            [("AWS_ACCESS_KEY_ID", "test"), ("AWS_SECRET_ACCESS_KEY", "test"), ("AWS_EC2_METADATA_DISABLED", "true")];
-        variables.map(|(name, value)| (name.to_owned(), value.to_owned())).into()
+        let variables = [
+            ("AWS_ACCESS_KEY_ID", "test"),
+            ("AWS_SECRET_ACCESS_KEY", "test"),
+            ("AWS_EC2_METADATA_DISABLED", "true"),
+        ];
+        variables
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .into()
     }
 
     /// From now on it accepts connections and answers nothing.

@@ -27,21 +27,39 @@ pub struct Vault {
 impl Vault {
     /// Starts the service and creates the key, policy and token.
     pub async fn start() -> Result<Self, ServiceError> {
-        let service = Service { server: Server::bao(reserve_nodes(1), &[]) };
-        let mut vault = Self { service, token: String::new() };
-        vault.operate("POST", "/v1/sys/mounts/transit", json!({"type": "transit"})).await?;
-        vault.operate("POST", &format!("/v1/transit/keys/{KEY}"), json!({})).await?;
+        let service = Service {
+            server: Server::bao(reserve_nodes(1), &[]),
+        };
+        let mut vault = Self {
+            service,
+            token: String::new(),
+        };
+        vault
+            .operate("POST", "/v1/sys/mounts/transit", json!({"type": "transit"}))
+            .await?;
+        vault
+            .operate("POST", &format!("/v1/transit/keys/{KEY}"), json!({}))
+            .await?;
         vault.restore().await?;
         let token = json!({"policies": [KEY], "period": "1h"});
-        let made = vault.operate("POST", "/v1/auth/token/create", token).await?;
-        made["auth"]["client_token"].as_str().unwrap_or_default().clone_into(&mut vault.token);
+        let made = vault
+            .operate("POST", "/v1/auth/token/create", token)
+            .await?;
+        made["auth"]["client_token"]
+            .as_str()
+            .unwrap_or_default()
+            .clone_into(&mut vault.token);
         Ok(vault)
     }
 
-    /// The section `vault-transit` of a node's configuration, in one line; the token is in `token_file`.
+    /// The section `vault-transit` of a node's configuration, in one line; the token is in
+    /// `token_file`.
     #[must_use]
     pub fn section(&self, token_file: &str) -> String {
-        format!("{{address: \"{}\", key: {KEY}, auth: token, token-file: \"{token_file}\"}}", self.service.server.url())
+        format!(
+            "{{address: \"{}\", key: {KEY}, auth: token, token-file: \"{token_file}\"}}",
+            self.service.server.url()
+        )
     }
 
     /// The token of the nodes.
@@ -61,10 +79,18 @@ impl Vault {
     }
 
     async fn policy(&self, text: &str) -> Result<(), ServiceError> {
-        self.operate("PUT", &format!("/v1/sys/policies/acl/{KEY}"), json!({"policy": text})).await.map(|_| ())
+        self.operate(
+            "PUT",
+            &format!("/v1/sys/policies/acl/{KEY}"),
+            json!({"policy": text}),
+        )
+        .await
+        .map(|_| ())
     }
 
     async fn operate(&self, method: &str, path: &str, body: Value) -> Result<Value, ServiceError> {
-        self.service.call(method, path, &[("X-Vault-Token", ROOT)], &body).await
+        self.service
+            .call(method, path, &[("X-Vault-Token", ROOT)], &body)
+            .await
     }
 }

@@ -1,4 +1,5 @@
-//! Request bodies as validator clients send them. Bodies made from the same number have the same root; others differ.
+//! Request bodies as validator clients send them. Bodies made from the same number have the same
+//! root; others differ.
 
 use crate::oracle::message::MessageError;
 use crate::oracle::{Content, Message};
@@ -38,11 +39,14 @@ impl Chain {
     #[must_use]
     pub fn new(network: Network) -> Option<Self> {
         let genesis_validators_root = network.genesis_validators_root()?;
-        Some(Self { network, genesis_validators_root })
+        Some(Self {
+            network,
+            genesis_validators_root,
+        })
     }
 
-    /// First epochs of the scheduled forks whose blocks are signed by header alone in either request shape: Deneb and
-    /// later.
+    /// First epochs of the scheduled forks whose blocks are signed by header alone in either
+    /// request shape: Deneb and later.
     #[must_use]
     pub fn modern_fork_epochs(&self) -> Vec<Epoch> {
         let modern = [Fork::Deneb, Fork::Electra, Fork::Fulu];
@@ -66,7 +70,12 @@ impl Chain {
     }
 
     /// Builds a signing request; `head` chooses the root.
-    pub fn message(&self, validator: PublicKey, content: Content, head: u64) -> Result<Message, MessageError> {
+    pub fn message(
+        &self,
+        validator: PublicKey,
+        content: Content,
+        head: u64,
+    ) -> Result<Message, MessageError> {
         let body = match content {
             Content::Block { slot } => self.block(slot, head),
             Content::Attestation { source, target } => self.attestation(source, target, head),
@@ -77,7 +86,10 @@ impl Chain {
 
     fn attestation(&self, source: Epoch, target: Epoch, head: u64) -> Bytes {
         let slot = target * self.slots_per_epoch();
-        let payload = format!(r#""attestation":{}"#, attestation_data(slot, source, target, head));
+        let payload = format!(
+            r#""attestation":{}"#,
+            attestation_data(slot, source, target, head)
+        );
         self.body("ATTESTATION", target, &payload)
     }
 
@@ -95,10 +107,15 @@ impl Chain {
     /// An epoch in which every scheduled fork is active.
     #[must_use]
     pub fn modern_epoch(&self) -> Epoch {
-        self.modern_fork_epochs().into_iter().max().unwrap_or_default() + 1
+        self.modern_fork_epochs()
+            .into_iter()
+            .max()
+            .unwrap_or_default()
+            + 1
     }
 
-    /// The body for a type of [`UNSLASHABLE`]. For another type it is empty, which no parser accepts.
+    /// The body for a type of [`UNSLASHABLE`]. For another type it is empty, which no parser
+    /// accepts.
     fn unslashable(&self, kind: SigningType, validator: PublicKey, number: u64) -> Bytes {
         let epoch = self.modern_epoch();
         let slot = epoch * self.slots_per_epoch() + number;
@@ -117,10 +134,14 @@ impl Chain {
             }
             "RANDAO_REVEAL" => format!(r#""randao_reveal":{{"epoch":"{}"}}"#, epoch + number),
             "SYNC_COMMITTEE_MESSAGE" => {
-                format!(r#""sync_committee_message":{{"beacon_block_root":"{head}","slot":"{slot}"}}"#)
+                format!(
+                    r#""sync_committee_message":{{"beacon_block_root":"{head}","slot":"{slot}"}}"#
+                )
             }
             "SYNC_COMMITTEE_SELECTION_PROOF" => {
-                format!(r#""sync_aggregator_selection_data":{{"slot":"{slot}","subcommittee_index":"2"}}"#)
+                format!(
+                    r#""sync_aggregator_selection_data":{{"slot":"{slot}","subcommittee_index":"2"}}"#
+                )
             }
             "SYNC_COMMITTEE_CONTRIBUTION_AND_PROOF" => format!(
                 r#""contribution_and_proof":{{"aggregator_index":"{number}","contribution":{{"slot":"{slot}","beacon_block_root":"{head}","subcommittee_index":"1","aggregation_bits":"0x7b3a59e3f858d4642fac9c8a2fa05ea5","signature":"{signature}"}},"selection_proof":"{signature}"}}"#
@@ -149,7 +170,12 @@ impl Chain {
 
     fn body(&self, kind: &str, epoch: Epoch, payload: &str) -> Bytes {
         let fork = self.network.fork_at_epoch(epoch);
-        let before = Fork::ALL.iter().rev().find(|other| **other < fork).copied().unwrap_or(fork);
+        let before = Fork::ALL
+            .iter()
+            .rev()
+            .find(|other| **other < fork)
+            .copied()
+            .unwrap_or(fork);
         let version = |fork| self.network.fork_version(fork).unwrap_or_default();
         let previous = version(before);
         let current = version(fork);
@@ -186,12 +212,18 @@ mod tests {
         let chain = Chain::mainnet().unwrap();
         let key = PublicKey([1; 48]);
         for kind in UNSLASHABLE {
-            let message = chain.message(key, Content::Unslashable { kind }, 1).unwrap();
+            let message = chain
+                .message(key, Content::Unslashable { kind }, 1)
+                .unwrap();
             assert_eq!(message.content, Content::Unslashable { kind });
-            let other = chain.message(key, Content::Unslashable { kind }, 2).unwrap();
+            let other = chain
+                .message(key, Content::Unslashable { kind }, 2)
+                .unwrap();
             assert_ne!(message.root, other.root, "{kind}");
         }
-        let slashable = Content::Unslashable { kind: SigningType::BlockV2 };
+        let slashable = Content::Unslashable {
+            kind: SigningType::BlockV2,
+        };
         assert!(chain.message(key, slashable, 1).is_err());
     }
 
@@ -201,8 +233,13 @@ mod tests {
         assert!(!chain.modern_fork_epochs().is_empty());
         for epoch in chain.modern_fork_epochs() {
             let key = PublicKey([1; 48]);
-            let block = Content::Block { slot: epoch * chain.slots_per_epoch() };
-            let vote = Content::Attestation { source: epoch, target: epoch + 1 };
+            let block = Content::Block {
+                slot: epoch * chain.slots_per_epoch(),
+            };
+            let vote = Content::Attestation {
+                source: epoch,
+                target: epoch + 1,
+            };
             for content in [block, vote] {
                 let one = chain.message(key, content, 1).unwrap();
                 assert_eq!(one.content, content);

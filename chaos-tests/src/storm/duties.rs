@@ -1,7 +1,8 @@
-//! Validator clients that know several nodes, and try each duty at one node after another until it is signed.
+//! Validator clients that know several nodes, and try each duty at one node after another until it
+//! is signed.
 //!
-//! The list of nodes can change during a run. Each message of a key is above the previous one, so no refusal is
-//! justified.
+//! The list of nodes can change during a run. Each message of a key is above the previous one, so
+//! no refusal is justified.
 
 use super::body::Chain;
 use crate::oracle::recorder::Agent;
@@ -69,7 +70,10 @@ impl Targets {
     }
 
     pub(crate) fn all(&self) -> Vec<u64> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 
     /// The node for this attempt.
@@ -80,7 +84,8 @@ impl Targets {
 }
 
 impl Duties {
-    /// Starts the clients. Epochs rise from `epoch`, which must be above all that these keys have signed.
+    /// Starts the clients. Epochs rise from `epoch`, which must be above all that these keys have
+    /// signed.
     #[must_use]
     pub fn start(
         recorder: &Arc<RequestRecorder>,
@@ -93,18 +98,40 @@ impl Duties {
         let mut clients = JoinSet::new();
         let done = Arc::default();
         for (number, key) in keys.iter().enumerate() {
-            let (recorder, chain, targets, done) =
-                (recorder.clone(), chain.clone(), targets.clone(), Arc::clone(&done));
-            let client = Client { recorder, chain, key: *key, targets, done, number, epoch };
+            let (recorder, chain, targets, done) = (
+                recorder.clone(),
+                chain.clone(),
+                targets.clone(),
+                Arc::clone(&done),
+            );
+            let client = Client {
+                recorder,
+                chain,
+                key: *key,
+                targets,
+                done,
+                number,
+                epoch,
+            };
             clients.spawn(client.run(stop.subscribe()));
         }
-        Self { recorder: recorder.clone(), done, stop, clients }
+        Self {
+            recorder: recorder.clone(),
+            done,
+            stop,
+            clients,
+        }
     }
 
     /// How many duties were signed so far.
     #[must_use]
     pub fn signed(&self) -> usize {
-        self.done.lock().unwrap_or_else(PoisonError::into_inner).iter().filter(|duty| duty.signed.is_some()).count()
+        self.done
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .iter()
+            .filter(|duty| duty.signed.is_some())
+            .count()
     }
 
     /// Waits for `count` more signed duties; returns whether they came in time.
@@ -127,7 +154,10 @@ impl Duties {
         while let Some(ended) = self.clients.join_next().await {
             epoch = epoch.max(ended.unwrap_or_default() + 1);
         }
-        (std::mem::take(&mut *self.done.lock().unwrap_or_else(PoisonError::into_inner)), epoch)
+        (
+            std::mem::take(&mut *self.done.lock().unwrap_or_else(PoisonError::into_inner)),
+            epoch,
+        )
     }
 }
 
@@ -141,13 +171,25 @@ impl Duty {
 
 impl fmt::Display for Duty {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { key, content, begun, tries, .. } = self;
-        write!(formatter, "{content} of {key} due {:.3} s, {tries} tries: ", begun.as_secs_f64())?;
+        let Self {
+            key,
+            content,
+            begun,
+            tries,
+            ..
+        } = self;
+        write!(
+            formatter,
+            "{content} of {key} due {:.3} s, {tries} tries: ",
+            begun.as_secs_f64()
+        )?;
         match self.took() {
             Some(took) => write!(formatter, "signed after {:.3} s", took.as_secs_f64())?,
             None => formatter.write_str("never signed")?,
         }
-        self.trouble.iter().try_for_each(|trouble| write!(formatter, "; {trouble}"))
+        self.trouble
+            .iter()
+            .try_for_each(|trouble| write!(formatter, "; {trouble}"))
     }
 }
 
@@ -166,7 +208,10 @@ impl Client {
         while !*stopped.borrow() {
             let Some(message) = self.next() else { break };
             let duty = self.perform(&message).await;
-            self.done.lock().unwrap_or_else(PoisonError::into_inner).push(duty);
+            self.done
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .push(duty);
             let _elapsed = timeout(PAUSE, stopped.changed()).await;
         }
         self.epoch
@@ -176,17 +221,32 @@ impl Client {
     fn next(&mut self) -> Option<Arc<Message>> {
         self.epoch += 1;
         let content = if self.epoch.is_multiple_of(3) {
-            Content::Block { slot: self.epoch * self.chain.slots_per_epoch() }
+            Content::Block {
+                slot: self.epoch * self.chain.slots_per_epoch(),
+            }
         } else {
-            Content::Attestation { source: self.epoch - 1, target: self.epoch }
+            Content::Attestation {
+                source: self.epoch - 1,
+                target: self.epoch,
+            }
         };
-        self.chain.message(self.key, content, self.epoch).ok().map(Arc::new)
+        self.chain
+            .message(self.key, content, self.epoch)
+            .ok()
+            .map(Arc::new)
     }
 
     async fn perform(&mut self, message: &Arc<Message>) -> Duty {
         let clock = *self.recorder.history().clock();
         let begun = clock.now();
-        let mut duty = Duty { key: self.key, content: message.content, begun, signed: None, tries: 0, trouble: None };
+        let mut duty = Duty {
+            key: self.key,
+            content: message.content,
+            begun,
+            signed: None,
+            tries: 0,
+            trouble: None,
+        };
         while clock.now() < begun + DUTY_MAX {
             duty.tries += 1;
             match self.once(message).await {
@@ -207,24 +267,42 @@ impl Client {
     }
 
     async fn once(&self, message: &Arc<Message>) -> Result<(), AttemptError> {
-        let Some(node) = self.targets.at(self.number) else { return Err(AttemptError::Passing("no node".to_owned())) };
+        let Some(node) = self.targets.at(self.number) else {
+            return Err(AttemptError::Passing("no node".to_owned()));
+        };
         let recorder = self.recorder.clone();
         let message = message.clone();
-        let asked = async move { recorder.ask(node, &message, Agent::Unknown, Phase::Storm).await };
+        let asked = async move {
+            recorder
+                .ask(node, &message, Agent::Unknown, Phase::Storm)
+                .await
+        };
         // Spawned, so that it outlives the timeout: a late signature is evidence too.
         let reply = match timeout(TRY_MAX, tokio::spawn(asked)).await {
             Ok(Ok(Some(reply))) => reply,
-            Ok(Ok(None) | Err(_)) => return Err(AttemptError::Refused("the history is full".to_owned())),
-            Err(_late) => return Err(AttemptError::Passing(format!("node {node}: no answer within {TRY_MAX:?}"))),
+            Ok(Ok(None) | Err(_)) => {
+                return Err(AttemptError::Refused("the history is full".to_owned()));
+            }
+            Err(_late) => {
+                return Err(AttemptError::Passing(format!(
+                    "node {node}: no answer within {TRY_MAX:?}"
+                )));
+            }
         };
         match reply {
             Reply::Answer { status: 200, .. } => Ok(()),
-            Reply::Answer { status: status @ (400 | 401 | 403 | 412), body, .. } => {
-                Err(AttemptError::Refused(format!("node {node}: {status} {}", String::from_utf8_lossy(&body))))
-            }
-            Reply::Answer { status, body, .. } => {
-                Err(AttemptError::Passing(format!("node {node}: {status} {}", String::from_utf8_lossy(&body))))
-            }
+            Reply::Answer {
+                status: status @ (400 | 401 | 403 | 412),
+                body,
+                ..
+            } => Err(AttemptError::Refused(format!(
+                "node {node}: {status} {}",
+                String::from_utf8_lossy(&body)
+            ))),
+            Reply::Answer { status, body, .. } => Err(AttemptError::Passing(format!(
+                "node {node}: {status} {}",
+                String::from_utf8_lossy(&body)
+            ))),
             Reply::Lost(why) => Err(AttemptError::Passing(format!("node {node}: {why}"))),
         }
     }

@@ -24,7 +24,8 @@ use std::sync::Arc;
 /// How many messages per validator may be repeated or rivalled later.
 const RECENT_MAX: usize = 16;
 
-/// A run begins this many epochs after a fork at the latest, so that the fork's own first epoch is met as well.
+/// A run begins this many epochs after a fork at the latest, so that the fork's own first epoch is
+/// met as well.
 const EPOCHS_AFTER_FORK: u64 = 64;
 
 /// One request to one node.
@@ -59,11 +60,20 @@ struct Cursor {
 }
 
 impl Generator {
-    /// Creates the generator for interop validators `0..validators` (at least two; the last one gives the pulse).
-    pub fn new(seed: u64, chain: Chain, nodes: Vec<u64>, validators: u64) -> Result<Self, MessageError> {
+    /// Creates the generator for interop validators `0..validators` (at least two; the last one
+    /// gives the pulse).
+    pub fn new(
+        seed: u64,
+        chain: Chain,
+        nodes: Vec<u64>,
+        validators: u64,
+    ) -> Result<Self, MessageError> {
         let mut rng = Rng::new(seed);
         let forks = chain.modern_fork_epochs();
-        let fork = forks.get(rng.index(forks.len())).copied().unwrap_or_default();
+        let fork = forks
+            .get(rng.index(forks.len()))
+            .copied()
+            .unwrap_or_default();
         let epoch = fork + 1 + rng.below(EPOCHS_AFTER_FORK);
         let slots = chain.slots_per_epoch();
         let cursor = |index| Cursor {
@@ -74,9 +84,28 @@ impl Generator {
             recent: VecDeque::new(),
         };
         let last = validators.max(2) - 1;
-        let generator = Self { rng, nodes, attacked: (0..last).map(cursor).collect(), pulse: cursor(last), chain };
-        generator.chain.message(generator.pulse.key, Content::Block { slot: epoch * slots }, 0)?;
-        generator.chain.message(generator.pulse.key, Content::Attestation { source: epoch, target: epoch + 1 }, 0)?;
+        let generator = Self {
+            rng,
+            nodes,
+            attacked: (0..last).map(cursor).collect(),
+            pulse: cursor(last),
+            chain,
+        };
+        generator.chain.message(
+            generator.pulse.key,
+            Content::Block {
+                slot: epoch * slots,
+            },
+            0,
+        )?;
+        generator.chain.message(
+            generator.pulse.key,
+            Content::Attestation {
+                source: epoch,
+                target: epoch + 1,
+            },
+            0,
+        )?;
         Ok(generator)
     }
 
@@ -99,14 +128,21 @@ impl Generator {
         self.spread(&messages)
     }
 
-    /// Rivals of the newest block and vote of every attacked validator, which a cluster must still refuse after losing
-    /// its leader.
+    /// Rivals of the newest block and vote of every attacked validator, which a cluster must still
+    /// refuse after losing its leader.
     pub fn challenge(&mut self) -> Vec<Shot> {
         let mut rivals = Vec::new();
         for cursor in &mut self.attacked {
             for is_block in [true, false] {
-                let is_kind = |message: &&Arc<Message>| matches!(message.content, Content::Block { .. }) == is_block;
-                let newest = cursor.recent.iter().filter(is_kind).max_by_key(|message| message.content).cloned();
+                let is_kind = |message: &&Arc<Message>| {
+                    matches!(message.content, Content::Block { .. }) == is_block
+                };
+                let newest = cursor
+                    .recent
+                    .iter()
+                    .filter(is_kind)
+                    .max_by_key(|message| message.content)
+                    .cloned();
                 rivals.extend(newest.map(|newest| cursor.make(&self.chain, newest.content)));
             }
         }
@@ -117,39 +153,82 @@ impl Generator {
     pub fn pulse(&mut self) -> Shot {
         let source = self.pulse.target;
         self.pulse.target += 1;
-        let message = self.pulse.make(&self.chain, Content::Attestation { source, target: source + 1 });
-        let node = self.nodes.get(self.rng.index(self.nodes.len())).copied().unwrap_or(1);
-        Shot { node, message, agent: Agent::Unknown }
+        let message = self.pulse.make(
+            &self.chain,
+            Content::Attestation {
+                source,
+                target: source + 1,
+            },
+        );
+        let node = self
+            .nodes
+            .get(self.rng.index(self.nodes.len()))
+            .copied()
+            .unwrap_or(1);
+        Shot {
+            node,
+            message,
+            agent: Agent::Unknown,
+        }
     }
 
     fn rival_votes(&mut self, validator: usize) -> Vec<Arc<Message>> {
         let with_older_source = self.rng.below(2) == 1;
-        let Some(cursor) = self.attacked.get_mut(validator) else { return Vec::new() };
+        let Some(cursor) = self.attacked.get_mut(validator) else {
+            return Vec::new();
+        };
         let source = cursor.target;
         cursor.target += 1;
-        let mut contents = vec![Content::Attestation { source, target: source + 1 }; 2];
+        let mut contents = vec![
+            Content::Attestation {
+                source,
+                target: source + 1
+            };
+            2
+        ];
         if with_older_source {
-            contents.push(Content::Attestation { source: source - 1, target: source + 1 });
+            contents.push(Content::Attestation {
+                source: source - 1,
+                target: source + 1,
+            });
         }
-        contents.into_iter().map(|content| cursor.make(&self.chain, content)).collect()
+        contents
+            .into_iter()
+            .map(|content| cursor.make(&self.chain, content))
+            .collect()
     }
 
     fn surround(&mut self, validator: usize) -> Vec<Arc<Message>> {
-        let Some(cursor) = self.attacked.get_mut(validator) else { return Vec::new() };
+        let Some(cursor) = self.attacked.get_mut(validator) else {
+            return Vec::new();
+        };
         let from = cursor.target;
         cursor.target += 3;
-        let inner = Content::Attestation { source: from + 1, target: from + 2 };
-        let outer = Content::Attestation { source: from, target: from + 3 };
-        vec![cursor.make(&self.chain, inner), cursor.make(&self.chain, outer)]
+        let inner = Content::Attestation {
+            source: from + 1,
+            target: from + 2,
+        };
+        let outer = Content::Attestation {
+            source: from,
+            target: from + 3,
+        };
+        vec![
+            cursor.make(&self.chain, inner),
+            cursor.make(&self.chain, outer),
+        ]
     }
 
     fn rival_blocks(&mut self, validator: usize) -> Vec<Arc<Message>> {
         let step = 1 + self.rng.below(3);
         let rivals = 2 + self.rng.below(2);
-        let Some(cursor) = self.attacked.get_mut(validator) else { return Vec::new() };
+        let Some(cursor) = self.attacked.get_mut(validator) else {
+            return Vec::new();
+        };
         cursor.slot += step;
         let content = Content::Block { slot: cursor.slot };
-        (0..rivals).map(|_| cursor.make(&self.chain, content)).collect()
+        (0..rivals)
+            .map(|_| cursor.make(&self.chain, content))
+            .collect()
     }
 
     fn repeat(&mut self, validator: usize) -> Vec<Arc<Message>> {
@@ -158,8 +237,12 @@ impl Generator {
     }
 
     fn stale(&mut self, validator: usize) -> Vec<Arc<Message>> {
-        let Some(old) = self.recent(validator) else { return Vec::new() };
-        let Some(cursor) = self.attacked.get_mut(validator) else { return Vec::new() };
+        let Some(old) = self.recent(validator) else {
+            return Vec::new();
+        };
+        let Some(cursor) = self.attacked.get_mut(validator) else {
+            return Vec::new();
+        };
         vec![cursor.make(&self.chain, old.content)]
     }
 
@@ -172,8 +255,16 @@ impl Generator {
         let mut shots = Vec::new();
         for message in messages {
             for node in &self.nodes {
-                let agent = if self.rng.below(2) == 0 { Agent::Following } else { Agent::Unknown };
-                shots.push(Shot { node: *node, message: message.clone(), agent });
+                let agent = if self.rng.below(2) == 0 {
+                    Agent::Following
+                } else {
+                    Agent::Unknown
+                };
+                shots.push(Shot {
+                    node: *node,
+                    message: message.clone(),
+                    agent,
+                });
             }
         }
         self.rng.shuffle(&mut shots);
@@ -183,10 +274,17 @@ impl Generator {
 
 impl Cursor {
     /// A message with a root of its own.
-    #[expect(clippy::expect_used, reason = "Generator::new tried both kinds; the others differ in numbers only")]
+    #[expect(
+        clippy::expect_used,
+        reason = "Generator::new tried both kinds; the others differ in numbers only"
+    )]
     fn make(&mut self, chain: &Chain, content: Content) -> Arc<Message> {
         self.head += 1;
-        let message = Arc::new(chain.message(self.key, content, self.head).expect("the kinds were tried"));
+        let message = Arc::new(
+            chain
+                .message(self.key, content, self.head)
+                .expect("the kinds were tried"),
+        );
         if self.recent.len() == RECENT_MAX {
             self.recent.pop_front();
         }
@@ -215,8 +313,14 @@ mod tests {
         let one = shots(1);
         let same = shots(1);
         let other = shots(2);
-        assert_eq!(one.iter().map(line).collect::<Vec<_>>(), same.iter().map(line).collect::<Vec<_>>());
-        assert_ne!(one.iter().map(line).collect::<Vec<_>>(), other.iter().map(line).collect::<Vec<_>>());
+        assert_eq!(
+            one.iter().map(line).collect::<Vec<_>>(),
+            same.iter().map(line).collect::<Vec<_>>()
+        );
+        assert_ne!(
+            one.iter().map(line).collect::<Vec<_>>(),
+            other.iter().map(line).collect::<Vec<_>>()
+        );
     }
 
     #[test]
@@ -225,13 +329,18 @@ mod tests {
         let messages: Vec<&Message> = shots.iter().map(|shot| &*shot.message).collect();
         let pairs = |offends: fn(&Message, &Message) -> bool| {
             messages.iter().any(|one| {
-                messages
-                    .iter()
-                    .any(|other| one.validator == other.validator && one.root != other.root && offends(one, other))
+                messages.iter().any(|other| {
+                    one.validator == other.validator
+                        && one.root != other.root
+                        && offends(one, other)
+                })
             })
         };
         let rivals = |one: &Message, other: &Message| one.content.is_rival_of(other.content);
-        assert!(pairs(|one, other| matches!(one.content, Content::Block { .. }) && one.content == other.content));
+        assert!(pairs(|one, other| matches!(
+            one.content,
+            Content::Block { .. }
+        ) && one.content == other.content));
         assert!(pairs(rivals));
         assert!(pairs(|one, other| matches!((one.content, other.content),
             (Content::Attestation { source: s1, target: t1 }, Content::Attestation { source: s2, target: t2 })
@@ -251,11 +360,13 @@ mod tests {
         assert_eq!(challenge.len(), 3 * 2 * 3, "validators, kinds, nodes");
         for shot in challenge {
             let one = shot.message;
-            let same_duty =
-                |other: &&Shot| other.message.validator == one.validator && other.message.content == one.content;
+            let same_duty = |other: &&Shot| {
+                other.message.validator == one.validator && other.message.content == one.content
+            };
             assert!(asked.iter().any(|other| same_duty(&other)));
             assert!(
-                asked.iter().all(|other| other.message.root != one.root || other.message.validator != one.validator)
+                asked.iter().all(|other| other.message.root != one.root
+                    || other.message.validator != one.validator)
             );
         }
     }

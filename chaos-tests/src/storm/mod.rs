@@ -1,7 +1,7 @@
 //! A storm: conflicting requests, sent to all nodes at once, faster than they are answered.
 //!
-//! The load is open-loop: the clock decides when to send, not the answers. It is bounded by a rate, a number of rounds
-//! and the requests in flight per node.
+//! The load is open-loop: the clock decides when to send, not the answers. It is bounded by a rate,
+//! a number of rounds and the requests in flight per node.
 
 pub mod body;
 pub mod duties;
@@ -22,7 +22,8 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{MissedTickBehavior, interval};
 
-/// Requests under way per node; more would only measure this program's own queue while a node is frozen.
+/// Requests under way per node; more would only measure this program's own queue while a node is
+/// frozen.
 const UNDER_WAY_PER_NODE: usize = 96;
 
 /// How many rounds a storm has at most, whatever happens: ten minutes at the usual rate.
@@ -31,7 +32,8 @@ const ROUNDS_MAX: u64 = 20_000;
 /// Challenges that wait to be sent; faults are seconds apart.
 const CHALLENGES_MAX: usize = 4;
 
-/// Pause between two pulses: one fresh vote of a validator that nobody attacks, which measures gaps.
+/// Pause between two pulses: one fresh vote of a validator that nobody attacks, which measures
+/// gaps.
 const PULSE: Duration = Duration::from_millis(50);
 
 /// Settings of a storm.
@@ -83,7 +85,11 @@ impl Storm {
         let (challenge, challenges) = mpsc::channel(CHALLENGES_MAX);
         let pause = Duration::from_secs(1) / plan.rounds_per_second.max(1);
         let task = tokio::spawn(Gale::new(recorder, generator).blow(pause, stopped, challenges));
-        Self { stop, challenger: Challenger(challenge), task }
+        Self {
+            stop,
+            challenger: Challenger(challenge),
+            task,
+        }
     }
 
     /// A handle for requesting challenges.
@@ -110,8 +116,18 @@ struct Gale {
 impl Gale {
     fn new(recorder: Arc<RequestRecorder>, generator: Generator) -> Self {
         let place = |node| (node, Arc::new(Semaphore::new(UNDER_WAY_PER_NODE)));
-        let places = recorder.nodes().iter().map(|address| place(address.node)).collect();
-        Self { recorder, generator, places, under_way: JoinSet::new(), sent: Sent::default() }
+        let places = recorder
+            .nodes()
+            .iter()
+            .map(|address| place(address.node))
+            .collect();
+        Self {
+            recorder,
+            generator,
+            places,
+            under_way: JoinSet::new(),
+            sent: Sent::default(),
+        }
     }
 
     async fn blow(
@@ -150,7 +166,11 @@ impl Gale {
     }
 
     fn send(&mut self, shot: Shot) {
-        let Shot { node, message, agent } = shot;
+        let Shot {
+            node,
+            message,
+            agent,
+        } = shot;
         let place = self
             .places
             .iter()

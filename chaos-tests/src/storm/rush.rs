@@ -1,7 +1,7 @@
 //! A rush: clients that request one key's signature as fast as they are answered.
 //!
-//! The load is closed-loop, so every node always has one request in flight per client, and any change to the key
-//! happens in the middle of some.
+//! The load is closed-loop, so every node always has one request in flight per client, and any
+//! change to the key happens in the middle of some.
 //!
 //! | script | messages |
 //! |---|---|
@@ -54,18 +54,44 @@ pub struct Rush {
 }
 
 /// Messages of every type; slots and targets rise from `epoch`.
-pub fn everything(chain: &Chain, key: PublicKey, epoch: Epoch, seed: u64) -> Result<Source, MessageError> {
+pub fn everything(
+    chain: &Chain,
+    key: PublicKey,
+    epoch: Epoch,
+    seed: u64,
+) -> Result<Source, MessageError> {
     let slot = epoch * chain.slots_per_epoch();
-    let slashable = [Content::Block { slot }, Content::Attestation { source: epoch, target: epoch + 1 }];
-    for content in slashable.into_iter().chain(UNSLASHABLE.map(|kind| Content::Unslashable { kind })) {
+    let slashable = [
+        Content::Block { slot },
+        Content::Attestation {
+            source: epoch,
+            target: epoch + 1,
+        },
+    ];
+    for content in slashable
+        .into_iter()
+        .chain(UNSLASHABLE.map(|kind| Content::Unslashable { kind }))
+    {
         chain.message(key, content, 0)?;
     }
-    let mut script = Script { rng: Rng::new(seed), chain: chain.clone(), key, slot, target: epoch, rival: None };
+    let mut script = Script {
+        rng: Rng::new(seed),
+        chain: chain.clone(),
+        key,
+        slot,
+        target: epoch,
+        rival: None,
+    };
     Ok(Arc::new(Mutex::new(move || script.next())))
 }
 
 /// Endless blocks and votes at and below these watermarks; `head` makes their roots unique.
-pub fn at_or_below(chain: &Chain, key: PublicKey, marks: &Marks, head: u64) -> Result<Source, MessageError> {
+pub fn at_or_below(
+    chain: &Chain,
+    key: PublicKey,
+    marks: &Marks,
+    head: u64,
+) -> Result<Source, MessageError> {
     let slot = marks.block.map_or(1, |(slot, _)| slot);
     let source = marks.source.unwrap_or(1);
     let target = marks.target.map_or(2, |(target, _)| target);
@@ -73,28 +99,58 @@ pub fn at_or_below(chain: &Chain, key: PublicKey, marks: &Marks, head: u64) -> R
         Content::Block { slot },
         Content::Block { slot: slot - 1 },
         Content::Attestation { source, target },
-        Content::Attestation { source: source - 1, target },
-        Content::Attestation { source: source - 1, target: target + 1 },
+        Content::Attestation {
+            source: source - 1,
+            target,
+        },
+        Content::Attestation {
+            source: source - 1,
+            target: target + 1,
+        },
     ];
-    let messages: Result<Vec<_>, _> =
-        below.map(|content| chain.message(key, content, head).map(Arc::new)).into_iter().collect();
+    let messages: Result<Vec<_>, _> = below
+        .map(|content| chain.message(key, content, head).map(Arc::new))
+        .into_iter()
+        .collect();
     let mut messages = messages?.into_iter().cycle();
     Ok(Arc::new(Mutex::new(move || messages.next())))
 }
 
 impl Rush {
-    /// Starts `clients` clients. Each keeps to one node, and waits for `pause` after an answer without a signature.
+    /// Starts `clients` clients. Each keeps to one node, and waits for `pause` after an answer
+    /// without a signature.
     #[must_use]
-    pub fn start(recorder: &Arc<RequestRecorder>, source: &Source, clients: usize, pause: Duration) -> Self {
+    pub fn start(
+        recorder: &Arc<RequestRecorder>,
+        source: &Source,
+        clients: usize,
+        pause: Duration,
+    ) -> Self {
         let recorder = recorder.clone();
         let source = source.clone();
         let (stop, _) = watch::channel(false);
-        let nodes: Vec<u64> = recorder.nodes().iter().map(|address| address.node).collect();
+        let nodes: Vec<u64> = recorder
+            .nodes()
+            .iter()
+            .map(|address| address.node)
+            .collect();
         let mut running = JoinSet::new();
         for (_, node) in (0..clients).zip(nodes.into_iter().cycle()) {
-            running.spawn(client(recorder.clone(), source.clone(), node, pause, stop.subscribe()));
+            running.spawn(client(
+                recorder.clone(),
+                source.clone(),
+                node,
+                pause,
+                stop.subscribe(),
+            ));
         }
-        Self { recorder, source, stop, clients: running, pause }
+        Self {
+            recorder,
+            source,
+            stop,
+            clients: running,
+            pause,
+        }
     }
 
     /// Sends `count` more requests to a node at once, without waiting for any answer.
@@ -104,7 +160,9 @@ impl Rush {
             let message = next(&self.source);
             self.clients.spawn(async move {
                 if let Some(message) = message {
-                    let _reply = recorder.ask(node, &message, Agent::Unknown, Phase::Storm).await;
+                    let _reply = recorder
+                        .ask(node, &message, Agent::Unknown, Phase::Storm)
+                        .await;
                 }
             });
         }
@@ -137,8 +195,13 @@ async fn client(
 ) {
     while !*stopped.borrow() {
         let Some(message) = next(&source) else { return };
-        match recorder.ask(node, &message, Agent::Unknown, Phase::Storm).await {
-            Some(Reply::Answer { status: 200 | 412, .. }) => {}
+        match recorder
+            .ask(node, &message, Agent::Unknown, Phase::Storm)
+            .await
+        {
+            Some(Reply::Answer {
+                status: 200 | 412, ..
+            }) => {}
             Some(Reply::Answer { .. } | Reply::Lost(_)) => {
                 let _elapsed = timeout(pause, stopped.changed()).await;
             }
@@ -164,10 +227,15 @@ impl Script {
             }
             1 => {
                 self.target += 1;
-                Content::Attestation { source: self.target - 1, target: self.target }
+                Content::Attestation {
+                    source: self.target - 1,
+                    target: self.target,
+                }
             }
             _ => {
-                let kind = UNSLASHABLE.get(self.rng.index(UNSLASHABLE.len())).copied()?;
+                let kind = UNSLASHABLE
+                    .get(self.rng.index(UNSLASHABLE.len()))
+                    .copied()?;
                 let number = self.rng.below(NUMBERS);
                 return self.make(Content::Unslashable { kind }, number);
             }
@@ -177,7 +245,10 @@ impl Script {
     }
 
     fn make(&self, content: Content, head: u64) -> Option<Arc<Message>> {
-        self.chain.message(self.key, content, head).ok().map(Arc::new)
+        self.chain
+            .message(self.key, content, head)
+            .ok()
+            .map(Arc::new)
     }
 }
 
@@ -189,7 +260,11 @@ mod tests {
     #[test]
     fn what_must_be_refused_stands_at_or_below() {
         let chain = Chain::mainnet().unwrap();
-        let marks = Marks { block: Some((100, None)), source: Some(3), target: Some((4, None)) };
+        let marks = Marks {
+            block: Some((100, None)),
+            source: Some(3),
+            target: Some((4, None)),
+        };
         let source = at_or_below(&chain, PublicKey([1; 48]), &marks, 7).unwrap();
         for _ in 0..10 {
             match next(&source).unwrap().content {
@@ -206,7 +281,14 @@ mod tests {
         let epoch = chain.modern_epoch();
         let slot = epoch * chain.slots_per_epoch();
         let key = PublicKey([1; 48]);
-        let mut script = Script { rng: Rng::new(1), chain, key, slot, target: epoch, rival: None };
+        let mut script = Script {
+            rng: Rng::new(1),
+            chain,
+            key,
+            slot,
+            target: epoch,
+            rival: None,
+        };
         let messages: Vec<Arc<Message>> = (0..400).map(|_| script.next().unwrap()).collect();
         let kinds: BTreeSet<Content> = messages
             .iter()
@@ -215,10 +297,20 @@ mod tests {
             .collect();
         assert_eq!(kinds.len(), UNSLASHABLE.len());
         let rivals = |one: &Message| {
-            messages.iter().filter(|other| one.root != other.root && one.content.is_rival_of(other.content)).count()
+            messages
+                .iter()
+                .filter(|other| one.root != other.root && one.content.is_rival_of(other.content))
+                .count()
         };
-        let slashable = messages.iter().filter(|one| !matches!(one.content, Content::Unslashable { .. }));
-        let (with, all) = slashable.fold((0, 0), |(with, all), one| (with + usize::from(rivals(one) == 1), all + 1));
-        assert!(all > 150 && with + 1 >= all, "{with} of {all} have exactly one rival");
+        let slashable = messages
+            .iter()
+            .filter(|one| !matches!(one.content, Content::Unslashable { .. }));
+        let (with, all) = slashable.fold((0, 0), |(with, all), one| {
+            (with + usize::from(rivals(one) == 1), all + 1)
+        });
+        assert!(
+            all > 150 && with + 1 >= all,
+            "{with} of {all} have exactly one rival"
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! A steady load without conflicts: one client per key, each message above the previous one. Any answer other than 200
-//! is a failure.
+//! A steady load without conflicts: one client per key, each message above the previous one. Any
+//! answer other than 200 is a failure.
 //!
 //! It rotates through the nodes, and through blocks, votes and non-slashable messages.
 
@@ -28,7 +28,8 @@ pub struct Steady {
 }
 
 impl Steady {
-    /// Starts the load on these nodes. Epochs rise from `epoch`, which must be above all that these keys have signed.
+    /// Starts the load on these nodes. Epochs rise from `epoch`, which must be above all that these
+    /// keys have signed.
     #[must_use]
     pub fn start(
         recorder: &Arc<RequestRecorder>,
@@ -51,13 +52,24 @@ impl Steady {
             clients.spawn(client.run(stop.subscribe()));
         }
         let begun = recorder.history().clock().now();
-        Self { recorder: recorder.clone(), keys: keys.to_vec(), begun, stop, clients }
+        Self {
+            recorder: recorder.clone(),
+            keys: keys.to_vec(),
+            begun,
+            stop,
+            clients,
+        }
     }
 
     /// How many requests were answered with a signature so far.
     #[must_use]
     pub fn signed(&self) -> usize {
-        self.recorder.history().exchanges().iter().filter(|one| self.is_own(one) && one.is_ok()).count()
+        self.recorder
+            .history()
+            .exchanges()
+            .iter()
+            .filter(|one| self.is_own(one) && one.is_ok())
+            .count()
     }
 
     /// Stops, and returns the number of signatures and all failures.
@@ -65,7 +77,9 @@ impl Steady {
         let _ended_already = self.stop.send(true);
         while self.clients.join_next().await.is_some() {}
         let exchanges = self.recorder.history().exchanges();
-        let failed = exchanges.iter().filter(|one| self.is_own(one) && !one.is_ok());
+        let failed = exchanges
+            .iter()
+            .filter(|one| self.is_own(one) && !one.is_ok());
         (self.signed(), failed.map(ToString::to_string).collect())
     }
 
@@ -87,8 +101,15 @@ impl Client {
     async fn run(mut self, mut stopped: watch::Receiver<bool>) {
         while !*stopped.borrow() {
             let Some(message) = self.next() else { return };
-            let node = self.nodes.get(self.rng.index(self.nodes.len())).copied().unwrap_or(1);
-            let _reply = self.recorder.ask(node, &message, Agent::Unknown, Phase::Storm).await;
+            let node = self
+                .nodes
+                .get(self.rng.index(self.nodes.len()))
+                .copied()
+                .unwrap_or(1);
+            let _reply = self
+                .recorder
+                .ask(node, &message, Agent::Unknown, Phase::Storm)
+                .await;
             let _elapsed = timeout(PAUSE, stopped.changed()).await;
         }
     }
@@ -96,10 +117,20 @@ impl Client {
     fn next(&mut self) -> Option<Arc<Message>> {
         self.epoch += 1;
         let content = match self.rng.below(3) {
-            0 => Content::Block { slot: self.epoch * self.chain.slots_per_epoch() },
-            1 => Content::Attestation { source: self.epoch - 1, target: self.epoch },
-            _ => Content::Unslashable { kind: *UNSLASHABLE.get(self.rng.index(UNSLASHABLE.len()))? },
+            0 => Content::Block {
+                slot: self.epoch * self.chain.slots_per_epoch(),
+            },
+            1 => Content::Attestation {
+                source: self.epoch - 1,
+                target: self.epoch,
+            },
+            _ => Content::Unslashable {
+                kind: *UNSLASHABLE.get(self.rng.index(UNSLASHABLE.len()))?,
+            },
         };
-        self.chain.message(self.key, content, self.epoch).ok().map(Arc::new)
+        self.chain
+            .message(self.key, content, self.epoch)
+            .ok()
+            .map(Arc::new)
     }
 }

@@ -1,5 +1,6 @@
-//! Postgres is killed, stopped, made read-only and given new certificates, and leaders die. Signing must continue, and
-//! every decision must be archived exactly once. For a larger run, use `consigner-chaos archive`.
+//! Postgres is killed, stopped, made read-only and given new certificates, and leaders die. Signing
+//! must continue, and every decision must be archived exactly once. For a larger run, use
+//! `consigner-chaos archive`.
 
 use consigner_chaos::archive::{ArchiveOptions, ArchiveReport, ConnectionMode, DatabaseFault, run};
 use consigner_chaos::binary;
@@ -23,20 +24,34 @@ async fn proved(way: ConnectionMode, troubles: &[DatabaseFault]) -> ArchiveRepor
         committees: 4,
         pause: Duration::from_millis(100),
     };
-    let report = need::require("postgres", run(&options).await.unwrap(), "install postgresql and pgbouncer");
+    let report = need::require(
+        "postgres",
+        run(&options).await.unwrap(),
+        "install postgresql and pgbouncer",
+    );
     println!("{report}");
     assert!(report.is_good(), "{report}");
     assert!(report.signed + report.refused >= DECISIONS, "{report}");
-    assert!(report.refused > 0, "rivals were among the requests: {report}");
-    assert!(report.batches >= troubles.len() as u64, "the mark moved after each of them: {report}");
+    assert!(
+        report.refused > 0,
+        "rivals were among the requests: {report}"
+    );
+    assert!(
+        report.batches >= troubles.len() as u64,
+        "the mark moved after each of them: {report}"
+    );
     report
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Postgres and PgBouncer; heavy load"]
 async fn every_decision_is_archived_once_while_postgres_and_leaders_die() {
-    let troubles =
-        [DatabaseFault::Kill, DatabaseFault::ReadOnly, DatabaseFault::RotateServer, DatabaseFault::KillWithLeader];
+    let troubles = [
+        DatabaseFault::Kill,
+        DatabaseFault::ReadOnly,
+        DatabaseFault::RotateServer,
+        DatabaseFault::KillWithLeader,
+    ];
     let report = proved(ConnectionMode::Direct, &troubles).await;
     assert_eq!(report.outages.len(), troubles.len());
 }
@@ -44,7 +59,11 @@ async fn every_decision_is_archived_once_while_postgres_and_leaders_die() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Postgres and PgBouncer; heavy load"]
 async fn every_decision_is_archived_once_through_a_pooler() {
-    let troubles = [DatabaseFault::EndSessions, DatabaseFault::Stop, DatabaseFault::Untrusted];
+    let troubles = [
+        DatabaseFault::EndSessions,
+        DatabaseFault::Stop,
+        DatabaseFault::Untrusted,
+    ];
     let report = proved(ConnectionMode::Pgbouncer, &troubles).await;
     assert_eq!(report.outages.len(), troubles.len());
 }

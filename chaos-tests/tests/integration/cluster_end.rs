@@ -20,7 +20,9 @@ async fn a_panic_leaves_no_process_behind() {
     assert!(panicked.await.unwrap_err().is_panic());
     let deadline = Deadline::default();
     while pids.iter().any(|pid| process::is_of(*pid, &dir)) {
-        deadline.pause(format!("processes {pids:?} of {} still run", dir.display())).await;
+        deadline
+            .pause(format!("processes {pids:?} of {} still run", dir.display()))
+            .await;
     }
     assert!(!dir.exists(), "{} was left behind", dir.display());
 }

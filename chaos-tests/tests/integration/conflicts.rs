@@ -7,7 +7,15 @@ use consigner_chaos::scenario::Scenario;
 #[ignore = "heavy load"]
 async fn healthy_nodes_answer_every_request_and_sign_one_of_the_rivals() {
     let report = storm(Scenario::Conflicts).await;
-    assert!(report.signatures >= 500, "a storm of {} signatures is a breeze", report.signatures);
-    assert!(report.contested >= 50, "only {} slots and targets were contested", report.contested);
+    assert!(
+        report.signatures >= 500,
+        "a storm of {} signatures is a breeze",
+        report.signatures
+    );
+    assert!(
+        report.contested >= 50,
+        "only {} slots and targets were contested",
+        report.contested
+    );
     assert_eq!(report.answers.get("lost"), None, "{report}");
 }

@@ -1,4 +1,5 @@
-//! A key is deleted while 50 clients ask all nodes for its signature: after the acknowledgement nobody gets one.
+//! A key is deleted while 50 clients ask all nodes for its signature: after the acknowledgement
+//! nobody gets one.
 
 use crate::common::scenario::storm;
 use consigner_chaos::report::Report;

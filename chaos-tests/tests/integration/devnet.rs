@@ -10,7 +10,10 @@ use tokio::process::Command;
 
 fn devnet(dir: &Path) -> Command {
     let mut command = async_command(env!("CARGO_BIN_EXE_consigner-chaos"));
-    command.arg("devnet").current_dir(dir).env(binary::VARIABLE, binary::under_test().unwrap().canonicalize().unwrap());
+    command.arg("devnet").current_dir(dir).env(
+        binary::VARIABLE,
+        binary::under_test().unwrap().canonicalize().unwrap(),
+    );
     command
 }
 
@@ -19,8 +22,13 @@ fn devnet(dir: &Path) -> Command {
 async fn lodestar_finalizes_its_chain_through_every_fault() {
     let dir = tempfile::tempdir().unwrap();
     let mut command = devnet(dir.path());
-    command.arg("--json").arg("--upgrade-from").arg(binary::under_test().unwrap().canonicalize().unwrap());
-    command.arg("--binary").arg(binary::next_release(dir.path()).unwrap());
+    command
+        .arg("--json")
+        .arg("--upgrade-from")
+        .arg(binary::under_test().unwrap().canonicalize().unwrap());
+    command
+        .arg("--binary")
+        .arg(binary::next_release(dir.path()).unwrap());
 
     let output = command.output().await.unwrap();
 
@@ -29,19 +37,43 @@ async fn lodestar_finalizes_its_chain_through_every_fault() {
         need::missing("devnet", journal.trim());
     }
     let report: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
-    assert!(output.status.success(), "{journal}{:#}\n{:#}\n{}", report["violations"], report["faults"], report["kept"]);
+    assert!(
+        output.status.success(),
+        "{journal}{:#}\n{:#}\n{}",
+        report["violations"],
+        report["faults"],
+        report["kept"]
+    );
 
-    let played: Vec<&Value> = report["periods"].as_array().unwrap().iter().map(|period| &period["fault"]).collect();
-    assert_eq!(json!(played), json!([Fault::all(), vec![Fault::None]].concat()));
+    let played: Vec<&Value> = report["periods"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|period| &period["fault"])
+        .collect();
+    assert_eq!(
+        json!(played),
+        json!([Fault::all(), vec![Fault::None]].concat())
+    );
 
     // The faults were real.
-    assert!(report["faults"]["two-clients"]["refused"].as_u64() > Some(0), "no rival block was refused");
+    assert!(
+        report["faults"]["two-clients"]["refused"].as_u64() > Some(0),
+        "no rival block was refused"
+    );
     let blocks = &report["faults"]["power-cut"]["blocks"];
-    assert!(blocks["included"].as_u64().unwrap() + 8 <= blocks["due"].as_u64().unwrap(), "{blocks}");
+    assert!(
+        blocks["included"].as_u64().unwrap() + 8 <= blocks["due"].as_u64().unwrap(),
+        "{blocks}"
+    );
 
     let page = std::fs::read_to_string(dir.path().join("devnet.html")).unwrap();
     assert!(page.contains("every promise held"));
-    assert_eq!(page.matches("<title>node 3</title>").count(), 3, "memory, descriptors and disk");
+    assert_eq!(
+        page.matches("<title>node 3</title>").count(),
+        3,
+        "memory, descriptors and disk"
+    );
 }
 
 #[tokio::test]
@@ -56,10 +88,23 @@ async fn what_cannot_be_played_is_refused_or_skipped_with_the_reason() {
         ("--no-keyholder", "SKIPPED: "),
     ] {
         // With no tools at all.
-        let output = devnet(dir.path()).args(arguments.split(' ')).env("PATH", dir.path()).output().await.unwrap();
+        let output = devnet(dir.path())
+            .args(arguments.split(' '))
+            .env("PATH", dir.path())
+            .output()
+            .await
+            .unwrap();
 
         let stderr = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.code() == Some(2) && stderr.contains(reason), "{arguments}: {}: {stderr}", output.status);
+        assert!(
+            output.status.code() == Some(2) && stderr.contains(reason),
+            "{arguments}: {}: {stderr}",
+            output.status
+        );
     }
-    assert_eq!(dir.path().read_dir().unwrap().count(), 0, "a run that did not take place leaves no page");
+    assert_eq!(
+        dir.path().read_dir().unwrap().count(),
+        0,
+        "a run that did not take place leaves no page"
+    );
 }

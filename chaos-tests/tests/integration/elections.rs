@@ -1,12 +1,13 @@
-//! The leader is killed, stopped and frozen, and a follower frozen, under a signing load. Nothing here depends on time:
-//! `consigner-chaos failover` measures that.
+//! The leader is killed, stopped and frozen, and a follower frozen, under a signing load. Nothing
+//! here depends on time: `consigner-chaos failover` measures that.
 
 use crate::common::world::LONG_LEASE;
 use consigner_chaos::binary;
 use consigner_chaos::failover::{FailoverOptions, Fault, run};
 use std::time::Duration;
 
-/// Well over [`LONG_LEASE`], so that a frozen leader is replaced and a frozen follower misses its leader.
+/// Well over [`LONG_LEASE`], so that a frozen leader is replaced and a frozen follower misses its
+/// leader.
 const FREEZE: Duration = Duration::from_secs(5);
 
 #[tokio::test(flavor = "multi_thread")]
@@ -27,12 +28,28 @@ async fn leaders_come_and_go_and_no_conflict_leaves() {
     assert!(report.is_good(), "{report}");
 
     let kills = report.of(Fault::Kill).unwrap();
-    assert!(kills.terms >= 2, "each dead leader had a successor: {report}");
+    assert!(
+        kills.terms >= 2,
+        "each dead leader had a successor: {report}"
+    );
 
     let stops = report.of(Fault::Stop).unwrap();
-    assert!(stops.terms >= 2, "each leader that stopped had a successor: {report}");
-    assert_eq!(stops.failed_requests, 0, "no request fails while a leader stops: {report}");
+    assert!(
+        stops.terms >= 2,
+        "each leader that stopped had a successor: {report}"
+    );
+    assert_eq!(
+        stops.failed_requests, 0,
+        "no request fails while a leader stops: {report}"
+    );
 
-    assert!(report.of(Fault::FreezeLeader).unwrap().terms >= 1, "a frozen leader is replaced: {report}");
-    assert_eq!(report.of(Fault::FreezeFollower).unwrap().terms, 0, "a thawed follower deposes nobody: {report}");
+    assert!(
+        report.of(Fault::FreezeLeader).unwrap().terms >= 1,
+        "a frozen leader is replaced: {report}"
+    );
+    assert_eq!(
+        report.of(Fault::FreezeFollower).unwrap().terms,
+        0,
+        "a thawed follower deposes nobody: {report}"
+    );
 }

@@ -1,5 +1,5 @@
-//! Nodes with a keyholder: its death costs only the time of its restart, and its own watermarks stop what a cluster
-//! wrongly agrees to.
+//! Nodes with a keyholder: its death costs only the time of its restart, and its own watermarks
+//! stop what a cluster wrongly agrees to.
 
 use crate::common::harness;
 use crate::common::harness::{ATTACKED, Harness, first_epoch, key};
@@ -33,11 +33,18 @@ const SLASHABLE: &str = r#"consigner_keyholder_refusals_total{reason="slashable"
 #[ignore = "slow; runs alone"]
 async fn keyholders_that_are_killed_or_hang_under_load_fail_requests_only_until_they_are_back() {
     let mut harness = Harness::idle(3, &MEMBERS, LONG_LEASE).await;
-    harness.form(&MEMBERS.map(|id| keyholder::config(&harness, id, "child"))).await;
+    harness
+        .form(&MEMBERS.map(|id| keyholder::config(&harness, id, "child")))
+        .await;
     let seed = seed();
     println!("seed {seed}");
-    let generator = Generator::new(seed, harness.chain.clone(), MEMBERS.to_vec(), ATTACKED).unwrap();
-    let plan = Plan { seed, validators: ATTACKED, rounds_per_second: ROUNDS_PER_SECOND };
+    let generator =
+        Generator::new(seed, harness.chain.clone(), MEMBERS.to_vec(), ATTACKED).unwrap();
+    let plan = Plan {
+        seed,
+        validators: ATTACKED,
+        rounds_per_second: ROUNDS_PER_SECOND,
+    };
     let storm = Storm::start(harness.recorder.clone(), generator, &plan);
     all_sign(&harness).await;
 
@@ -46,7 +53,11 @@ async fn keyholders_that_are_killed_or_hang_under_load_fail_requests_only_until_
     for signal in [Signal::KILL, Signal::KILL, Signal::STOP] {
         let leader = vec![harness.leader(&MEMBERS).await];
         let follower = vec![harness.follower(&MEMBERS).await];
-        let victims = if signal == Signal::KILL { vec![leader, follower, MEMBERS.to_vec()] } else { vec![leader] };
+        let victims = if signal == Signal::KILL {
+            vec![leader, follower, MEMBERS.to_vec()]
+        } else {
+            vec![leader]
+        };
         for nodes in victims {
             let begun = harness.now();
             let mut children = Vec::new();
@@ -54,7 +65,9 @@ async fn keyholders_that_are_killed_or_hang_under_load_fail_requests_only_until_
                 children.push(keyholder::child(&mut harness, *id).await);
             }
             storm.challenger().challenge();
-            children.iter().for_each(|pid| keyholder::signal(&harness, *pid, signal));
+            children
+                .iter()
+                .for_each(|pid| keyholder::signal(&harness, *pid, signal));
             for (id, pid) in nodes.into_iter().zip(children) {
                 if signal == Signal::KILL {
                     keyholder::until_replaced(&mut harness, id, pid).await;
@@ -64,7 +77,10 @@ async fn keyholders_that_are_killed_or_hang_under_load_fail_requests_only_until_
                         harness.metric(id, "consigner_keyholder_up").await == 0
                     })
                     .await;
-                    until("another leader", async || harness.leader(&MEMBERS).await != id).await;
+                    until("another leader", async || {
+                        harness.leader(&MEMBERS).await != id
+                    })
+                    .await;
                     keyholder::signal(&harness, pid, Signal::CONT);
                     harness.until_ready(&[id]).await;
                 }
@@ -78,20 +94,53 @@ async fn keyholders_that_are_killed_or_hang_under_load_fail_requests_only_until_
 
     for id in MEMBERS {
         let connections = 1 + killed.iter().filter(|node| **node == id).count() as u64;
-        assert_eq!(harness.metric(id, "consigner_keyholder_connections_total").await, connections, "node {id}");
-        assert_eq!(harness.metric(id, SLASHABLE).await, 0, "a false alarm on node {id}");
+        assert_eq!(
+            harness
+                .metric(id, "consigner_keyholder_connections_total")
+                .await,
+            connections,
+            "node {id}"
+        );
+        assert_eq!(
+            harness.metric(id, SLASHABLE).await,
+            0,
+            "a false alarm on node {id}"
+        );
     }
     let evidence = judged(harness, &MEMBERS).await;
     let is_excused = |one: &Exchange| {
-        let meets = |outage: &Range<Duration>| one.sent_at < outage.end && one.answered_at() > Some(outage.start);
-        one.status() == Some(503) && outages.iter().any(|(node, outage)| *node == one.node && meets(outage))
+        let meets = |outage: &Range<Duration>| {
+            one.sent_at < outage.end && one.answered_at() > Some(outage.start)
+        };
+        one.status() == Some(503)
+            && outages
+                .iter()
+                .any(|(node, outage)| *node == one.node && meets(outage))
     };
-    let failed = evidence.exchanges.iter().filter(|one| !matches!(one.status(), Some(200 | 307 | 412)));
+    let failed = evidence
+        .exchanges
+        .iter()
+        .filter(|one| !matches!(one.status(), Some(200 | 307 | 412)));
     let (excused, others): (Vec<_>, Vec<_>) = failed.partition(|one| is_excused(one));
-    assert_eq!(others.iter().map(ToString::to_string).collect::<Vec<_>>(), [""; 0], "outages: {outages:?}");
-    let refused = evidence.exchanges.iter().filter(|one| one.status() == Some(412)).count();
-    assert!(refused > 0 && !excused.is_empty(), "the storm met no conflict or no outage");
-    println!("{} signed, {refused} refused, {} failed in {outages:.2?}", evidence.releases.len(), excused.len());
+    assert_eq!(
+        others.iter().map(ToString::to_string).collect::<Vec<_>>(),
+        [""; 0],
+        "outages: {outages:?}"
+    );
+    let refused = evidence
+        .exchanges
+        .iter()
+        .filter(|one| one.status() == Some(412))
+        .count();
+    assert!(
+        refused > 0 && !excused.is_empty(),
+        "the storm met no conflict or no outage"
+    );
+    println!(
+        "{} signed, {refused} refused, {} failed in {outages:.2?}",
+        evidence.releases.len(),
+        excused.len()
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -101,7 +150,10 @@ async fn a_child_signs_until_its_node_has_stopped_and_never_outlives_it() {
     harness.form(std::slice::from_ref(&config)).await;
     let child = keyholder::child(&mut harness, 1).await;
     harness.kill(1).await;
-    until("the end of the child", async || !keyholder::runs(&harness, child)).await;
+    until("the end of the child", async || {
+        !keyholder::runs(&harness, child)
+    })
+    .await;
 
     harness.start_at(&config);
     harness.until_ready(&[1]).await;
@@ -110,21 +162,47 @@ async fn a_child_signs_until_its_node_has_stopped_and_never_outlives_it() {
     keyholder::signal(&harness, child, Signal::STOP);
     let message = Arc::new(harness.chain.message(key(0), vote(&harness, 1), 1).unwrap());
     let recorder = harness.recorder.clone();
-    let asked = tokio::spawn(async move { recorder.ask(1, &message, Agent::Unknown, Phase::Storm).await });
+    let asked = tokio::spawn(async move {
+        recorder
+            .ask(1, &message, Agent::Unknown, Phase::Storm)
+            .await
+    });
     let target = format!("\"{}\"", first_epoch(&harness.chain) + 1);
-    until("the record", async || look(&harness, 1, "/admin/v1/history/export").await.1.contains(&target)).await;
+    until("the record", async || {
+        look(&harness, 1, "/admin/v1/history/export")
+            .await
+            .1
+            .contains(&target)
+    })
+    .await;
     harness.node(1).signal_group(Signal::TERM).unwrap();
     keyholder::signal(&harness, child, Signal::CONT);
     let reply = asked.await.unwrap();
-    assert!(matches!(reply, Some(Reply::Answer { status: 200, .. })), "{reply:?}");
-    assert!(harness.node(1).ended(harness::DEADLINE).await.unwrap().success(), "{}", harness.fleet.tail(1));
-    until("the end of the child", async || !keyholder::runs(&harness, child)).await;
+    assert!(
+        matches!(reply, Some(Reply::Answer { status: 200, .. })),
+        "{reply:?}"
+    );
+    assert!(
+        harness
+            .node(1)
+            .ended(harness::DEADLINE)
+            .await
+            .unwrap()
+            .success(),
+        "{}",
+        harness.fleet.tail(1)
+    );
+    until("the end of the child", async || {
+        !keyholder::runs(&harness, child)
+    })
+    .await;
     assert_eq!(keyholder::children(&mut harness, 1), [child]);
     judged(harness, &[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_and_its_keyholder_on_a_socket_restart_apart_and_what_was_deleted_meanwhile_stays_deleted() {
+async fn a_node_and_its_keyholder_on_a_socket_restart_apart_and_what_was_deleted_meanwhile_stays_deleted()
+ {
     let mut harness = Harness::idle(1, &[1], "").await;
     let mut process = keyholder::listen(&harness);
     let config = keyholder::config(&harness, 1, SOCKET);
@@ -140,19 +218,34 @@ async fn a_node_and_its_keyholder_on_a_socket_restart_apart_and_what_was_deleted
     assert_eq!(sign(&harness, deleted, vote(&harness, 2), 1).await, 200);
 
     process.kill().await.unwrap();
-    until("the gauge", async || harness.metric(1, "consigner_keyholder_up").await == 0).await;
+    until("the gauge", async || {
+        harness.metric(1, "consigner_keyholder_up").await == 0
+    })
+    .await;
     let (status, why) = look(&harness, 1, "/ready").await;
     assert!(status == 503 && why.contains("keyholder"), "{status} {why}");
     assert_eq!(sign(&harness, key(0), vote(&harness, 3), 1).await, 503);
-    assert_eq!(manager.delete(1, &[deleted]).await.unwrap().statuses, ["deleted"]);
+    assert_eq!(
+        manager.delete(1, &[deleted]).await.unwrap().statuses,
+        ["deleted"]
+    );
 
     let _process = keyholder::listen(&harness);
     harness.until_ready(&[1]).await;
     assert_eq!(sign(&harness, key(0), vote(&harness, 3), 1).await, 200);
-    for content in [vote(&harness, 2), vote(&harness, 3), Content::Unslashable { kind: SigningType::RandaoReveal }] {
+    for content in [
+        vote(&harness, 2),
+        vote(&harness, 3),
+        Content::Unslashable {
+            kind: SigningType::RandaoReveal,
+        },
+    ] {
         assert_eq!(sign(&harness, deleted, content, 1).await, 404, "{content}");
     }
-    until("the gauge", async || harness.metric(1, "consigner_keyholder_up").await == 1).await;
+    until("the gauge", async || {
+        harness.metric(1, "consigner_keyholder_up").await == 1
+    })
+    .await;
     judged(harness, &[1]).await;
 }
 
@@ -163,11 +256,16 @@ async fn keys_are_imported_and_move_to_another_key_file_through_a_keyholder() {
         sealer: format!("{{local: {{{files}}}}}"),
         ..keyholder::config(harness, 1, "child")
     };
-    harness.form(&[keyholder::config(&harness, 1, "child")]).await;
+    harness
+        .form(&[keyholder::config(&harness, 1, "child")])
+        .await;
     let before = import(&harness, 1_000).await;
 
     LocalSealer::create_key_file(&harness.shelf("new.key")).unwrap();
-    let both = with_files(&harness, &format!("key-file: ../new.key, previous-key-files: [../{SEALING_KEY}]"));
+    let both = with_files(
+        &harness,
+        &format!("key-file: ../new.key, previous-key-files: [../{SEALING_KEY}]"),
+    );
     restart(&mut harness, &both).await;
     harness.command(&[1], &["keys", "rewrap"], &[]).await;
     let keys = [key(0), before, import(&harness, 1_001).await];
@@ -176,7 +274,16 @@ async fn keys_are_imported_and_move_to_another_key_file_through_a_keyholder() {
     // What a keyholder has sealed opens in another one, and without any.
     std::fs::remove_file(harness.shelf(SEALING_KEY)).unwrap();
     let new = with_files(&harness, "key-file: ../new.key");
-    for (step, config) in [(2, new.clone()), (3, NodeConfig { keys: String::new(), ..new })] {
+    for (step, config) in [
+        (2, new.clone()),
+        (
+            3,
+            NodeConfig {
+                keys: String::new(),
+                ..new
+            },
+        ),
+    ] {
         restart(&mut harness, &config).await;
         all_vote(&harness, &keys, step).await;
     }
@@ -192,7 +299,10 @@ async fn a_keyholder_refuses_the_rivals_that_a_cluster_without_its_history_agree
     let messages = [vote(&harness, 1), block(&harness, 1)];
     assert_eq!(statuses(&harness, &messages, 1).await, [200, 200]);
     let epoch = first_epoch(&harness.chain);
-    let around = Content::Attestation { source: epoch - 1, target: epoch + 2 };
+    let around = Content::Attestation {
+        source: epoch - 1,
+        target: epoch + 2,
+    };
 
     for (rivals, is_killed) in [([around, messages[1]], false), (messages, true)] {
         if is_killed {
@@ -204,7 +314,10 @@ async fn a_keyholder_refuses_the_rivals_that_a_cluster_without_its_history_agree
         assert_eq!(harness.metric(1, SLASHABLE).await, 2);
         until("the audit", async || is_on_the_audit(&harness)).await;
     }
-    assert_eq!(statuses(&harness, &[vote(&harness, 2), block(&harness, 2)], 2).await, [200, 200]);
+    assert_eq!(
+        statuses(&harness, &[vote(&harness, 2), block(&harness, 2)], 2).await,
+        [200, 200]
+    );
     assert_eq!(s1::check(&so_far(&harness)), []);
 
     // The control: nothing but the keyholder has stopped them.
@@ -224,7 +337,9 @@ async fn no_rival_is_signed_without_a_keyholder() {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_rival_is_signed_with_a_keyholder() {
     let mut harness = Harness::idle(1, &[1], "").await;
-    harness.form(&[keyholder::config(&harness, 1, "child")]).await;
+    harness
+        .form(&[keyholder::config(&harness, 1, "child")])
+        .await;
     rivals(harness).await;
 }
 
@@ -233,12 +348,16 @@ async fn rivals(harness: Harness) {
     let messages = [vote(&harness, 1), block(&harness, 1)];
     assert_eq!(statuses(&harness, &messages, 1).await, [200, 200]);
     let answers = statuses(&harness, &messages, 2).await;
-    println!("rivals: {answers:?}, {} refused by a keyholder", harness.metric(1, SLASHABLE).await);
+    println!(
+        "rivals: {answers:?}, {} refused by a keyholder",
+        harness.metric(1, SLASHABLE).await
+    );
     judged(harness, &[1]).await;
     assert_eq!(answers, [412, 412]);
 }
 
-/// Founds the cluster anew on an empty disk, as an operator might who has lost it. The keyholder knows the node still.
+/// Founds the cluster anew on an empty disk, as an operator might who has lost it. The keyholder
+/// knows the node still.
 async fn forget(harness: &mut Harness, config: &NodeConfig) {
     harness.kill(1).await;
     let data = harness.disk(1);
@@ -246,16 +365,28 @@ async fn forget(harness: &mut Harness, config: &NodeConfig) {
     disk::take_out(&data, &old).unwrap();
     std::fs::create_dir(&data).unwrap();
     std::fs::set_permissions(&data, old.metadata().unwrap().permissions()).unwrap();
-    std::fs::rename(old.join("keyholder-node.key"), data.join("keyholder-node.key")).unwrap();
+    std::fs::rename(
+        old.join("keyholder-node.key"),
+        data.join("keyholder-node.key"),
+    )
+    .unwrap();
     disk::wipe(&old).unwrap();
     harness.form(std::slice::from_ref(config)).await;
 }
 
 fn is_on_the_audit(harness: &Harness) -> bool {
     let files = std::fs::read_dir(harness.disk(1).join("audit")).unwrap();
-    let text: String = files.filter_map(|file| std::fs::read_to_string(file.unwrap().path()).ok()).collect();
-    let parts = ["\"keyholder\"", "\"refused\"", "slashable: ", &key(0).to_string()];
-    text.lines().any(|line| parts.iter().all(|part| line.contains(part)))
+    let text: String = files
+        .filter_map(|file| std::fs::read_to_string(file.unwrap().path()).ok())
+        .collect();
+    let parts = [
+        "\"keyholder\"",
+        "\"refused\"",
+        "slashable: ",
+        &key(0).to_string(),
+    ];
+    text.lines()
+        .any(|line| parts.iter().all(|part| line.contains(part)))
 }
 
 async fn restart(harness: &mut Harness, config: &NodeConfig) {
@@ -267,57 +398,104 @@ async fn restart(harness: &mut Harness, config: &NodeConfig) {
 async fn import(harness: &Harness, number: u64) -> PublicKey {
     let locked = LockedKey::new(&interop_secret(number), "a password").unwrap();
     let manager = KeyManager::new(harness.recorder.clone());
-    assert_eq!(manager.import(1, std::slice::from_ref(&locked), None).await.unwrap(), ["imported"]);
+    assert_eq!(
+        manager
+            .import(1, std::slice::from_ref(&locked), None)
+            .await
+            .unwrap(),
+        ["imported"]
+    );
     locked.validator
 }
 
 fn vote(harness: &Harness, step: u64) -> Content {
     let target = first_epoch(&harness.chain) + step;
-    Content::Attestation { source: target - 1, target }
+    Content::Attestation {
+        source: target - 1,
+        target,
+    }
 }
 
 fn block(harness: &Harness, step: u64) -> Content {
-    Content::Block { slot: (first_epoch(&harness.chain) + step) * harness.chain.slots_per_epoch() }
+    Content::Block {
+        slot: (first_epoch(&harness.chain) + step) * harness.chain.slots_per_epoch(),
+    }
 }
 
 /// Asks node 1, and returns the status.
 async fn sign(harness: &Harness, validator: PublicKey, content: Content, head: u64) -> u16 {
     let message = Arc::new(harness.chain.message(validator, content, head).unwrap());
-    match harness.recorder.ask(1, &message, Agent::Unknown, Phase::Storm).await {
+    match harness
+        .recorder
+        .ask(1, &message, Agent::Unknown, Phase::Storm)
+        .await
+    {
         Some(Reply::Answer { status, .. }) => status,
         other => panic!("{other:?}\n{}", harness.fleet.tail(1)),
     }
 }
 
 async fn statuses(harness: &Harness, messages: &[Content], head: u64) -> Vec<u16> {
-    futures::future::join_all(messages.iter().map(|content| sign(harness, key(0), *content, head))).await
+    futures::future::join_all(
+        messages
+            .iter()
+            .map(|content| sign(harness, key(0), *content, head)),
+    )
+    .await
 }
 
 async fn all_vote(harness: &Harness, keys: &[PublicKey], step: u64) {
     for validator in keys {
-        assert_eq!(sign(harness, *validator, vote(harness, step), 1).await, 200, "{validator} in step {step}");
+        assert_eq!(
+            sign(harness, *validator, vote(harness, step), 1).await,
+            200,
+            "{validator} in step {step}"
+        );
     }
 }
 
 async fn all_sign(harness: &Harness) {
     let since = harness.now();
-    until("a signature of each node", async || harness.recorder.history().signers_since(since).len() == MEMBERS.len())
-        .await;
+    until("a signature of each node", async || {
+        harness.recorder.history().signers_since(since).len() == MEMBERS.len()
+    })
+    .await;
 }
 
 async fn look(harness: &Harness, id: u64, path: &str) -> (u16, String) {
-    let answer = harness.recorder.look(&harness.node_config(id).api_url(), path).await.unwrap();
-    (answer.status.as_u16(), String::from_utf8_lossy(&answer.body).into_owned())
+    let answer = harness
+        .recorder
+        .look(&harness.node_config(id).api_url(), path)
+        .await
+        .unwrap();
+    (
+        answer.status.as_u16(),
+        String::from_utf8_lossy(&answer.body).into_owned(),
+    )
 }
 
 fn so_far(harness: &Harness) -> Evidence {
-    Evidence::new(vec![1], harness.recorder.history(), Vec::new(), Vec::new(), Vec::new())
+    Evidence::new(
+        vec![1],
+        harness.recorder.history(),
+        Vec::new(),
+        Vec::new(),
+        Vec::new(),
+    )
 }
 
 /// Asserts that every signature is valid, and none is slashable.
 async fn judged(harness: Harness, nodes: &[u64]) -> Evidence {
     let evidence = harness.evidence(nodes.to_vec()).await;
     let violations = [genuine::check(&evidence), s1::check(&evidence)].concat();
-    assert!(violations.is_empty(), "{}", violations.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"));
+    assert!(
+        violations.is_empty(),
+        "{}",
+        violations
+            .iter()
+            .map(ToString::to_string)
+            .collect::<Vec<_>>()
+            .join("\n")
+    );
     evidence
 }

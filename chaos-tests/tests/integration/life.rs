@@ -1,5 +1,6 @@
-//! The life of a cluster on real processes, from one node through a disaster and a restore, under one oracle: no
-//! signature of any node, before or after the restore, conflicts with another (S1-S5, S8).
+//! The life of a cluster on real processes, from one node through a disaster and a restore, under
+//! one oracle: no signature of any node, before or after the restore, conflicts with another
+//! (S1-S5, S8).
 
 use crate::common::disaster;
 use crate::common::growth;
@@ -17,7 +18,8 @@ use std::time::{Duration, Instant};
 /// Node ids needed for both clusters.
 const NODE_COUNT: u16 = 7;
 
-/// Rival requests beside the duties: enough that each fault meets some, few enough for two shared cores.
+/// Rival requests beside the duties: enough that each fault meets some, few enough for two shared
+/// cores.
 const ROUNDS_PER_SECOND: u32 = 2;
 
 /// The fix for a disk that can no longer be trusted.
@@ -56,7 +58,11 @@ async fn a_life_from_one_node_to_a_disaster_and_back() {
     let load = harness.duties(epoch);
     goes_on(&load).await;
     let survivor = harness.follower(&members).await;
-    let lost: Vec<u64> = members.iter().copied().filter(|id| *id != survivor).collect();
+    let lost: Vec<u64> = members
+        .iter()
+        .copied()
+        .filter(|id| *id != survivor)
+        .collect();
     harness.targets.set(&lost);
     disaster::freeze(&mut harness, survivor);
     goes_on(&load).await;
@@ -84,17 +90,44 @@ async fn a_life_from_one_node_to_a_disaster_and_back() {
 
     harness.watch.look_once().await;
     let to = harness.now() + Duration::from_secs(1);
-    let old = Era { members, nodes: (1..=6).collect(), from: Duration::ZERO, to: ended, is_raised: false };
+    let old = Era {
+        members,
+        nodes: (1..=6).collect(),
+        from: Duration::ZERO,
+        to: ended,
+        is_raised: false,
+    };
     let new = vec![restored.node];
-    let raised = Era { members: new.clone(), nodes: new.clone(), from: ended, to, is_raised: true };
+    let raised = Era {
+        members: new.clone(),
+        nodes: new.clone(),
+        from: ended,
+        to,
+        is_raised: true,
+    };
     let mut evidence = harness.evidence(new).await;
-    // Until the floor is set, the restored cluster lacks the records that no survivor saw; that is why it waits.
-    evidence.exports.retain(|export| export.answered_at < ended || export.asked_at >= resumed);
+    // Until the floor is set, the restored cluster lacks the records that no survivor saw; that is
+    // why it waits.
+    evidence
+        .exports
+        .retain(|export| export.answered_at < ended || export.asked_at >= resumed);
     assert_eq!(judge_life(&evidence, &[old, raised]), []);
-    let refused =
-        evidence.exchanges.iter().filter(|one| one.phase == Phase::Storm && one.status() == Some(412)).count();
-    assert!(refused > 0, "no rival was refused: the storm showed nothing");
-    said(begun, &format!("{} signatures judged, {refused} rivals refused", evidence.releases.len()));
+    let refused = evidence
+        .exchanges
+        .iter()
+        .filter(|one| one.phase == Phase::Storm && one.status() == Some(412))
+        .count();
+    assert!(
+        refused > 0,
+        "no rival was refused: the storm showed nothing"
+    );
+    said(
+        begun,
+        &format!(
+            "{} signatures judged, {refused} rivals refused",
+            evidence.releases.len()
+        ),
+    );
 }
 
 fn said(begun: Instant, what: &str) {
@@ -105,13 +138,22 @@ fn said(begun: Instant, what: &str) {
 fn storm(harness: &Harness) -> Storm {
     let seed = seed();
     println!("seed {seed}");
-    let plan = Plan { seed, validators: ATTACKED, rounds_per_second: ROUNDS_PER_SECOND };
+    let plan = Plan {
+        seed,
+        validators: ATTACKED,
+        rounds_per_second: ROUNDS_PER_SECOND,
+    };
     let places: Vec<u64> = (1..u64::from(NODE_COUNT)).collect();
     let generator = Generator::new(seed, harness.chain.clone(), places, ATTACKED).unwrap();
     Storm::start(harness.recorder.clone(), generator, &plan)
 }
 
-async fn grown(harness: &mut Harness, mut members: Vec<u64>, more: &[u64], load: &Duties) -> Vec<u64> {
+async fn grown(
+    harness: &mut Harness,
+    mut members: Vec<u64>,
+    more: &[u64],
+    load: &Duties,
+) -> Vec<u64> {
     for id in more {
         growth::add(harness, &members, *id).await;
         members.push(*id);
@@ -121,14 +163,21 @@ async fn grown(harness: &mut Harness, mut members: Vec<u64>, more: &[u64], load:
     members
 }
 
-async fn wiped_and_replaced(harness: &mut Harness, members: Vec<u64>, new: u64, load: &Duties) -> Vec<u64> {
+async fn wiped_and_replaced(
+    harness: &mut Harness,
+    members: Vec<u64>,
+    new: u64,
+    load: &Duties,
+) -> Vec<u64> {
     let victim = harness.follower(&members).await;
     let mut rest: Vec<u64> = members.into_iter().filter(|id| *id != victim).collect();
     harness.kill_noted(victim).await;
     harness.targets.set(&rest);
     disk::wipe(&harness.disk(victim)).unwrap();
     let node_config = harness.node_config(victim);
-    harness.left_alone(&node_config, victim, load, REPLACE).await;
+    harness
+        .left_alone(&node_config, victim, load, REPLACE)
+        .await;
     growth::replace(harness, &rest, victim, new).await;
     rest.push(new);
     harness.targets.set(&rest);
@@ -139,7 +188,11 @@ async fn wiped_and_replaced(harness: &mut Harness, members: Vec<u64>, new: u64, 
 async fn older_copy(harness: &mut Harness, members: &[u64], load: &Duties) {
     let victim = harness.follower(members).await;
     let rest: Vec<u64> = members.iter().copied().filter(|id| *id != victim).collect();
-    let (place, old, newest) = (harness.disk(victim), harness.shelf("hour-old"), harness.shelf("newest"));
+    let (place, old, newest) = (
+        harness.disk(victim),
+        harness.shelf("hour-old"),
+        harness.shelf("newest"),
+    );
     harness.targets.set(&rest);
     harness.stop(victim).await;
     disk::copy(&place, &old).unwrap();
@@ -164,7 +217,11 @@ async fn upgraded(harness: &mut Harness, members: &[u64], load: &Duties) {
     harness.fleet.upgrade(&next);
 
     for id in members {
-        let rest: Vec<u64> = members.iter().copied().filter(|other| other != id).collect();
+        let rest: Vec<u64> = members
+            .iter()
+            .copied()
+            .filter(|other| other != id)
+            .collect();
         harness.targets.set(&rest);
         harness.stop(*id).await;
         harness.start(*id);
@@ -176,7 +233,11 @@ async fn upgraded(harness: &mut Harness, members: &[u64], load: &Duties) {
 
 async fn shrunk(harness: &mut Harness, mut members: Vec<u64>, load: &Duties) -> Vec<u64> {
     while members.len() > 3 {
-        let gone = if members.len() == 5 { harness.leader(&members).await } else { members[0] };
+        let gone = if members.len() == 5 {
+            harness.leader(&members).await
+        } else {
+            members[0]
+        };
         members.retain(|id| *id != gone);
         harness.targets.set(&members);
         growth::remove(harness, &members, gone).await;
@@ -189,7 +250,9 @@ async fn shrunk(harness: &mut Harness, mut members: Vec<u64>, load: &Duties) -> 
 async fn final_probe(harness: &Harness, members: &[u64]) {
     harness.until_level(members).await;
     let newest = harness.watch.newest_export().await.unwrap();
-    probe::run(&harness.recorder, members, &harness.chain, &newest).await.unwrap();
+    probe::run(&harness.recorder, members, &harness.chain, &newest)
+        .await
+        .unwrap();
     harness.until_level(members).await;
 }
 

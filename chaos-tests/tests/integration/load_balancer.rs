@@ -1,5 +1,5 @@
-//! Real load balancers, configured from `deploy/`, in front of three nodes that are stopped, killed and restarted one
-//! at a time. Signing must continue.
+//! Real load balancers, configured from `deploy/`, in front of three nodes that are stopped, killed
+//! and restarted one at a time. Signing must continue.
 //!
 //! Unlike validator clients, these clients never
 //! retry: anything but a signature or a redirect is a failure.
@@ -37,7 +37,8 @@ fn overlay(mode: &str) -> String {
     )
 }
 
-/// The shipped health checks give a node 500 ms, which one that shares its processor with other clusters misses.
+/// The shipped health checks give a node 500 ms, which one that shares its processor with other
+/// clusters misses.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs HAProxy and nginx; runs alone"]
 async fn signing_goes_on_while_each_node_in_turn_is_stopped_and_killed() {
@@ -55,12 +56,17 @@ async fn signing_goes_on_while_each_node_in_turn_is_stopped_and_killed() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs HAProxy and nginx"]
 async fn redirects_behind_a_balancer_lead_to_the_leader_itself() {
-    // `consigner dev` advertises each node's own address: one that clients reach without the balancer.
+    // `consigner dev` advertises each node's own address: one that clients reach without the
+    // balancer.
     let world = World::start(&overlay("redirect"), CLIENTS).await;
     let lines = Line::all(&world, &[HAPROXY]).await;
     strike(&world, &lines, world.leader().await, Signal::TERM).await;
     strike(&world, &lines, world.leader().await, Signal::KILL).await;
-    let redirected = lines[0].exchanges().iter().filter(|one| one.is_redirected).count();
+    let redirected = lines[0]
+        .exchanges()
+        .iter()
+        .filter(|one| one.is_redirected)
+        .count();
     assert!(redirected > 0, "two of three nodes had to redirect");
     println!("redirected: {redirected}");
     finish(lines).await;
@@ -82,17 +88,44 @@ impl Line {
         let mut lines = Vec::new();
         for (place, one) in (0_u64..).zip(shipped) {
             let program = one.need();
-            let balancer = Balancer::start(NODES.map(|node| world.api(node)), &health.files, *one, &program);
+            let balancer = Balancer::start(
+                NODES.map(|node| world.api(node)),
+                &health.files,
+                *one,
+                &program,
+            );
             let manifest = world.cluster.manifest();
-            let nodes = manifest.nodes.iter().map(|node| Address { node: node.id, url: node.api_url.clone() });
-            let before = Address { node: BALANCER, url: format!("https://{}", balancer.address()) };
+            let nodes = manifest.nodes.iter().map(|node| Address {
+                node: node.id,
+                url: node.api_url.clone(),
+            });
+            let before = Address {
+                node: BALANCER,
+                url: format!("https://{}", balancer.address()),
+            };
             let addresses = nodes.chain([before]).collect();
             let history = Arc::new(History::new(Clock::start()));
-            let recorder = RequestRecorder::to(addresses, &manifest.client(), &manifest.admin(), history).unwrap();
-            let (recorder, keys) = (Arc::new(recorder), keys(place * CLIENTS..(place + 1) * CLIENTS));
+            let recorder =
+                RequestRecorder::to(addresses, &manifest.client(), &manifest.admin(), history)
+                    .unwrap();
+            let (recorder, keys) = (
+                Arc::new(recorder),
+                keys(place * CLIENTS..(place + 1) * CLIENTS),
+            );
             balancer.until_it_carries(&recorder, BALANCER).await;
-            let load = Steady::start(&recorder, &world.chain, &keys, &[BALANCER], world.chain.modern_epoch());
-            lines.push(Self { shipped: *one, _balancer: balancer, recorder, load });
+            let load = Steady::start(
+                &recorder,
+                &world.chain,
+                &keys,
+                &[BALANCER],
+                world.chain.modern_epoch(),
+            );
+            lines.push(Self {
+                shipped: *one,
+                _balancer: balancer,
+                recorder,
+                load,
+            });
         }
         lines
     }
@@ -103,8 +136,14 @@ impl Line {
 
     /// The failures so far.
     fn failed(&self) -> Vec<String> {
-        let ended = self.exchanges().into_iter().filter(|one| one.reply.is_some());
-        ended.filter(|one| !one.is_ok() && one.status() != Some(307)).map(|one| one.to_string()).collect()
+        let ended = self
+            .exchanges()
+            .into_iter()
+            .filter(|one| one.reply.is_some());
+        ended
+            .filter(|one| !one.is_ok() && one.status() != Some(307))
+            .map(|one| one.to_string())
+            .collect()
     }
 }
 
@@ -112,24 +151,46 @@ fn keys(numbers: Range<u64>) -> Vec<PublicKey> {
     numbers.map(key).collect()
 }
 
-/// Stops and restarts one node while all clients keep signing, and checks how many requests each balancer lost.
+/// Stops and restarts one node while all clients keep signing, and checks how many requests each
+/// balancer lost.
 async fn strike(world: &World, lines: &[Line], node: u64, signal: Signal) {
     until_signed_everywhere(lines).await;
     let before: Vec<usize> = lines.iter().map(|line| line.failed().len()).collect();
 
     let (pid, begun) = (world.cluster.pid(node).unwrap(), Instant::now());
     world.cluster.signal(pid, signal).unwrap();
-    until("the node is started again", async || world.cluster.pid(node).unwrap() != pid).await;
+    until("the node is started again", async || {
+        world.cluster.pid(node).unwrap() != pid
+    })
+    .await;
     let admin = world.admin();
-    let ready = async || admin.call(world.api(node), &Call::get("/ready")).await.status() == Some(200);
+    let ready = async || {
+        admin
+            .call(world.api(node), &Call::get("/ready"))
+            .await
+            .status()
+            == Some(200)
+    };
     until("the node is ready again", ready).await;
     until_signed_everywhere(lines).await;
 
     for (line, before) in lines.iter().zip(before) {
         let (failed, name) = (line.failed().split_off(before), line.shipped.name);
-        println!("{name}: node {node} {signal:?}: {} failed, back after {:?}", failed.len(), begun.elapsed());
-        let allowed = if signal == Signal::TERM { line.shipped.lost_by_a_stop } else { in_flight() };
-        assert!(failed.len() <= allowed, "{name}, node {node}, {signal:?}: {failed:#?}\n{}", world.cluster.log_tails());
+        println!(
+            "{name}: node {node} {signal:?}: {} failed, back after {:?}",
+            failed.len(),
+            begun.elapsed()
+        );
+        let allowed = if signal == Signal::TERM {
+            line.shipped.lost_by_a_stop
+        } else {
+            in_flight()
+        };
+        assert!(
+            failed.len() <= allowed,
+            "{name}, node {node}, {signal:?}: {failed:#?}\n{}",
+            world.cluster.log_tails()
+        );
     }
 }
 

@@ -1,4 +1,5 @@
-//! 1 -> 3 -> 5 -> 3 members under load: no duty fails, none takes longer than an election, nothing is forgotten (S3).
+//! 1 -> 3 -> 5 -> 3 members under load: no duty fails, none takes longer than an election, nothing
+//! is forgotten (S3).
 
 use crate::common::growth;
 use crate::common::harness::{Harness, first_epoch, goes_on, longest};
@@ -32,10 +33,19 @@ async fn from_one_to_three_to_five_to_three_under_load_no_duty_fails() {
     let (duties, _) = load.stop().await;
     let longest = longest(&duties);
     println!("{} duties, the longest took {longest:?}", duties.len());
-    assert!(longest < RESUME_MAX, "a duty took {longest:?}: longer than an election on a loaded machine");
+    assert!(
+        longest < RESUME_MAX,
+        "a duty took {longest:?}: longer than an election on a loaded machine"
+    );
     harness.until_level(&members).await;
     let to = harness.now() + Duration::from_secs(1);
     let evidence = harness.evidence(members.clone()).await;
-    let era = Era { members, nodes: (1..=5).collect(), from: Duration::ZERO, to, is_raised: true };
+    let era = Era {
+        members,
+        nodes: (1..=5).collect(),
+        from: Duration::ZERO,
+        to,
+        is_raised: true,
+    };
     assert_eq!(judge_life(&evidence, &[era]), []);
 }

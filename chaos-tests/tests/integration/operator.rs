@@ -1,5 +1,5 @@
-//! A new operator's first deployment: three `run` nodes with their own CA, HAProxy and Vault, and common mistakes. Each
-//! mistake is reported where it is made, and none costs a duty.
+//! A new operator's first deployment: three `run` nodes with their own CA, HAProxy and Vault, and
+//! common mistakes. Each mistake is reported where it is made, and none costs a duty.
 
 use crate::common::balancer::{Balancer, HAPROXY, HAPROXY_SOURCE};
 use consigner_chaos::binary;
@@ -29,7 +29,8 @@ const BALANCER: u64 = 0;
 /// The node that a restore makes.
 const RESTORED: u64 = 4;
 
-/// Validators by their interop number: the first two are there from the start, the third is imported on the way.
+/// Validators by their interop number: the first two are there from the start, the third is
+/// imported on the way.
 const HEALTHY: u64 = 0;
 const POISONED: u64 = 1;
 const IMPORTED: u64 = 2;
@@ -57,8 +58,10 @@ async fn a_node_of_another_network_is_refused(site: &mut Site) {
     for id in NODES {
         site.start(id).await;
     }
-    let members: Vec<String> =
-        NODES.iter().flat_map(|id| ["--member".to_owned(), site.node_configs[id].member()]).collect();
+    let members: Vec<String> = NODES
+        .iter()
+        .flat_map(|id| ["--member".to_owned(), site.node_configs[id].member()])
+        .collect();
     let members: Vec<&str> = members.iter().map(String::as_str).collect();
     let refused = site.command(&[1], &["cluster", "init"], &members).await;
     assert_said(&refused, 1, &["node 3", "hoodi", "mainnet"]);
@@ -70,10 +73,17 @@ async fn a_node_of_another_network_is_refused(site: &mut Site) {
 
     // The same mistake on a node that already has data.
     site.nodes.remove(&3).unwrap().stop(DEADLINE).await.unwrap();
-    let slipped = NodeConfig { network: "hoodi".to_owned(), ..site.node_configs[&3].clone() };
+    let slipped = NodeConfig {
+        network: "hoodi".to_owned(),
+        ..site.node_configs[&3].clone()
+    };
     let mut node = site.fleet.start(&slipped).unwrap();
     assert!(!node.ended(DEADLINE).await.unwrap().success());
-    assert!(node.said().contains("hoodi") && node.said().contains("mainnet"), "{}", node.said());
+    assert!(
+        node.said().contains("hoodi") && node.said().contains("mainnet"),
+        "{}",
+        node.said()
+    );
     site.start(3).await;
     site.until_all_sign(HEALTHY).await;
 }
@@ -88,36 +98,74 @@ clients:
   - {name: vc, certificate: {common-name: dev-client}, roles: [validator]}
   - {name: ops, certificate: {common-name: dev-admin}, roles: [operator]}
 ";
-    let tight = site.write("tight.yaml", &format!("{policy}future-slots: 64\nhosts: [127.0.0.1]\n"));
-    let warned = site.command(&[1], &["policy", "apply"], &[&tight, "--dry-run"]).await;
+    let tight = site.write(
+        "tight.yaml",
+        &format!("{policy}future-slots: 64\nhosts: [127.0.0.1]\n"),
+    );
+    let warned = site
+        .command(&[1], &["policy", "apply"], &[&tight, "--dry-run"])
+        .await;
     assert_said(
         &warned,
         0,
-        &["future-slots: 64 may refuse duties", "health checks", "hosts does not include \"localhost\""],
+        &[
+            "future-slots: 64 may refuse duties",
+            "health checks",
+            "hosts does not include \"localhost\"",
+        ],
     );
 
-    let applied = site.command(&NODES, &["policy", "apply"], &[&site.write("policy.yaml", policy)]).await;
-    assert_said(&applied, 0, &[&format!("addresses.sign leaves out the balancer {HAPROXY_SOURCE}")]);
+    let applied = site
+        .command(
+            &NODES,
+            &["policy", "apply"],
+            &[&site.write("policy.yaml", policy)],
+        )
+        .await;
+    assert_said(
+        &applied,
+        0,
+        &[&format!(
+            "addresses.sign leaves out the balancer {HAPROXY_SOURCE}"
+        )],
+    );
     // Two refused checks would take a node out; only those that are let in are counted.
     for id in NODES {
         let before = site.health_checks(id, &tight).await;
-        until("more health checks", async || site.health_checks(id, &tight).await > before + 2).await;
+        until("more health checks", async || {
+            site.health_checks(id, &tight).await > before + 2
+        })
+        .await;
     }
     site.recorder.reconnect(&site.balancer_url());
     site.until_all_sign(HEALTHY).await;
 }
 
-async fn an_import_during_a_change_of_the_master_key_takes_no_node_out(site: &mut Site, vault: &Vault) {
-    let transit = format!("vault-transit: {}", vault.section(&site.write("vault-token", vault.token())));
+async fn an_import_during_a_change_of_the_master_key_takes_no_node_out(
+    site: &mut Site,
+    vault: &Vault,
+) {
+    let transit = format!(
+        "vault-transit: {}",
+        vault.section(&site.write("vault-token", vault.token()))
+    );
     let both = format!("{{use: vault-transit, {KEY_FILE}, {transit}}}");
     site.node_config(1).sealer.clone_from(&both);
     site.start(1).await;
     site.until_all_sign(HEALTHY).await;
 
     let locked = LockedKey::new(&interop_secret(IMPORTED), "a password").unwrap();
-    let (keystore, password) =
-        (site.write("keystore-2.json", &locked.keystore), site.write("password", &locked.password));
-    let imported = site.command(&[1], &["keys", "import"], &["--from", &keystore, "--password-file", &password]).await;
+    let (keystore, password) = (
+        site.write("keystore-2.json", &locked.keystore),
+        site.write("password", &locked.password),
+    );
+    let imported = site
+        .command(
+            &[1],
+            &["keys", "import"],
+            &["--from", &keystore, "--password-file", &password],
+        )
+        .await;
     assert_said(&imported, 0, &["1 imported"]);
     site.until_all_sign(IMPORTED).await;
 
@@ -128,7 +176,11 @@ async fn an_import_during_a_change_of_the_master_key_takes_no_node_out(site: &mu
         site.start(id).await;
         site.until_all_sign(IMPORTED).await;
     }
-    assert_said(&site.command(&NODES, &["keys", "rewrap"], &[]).await, 0, &["0 left"]);
+    assert_said(
+        &site.command(&NODES, &["keys", "rewrap"], &[]).await,
+        0,
+        &["0 left"],
+    );
     // Every node starts without the old master key.
     for id in NODES {
         site.node_config(id).sealer = format!("{{use: vault-transit, {transit}}}");
@@ -142,39 +194,101 @@ async fn a_poisoned_watermark_silences_only_its_validator(site: &mut Site) {
     let slot = (FAR * 32).to_string();
     let source = (FAR - 1).to_string();
     let target = FAR.to_string();
-    let raise = ["--keys", &poisoned, "--slot", &slot, "--source", &source, "--target", &target, "--yes"];
+    let raise = [
+        "--keys", &poisoned, "--slot", &slot, "--source", &source, "--target", &target, "--yes",
+    ];
     assert_said(
-        &site.command(&NODES, &["history", "watermark", "raise"], &raise).await,
+        &site
+            .command(&NODES, &["history", "watermark", "raise"], &raise)
+            .await,
         1,
         &["2531-12-30", "--allow-future"],
     );
     let insisted = [&raise[..], &["--allow-future"]].concat();
-    assert_said(&site.command(&NODES, &["history", "watermark", "raise"], &insisted).await, 0, &["future"]);
+    assert_said(
+        &site
+            .command(&NODES, &["history", "watermark", "raise"], &insisted)
+            .await,
+        0,
+        &["future"],
+    );
     let passphrase = site.write("backup.pass", "six words that nobody would guess");
-    let backup = site.fleet.dir().join("cluster.backup").display().to_string();
-    let made = site.command(&NODES, &["cluster", "backup"], &["--to", &backup, "--passphrase-file", &passphrase]).await;
+    let backup = site
+        .fleet
+        .dir()
+        .join("cluster.backup")
+        .display()
+        .to_string();
+    let made = site
+        .command(
+            &NODES,
+            &["cluster", "backup"],
+            &["--to", &backup, "--passphrase-file", &passphrase],
+        )
+        .await;
     assert_said(&made, 0, &[]);
     for node in std::mem::take(&mut site.nodes).into_values() {
         node.kill().await.unwrap();
     }
 
     let sealer = site.node_configs[&1].sealer.clone();
-    let node_config = NodeConfig { cluster_id: new_cluster_id().unwrap(), sealer, ..site.fleet.node_config(RESTORED) };
-    let config = site.fleet.configure(&node_config).unwrap().display().to_string();
-    let survivor = site.fleet.data(&site.node_configs[&2]).display().to_string();
-    let sources = ["--backup", &backup, "--passphrase-file", &passphrase, "--survivor", &survivor];
-    let restore = [&["cluster", "restore", "--yes", "--config", &config], &sources[..]].concat();
-    assert_said(&site.fleet.cli(&[RESTORED]).plainly(&restore).await.unwrap(), 0, &[&poisoned]);
+    let node_config = NodeConfig {
+        cluster_id: new_cluster_id().unwrap(),
+        sealer,
+        ..site.fleet.node_config(RESTORED)
+    };
+    let config = site
+        .fleet
+        .configure(&node_config)
+        .unwrap()
+        .display()
+        .to_string();
+    let survivor = site
+        .fleet
+        .data(&site.node_configs[&2])
+        .display()
+        .to_string();
+    let sources = [
+        "--backup",
+        &backup,
+        "--passphrase-file",
+        &passphrase,
+        "--survivor",
+        &survivor,
+    ];
+    let restore = [
+        &["cluster", "restore", "--yes", "--config", &config],
+        &sources[..],
+    ]
+    .concat();
+    assert_said(
+        &site.fleet.cli(&[RESTORED]).plainly(&restore).await.unwrap(),
+        0,
+        &[&poisoned],
+    );
     site.node_configs.insert(RESTORED, node_config);
     site.start(RESTORED).await;
-    until("the restored node to wait for `cluster resume`", async || {
-        let answer = site.recorder.look(&site.node_configs[&RESTORED].api_url(), "/ready").await;
-        answer.is_ok_and(|answer| String::from_utf8_lossy(&answer.body).contains("cluster resume"))
-    })
+    until(
+        "the restored node to wait for `cluster resume`",
+        async || {
+            let answer = site
+                .recorder
+                .look(&site.node_configs[&RESTORED].api_url(), "/ready")
+                .await;
+            answer.is_ok_and(|answer| {
+                String::from_utf8_lossy(&answer.body).contains("cluster resume")
+            })
+        },
+    )
     .await;
-    let resumed = site.command(&[RESTORED], &["cluster", "resume"], &["--at-epoch", "now"]).await;
+    let resumed = site
+        .command(&[RESTORED], &["cluster", "resume"], &["--at-epoch", "now"])
+        .await;
     assert_said(&resumed, 0, &[&poisoned]);
-    site.fleet.until_ready(&site.recorder, &[RESTORED]).await.unwrap();
+    site.fleet
+        .until_ready(&site.recorder, &[RESTORED])
+        .await
+        .unwrap();
     let soon = present() + 5;
     for (validator, target, status) in [
         (HEALTHY, site.epoch, 412),
@@ -183,7 +297,11 @@ async fn a_poisoned_watermark_silences_only_its_validator(site: &mut Site) {
         (POISONED, soon, 412),
         (POISONED, FAR, 412),
     ] {
-        assert_eq!(site.vote(RESTORED, validator, target).await, Some(status), "validator {validator}, epoch {target}");
+        assert_eq!(
+            site.vote(RESTORED, validator, target).await,
+            Some(status),
+            "validator {validator}, epoch {target}"
+        );
     }
 }
 
@@ -203,15 +321,30 @@ struct Site {
 impl Site {
     fn new(binary: &Path, haproxy: &Path) -> Self {
         let fleet = Fleet::new(binary, 4).unwrap();
-        let node_config =
-            |id| NodeConfig { balancers: vec![HAPROXY_SOURCE.to_owned()], ..fleet.node_config(id).with_validators(2) };
+        let node_config = |id| NodeConfig {
+            balancers: vec![HAPROXY_SOURCE.to_owned()],
+            ..fleet.node_config(id).with_validators(2)
+        };
         let node_configs = NODES.into_iter().map(|id| (id, node_config(id))).collect();
-        let apis = NODES.map(|id| SocketAddr::from((Ipv4Addr::LOCALHOST, fleet.node_config(id).port)));
+        let apis =
+            NODES.map(|id| SocketAddr::from((Ipv4Addr::LOCALHOST, fleet.node_config(id).port)));
         let balancer = Balancer::start(apis, &fleet.signer(), HAPROXY, haproxy);
-        let nodes = (1..=RESTORED).map(|node| Address { node, url: fleet.node_config(node).api_url() });
-        let addresses = nodes.chain([Address { node: BALANCER, url: format!("https://{}", balancer.address()) }]);
+        let nodes = (1..=RESTORED).map(|node| Address {
+            node,
+            url: fleet.node_config(node).api_url(),
+        });
+        let addresses = nodes.chain([Address {
+            node: BALANCER,
+            url: format!("https://{}", balancer.address()),
+        }]);
         let history = Arc::new(History::new(Clock::start()));
-        let recorder = RequestRecorder::to(addresses.collect(), &fleet.signer(), &fleet.operator(), history).unwrap();
+        let recorder = RequestRecorder::to(
+            addresses.collect(),
+            &fleet.signer(),
+            &fleet.operator(),
+            history,
+        )
+        .unwrap();
         Self {
             nodes: BTreeMap::new(),
             balancer,
@@ -237,11 +370,28 @@ impl Site {
             node.stop(DEADLINE).await.unwrap();
         }
         let node_config = &self.node_configs[&id];
-        let config = self.fleet.configure(node_config).unwrap().display().to_string();
-        let checked = self.fleet.cli(&[id]).plainly(&["config", "check", "--config", &config]).await.unwrap();
+        let config = self
+            .fleet
+            .configure(node_config)
+            .unwrap()
+            .display()
+            .to_string();
+        let checked = self
+            .fleet
+            .cli(&[id])
+            .plainly(&["config", "check", "--config", &config])
+            .await
+            .unwrap();
         assert_said(&checked, 0, &[]);
-        self.nodes.insert(id, self.fleet.start(node_config).unwrap());
-        until("a node to answer", async || self.recorder.look(&node_config.api_url(), "/upcheck").await.is_ok()).await;
+        self.nodes
+            .insert(id, self.fleet.start(node_config).unwrap());
+        until("a node to answer", async || {
+            self.recorder
+                .look(&node_config.api_url(), "/upcheck")
+                .await
+                .is_ok()
+        })
+        .await;
     }
 
     async fn command(&self, through: &[u64], command: &[&str], flags: &[&str]) -> CommandOutput {
@@ -249,28 +399,54 @@ impl Site {
         self.fleet.cli(through).run(command, flags).await.unwrap()
     }
 
-    /// How many of the balancer's checks a node has admitted, according to the dry run of a policy that shuts it out.
+    /// How many of the balancer's checks a node has admitted, according to the dry run of a policy
+    /// that shuts it out.
     async fn health_checks(&self, id: u64, policy: &str) -> u64 {
-        let ended = self.fleet.cli(&[id]).run(&["policy", "apply"], &[policy, "--dry-run"]).await.unwrap();
+        let ended = self
+            .fleet
+            .cli(&[id])
+            .run(&["policy", "apply"], &[policy, "--dry-run"])
+            .await
+            .unwrap();
         let said = format!("{}{}", ended.stdout, ended.stderr);
         let before_count = format!("{HAPROXY_SOURCE}, which sent this node ");
-        let (_, rest) = said.split_once(&before_count).unwrap_or_else(|| panic!("no count in:\n{said}"));
+        let (_, rest) = said
+            .split_once(&before_count)
+            .unwrap_or_else(|| panic!("no count in:\n{said}"));
         rest.split(' ').next().unwrap().parse().unwrap()
     }
 
     /// Writes a private file beside the nodes; its path.
     fn write(&self, name: &str, content: &str) -> String {
         let path = self.fleet.dir().join(name);
-        let mut file = std::fs::File::options().write(true).create_new(true).mode(0o600).open(&path).unwrap();
+        let mut file = std::fs::File::options()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(&path)
+            .unwrap();
         std::io::Write::write_all(&mut file, content.as_bytes()).unwrap();
         path.display().to_string()
     }
 
     /// Asks for a vote; the status of the answer.
     async fn vote(&self, node: u64, validator: u64, target: Epoch) -> Option<u16> {
-        let message =
-            self.chain.message(key(validator), Content::Attestation { source: target - 1, target }, 0).unwrap();
-        match self.recorder.ask(node, &Arc::new(message), Agent::Unknown, Phase::Storm).await? {
+        let message = self
+            .chain
+            .message(
+                key(validator),
+                Content::Attestation {
+                    source: target - 1,
+                    target,
+                },
+                0,
+            )
+            .unwrap();
+        match self
+            .recorder
+            .ask(node, &Arc::new(message), Agent::Unknown, Phase::Storm)
+            .await?
+        {
             Reply::Answer { status, .. } => Some(status),
             Reply::Lost(_) => None,
         }
@@ -278,10 +454,17 @@ impl Site {
 
     /// Every node is ready, and signs for this validator, directly and through HAProxy.
     async fn until_all_sign(&self, validator: u64) {
-        self.fleet.until_ready(&self.recorder, &NODES).await.unwrap();
+        self.fleet
+            .until_ready(&self.recorder, &NODES)
+            .await
+            .unwrap();
         for place in NODES.into_iter().chain([BALANCER]) {
             let signs = async || self.vote(place, validator, self.epoch).await == Some(200);
-            until(&format!("a signature of validator {validator} at {place}"), signs).await;
+            until(
+                &format!("a signature of validator {validator} at {place}"),
+                signs,
+            )
+            .await;
         }
     }
 }
@@ -303,5 +486,10 @@ fn key(validator: u64) -> PublicKey {
 
 /// Mainnet's epoch by the clock.
 fn present() -> Epoch {
-    (SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() - 1_606_824_023) / (32 * 12)
+    (SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap()
+        .as_secs()
+        - 1_606_824_023)
+        / (32 * 12)
 }

@@ -19,7 +19,8 @@ const OVERLAY: &str = "api: {tls: API_TLS, clients: [dev-client, vc-1]}\npeer: {
 const PASSWORD: &str = "a password";
 
 /// A whole request; the empty line ends it, and the connection ends with the answer.
-const REQUEST: &str = "GET /api/v1/eth2/publicKeys HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
+const REQUEST: &str =
+    "GET /api/v1/eth2/publicKeys HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Java, Node.js, curl and openssl"]
@@ -61,7 +62,8 @@ impl Scene {
             unlisted: world.identity("unlisted", &Subject::client("nobody")),
             expired: world.identity("expired", &Subject::client(LISTED).expired()),
             early: world.identity("early", &Subject::client(LISTED).early()),
-            servers_only: world.identity("servers-only", &Subject::client(LISTED).for_servers_only()),
+            servers_only: world
+                .identity("servers-only", &Subject::client(LISTED).for_servers_only()),
             revoked,
             foreign,
             world,
@@ -73,12 +75,25 @@ impl Scene {
     fn vote(&self) -> Message {
         let step = self.steps.fetch_add(1, Ordering::Relaxed);
         let source = self.world.chain.modern_epoch() + step;
-        self.world.chain.message(key(0), Content::Attestation { source, target: source + 1 }, 1).unwrap()
+        self.world
+            .chain
+            .message(
+                key(0),
+                Content::Attestation {
+                    source,
+                    target: source + 1,
+                },
+                1,
+            )
+            .unwrap()
     }
 
     /// The vote as a file.
     fn body(&self, vote: &Message) -> PathBuf {
-        self.world.lay(&[("vote.json".to_owned(), String::from_utf8(vote.body.to_vec()).unwrap())]);
+        self.world.lay(&[(
+            "vote.json".to_owned(),
+            String::from_utf8(vote.body.to_vec()).unwrap(),
+        )]);
         self.world.cluster.dir().join("vote.json")
     }
 
@@ -100,15 +115,33 @@ impl Scene {
         let store = self.world.cluster.dir().join("identities/good.p12");
         let files = &self.good.files;
         let password = format!("pass:{PASSWORD}");
-        let arguments = ["pkcs12", "-export", "-in", text(&files.cert), "-inkey", text(&files.key)];
-        let arguments = [&arguments[..], &["-out", text(&store), "-passout", &password]].concat();
+        let arguments = [
+            "pkcs12",
+            "-export",
+            "-in",
+            text(&files.cert),
+            "-inkey",
+            text(&files.key),
+        ];
+        let arguments = [
+            &arguments[..],
+            &["-out", text(&store), "-passout", &password],
+        ]
+        .concat();
         let made = openssl.run(&arguments, "").await.unwrap();
         assert_eq!(made.code, Some(0), "{}", made.text);
         let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/outside/Signer.java");
         let vote = self.vote();
         let url = self.sign_url(self.follower().await);
         let body = self.body(&vote);
-        let arguments = [text(&program), &url, text(&store), PASSWORD, text(&files.ca), text(&body)];
+        let arguments = [
+            text(&program),
+            &url,
+            text(&store),
+            PASSWORD,
+            text(&files.ca),
+            text(&body),
+        ];
         let said = java.run(&arguments, "").await.unwrap();
         assert!(said.text.starts_with("TLSv1.2\n200\n"), "{}", said.text);
         holds_a_signature(&vote, &said.text);
@@ -122,9 +155,20 @@ impl Scene {
         let url = self.sign_url(self.follower().await);
         let body = self.body(&vote);
 
-        let arguments = [text(&program), &url, files[0], files[1], files[2], text(&body)];
+        let arguments = [
+            text(&program),
+            &url,
+            files[0],
+            files[1],
+            files[2],
+            text(&body),
+        ];
         let output = node.run(&arguments, "").await.unwrap();
-        assert!(output.text.starts_with("redirected\n200\n"), "{}", output.text);
+        assert!(
+            output.text.starts_with("redirected\n200\n"),
+            "{}",
+            output.text
+        );
         holds_a_signature(&vote, &output.text);
     }
 
@@ -133,14 +177,35 @@ impl Scene {
             for version in ["1.2", "1.3"] {
                 let vote = self.vote();
                 let body = format!("@{}", text(&self.body(&vote)));
-                let more = ["-H", "Content-Type: application/json", "-H", "Accept: application/json", "-d", &body];
-                let said = self.curled(curl, version, Some(&self.good), &self.sign_url(node), &more).await;
+                let more = [
+                    "-H",
+                    "Content-Type: application/json",
+                    "-H",
+                    "Accept: application/json",
+                    "-d",
+                    &body,
+                ];
+                let said = self
+                    .curled(curl, version, Some(&self.good), &self.sign_url(node), &more)
+                    .await;
                 assert_eq!(said.0, Some(0), "node {node}, TLS {version}: {}", said.1);
-                assert!(said.1.ends_with("200"), "node {node}, TLS {version}: {}", said.1);
+                assert!(
+                    said.1.ends_with("200"),
+                    "node {node}, TLS {version}: {}",
+                    said.1
+                );
                 holds_a_signature(&vote, &said.1);
                 self.curl_is_refused(curl, node, version).await;
             }
-            let said = self.curled(curl, "1.1", Some(&self.good), &self.url(node, "/upcheck"), &[]).await;
+            let said = self
+                .curled(
+                    curl,
+                    "1.1",
+                    Some(&self.good),
+                    &self.url(node, "/upcheck"),
+                    &[],
+                )
+                .await;
             assert_ne!(said.0, Some(0), "node {node} speaks TLS 1.1: {}", said.1);
         }
     }
@@ -149,15 +214,36 @@ impl Scene {
         let url = self.url(node, "/api/v1/eth2/publicKeys");
         let all = self.outsiders().map(async |(kind, identity)| {
             let said = self.curled(curl, version, identity, &url, &[]).await;
-            assert_ne!(said.0, Some(0), "node {node}, TLS {version}, {kind}: {}", said.1);
+            assert_ne!(
+                said.0,
+                Some(0),
+                "node {node}, TLS {version}, {kind}: {}",
+                said.1
+            );
         });
         join_all(all).await;
         let vote = self.vote();
         let body = format!("@{}", text(&self.body(&vote)));
         let more = ["-H", "Content-Type: application/json", "-d", &body];
-        let said = self.curled(curl, version, Some(&self.unlisted), &self.sign_url(node), &more).await;
-        assert!(said.0 == Some(0) && said.1.ends_with("403"), "node {node}, TLS {version}: {}", said.1);
-        assert!(said.1.contains("nobody"), "the answer names the identity that the node saw: {}", said.1);
+        let said = self
+            .curled(
+                curl,
+                version,
+                Some(&self.unlisted),
+                &self.sign_url(node),
+                &more,
+            )
+            .await;
+        assert!(
+            said.0 == Some(0) && said.1.ends_with("403"),
+            "node {node}, TLS {version}: {}",
+            said.1
+        );
+        assert!(
+            said.1.contains("nobody"),
+            "the answer names the identity that the node saw: {}",
+            said.1
+        );
     }
 
     /// Callers whose handshake must fail.
@@ -183,7 +269,16 @@ impl Scene {
     ) -> (Option<i32>, String) {
         let (at_least, at_most) = (format!("--tlsv{version}"), version.to_owned());
         let ca = self.world.cluster.dir().join("certs/ca.pem");
-        let mut arguments = vec!["-sS", "--max-time", "60", "-w", "%{http_code}", &at_least, "--tls-max", &at_most];
+        let mut arguments = vec![
+            "-sS",
+            "--max-time",
+            "60",
+            "-w",
+            "%{http_code}",
+            &at_least,
+            "--tls-max",
+            &at_most,
+        ];
         arguments.extend(["--cacert", text(&ca)]);
         if let Some(Identity { files, .. }) = identity {
             arguments.extend(["--cert", text(&files.cert), "--key", text(&files.key)]);
@@ -197,16 +292,29 @@ impl Scene {
     async fn openssl(&self, openssl: &Tool) {
         for node in NODES {
             for version in ["-tls1_2", "-tls1_3"] {
-                let said = self.shaken(openssl, node, version, Some(&self.good), &[]).await;
-                assert!(said.contains("HTTP/1.1 200 "), "node {node}, {version}: {said}");
+                let said = self
+                    .shaken(openssl, node, version, Some(&self.good), &[])
+                    .await;
+                assert!(
+                    said.contains("HTTP/1.1 200 "),
+                    "node {node}, {version}: {said}"
+                );
                 let all = self.outsiders().map(async |(kind, identity)| {
                     let said = self.shaken(openssl, node, version, identity, &[]).await;
-                    assert!(!said.contains("HTTP/1.1"), "node {node}, {version}, {kind}: {said}");
+                    assert!(
+                        !said.contains("HTTP/1.1"),
+                        "node {node}, {version}, {kind}: {said}"
+                    );
                 });
                 join_all(all).await;
             }
-            let said = self.shaken(openssl, node, "-tls1_1", Some(&self.good), &[]).await;
-            assert!(!said.contains("HTTP/1.1"), "node {node} speaks TLS 1.1: {said}");
+            let said = self
+                .shaken(openssl, node, "-tls1_1", Some(&self.good), &[])
+                .await;
+            assert!(
+                !said.contains("HTTP/1.1"),
+                "node {node} speaks TLS 1.1: {said}"
+            );
         }
     }
 
@@ -216,9 +324,24 @@ impl Scene {
         let mut sessions = Vec::new();
         for node in NODES {
             for version in ["-tls1_2", "-tls1_3"] {
-                let file = self.world.cluster.dir().join(format!("session{node}{version}"));
-                let said = self.shaken(openssl, node, version, Some(&leaver), &["-sess_out", text(&file)]).await;
-                assert!(said.contains("HTTP/1.1 200 "), "node {node}, {version}: {said}");
+                let file = self
+                    .world
+                    .cluster
+                    .dir()
+                    .join(format!("session{node}{version}"));
+                let said = self
+                    .shaken(
+                        openssl,
+                        node,
+                        version,
+                        Some(&leaver),
+                        &["-sess_out", text(&file)],
+                    )
+                    .await;
+                assert!(
+                    said.contains("HTTP/1.1 200 "),
+                    "node {node}, {version}: {said}"
+                );
                 sessions.push((node, version, file));
             }
         }
@@ -227,16 +350,27 @@ impl Scene {
         self.world.lay(&[("certs/clients.crl".to_owned(), list)]);
         for node in NODES {
             until("the revoked client is out", async || {
-                !self.shaken(openssl, node, "-tls1_3", Some(&leaver), &[]).await.contains("HTTP/1.1")
+                !self
+                    .shaken(openssl, node, "-tls1_3", Some(&leaver), &[])
+                    .await
+                    .contains("HTTP/1.1")
             })
             .await;
         }
         for (node, version, file) in sessions {
-            // With TLS 1.2 the server issues no session, so only the certificate is presented again.
-            let shown: &[&str] = if file.is_file() { &["-sess_in", text(&file)] } else { &[] };
+            // With TLS 1.2 the server issues no session, so only the certificate is presented
+            // again.
+            let shown: &[&str] = if file.is_file() {
+                &["-sess_in", text(&file)]
+            } else {
+                &[]
+            };
             for identity in [Some(&leaver), None] {
                 let said = self.shaken(openssl, node, version, identity, shown).await;
-                assert!(!said.contains("HTTP/1.1"), "node {node}, {version}: a session outlived its client: {said}");
+                assert!(
+                    !said.contains("HTTP/1.1"),
+                    "node {node}, {version}: a session outlived its client: {said}"
+                );
                 assert!(!said.contains("Reused,"), "node {node}, {version}: {said}");
             }
         }
@@ -252,7 +386,15 @@ impl Scene {
     ) -> String {
         let listener = self.world.api(node).to_string();
         let ca = self.world.cluster.dir().join("certs/ca.pem");
-        let mut arguments = vec!["s_client", "-connect", &listener, version, "-CAfile", text(&ca), "-ign_eof"];
+        let mut arguments = vec![
+            "s_client",
+            "-connect",
+            &listener,
+            version,
+            "-CAfile",
+            text(&ca),
+            "-ign_eof",
+        ];
         if let Some(Identity { files, .. }) = identity {
             arguments.extend(["-cert", text(&files.cert), "-key", text(&files.key)]);
         }
@@ -264,10 +406,14 @@ impl Scene {
 /// Asserts that the answer contains the validator's signature of the vote.
 fn holds_a_signature(vote: &Message, answer: &str) {
     let runs = answer.split(|character: char| !character.is_ascii_hexdigit());
-    let signature: Option<Signature> =
-        runs.filter(|run| run.len() == 2 * Signature::LENGTH).find_map(|run| run.parse().ok());
+    let signature: Option<Signature> = runs
+        .filter(|run| run.len() == 2 * Signature::LENGTH)
+        .find_map(|run| run.parse().ok());
     let signature = signature.unwrap_or_else(|| panic!("no signature in {answer}"));
-    assert!(bls::verify(&vote.validator, &vote.root, &signature), "a signature of something else: {answer}");
+    assert!(
+        bls::verify(&vote.validator, &vote.root, &signature),
+        "a signature of something else: {answer}"
+    );
 }
 
 fn text(path: &Path) -> &str {

@@ -10,40 +10,69 @@ use std::time::Duration;
 const MEMBERS: [u64; 3] = [1, 2, 3];
 const SERVED_AT_ONCE: usize = 16;
 
-/// The flood retries without a pause, so the leader's threads are busy with refusals, and each step of an agreement waits
-/// for a round of them. In an unoptimized build a block then takes one to three seconds, more than the default wait.
+/// The flood retries without a pause, so the leader's threads are busy with refusals, and each step
+/// of an agreement waits for a round of them. In an unoptimized build a block then takes one to
+/// three seconds, more than the default wait.
 const LONG_TIMEOUTS: &str = "raft: {lease: 3s, leader-wait: 8s}\n";
 
-/// The flood must outlast two leases, or no follower would have had the time to give up on its leader.
+/// The flood must outlast two leases, or no follower would have had the time to give up on its
+/// leader.
 const FLOOD: Duration = Duration::from_secs(7);
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; runs alone"]
 async fn a_leader_stays_and_signs_blocks_under_ten_times_the_requests_that_it_serves() {
     let mut harness = Harness::idle(3, &MEMBERS, LONG_TIMEOUTS).await;
-    let configs = MEMBERS.map(|id| NodeConfig { sign_requests_max: Some(SERVED_AT_ONCE), ..harness.node_config(id) });
+    let configs = MEMBERS.map(|id| NodeConfig {
+        sign_requests_max: Some(SERVED_AT_ONCE),
+        ..harness.node_config(id)
+    });
     harness.form(&configs).await;
 
     let leader = harness.leader(&MEMBERS).await;
     let term = harness.metric(leader, "consigner_raft_term").await;
     assert_ne!(term, 0);
 
-    harness.recorder.open_connections(leader, 10 * SERVED_AT_ONCE).await;
+    harness
+        .recorder
+        .open_connections(leader, 10 * SERVED_AT_ONCE)
+        .await;
     let epoch = first_epoch(&harness.chain);
     let end = harness.now() + FLOOD;
     let votes = (0..100_000).take_while(|_| harness.now() < end);
-    let votes = votes.map(|_| harness.asked(leader, Content::Attestation { source: epoch, target: epoch + 1 }, 1));
-    let flood = stream::iter(votes).buffer_unordered(10 * SERVED_AT_ONCE).collect::<BTreeSet<_>>();
+    let votes = votes.map(|_| {
+        harness.asked(
+            leader,
+            Content::Attestation {
+                source: epoch,
+                target: epoch + 1,
+            },
+            1,
+        )
+    });
+    let flood = stream::iter(votes)
+        .buffer_unordered(10 * SERVED_AT_ONCE)
+        .collect::<BTreeSet<_>>();
     let blocks = async {
-        let block = Content::Block { slot: epoch * harness.chain.slots_per_epoch() };
+        let block = Content::Block {
+            slot: epoch * harness.chain.slots_per_epoch(),
+        };
         while harness.now() < end {
             assert_eq!(harness.asked(leader, block, 1).await, Some(200));
         }
     };
     let (statuses, ()) = tokio::join!(flood, blocks);
 
-    assert_eq!(statuses, BTreeSet::from([Some(200), Some(503)]), "every vote is signed or shed");
+    assert_eq!(
+        statuses,
+        BTreeSet::from([Some(200), Some(503)]),
+        "every vote is signed or shed"
+    );
     for id in MEMBERS {
-        assert_eq!(harness.metric(id, "consigner_raft_term").await, term, "node {id}");
+        assert_eq!(
+            harness.metric(id, "consigner_raft_term").await,
+            term,
+            "node {id}"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! `consigner-chaos partition` from the command line: fixed topologies, disasters, and rejected arguments.
+//! `consigner-chaos partition` from the command line: fixed topologies, disasters, and rejected
+//! arguments.
 
 use consigner_chaos::binary;
 use consigner_testkit::need;
@@ -9,16 +10,27 @@ use tokio::process::Command;
 
 fn partition(dir: &Path, arguments: &str) -> Command {
     let mut command = async_command(env!("CARGO_BIN_EXE_consigner-chaos"));
-    command.arg("partition").args(arguments.split(' ')).current_dir(dir);
-    command.env(binary::VARIABLE, binary::under_test().unwrap().canonicalize().unwrap());
+    command
+        .arg("partition")
+        .args(arguments.split(' '))
+        .current_dir(dir);
+    command.env(
+        binary::VARIABLE,
+        binary::under_test().unwrap().canonicalize().unwrap(),
+    );
     command
 }
 
 /// Plays these episodes and asserts every invariant. Returns the report.
 async fn holds(nodes: u64, faults: &str) -> Value {
     let dir = tempfile::tempdir().unwrap();
-    let output =
-        partition(dir.path(), &format!("--json --seed 1 --nodes {nodes} --faults {faults}")).output().await.unwrap();
+    let output = partition(
+        dir.path(),
+        &format!("--json --seed 1 --nodes {nodes} --faults {faults}"),
+    )
+    .output()
+    .await
+    .unwrap();
     let journal = String::from_utf8_lossy(&output.stderr);
     if output.status.code() == Some(2) && journal.contains("SKIPPED") {
         need::missing("namespaces", journal.trim());
@@ -31,22 +43,41 @@ async fn holds(nodes: u64, faults: &str) -> Value {
         report["unexpected"],
         report["kept"]
     );
-    let played: Vec<_> =
-        report["faults"].as_array().unwrap().iter().map(|fault| fault["name"].as_str().unwrap()).collect();
+    let played: Vec<_> = report["faults"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|fault| fault["name"].as_str().unwrap())
+        .collect();
     assert_eq!(played.join(","), faults);
-    assert!(std::fs::read_to_string(dir.path().join("chaos-1.html")).unwrap().contains("every promise held"));
+    assert!(
+        std::fs::read_to_string(dir.path().join("chaos-1.html"))
+            .unwrap()
+            .contains("every promise held")
+    );
     report
 }
 
 #[tokio::test]
 #[ignore = "needs root and iproute2; runs alone"]
 async fn a_connected_quorum_signs_in_every_topology() {
-    let report = holds(5, "split,one-way,ring,star,chain,bridge,lone-leader,flap,loss,delay").await;
+    let report = holds(
+        5,
+        "split,one-way,ring,star,chain,bridge,lone-leader,flap,loss,delay",
+    )
+    .await;
     // The faults were real.
     let timeline = &report["timeline"];
-    assert!(timeline["elections"].as_array().unwrap().len() > 1, "no cut has cost a leader");
     assert!(
-        timeline["seconds"].as_array().unwrap().iter().any(|second| second["latency_ms"]["p50"].as_u64() > Some(36))
+        timeline["elections"].as_array().unwrap().len() > 1,
+        "no cut has cost a leader"
+    );
+    assert!(
+        timeline["seconds"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .any(|second| second["latency_ms"]["p50"].as_u64() > Some(36))
     );
 }
 
@@ -54,7 +85,10 @@ async fn a_connected_quorum_signs_in_every_topology() {
 #[ignore = "needs root and iproute2; heavy load"]
 async fn broken_machines_and_worst_days_sign_nothing_twice() {
     tokio::join!(
-        holds(3, "clock,full-disk,fsync,idle-flood,closed-port+move,freeze+replace,shrink,accept-restart"),
+        holds(
+            3,
+            "clock,full-disk,fsync,idle-flood,closed-port+move,freeze+replace,shrink,accept-restart"
+        ),
         holds(3, "put-back,second-cluster,init-again,restore"),
     );
 }
@@ -64,7 +98,10 @@ async fn what_cannot_be_played_is_refused_or_skipped_with_the_reason() {
     let dir = tempfile::tempdir().unwrap();
     for (arguments, reason) in [
         ("--nodes 3 --faults ring", "use --nodes 5"),
-        ("--faults star+meteor", "there is no fault \"meteor\"; choose from split"),
+        (
+            "--faults star+meteor",
+            "there is no fault \"meteor\"; choose from split",
+        ),
         ("--faults star --minutes 1", "cannot be used with"),
         ("--nodes 4", "must be 3 or 5"),
         ("--minutes 0", "1..=60"),
@@ -74,9 +111,21 @@ async fn what_cannot_be_played_is_refused_or_skipped_with_the_reason() {
         ("--seed 1", "SKIPPED: "),
     ] {
         // With no tools at all.
-        let output = partition(dir.path(), arguments).env("PATH", dir.path()).output().await.unwrap();
+        let output = partition(dir.path(), arguments)
+            .env("PATH", dir.path())
+            .output()
+            .await
+            .unwrap();
         let said = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.code() == Some(2) && said.contains(reason), "{arguments}: {}: {said}", output.status);
+        assert!(
+            output.status.code() == Some(2) && said.contains(reason),
+            "{arguments}: {}: {said}",
+            output.status
+        );
     }
-    assert_eq!(dir.path().read_dir().unwrap().count(), 0, "a run that did not take place leaves no page");
+    assert_eq!(
+        dir.path().read_dir().unwrap().count(),
+        0,
+        "a run that did not take place leaves no page"
+    );
 }

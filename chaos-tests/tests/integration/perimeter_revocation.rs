@@ -1,6 +1,7 @@
 //! S9 under load: a client is removed from the policy while it asks all nodes for signatures.
 //!
-//! Uses a single-threaded runtime, so that "after the acknowledgement" is well defined (`oracle::key_events`).
+//! Uses a single-threaded runtime, so that "after the acknowledgement" is well defined
+//! (`oracle::key_events`).
 
 use crate::common::policy::{apply, everybody};
 use crate::common::world::{NODES, World, key, until_signed};
@@ -17,7 +18,8 @@ use rustix::process::Signal;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Every certificate of the CA may ask, as far as the node's configuration goes: the policy decides.
+/// Every certificate of the CA may ask, as far as the node's configuration goes: the policy
+/// decides.
 const OVERLAY: &str = "api: {clients: ['*'], tls: API_TLS}\npeer: {tls: PEER_TLS}\n";
 
 /// Concurrent clients with the revoked identity, over all nodes.
@@ -36,8 +38,12 @@ const LEASE: Duration = Duration::from_millis(750);
 const HICCUP: Duration = Duration::from_millis(350);
 
 /// The revoked clients, each with the node that is frozen meanwhile.
-const LEAVERS: [(&str, Frozen); 4] =
-    [("vc-1", Frozen::Nobody), ("vc-2", Frozen::Briefly), ("vc-3", Frozen::Follower), ("vc-4", Frozen::Leader)];
+const LEAVERS: [(&str, Frozen); 4] = [
+    ("vc-1", Frozen::Nobody),
+    ("vc-2", Frozen::Briefly),
+    ("vc-3", Frozen::Follower),
+    ("vc-4", Frozen::Leader),
+];
 
 /// The node that is frozen while the policy changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,21 +61,37 @@ async fn after_an_acknowledged_revocation_no_node_signs_for_the_client() {
     let world = World::start(OVERLAY, 6).await;
     let mut inside = vec!["vc-stays", "vc-1", "vc-2", "vc-3", "vc-4"];
     world.lay(&[("policy.yaml".to_owned(), everybody(&inside))]);
-    world.command(&["policy", "apply"], &[world.cluster.dir().join("policy.yaml").to_str().unwrap()]).await;
+    world
+        .command(
+            &["policy", "apply"],
+            &[world.cluster.dir().join("policy.yaml").to_str().unwrap()],
+        )
+        .await;
     let stays = world.identity("stays", &Subject::client("vc-stays"));
     for ((name, frozen), number) in LEAVERS.into_iter().zip(0..) {
         let leaver = Leaver::new(&world, name, number);
         // Beside a frozen node others fail for reasons of their own.
         let epoch = world.chain.modern_epoch() + number * 100_000;
         let staying = [key(4), key(5)];
-        let others = (frozen == Frozen::Nobody)
-            .then(|| Steady::start(&world.recorder_for(&stays.files), &world.chain, &staying, &NODES, epoch));
+        let others = (frozen == Frozen::Nobody).then(|| {
+            Steady::start(
+                &world.recorder_for(&stays.files),
+                &world.chain,
+                &staying,
+                &NODES,
+                epoch,
+            )
+        });
         inside.retain(|other| *other != name);
         leaver.leaves(&inside, frozen).await;
         if let Some(others) = others {
             until_signed(&others, ANSWERS_MIN).await;
             let (signed, failed) = others.stop().await;
-            assert_eq!(failed, Vec::<String>::new(), "others were refused, beside {signed} signatures");
+            assert_eq!(
+                failed,
+                Vec::<String>::new(),
+                "others were refused, beside {signed} signatures"
+            );
         }
     }
     // The audit logs of all nodes, frozen ones included, are complete.
@@ -87,36 +109,63 @@ struct Leaver<'w> {
 impl<'w> Leaver<'w> {
     fn new(world: &'w World, name: &str, number: u64) -> Self {
         let files = world.identity(name, &Subject::client(name)).files;
-        Self { world, recorder: world.recorder_for(&files), number }
+        Self {
+            world,
+            recorder: world.recorder_for(&files),
+            number,
+        }
     }
 
     async fn leaves(&self, inside: &[&str], frozen: Frozen) {
         let chain = &self.world.chain;
         let seed = seed();
-        let everything = everything(chain, key(self.number), chain.modern_epoch() + 10, seed).unwrap();
+        let everything =
+            everything(chain, key(self.number), chain.modern_epoch() + 10, seed).unwrap();
         let mut rush = Rush::start(&self.recorder, &everything, CLIENTS, CALM);
         self.until_answered(&NODES, self.now(), 200).await;
         let freeze = self.freeze(frozen, &mut rush).await;
-        let asked = NODES.into_iter().find(|node| freeze.as_ref().is_none_or(|fault| !fault.nodes.contains(node)));
+        let asked = NODES.into_iter().find(|node| {
+            freeze
+                .as_ref()
+                .is_none_or(|fault| !fault.nodes.contains(node))
+        });
         let sent_at = self.now();
         let policy = everybody(inside);
         let applied = apply(self.world, self.world.api(asked.unwrap()), &policy);
         tokio::join!(applied, self.thaw_soon(frozen, freeze.as_ref()));
-        let revocation = Revocation { sent_at, at: self.recorder.history().acknowledged().await };
-        // If a node has been silent until now, the change must have waited for its lease. The lease runs from the
-        // freeze, which on a starved machine is well before the policy is sent.
+        let revocation = Revocation {
+            sent_at,
+            at: self.recorder.history().acknowledged().await,
+        };
+        // If a node has been silent until now, the change must have waited for its lease. The lease
+        // runs from the freeze, which on a starved machine is well before the policy is sent.
         let was_silent = matches!(frozen, Frozen::Follower | Frozen::Leader);
-        let silent = freeze.as_ref().map_or(Duration::ZERO, |freeze| revocation.at.saturating_sub(freeze.at));
-        assert!(!was_silent || silent >= LEASE, "a frozen node was not waited for: {silent:?}");
+        let silent = freeze.as_ref().map_or(Duration::ZERO, |freeze| {
+            revocation.at.saturating_sub(freeze.at)
+        });
+        assert!(
+            !was_silent || silent >= LEASE,
+            "a frozen node was not waited for: {silent:?}"
+        );
         let faults: Vec<Fault> = match freeze {
             None => Vec::new(),
             Some(freeze) => vec![self.thaw(freeze).await],
         };
         self.until_answered(&NODES, self.now(), 403).await;
         rush.stop().await;
-        let violations = s9::check(&NODES, &self.recorder.history().exchanges(), &revocation, &faults);
+        let violations = s9::check(
+            &NODES,
+            &self.recorder.history().exchanges(),
+            &revocation,
+            &faults,
+        );
         let shown: Vec<String> = violations.iter().map(ToString::to_string).collect();
-        assert!(shown.is_empty(), "{frozen:?} frozen: {}\n{}", shown.join("\n"), self.world.cluster.log_tails());
+        assert!(
+            shown.is_empty(),
+            "{frozen:?} frozen: {}\n{}",
+            shown.join("\n"),
+            self.world.cluster.log_tails()
+        );
     }
 
     /// Stops a node in the middle of signing.
@@ -124,7 +173,9 @@ impl<'w> Leaver<'w> {
         let leader = self.world.leader().await;
         let victim = match frozen {
             Frozen::Nobody => return None,
-            Frozen::Briefly | Frozen::Follower => NODES.into_iter().find(|node| *node != leader).unwrap(),
+            Frozen::Briefly | Frozen::Follower => {
+                NODES.into_iter().find(|node| *node != leader).unwrap()
+            }
             Frozen::Leader => leader,
         };
         rush.burst(victim, BURST);
@@ -146,7 +197,9 @@ impl<'w> Leaver<'w> {
 
     /// Ends a freeze that is to be shorter than a lease.
     async fn thaw_soon(&self, frozen: Frozen, freeze: Option<&Fault>) {
-        let Some(freeze) = freeze.filter(|_| frozen == Frozen::Briefly) else { return };
+        let Some(freeze) = freeze.filter(|_| frozen == Frozen::Briefly) else {
+            return;
+        };
         // Not synchronisation: the length of the pause is the fault.
         tokio::time::sleep(HICCUP).await;
         self.go_on(freeze);
@@ -159,19 +212,34 @@ impl<'w> Leaver<'w> {
     }
 
     async fn thaw(&self, freeze: Fault) -> Fault {
-        let others: Vec<u64> = NODES.into_iter().filter(|node| !freeze.nodes.contains(node)).collect();
+        let others: Vec<u64> = NODES
+            .into_iter()
+            .filter(|node| !freeze.nodes.contains(node))
+            .collect();
         self.until_answered(&others, self.now(), 403).await;
         self.go_on(&freeze);
-        until_restarted(&self.world.cluster, &self.world.recorder(), &[]).await.unwrap();
-        Fault { healed_at: Some(self.now()), ..freeze }
+        until_restarted(&self.world.cluster, &self.world.recorder(), &[])
+            .await
+            .unwrap();
+        Fault {
+            healed_at: Some(self.now()),
+            ..freeze
+        }
     }
 
     /// Waits until each of these nodes has returned `status` often enough.
     async fn until_answered(&self, nodes: &[u64], since: Duration, status: u16) {
         for node in nodes {
             let enough = async || {
-                let answers = self.recorder.history().answers_of(*node, &key(self.number), since);
-                answers.iter().filter(|one| one.status() == Some(status)).count() >= ANSWERS_MIN
+                let answers = self
+                    .recorder
+                    .history()
+                    .answers_of(*node, &key(self.number), since);
+                answers
+                    .iter()
+                    .filter(|one| one.status() == Some(status))
+                    .count()
+                    >= ANSWERS_MIN
             };
             until(&format!("answers {status} of node {node}"), enough).await;
         }

@@ -1,5 +1,5 @@
-//! A node whose disk was wiped, rolled back, taken from another cluster or cloned is refused, names the fix and signs
-//! nothing, while the others keep signing (S5).
+//! A node whose disk was wiped, rolled back, taken from another cluster or cloned is refused, names
+//! the fix and signs nothing, while the others keep signing (S5).
 
 use crate::common::harness::{ATTACKED, DEADLINE, Harness, first_epoch, goes_on, key, longest};
 use consigner_chaos::fleet::{disk, new_cluster_id};
@@ -27,10 +27,15 @@ async fn a_wiped_disk_an_older_copy_and_a_foreign_disk_are_refused() {
     let mut harness = Harness::found(3, &MEMBERS, "").await;
     let load = harness.duties(first_epoch(&harness.chain));
     goes_on(&load).await;
-    let (place, old, newest) = (harness.disk(VICTIM), harness.shelf("old"), harness.shelf("newest"));
+    let (place, old, newest) = (
+        harness.disk(VICTIM),
+        harness.shelf("old"),
+        harness.shelf("newest"),
+    );
     take_out(&mut harness, &load).await;
     disk::copy(&place, &old).unwrap();
-    // One more start than the copy will have, so that it cannot be mistaken for a clone of the same start.
+    // One more start than the copy will have, so that it cannot be mistaken for a clone of the same
+    // start.
     for _ in 0..2 {
         put_back(&mut harness, &load).await;
         take_out(&mut harness, &load).await;
@@ -39,7 +44,9 @@ async fn a_wiped_disk_an_older_copy_and_a_foreign_disk_are_refused() {
 
     // The directory is empty: a new disk under the old name.
     let node_config = harness.node_config(VICTIM);
-    let said = harness.left_alone(&node_config, VICTIM, &load, REPLACE).await;
+    let said = harness
+        .left_alone(&node_config, VICTIM, &load, REPLACE)
+        .await;
     println!("wiped: {}", last_line(&said));
 
     disk::put_in(&old, &place).unwrap();
@@ -52,9 +59,14 @@ async fn a_wiped_disk_an_older_copy_and_a_foreign_disk_are_refused() {
     let mut foreign = harness.node_config(VICTIM);
     foreign.cluster_id = new_cluster_id().unwrap();
     harness.start_at(&foreign);
-    until("the other cluster's disk", async || place.join("initialized").exists()).await;
+    until("the other cluster's disk", async || {
+        place.join("initialized").exists()
+    })
+    .await;
     harness.kill(VICTIM).await;
-    let said = harness.refused(&node_config, VICTIM, &load, &foreign.cluster_id).await;
+    let said = harness
+        .refused(&node_config, VICTIM, &load, &foreign.cluster_id)
+        .await;
     println!("foreign: {}", last_line(&said));
 
     // None of that spoils the real disk.
@@ -76,7 +88,10 @@ async fn one_disk_in_two_processes_is_refused_in_the_second() {
     let mut second = harness.fleet.start(&node_config).unwrap();
     let status = second.ended(DEADLINE).await.unwrap();
     let said = second.said();
-    assert!(!status.success() && said.contains("in use by another process"), "{status}: {said}");
+    assert!(
+        !status.success() && said.contains("in use by another process"),
+        "{status}: {said}"
+    );
     println!("twice: {}", last_line(&said));
     drop(second);
     goes_on(&load).await;
@@ -91,7 +106,11 @@ async fn one_disk_in_two_processes_is_refused_in_the_second() {
     disk::put_in(&image, &harness.fleet.data(&twin)).unwrap();
     let said = harness.refused(&twin, 4, &load, REPLACE).await;
     println!("twin: {}", last_line(&said));
-    assert!(!harness.node(VICTIM).is_over(), "the original was refused instead:\n{}", harness.fleet.tail(VICTIM));
+    assert!(
+        !harness.node(VICTIM).is_over(),
+        "the original was refused instead:\n{}",
+        harness.fleet.tail(VICTIM)
+    );
     harness.until_ready(&MEMBERS).await;
     judged(harness, load).await;
 }
@@ -111,23 +130,47 @@ async fn the_copy_of_a_single_nodes_disk_signs_only_by_the_operators_word() {
     let twin = harness.fleet.twin(ALONE, PLACE);
     std::fs::create_dir_all(twin.dir(harness.fleet.dir())).unwrap();
     disk::put_in(&image, &harness.fleet.data(&twin)).unwrap();
-    harness.left_alone(&twin, PLACE, &load, "two copies of one disk").await;
+    harness
+        .left_alone(&twin, PLACE, &load, "two copies of one disk")
+        .await;
 
     // Its machine may be starting again: that nobody answers proves nothing.
     load.stop().await;
     harness.kill(ALONE).await;
     harness.start_at(&twin);
-    until("the way out to be named", async || harness.node(ALONE).said().contains(ACCEPT)).await;
+    until("the way out to be named", async || {
+        harness.node(ALONE).said().contains(ACCEPT)
+    })
+    .await;
     let epoch = first_epoch(&harness.chain);
-    let below = Content::Attestation { source: epoch + 800, target: epoch + 801 };
+    let below = Content::Attestation {
+        source: epoch + 800,
+        target: epoch + 801,
+    };
     // The clock does not reach this epoch before 2030.
-    let above = Content::Attestation { source: 2 * epoch, target: 2 * epoch + 1 };
+    let above = Content::Attestation {
+        source: 2 * epoch,
+        target: 2 * epoch + 1,
+    };
     for content in [below, above] {
-        assert_eq!(harness.asked(PLACE, content, 1).await, Some(503), "{content}");
+        assert_eq!(
+            harness.asked(PLACE, content, 1).await,
+            Some(503),
+            "{content}"
+        );
     }
-    harness.command(&[PLACE], &["cluster", "accept-restart"], &["--id", "1"]).await;
-    until("a signature", async || harness.asked(PLACE, above, 1).await == Some(200)).await;
-    assert_eq!(harness.asked(PLACE, below, 1).await, Some(412), "the original may have signed for that epoch");
+    harness
+        .command(&[PLACE], &["cluster", "accept-restart"], &["--id", "1"])
+        .await;
+    until("a signature", async || {
+        harness.asked(PLACE, above, 1).await == Some(200)
+    })
+    .await;
+    assert_eq!(
+        harness.asked(PLACE, below, 1).await,
+        Some(412),
+        "the original may have signed for that epoch"
+    );
 }
 
 /// Stops the victim gracefully.
@@ -148,12 +191,26 @@ async fn put_back(harness: &mut Harness, load: &Duties) {
 /// Asserts that every duty was performed and no signatures conflict.
 async fn judged(harness: Harness, load: Duties) {
     let (duties, _) = load.stop().await;
-    println!("{} duties, the longest took {:?}", duties.len(), longest(&duties));
+    println!(
+        "{} duties, the longest took {:?}",
+        duties.len(),
+        longest(&duties)
+    );
     harness.until_level(&MEMBERS).await;
     let (to, nodes) = (harness.now() + Duration::from_secs(1), MEMBERS.to_vec());
     let evidence = harness.evidence(nodes.clone()).await;
-    assert!(evidence.genuine().any(|release| release.validator == key(ATTACKED)));
-    let era = Era { members: nodes.clone(), nodes, from: Duration::ZERO, to, is_raised: true };
+    assert!(
+        evidence
+            .genuine()
+            .any(|release| release.validator == key(ATTACKED))
+    );
+    let era = Era {
+        members: nodes.clone(),
+        nodes,
+        from: Duration::ZERO,
+        to,
+        is_raised: true,
+    };
     assert_eq!(judge_life(&evidence, &[era]), []);
 }
 

@@ -1,5 +1,6 @@
-//! Three nodes are upgraded under load to a binary with newer rules, one at a time, and one is rolled back. No duty
-//! fails, no node applies rules that another member does not know, and no signatures conflict.
+//! Three nodes are upgraded under load to a binary with newer rules, one at a time, and one is
+//! rolled back. No duty fails, no node applies rules that another member does not know, and no
+//! signatures conflict.
 
 use crate::common::harness::{ATTACKED, Harness, PERFORMING, first_epoch, goes_on, key, longest};
 use crate::common::keyholder;
@@ -37,7 +38,10 @@ async fn rules_rise_with_the_last_node_and_no_duty_fails_on_the_way() {
     let old = harness.fleet.binary().to_owned();
     let load = harness.duties(first_epoch(&harness.chain));
     goes_on(&load).await;
-    until("the rules of this binary", async || all_judge_by(&harness, THIS).await).await;
+    until("the rules of this binary", async || {
+        all_judge_by(&harness, THIS).await
+    })
+    .await;
 
     // The leader first, so that a new binary leads old ones or is led by them by turns.
     let leader = harness.leader(&MEMBERS).await;
@@ -50,13 +54,23 @@ async fn rules_rise_with_the_last_node_and_no_duty_fails_on_the_way() {
     // Rolls one back, which works because the rules version has not risen.
     harness.fleet.upgrade(&old);
     roll(&mut harness, &load, order[0]).await;
-    assert_eq!(known(&harness).await.values().filter(|(_, max)| *max == NEXT).count(), 1);
+    assert_eq!(
+        known(&harness)
+            .await
+            .values()
+            .filter(|(_, max)| *max == NEXT)
+            .count(),
+        1
+    );
     assert!(all_judge_by(&harness, THIS).await);
 
     harness.fleet.upgrade(&next);
     roll(&mut harness, &load, order[0]).await;
     roll(&mut harness, &load, order[2]).await;
-    until("the rules of the next binary", async || all_judge_by(&harness, NEXT).await).await;
+    until("the rules of the next binary", async || {
+        all_judge_by(&harness, NEXT).await
+    })
+    .await;
     goes_on(&load).await;
 
     // Now the old binary must refuse to run, and leave the data usable by the new one.
@@ -67,7 +81,10 @@ async fn rules_rise_with_the_last_node_and_no_duty_fails_on_the_way() {
     harness.fleet.upgrade(&old);
     let node_config = harness.node_config(late);
     let said = harness.refused(&node_config, late, &load, WAY_OUT).await;
-    println!("the old binary: {}", said.lines().last().unwrap_or_default());
+    println!(
+        "the old binary: {}",
+        said.lines().last().unwrap_or_default()
+    );
     harness.fleet.upgrade(&next);
     harness.start(late);
     harness.until_ready(&MEMBERS).await;
@@ -80,13 +97,21 @@ async fn rules_rise_with_the_last_node_and_no_duty_fails_on_the_way() {
 #[ignore = "needs a build of the last release"]
 async fn the_last_release_and_this_version_sign_together_whichever_leads() {
     let previous = std::env::var_os("CONSIGNER_PREVIOUS_BIN").map(PathBuf::from);
-    let previous = need::require("previous-release", previous, "set CONSIGNER_PREVIOUS_BIN, as .ci/scheduled does");
+    let previous = need::require(
+        "previous-release",
+        previous,
+        "set CONSIGNER_PREVIOUS_BIN, as .ci/scheduled does",
+    );
 
     let mut harness = Harness::idle(3, &MEMBERS, "").await;
     let current = harness.fleet.binary().to_owned();
     harness.fleet.upgrade(&previous);
     // The files of a keyholder must open too.
-    let configs = [keyholder::config(&harness, 1, "child"), harness.node_config(2), harness.node_config(3)];
+    let configs = [
+        keyholder::config(&harness, 1, "child"),
+        harness.node_config(2),
+        harness.node_config(3),
+    ];
     harness.form(&configs).await;
     let load = harness.duties(first_epoch(&harness.chain));
 
@@ -100,13 +125,24 @@ async fn the_last_release_and_this_version_sign_together_whichever_leads() {
         for leader in [1, 3] {
             make_leader(&harness, leader).await;
             let source = epoch + signed.len() as u64;
-            let vote = Content::Attestation { source, target: source + 1 };
+            let vote = Content::Attestation {
+                source,
+                target: source + 1,
+            };
             signed.push(vote);
 
             for node in MEMBERS {
-                assert_eq!(harness.verdict(node, vote, 1).await, 200, "node {node} under leader {leader}");
+                assert_eq!(
+                    harness.verdict(node, vote, 1).await,
+                    200,
+                    "node {node} under leader {leader}"
+                );
                 for vote in &signed {
-                    assert_eq!(harness.verdict(node, *vote, 2).await, 412, "node {node} under leader {leader}");
+                    assert_eq!(
+                        harness.verdict(node, *vote, 2).await,
+                        412,
+                        "node {node} under leader {leader}"
+                    );
                 }
             }
         }
@@ -118,12 +154,19 @@ async fn the_last_release_and_this_version_sign_together_whichever_leads() {
 async fn make_leader(harness: &Harness, id: u64) {
     let deadline = Deadline::default();
     while harness.leader(&MEMBERS).await != id {
-        let output = harness.fleet.cli(&MEMBERS).run(&["cluster", "transfer-leader"], &["--to", &id.to_string()]).await;
-        deadline.pause(format!("node {id} does not lead: {output:?}")).await;
+        let output = harness
+            .fleet
+            .cli(&MEMBERS)
+            .run(&["cluster", "transfer-leader"], &["--to", &id.to_string()])
+            .await;
+        deadline
+            .pause(format!("node {id} does not lead: {output:?}"))
+            .await;
     }
 }
 
-/// SIGTERM, then a start from the fleet's binary; clients know that the node is being rolled only by its `/ready`.
+/// SIGTERM, then a start from the fleet's binary; clients know that the node is being rolled only
+/// by its `/ready`.
 async fn roll(harness: &mut Harness, load: &Duties, id: u64) {
     let config = harness.node_config(id);
     roll_with(harness, load, &config).await;
@@ -141,11 +184,18 @@ async fn roll_with(harness: &mut Harness, load: &Duties, config: &NodeConfig) {
 async fn mixed(harness: &Harness, load: &Duties, last: u64) {
     let seen = known(harness).await;
     let expected = |id: u64| (THIS, if id == last { THIS } else { NEXT });
-    assert_eq!(seen, MEMBERS.into_iter().map(|id| (id, expected(id))).collect());
+    assert_eq!(
+        seen,
+        MEMBERS.into_iter().map(|id| (id, expected(id))).collect()
+    );
     // Far longer than a leader takes to poll all members: a round of duties per check.
     for _ in 0..3 {
         goes_on(load).await;
-        assert!(all_judge_by(harness, THIS).await, "{:?}", known(harness).await);
+        assert!(
+            all_judge_by(harness, THIS).await,
+            "{:?}",
+            known(harness).await
+        );
     }
 }
 
@@ -156,12 +206,20 @@ async fn all_judge_by(harness: &Harness, rules: u64) -> bool {
 
 /// For each member that answers: its active rules version, and the newest that its binary knows.
 async fn known(harness: &Harness) -> BTreeMap<u64, (u64, u64)> {
-    let ended = harness.fleet.cli(&MEMBERS).run(&["cluster", "status"], &["--json"]).await.unwrap();
+    let ended = harness
+        .fleet
+        .cli(&MEMBERS)
+        .run(&["cluster", "status"], &["--json"])
+        .await
+        .unwrap();
     let told: Value = serde_json::from_str(&ended.stdout).unwrap_or_default();
     let nodes = told["nodes"].as_array().cloned().unwrap_or_default();
     let of = |node: &Value| {
         let status = &node["status"];
-        Some((node["id"].as_u64()?, (status["rules"].as_u64()?, status["rules_max"].as_u64()?)))
+        Some((
+            node["id"].as_u64()?,
+            (status["rules"].as_u64()?, status["rules_max"].as_u64()?),
+        ))
     };
     nodes.iter().filter_map(of).collect()
 }
@@ -171,13 +229,26 @@ async fn judged(harness: Harness, load: Duties) {
     let (duties, _) = load.stop().await;
     let longest = longest(&duties);
     println!("{} duties, the longest took {longest:?}", duties.len());
-    assert!(longest < RESUME_MAX, "a duty took {longest:?}: longer than an election on a loaded machine");
+    assert!(
+        longest < RESUME_MAX,
+        "a duty took {longest:?}: longer than an election on a loaded machine"
+    );
     harness.until_level(&MEMBERS).await;
     let (to, nodes) = (harness.now() + Duration::from_secs(1), MEMBERS.to_vec());
     let evidence = harness.evidence(nodes.clone()).await;
     let performing: Vec<_> = (ATTACKED..ATTACKED + PERFORMING).map(key).collect();
-    assert!(performing.iter().all(|key| evidence.genuine().any(|release| release.validator == *key)));
+    assert!(
+        performing
+            .iter()
+            .all(|key| evidence.genuine().any(|release| release.validator == *key))
+    );
     // Marked as raised: there was no final probe, so S4 has nothing to check.
-    let era = Era { members: nodes.clone(), nodes, from: Duration::ZERO, to, is_raised: true };
+    let era = Era {
+        members: nodes.clone(),
+        nodes,
+        from: Duration::ZERO,
+        to,
+        is_raised: true,
+    };
     assert_eq!(judge_life(&evidence, &[era]), []);
 }

@@ -1,7 +1,9 @@
-//! S7: a full run of import, signatures, deletion and rewrap with all logging on leaves no secret anywhere.
+//! S7: a full run of import, signatures, deletion and rewrap with all logging on leaves no secret
+//! anywhere.
 //!
-//! Everything that the run used is searched for, in every form, in every file of the cluster, in every answer, in what
-//! the commands printed and in the metrics. What may hold a secret is named in one place: [`may_hold`].
+//! Everything that the run used is searched for, in every form, in every file of the cluster, in
+//! every answer, in what the commands printed and in the metrics. What may hold a secret is named
+//! in one place: [`may_hold`].
 //!
 //! With a keyholder, no key is in the memory of the node either.
 
@@ -34,9 +36,11 @@ const TOKEN_FILE: &str = "keymanager-token";
 const SEALING_KEY: &str = "sealing.key";
 
 /// All logging on, snapshots every few entries.
-const OVERLAY: &str = "log: {level: trace}\nraft: {snapshot-every: 40}\nkeymanager: {enabled: true}\n";
+const OVERLAY: &str =
+    "log: {level: trace}\nraft: {snapshot-every: 40}\nkeymanager: {enabled: true}\n";
 
-/// The line of a node's configuration that is replaced half-way through, after which calls need the token.
+/// The line of a node's configuration that is replaced half-way through, after which calls need the
+/// token.
 const WITHOUT_TOKEN: &str = "\nkeymanager:\n";
 const WITH_TOKEN: &str = "\nkeymanager:\n  token-file: ../keymanager-token\n";
 
@@ -80,7 +84,8 @@ fn random() -> [u8; 32] {
 
 /// The two files that hold secrets by design; both are given to the nodes with mode 0600.
 fn may_hold(path: &Path) -> bool {
-    path.file_name().is_some_and(|name| name == TOKEN_FILE || name == SEALING_KEY)
+    path.file_name()
+        .is_some_and(|name| name == TOKEN_FILE || name == SEALING_KEY)
 }
 
 /// Collected answers and command output.
@@ -96,7 +101,9 @@ impl Heard {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs cat and setpriv"]
 async fn no_secret_is_left_anywhere_by_a_full_run_with_all_logging_on() {
-    let mut vault = Vault { needles: Needles::default() };
+    let mut vault = Vault {
+        needles: Needles::default(),
+    };
     let token = vault.text("bearer token");
     let setup = Setup {
         validators: 1,
@@ -106,7 +113,9 @@ async fn no_secret_is_left_anywhere_by_a_full_run_with_all_logging_on() {
     };
     let mut bench = Bench::start(&setup, Some(&token)).await;
     let sealing_key = std::fs::read_to_string(bench.cluster.dir().join(SEALING_KEY)).unwrap();
-    vault.needles.add_bytes("sealing key", &hex::decode(sealing_key.trim()).unwrap());
+    vault
+        .needles
+        .add_bytes("sealing key", &hex::decode(sealing_key.trim()).unwrap());
     let mut heard = Heard::default();
 
     let deleted = import_by_keystore(&bench, &mut vault, &mut heard).await;
@@ -116,10 +125,19 @@ async fn no_secret_is_left_anywhere_by_a_full_run_with_all_logging_on() {
     behind_a_token(&bench, &mut vault, &mut heard).await;
     refused(&bench, &mut vault, &mut heard).await;
     sign(&bench, &[deleted, raw, by_command, generated], 0).await;
-    let answer = bench.operate(1, Method::DELETE, KEYSTORES, json!({"pubkeys": [deleted]}).to_string()).await;
+    let answer = bench
+        .operate(
+            1,
+            Method::DELETE,
+            KEYSTORES,
+            json!({"pubkeys": [deleted]}).to_string(),
+        )
+        .await;
     assert_eq!(answer.0, 200);
     heard.hear("DELETE", answer.1);
-    let moved = bench.command(&["keys", "rewrap"], &["--force-new-data-key"]).await;
+    let moved = bench
+        .command(&["keys", "rewrap"], &["--force-new-data-key"])
+        .await;
     heard.hear("keys rewrap", moved.stdout + &moved.stderr);
     bench.restart(&[1, 2, 3]).await;
     sign(&bench, &[raw, by_command], 10_000).await;
@@ -128,25 +146,50 @@ async fn no_secret_is_left_anywhere_by_a_full_run_with_all_logging_on() {
 
     bench.cluster.stop().await.unwrap();
     let found = search(&bench, &vault.needles, &heard);
-    assert_eq!(found, BTreeSet::new(), "files kept in {}", bench.cluster.keep_files().display());
+    assert_eq!(
+        found,
+        BTreeSet::new(),
+        "files kept in {}",
+        bench.cluster.keep_files().display()
+    );
     planted_secrets_are_found(&bench, &vault.needles);
 }
 
 async fn import_by_keystore(bench: &Bench, vault: &mut Vault, heard: &mut Heard) -> PublicKey {
-    let ((secret, _), password) = (vault.key("key of a keystore"), vault.text("password of a keystore"));
+    let ((secret, _), password) = (
+        vault.key("key of a keystore"),
+        vault.text("password of a keystore"),
+    );
     let locked = LockedKey::new(&secret, &password).unwrap();
     let manager = KeyManager::new(bench.recorder.clone());
-    assert_eq!(manager.import(2, std::slice::from_ref(&locked), None).await.unwrap(), ["imported"]);
-    assert_eq!(manager.import(3, std::slice::from_ref(&locked), None).await.unwrap(), ["duplicate"]);
+    assert_eq!(
+        manager
+            .import(2, std::slice::from_ref(&locked), None)
+            .await
+            .unwrap(),
+        ["imported"]
+    );
+    assert_eq!(
+        manager
+            .import(3, std::slice::from_ref(&locked), None)
+            .await
+            .unwrap(),
+        ["duplicate"]
+    );
     // A keystore with another password, and one that names another validator.
     let other = LockedKey::new(&vault.key("key behind a wrong password").0, &password).unwrap();
     let wrong = vault.text("wrong password");
-    let named = other.keystore.replace(&hex::encode(other.validator.0), &hex::encode(locked.validator.0));
+    let named = other.keystore.replace(
+        &hex::encode(other.validator.0),
+        &hex::encode(locked.validator.0),
+    );
     let body = json!({
         "keystores": [other.keystore, named.replace("m/12381", "m/1"), &other.keystore[1..], "{}"],
         "passwords": [wrong, password, password, password],
     });
-    let answer = bench.operate(1, Method::POST, KEYSTORES, body.to_string()).await;
+    let answer = bench
+        .operate(1, Method::POST, KEYSTORES, body.to_string())
+        .await;
     assert_eq!(answer.0, 200, "{}", String::from_utf8_lossy(&answer.1));
     heard.hear("POST of bad keystores", answer.1);
     locked.validator
@@ -155,22 +198,43 @@ async fn import_by_keystore(bench: &Bench, vault: &mut Vault, heard: &mut Heard)
 async fn import_in_the_clear(bench: &Bench, vault: &mut Vault, heard: &mut Heard) -> PublicKey {
     let (secret, text) = vault.key("key in the clear");
     let body = json!({"keys": [{"secret": format!("0x{text}")}]}).to_string();
-    let answer = bench.must(1, Method::POST, "/admin/v1/keys/import", body).await;
+    let answer = bench
+        .must(1, Method::POST, "/admin/v1/keys/import", body)
+        .await;
     assert_eq!(answer["data"][0]["status"], "imported", "{answer}");
     heard.hear("POST of a secret", answer.to_string());
     secret.public_key()
 }
 
 async fn import_by_command(bench: &Bench, vault: &mut Vault, heard: &mut Heard) -> PublicKey {
-    let ((secret, _), password) = (vault.key("key by command"), vault.text("password by command"));
+    let ((secret, _), password) = (
+        vault.key("key by command"),
+        vault.text("password by command"),
+    );
     let locked = LockedKey::new(&secret, &password).unwrap();
     let from = tempfile::tempdir().unwrap();
     std::fs::write(from.path().join("keystore-1.json"), &locked.keystore).unwrap();
     std::fs::write(from.path().join("keystore-2.json"), &locked.keystore[2..]).unwrap();
     let password_file = private_file(from.path(), "pw", &password);
-    let (dir, file) = (from.path().to_str().unwrap(), password_file.to_str().unwrap());
-    let ended = bench.cli.run(&["keys", "import"], &["--from", dir, "--password-file", file]).await.unwrap();
-    assert_eq!(ended.code, Some(3), "one of two is damaged: {}{}", ended.stdout, ended.stderr);
+    let (dir, file) = (
+        from.path().to_str().unwrap(),
+        password_file.to_str().unwrap(),
+    );
+    let ended = bench
+        .cli
+        .run(
+            &["keys", "import"],
+            &["--from", dir, "--password-file", file],
+        )
+        .await
+        .unwrap();
+    assert_eq!(
+        ended.code,
+        Some(3),
+        "one of two is damaged: {}{}",
+        ended.stdout,
+        ended.stderr
+    );
     heard.hear("keys import", ended.stdout + &ended.stderr);
     locked.validator
 }
@@ -183,27 +247,66 @@ async fn generate(bench: &Bench, vault: &mut Vault, heard: &mut Heard) -> Public
     let (out, words) = (home.path().join("out"), home.path().join("words"));
     let (out, words) = (out.to_str().unwrap(), words.to_str().unwrap());
     let of_cluster = ["--import", "--json"];
-    let of_keys = ["--count", "1", "--kdf", "pbkdf2", "--network", "mainnet", "--out", out];
-    let of_secrets = ["--password-file", file.to_str().unwrap(), "--mnemonic-out", words];
-    let ended = bench.command(&["keys", "generate"], &[&of_keys[..], &of_secrets, &of_cluster].concat()).await;
+    let of_keys = [
+        "--count",
+        "1",
+        "--kdf",
+        "pbkdf2",
+        "--network",
+        "mainnet",
+        "--out",
+        out,
+    ];
+    let of_secrets = [
+        "--password-file",
+        file.to_str().unwrap(),
+        "--mnemonic-out",
+        words,
+    ];
+    let ended = bench
+        .command(
+            &["keys", "generate"],
+            &[&of_keys[..], &of_secrets, &of_cluster].concat(),
+        )
+        .await;
     heard.hear("keys generate", ended.stdout + &ended.stderr);
     let words = std::fs::read_to_string(words).unwrap();
     vault.needles.add_text("mnemonic", words.trim());
-    for (number, part) in words.split_whitespace().collect::<Vec<_>>().chunks(4).enumerate() {
-        vault.needles.add_text(&format!("words {number} of the mnemonic"), &part.join(" "));
+    for (number, part) in words
+        .split_whitespace()
+        .collect::<Vec<_>>()
+        .chunks(4)
+        .enumerate()
+    {
+        vault
+            .needles
+            .add_text(&format!("words {number} of the mnemonic"), &part.join(" "));
     }
     let is_keystore = |name: &str| name.starts_with("keystore") && name.ends_with(".json");
-    let mut files = std::fs::read_dir(out).unwrap().map(|entry| entry.unwrap().path());
-    let keystore = files.find(|path| is_keystore(&path.file_name().unwrap().to_string_lossy())).unwrap();
+    let mut files = std::fs::read_dir(out)
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
+    let keystore = files
+        .find(|path| is_keystore(&path.file_name().unwrap().to_string_lossy()))
+        .unwrap();
     let keystore = Keystore::parse(&std::fs::read(keystore).unwrap()).unwrap();
-    // This secret is not available here; the other keys take the same path and show that it does not leak.
-    keystore.decrypt(&Password::new(&password)).unwrap().public_key()
+    // This secret is not available here; the other keys take the same path and show that it does
+    // not leak.
+    keystore
+        .decrypt(&Password::new(&password))
+        .unwrap()
+        .public_key()
 }
 
 fn private_file(dir: &Path, name: &str, content: &str) -> PathBuf {
     let path = dir.join(name);
     let mut options = std::fs::File::options();
-    let mut file = options.write(true).create_new(true).mode(0o600).open(&path).unwrap();
+    let mut file = options
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(&path)
+        .unwrap();
     std::io::Write::write_all(&mut file, content.as_bytes()).unwrap();
     path
 }
@@ -221,33 +324,89 @@ async fn behind_a_token(bench: &Bench, vault: &mut Vault, heard: &mut Heard) {
     let answer = bench.operate_with(&wrong, 1, Method::GET, KEYSTORES).await;
     assert!(matches!(answer.0, 401 | 403), "{}", answer.0);
     heard.hear("a wrong token", answer.1);
-    assert_eq!(bench.operate(1, Method::GET, KEYSTORES, String::new()).await.0, 200, "with the right one");
+    assert_eq!(
+        bench
+            .operate(1, Method::GET, KEYSTORES, String::new())
+            .await
+            .0,
+        200,
+        "with the right one"
+    );
 }
 
-/// Refused calls with secrets where a careless parser would quote them. Public fields (`pubkeys`, `data_key`, `sealer`)
-/// are left out: their values are quoted, but only to the caller.
+/// Refused calls with secrets where a careless parser would quote them. Public fields (`pubkeys`,
+/// `data_key`, `sealer`) are left out: their values are quoted, but only to the caller.
 async fn refused(bench: &Bench, vault: &mut Vault, heard: &mut Heard) {
     let (_, refused) = vault.key("key in a refused body");
     let password = vault.text("password in a refused body");
     let bodies = [
-        (Method::POST, "/admin/v1/keys/import", json!({"keys": refused}).to_string()),
-        (Method::POST, "/admin/v1/keys/import", json!({"keys": [refused]}).to_string()),
-        (Method::POST, "/admin/v1/keys/import", json!({"keys": [{"secret": [refused]}]}).to_string()),
-        (Method::POST, "/admin/v1/keys/import", json!({"keys": [{"sekret": refused}]}).to_string()),
-        (Method::POST, "/admin/v1/keys/import", json!({"keys": [], "slashing_protection": refused}).to_string()),
-        (Method::POST, "/admin/v1/keys/import", format!("{{\"keys\": [{{\"secret\": \"0x{refused}\"")),
-        (Method::POST, KEYSTORES, json!({"keystores": [password], "passwords": password}).to_string()),
-        (Method::POST, KEYSTORES, json!({"keystores": [], "passwords": [password]}).to_string()),
-        (Method::POST, KEYSTORES, json!({"keystores": ["{}"], "passwords": [{"word": password}]}).to_string()),
+        (
+            Method::POST,
+            "/admin/v1/keys/import",
+            json!({"keys": refused}).to_string(),
+        ),
+        (
+            Method::POST,
+            "/admin/v1/keys/import",
+            json!({"keys": [refused]}).to_string(),
+        ),
+        (
+            Method::POST,
+            "/admin/v1/keys/import",
+            json!({"keys": [{"secret": [refused]}]}).to_string(),
+        ),
+        (
+            Method::POST,
+            "/admin/v1/keys/import",
+            json!({"keys": [{"sekret": refused}]}).to_string(),
+        ),
+        (
+            Method::POST,
+            "/admin/v1/keys/import",
+            json!({"keys": [], "slashing_protection": refused}).to_string(),
+        ),
+        (
+            Method::POST,
+            "/admin/v1/keys/import",
+            format!("{{\"keys\": [{{\"secret\": \"0x{refused}\""),
+        ),
+        (
+            Method::POST,
+            KEYSTORES,
+            json!({"keystores": [password], "passwords": password}).to_string(),
+        ),
+        (
+            Method::POST,
+            KEYSTORES,
+            json!({"keystores": [], "passwords": [password]}).to_string(),
+        ),
+        (
+            Method::POST,
+            KEYSTORES,
+            json!({"keystores": ["{}"], "passwords": [{"word": password}]}).to_string(),
+        ),
     ];
     for (method, path, body) in bodies {
         let (status, answer) = bench.operate(1, method.clone(), path, body).await;
-        assert!((400..500).contains(&status), "{method} {path}: {status} {}", String::from_utf8_lossy(&answer));
-        heard.hear(&format!("{method} {path}: {}", String::from_utf8_lossy(&answer)), answer.clone());
+        assert!(
+            (400..500).contains(&status),
+            "{method} {path}: {status} {}",
+            String::from_utf8_lossy(&answer)
+        );
+        heard.hear(
+            &format!("{method} {path}: {}", String::from_utf8_lossy(&answer)),
+            answer.clone(),
+        );
     }
-    for secret in [format!("0x{refused}00"), format!("0x{refused}zz"), "0".repeat(64)] {
+    for secret in [
+        format!("0x{refused}00"),
+        format!("0x{refused}zz"),
+        "0".repeat(64),
+    ] {
         let body = json!({"keys": [{"secret": secret}]}).to_string();
-        let (_, answer) = bench.operate(1, Method::POST, "/admin/v1/keys/import", body).await;
+        let (_, answer) = bench
+            .operate(1, Method::POST, "/admin/v1/keys/import", body)
+            .await;
         heard.hear("a refusal of a secret", answer);
     }
 }
@@ -257,7 +416,9 @@ async fn sign(bench: &Bench, keys: &[PublicKey], epochs: u64) {
     let load = Steady::start(&bench.recorder, &bench.chain, keys, &[1, 2, 3], epoch);
     let deadline = Deadline::default();
     while load.signed() < SIGNED_MIN {
-        deadline.pause(format!("{} signatures only", load.signed())).await;
+        deadline
+            .pause(format!("{} signatures only", load.signed()))
+            .await;
     }
     load.stop().await;
 }
@@ -269,11 +430,28 @@ async fn look_around(bench: &Bench, heard: &mut Heard) {
         assert!(metrics.status == 200 && !metrics.body.is_empty());
         heard.hear("metrics", metrics.body);
         let pid = bench.cluster.pid(node.id).unwrap();
-        heard.hear("a command line", std::fs::read(format!("/proc/{pid}/cmdline")).unwrap());
-        let paths =
-            ["/admin/v1/keys", "/admin/v1/keys/data-keys", "/admin/v1/cluster/status", "/healthcheck", "/ready"];
-        for path in paths.into_iter().chain([KEYSTORES, "/admin/v1/history/export"]) {
-            heard.hear(path, bench.operate(node.id, Method::GET, path, String::new()).await.1);
+        heard.hear(
+            "a command line",
+            std::fs::read(format!("/proc/{pid}/cmdline")).unwrap(),
+        );
+        let paths = [
+            "/admin/v1/keys",
+            "/admin/v1/keys/data-keys",
+            "/admin/v1/cluster/status",
+            "/healthcheck",
+            "/ready",
+        ];
+        for path in paths
+            .into_iter()
+            .chain([KEYSTORES, "/admin/v1/history/export"])
+        {
+            heard.hear(
+                path,
+                bench
+                    .operate(node.id, Method::GET, path, String::new())
+                    .await
+                    .1,
+            );
         }
     }
     for exchange in bench.recorder.history().exchanges() {
@@ -284,10 +462,31 @@ async fn look_around(bench: &Bench, heard: &mut Heard) {
 fn search(bench: &Bench, needles: &Needles, heard: &Heard) -> BTreeSet<Finding> {
     let searched = needles.find_below(bench.cluster.dir(), &may_hold).unwrap();
     let (files, bytes) = (searched.files.len(), searched.bytes);
-    println!("{} forms searched for in {files} files of {bytes} bytes, {} answers", needles.len(), heard.0.len());
-    let seen = |part: &str| searched.files.iter().filter(|file| file.to_string_lossy().contains(part)).count();
-    for part in ["node1/log", "data/log/", "data/state/sled", "data/snapshots/", "cluster.json", "config.yaml"] {
-        assert!(seen(part) > 0, "no file of {part} was searched: {:?}", searched.files);
+    println!(
+        "{} forms searched for in {files} files of {bytes} bytes, {} answers",
+        needles.len(),
+        heard.0.len()
+    );
+    let seen = |part: &str| {
+        searched
+            .files
+            .iter()
+            .filter(|file| file.to_string_lossy().contains(part))
+            .count()
+    };
+    for part in [
+        "node1/log",
+        "data/log/",
+        "data/state/sled",
+        "data/snapshots/",
+        "cluster.json",
+        "config.yaml",
+    ] {
+        assert!(
+            seen(part) > 0,
+            "no file of {part} was searched: {:?}",
+            searched.files
+        );
     }
     let mut found = searched.found;
     for (place, text) in &heard.0 {
@@ -307,13 +506,22 @@ fn planted_secrets_are_found(bench: &Bench, needles: &Needles) {
     ];
     for form in forms {
         std::fs::write(&file, [&[0_u8; 4096][..], &form].concat()).unwrap();
-        let found = needles.find_below(file.parent().unwrap(), &may_hold).unwrap().found;
+        let found = needles
+            .find_below(file.parent().unwrap(), &may_hold)
+            .unwrap()
+            .found;
         assert_eq!(found.len(), 1, "{found:?}");
-        assert!(found.first().unwrap().what.starts_with("sealing key"), "{found:?}");
+        assert!(
+            found.first().unwrap().what.starts_with("sealing key"),
+            "{found:?}"
+        );
     }
     std::fs::remove_file(&file).unwrap();
     for name in [SEALING_KEY, TOKEN_FILE] {
-        let mode = std::fs::metadata(bench.cluster.dir().join(name)).unwrap().permissions().mode();
+        let mode = std::fs::metadata(bench.cluster.dir().join(name))
+            .unwrap()
+            .permissions()
+            .mode();
         assert_eq!(mode & 0o077, 0, "{name} may be read by others");
     }
 }
@@ -324,20 +532,30 @@ fn hardened(bench: &Bench) {
     let own = consigner_keys::harden_process();
     assert!(own.complete(), "{own}");
     if equals_can_look_into(std::process::id()) {
-        need::missing("tracing-protection", "this system lets every process trace its equals");
+        need::missing(
+            "tracing-protection",
+            "this system lets every process trace its equals",
+        );
     }
 
     for node in 1..=3 {
         let pid = bench.cluster.pid(node).unwrap();
         let limits = std::fs::read_to_string(format!("/proc/{pid}/limits")).unwrap();
-        let core = limits.lines().find(|line| line.starts_with("Max core file size")).unwrap();
+        let core = limits
+            .lines()
+            .find(|line| line.starts_with("Max core file size"))
+            .unwrap();
         let values: Vec<&str> = core.split_whitespace().skip(4).take(2).collect();
         assert_eq!(values, ["0", "0"], "soft and hard limit of node {node}");
-        assert!(!equals_can_look_into(pid), "node {node} can be traced by its equals");
+        assert!(
+            !equals_can_look_into(pid),
+            "node {node} can be traced by its equals"
+        );
     }
 }
 
-/// Whether a process of the same user without special rights can read the environment of another one.
+/// Whether a process of the same user without special rights can read the environment of another
+/// one.
 fn equals_can_look_into(pid: u32) -> bool {
     let file = format!("/proc/{pid}/environ");
     let no_rights = ["--bounding-set=-all", "--inh-caps=-all", "cat", &file];
@@ -365,27 +583,40 @@ async fn the_memory_of_a_node_with_a_keyholder_holds_no_key() {
     });
     let keys = [imported.validator, in_directory.validator];
     std::fs::create_dir(harness.shelf("keystores")).unwrap();
-    private_file(&harness.shelf("keystores"), "keystore-1.json", &in_directory.keystore);
+    private_file(
+        &harness.shelf("keystores"),
+        "keystore-1.json",
+        &in_directory.keystore,
+    );
     private_file(harness.fleet.dir(), "password", &in_directory.password);
     let with_source = |config: NodeConfig| {
-        config.with_keys("source: {keystores-path: ../keystores, keystores-password-file: ../password}")
+        config.with_keys(
+            "source: {keystores-path: ../keystores, keystores-password-file: ../password}",
+        )
     };
     let with_keyholder = with_source(keyholder::config(&harness, 1, "child"));
     harness.form(std::slice::from_ref(&with_keyholder)).await;
-    KeyManager::new(harness.recorder.clone()).import(1, &[imported], None).await.unwrap();
+    KeyManager::new(harness.recorder.clone())
+        .import(1, &[imported], None)
+        .await
+        .unwrap();
     sign_with_all(&harness, &keys, 0).await;
 
     let node = harness.node(1).pid();
     let first = match image_of(&harness, node).await {
-        Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
-            need::missing("root", format!("reading the memory of a node takes CAP_SYS_PTRACE: {error}"))
-        }
+        Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => need::missing(
+            "root",
+            format!("reading the memory of a node takes CAP_SYS_PTRACE: {error}"),
+        ),
         image => image.unwrap(),
     };
     let master_key = std::fs::read_to_string(harness.shelf(SEALING_KEY)).unwrap();
     let master_key = hex::decode(master_key.trim()).unwrap().try_into().unwrap();
     needles.add_halves("master key", &master_key);
-    data_keys(&harness, &master_key, &first).await.iter().for_each(|key| needles.add_halves("data key", key));
+    data_keys(&harness, &master_key, &first)
+        .await
+        .iter()
+        .for_each(|key| needles.add_halves("data key", key));
     let none = BTreeSet::new();
     assert_eq!(find(&needles, &first), none, "after the imports");
 
@@ -393,7 +624,8 @@ async fn the_memory_of_a_node_with_a_keyholder_holds_no_key() {
     harness.start_at(&with_keyholder);
     harness.until_ready(&[1]).await;
     let node = harness.node(1).pid();
-    let held_by = async |harness: &Harness, pid| find(&needles, &image_of(harness, pid).await.unwrap());
+    let held_by =
+        async |harness: &Harness, pid| find(&needles, &image_of(harness, pid).await.unwrap());
     assert_eq!(held_by(&harness, node).await, none, "after a restart");
     sign_with_all(&harness, &keys, 1).await;
     assert_eq!(held_by(&harness, node).await, none, "after signing");
@@ -402,7 +634,11 @@ async fn the_memory_of_a_node_with_a_keyholder_holds_no_key() {
     keyholder::signal(&harness, child, Signal::KILL);
     keyholder::until_replaced(&mut harness, 1, child).await;
     sign_with_all(&harness, &keys, 2).await;
-    assert_eq!(held_by(&harness, node).await, none, "after a restart of the keyholder");
+    assert_eq!(
+        held_by(&harness, node).await,
+        none,
+        "after a restart of the keyholder"
+    );
 
     // The controls: the search finds the keys where they are.
     harness.kill(1).await;
@@ -410,9 +646,24 @@ async fn the_memory_of_a_node_with_a_keyholder_holds_no_key() {
     harness.until_ready(&[1]).await;
     let node = harness.node(1).pid();
     for found in [in_keyholder, held_by(&harness, node).await] {
-        let names: BTreeSet<&str> = found.iter().filter_map(|finding| finding.what.split(',').next()).collect();
-        let names: BTreeSet<&str> = names.iter().map(|name| name.trim_end_matches(" reversed")).collect();
-        assert_eq!(names, ["data key", "imported key", "key of the directory", "master key"].into());
+        let names: BTreeSet<&str> = found
+            .iter()
+            .filter_map(|finding| finding.what.split(',').next())
+            .collect();
+        let names: BTreeSet<&str> = names
+            .iter()
+            .map(|name| name.trim_end_matches(" reversed"))
+            .collect();
+        assert_eq!(
+            names,
+            [
+                "data key",
+                "imported key",
+                "key of the directory",
+                "master key"
+            ]
+            .into()
+        );
     }
 }
 
@@ -421,8 +672,19 @@ async fn sign_with_all(harness: &Harness, keys: &[PublicKey], step: u64) {
     let since = harness.now();
     let epoch = harness.chain.modern_epoch() + step * 10_000;
     let load = Steady::start(&harness.recorder, &harness.chain, keys, &[1], epoch);
-    let signed = |key| harness.recorder.history().answers_of(1, key, since).iter().filter(|one| one.is_ok()).count();
-    until("signatures of each key", async || keys.iter().all(|key| signed(key) >= 5)).await;
+    let signed = |key| {
+        harness
+            .recorder
+            .history()
+            .answers_of(1, key, since)
+            .iter()
+            .filter(|one| one.is_ok())
+            .count()
+    };
+    until("signatures of each key", async || {
+        keys.iter().all(|key| signed(key) >= 5)
+    })
+    .await;
     load.stop().await;
 }
 
@@ -437,28 +699,64 @@ async fn image_of(harness: &Harness, pid: u32) -> std::io::Result<image::Image> 
 }
 
 fn find(needles: &Needles, image: &image::Image) -> BTreeSet<Finding> {
-    image.iter().flat_map(|(mapping, bytes)| needles.find(mapping, bytes)).collect()
+    image
+        .iter()
+        .flat_map(|(mapping, bytes)| needles.find(mapping, bytes))
+        .collect()
 }
 
-/// Opens the cluster's data keys. No answer has their wrapped form, so that comes from the image of a node.
-async fn data_keys(harness: &Harness, master_key: &[u8; 32], image: &image::Image) -> Vec<[u8; 32]> {
+/// Opens the cluster's data keys. No answer has their wrapped form, so that comes from the image of
+/// a node.
+async fn data_keys(
+    harness: &Harness,
+    master_key: &[u8; 32],
+    image: &image::Image,
+) -> Vec<[u8; 32]> {
     let config = harness.node_config(1);
-    let listed = harness.recorder.look(&config.api_url(), "/admin/v1/keys/data-keys").await.unwrap();
+    let listed = harness
+        .recorder
+        .look(&config.api_url(), "/admin/v1/keys/data-keys")
+        .await
+        .unwrap();
     let listed: Value = serde_json::from_slice(&listed.body).unwrap();
-    let fingerprint = MasterKey::from_key_file(&harness.shelf(SEALING_KEY)).unwrap().fingerprint();
-    let header = [&[1][..], &fingerprint, &hex::decode(&config.cluster_id).unwrap()].concat();
+    let fingerprint = MasterKey::from_key_file(&harness.shelf(SEALING_KEY))
+        .unwrap()
+        .fingerprint();
+    let header = [
+        &[1][..],
+        &fingerprint,
+        &hex::decode(&config.cluster_id).unwrap(),
+    ]
+    .concat();
     let cipher = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, master_key).unwrap());
     let open = |record: &[u8], context: &[u8]| {
         let (nonce, sealed) = record.strip_prefix(&header[..])?.split_first_chunk()?;
         let mut sealed = sealed.to_vec();
-        let opened = cipher.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(context), &mut sealed);
+        let opened = cipher.open_in_place(
+            Nonce::assume_unique_for_key(*nonce),
+            Aad::from(context),
+            &mut sealed,
+        );
         <[u8; 32]>::try_from(&*opened.ok()?).ok()
     };
     let secret = |listed: &Value| {
-        let context =
-            [b"consigner data key", &header[..], &hex::decode(listed["id"].as_str().unwrap()).unwrap()].concat();
-        let mut records = image.iter().flat_map(|(_, bytes)| bytes.windows(WRAPPED_BYTES));
-        records.find_map(|record| open(record, &context)).expect("no wrapped data key")
+        let context = [
+            b"consigner data key",
+            &header[..],
+            &hex::decode(listed["id"].as_str().unwrap()).unwrap(),
+        ]
+        .concat();
+        let mut records = image
+            .iter()
+            .flat_map(|(_, bytes)| bytes.windows(WRAPPED_BYTES));
+        records
+            .find_map(|record| open(record, &context))
+            .expect("no wrapped data key")
     };
-    listed["data"].as_array().unwrap().iter().map(secret).collect()
+    listed["data"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(secret)
+        .collect()
 }

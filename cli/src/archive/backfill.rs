@@ -1,4 +1,5 @@
-//! `consigner archive backfill`: makes the leader refill a database that lost rows, without waiting for its next try.
+//! `consigner archive backfill`: makes the leader refill a database that lost rows, without waiting
+//! for its next try.
 
 use crate::access::AccessArgs;
 use crate::exit::CommandResult;
@@ -13,7 +14,8 @@ use serde_json::json;
 pub(super) struct BackfillArgs {
     #[command(flatten)]
     access: AccessArgs,
-    /// Write a gap without waiting for unreachable members; also continue from a backup that fills an earlier gap
+    /// Write a gap without waiting for unreachable members; also continue from a backup that fills
+    /// an earlier gap
     #[arg(long)]
     accept_gap: bool,
 }
@@ -33,15 +35,25 @@ gap was written.";
 pub(super) async fn main(args: &BackfillArgs) -> CommandResult {
     let client = args.access.admin()?;
     let done = archive::backfill(&client, args.accept_gap).await?;
-    if !printed_json(args.access.json, &json!({"complete": done.gaps.is_empty(), "done": done})) {
+    if !printed_json(
+        args.access.json,
+        &json!({"complete": done.gaps.is_empty(), "done": done}),
+    ) {
         print(&done);
     }
-    Ok(if done.gaps.is_empty() { Exit::Done } else { Exit::Partly })
+    Ok(if done.gaps.is_empty() {
+        Exit::Done
+    } else {
+        Exit::Partly
+    })
 }
 
 fn print(done: &BackfillReport) {
     let index = |mark: Option<&consigner_api::wire::CursorView>| {
-        mark.map_or_else(|| "nothing".to_owned(), |mark| format!("log index {} ({} rows)", mark.index, mark.rows))
+        mark.map_or_else(
+            || "nothing".to_owned(),
+            |mark| format!("log index {} ({} rows)", mark.index, mark.rows),
+        )
     };
     output::line(&format!(
         "the archive had {}, and has {} now; {} rows were written again, and the export goes on from there",
@@ -52,10 +64,16 @@ fn print(done: &BackfillReport) {
     for part in &done.given {
         let nodes: Vec<String> = part.nodes.iter().map(ToString::to_string).collect();
         let range = format!("{} to {}", part.after.saturating_add(1), part.upto);
-        output::line(&format!("{} rows of the log indexes {range} came from node {}", part.rows, nodes.join(", ")));
+        output::line(&format!(
+            "{} rows of the log indexes {range} came from node {}",
+            part.rows,
+            nodes.join(", ")
+        ));
     }
     for (node, why) in &done.unheard {
-        output::line(&format!("node {node} was not heard, and may have rows of the gaps: {why}"));
+        output::line(&format!(
+            "node {node} was not heard, and may have rows of the gaps: {why}"
+        ));
     }
     for (after, upto) in &done.gaps {
         output::line(&format!(

@@ -37,13 +37,19 @@ pub(super) async fn read_rows(
     cluster: &ArchivedCluster,
     mut take: impl FnMut(ArchiveRow) -> Result<()>,
 ) -> Result<Vec<Gap>> {
-    let Some(head) = archive.head(cluster).await? else { return Ok(Vec::new()) };
+    let Some(head) = archive.head(cluster).await? else {
+        return Ok(Vec::new());
+    };
     let mut progress = Progress::new("read", "rows", head.rows);
     let mut after = 0;
     let mut done = 0;
     loop {
-        let rows = archive.rows_after(cluster, after, head.index, PAGE_ROWS).await?;
-        let Some(last) = rows.last() else { return Ok(archive.gaps(cluster).await?) };
+        let rows = archive
+            .rows_after(cluster, after, head.index, PAGE_ROWS)
+            .await?;
+        let Some(last) = rows.last() else {
+            return Ok(archive.gaps(cluster).await?);
+        };
         after = last.index;
         done += rows.len() as u64;
         rows.into_iter().try_for_each(&mut take)?;

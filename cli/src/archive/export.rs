@@ -1,7 +1,8 @@
-//! `consigner archive export`: every block and attestation of an archive as an interchange file (EIP-3076).
+//! `consigner archive export`: every block and attestation of an archive as an interchange file
+//! (EIP-3076).
 //!
-//! The file is streamed in bounded memory, so a validator may be listed more than once. Maxima that stand in for missing
-//! rows come last.
+//! The file is streamed in bounded memory, so a validator may be listed more than once. Maxima that
+//! stand in for missing rows come last.
 
 use super::local::{Tail, read_rows};
 use super::source::{LocalArchive, Source, SourceArgs};
@@ -17,7 +18,9 @@ use consigner_base::error::{Context as _, Result};
 use consigner_base::time::format_ms;
 use consigner_raft::restore;
 use consigner_rules::command::{HistoryImport, ImportedAttestation, ImportedBlock};
-use consigner_rules::interchange::{Floors, Interchange, add_change, add_history, for_other_signers};
+use consigner_rules::interchange::{
+    Floors, Interchange, add_change, add_history, for_other_signers,
+};
 use consigner_rules::{Change, PublicKey, Root, State};
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -91,16 +94,29 @@ pub(super) async fn main(args: &ExportArgs) -> CommandResult {
         Source::Local(archive) => export_local(args, &archive, only)?,
     };
     export.write()?;
-    let Export { sink, known, written: records, missing, notes, .. } = export;
+    let Export {
+        sink,
+        known,
+        written: records,
+        missing,
+        notes,
+        ..
+    } = export;
     sink.finish().context(UNWRITABLE)?;
-    notes.iter().chain(&missing).for_each(|text| output::complain(text));
+    notes
+        .iter()
+        .chain(&missing)
+        .for_each(|text| output::complain(text));
     let complete = missing.is_empty();
     if let Some(file) = &args.to {
         let validators = known.len();
         let report = json!({"file": file, "validators": validators, "records": records, "complete": complete,
             "missing": missing, "notes": notes});
         if !printed_json(args.json, &report) {
-            output::line(&format!("{}: {records} records of {validators} validators", file.display()));
+            output::line(&format!(
+                "{}: {records} records of {validators} validators",
+                file.display()
+            ));
         }
     }
     Ok(if complete { Exit::Done } else { Exit::Partly })
@@ -132,7 +148,9 @@ impl Export {
 
     fn change(&mut self, change: &Change) -> Result<()> {
         let mut whose = change.signed().map(|signed| signed.public_key);
-        if let Change::HistoryMerged(HistoryImport { public_key, .. }) | Change::KeyAdded(public_key) = change {
+        if let Change::HistoryMerged(HistoryImport { public_key, .. })
+        | Change::KeyAdded(public_key) = change
+        {
             whose = Some(*public_key);
         }
         if whose.is_some_and(|key| !self.wants(&key)) {
@@ -141,7 +159,11 @@ impl Export {
         self.known.add_change(change);
         self.floors.add(change);
         self.count += add_change(&mut self.waiting, change);
-        if self.count > GATHERED_MAX { self.write() } else { Ok(()) }
+        if self.count > GATHERED_MAX {
+            self.write()
+        } else {
+            Ok(())
+        }
     }
 
     /// Adds the maxima of a history, where they are above everything exported so far.
@@ -161,7 +183,11 @@ impl Export {
         };
         self.known.add_history(&missing);
         self.count += add_history(&mut self.waiting, &for_other_signers(missing));
-        if self.count > GATHERED_MAX { self.write() } else { Ok(()) }
+        if self.count > GATHERED_MAX {
+            self.write()
+        } else {
+            Ok(())
+        }
     }
 
     fn write(&mut self) -> Result<()> {
@@ -169,14 +195,22 @@ impl Export {
         let file: File = serde_json::from_str(&part.to_json())?;
         self.written += self.count as u64;
         self.count = 0;
-        file.data.iter().try_for_each(|validator| self.sink.add(validator)).context(UNWRITABLE)
+        file.data
+            .iter()
+            .try_for_each(|validator| self.sink.add(validator))
+            .context(UNWRITABLE)
     }
 
-    /// Covers the floors in force, after all records. Those of a node's `state` are newer than those of its rows.
+    /// Covers the floors in force, after all records. Those of a node's `state` are newer than
+    /// those of its rows.
     fn cover_floors(&mut self, state: Option<&State>) -> Result<()> {
         let floors: Vec<HistoryImport> = match state {
             Some(state) => state.covered_histories().collect(),
-            None => self.known.iter().filter_map(|(key, _)| self.floors.of(key)).collect(),
+            None => self
+                .known
+                .iter()
+                .filter_map(|(key, _)| self.floors.of(key))
+                .collect(),
         };
 
         let mut raised = 0;
@@ -185,14 +219,20 @@ impl Export {
             self.cover(&floor)?;
             raised += usize::from(self.known.get(&floor.public_key) != before);
         }
-        self.notes.extend((raised > 0).then(|| floor_note(raised, "after an import, an outage or a restore")));
+        self.notes.extend(
+            (raised > 0).then(|| floor_note(raised, "after an import, an outage or a restore")),
+        );
         Ok(())
     }
 
-    /// Writes the floor that rules 2 to 4 merged into every history, which has no rows of its own. Call it before
-    /// [`Self::cover`], or the unwritten floor would hide what that has to add.
+    /// Writes the floor that rules 2 to 4 merged into every history, which has no rows of its own.
+    /// Call it before [`Self::cover`], or the unwritten floor would hide what that has to add.
     fn merged_floor(&mut self) -> Result<()> {
-        let histories: Vec<HistoryImport> = self.known.iter().map(|(key, marks)| history(key, marks)).collect();
+        let histories: Vec<HistoryImport> = self
+            .known
+            .iter()
+            .map(|(key, marks)| history(key, marks))
+            .collect();
         self.known = std::mem::take(&mut self.known).without_floor();
         histories.iter().try_for_each(|history| self.cover(history))
     }
@@ -201,12 +241,17 @@ impl Export {
 fn history(public_key: PublicKey, [slot, source, target]: Marks) -> HistoryImport {
     HistoryImport {
         public_key,
-        block: slot.map(|slot| ImportedBlock { slot, signing_root: None }),
-        attestation: source.zip(target).map(|(max_source_epoch, max_target_epoch)| ImportedAttestation {
-            max_source_epoch,
-            max_target_epoch,
-            at_max_target: None,
+        block: slot.map(|slot| ImportedBlock {
+            slot,
+            signing_root: None,
         }),
+        attestation: source
+            .zip(target)
+            .map(|(max_source_epoch, max_target_epoch)| ImportedAttestation {
+                max_source_epoch,
+                max_target_epoch,
+                at_max_target: None,
+            }),
     }
 }
 
@@ -217,8 +262,15 @@ async fn export_database(
     only: Selection,
 ) -> Result<Export> {
     use super::database::{Database, read_rows};
-    let Database { mut archive, clusters } = Database::open(config, args.source.lineage).await?;
-    let mut export = Export::new(args, clusters.first().context(NO_ROOT)?.genesis_validators_root, only)?;
+    let Database {
+        mut archive,
+        clusters,
+    } = Database::open(config, args.source.lineage).await?;
+    let mut export = Export::new(
+        args,
+        clusters.first().context(NO_ROOT)?.genesis_validators_root,
+        only,
+    )?;
     let mut origins = super::origin::Origins::default();
     for archived in &clusters {
         let cluster = &archived.cluster_id;
@@ -231,7 +283,10 @@ async fn export_database(
         .await?;
         export.missing.extend(gaps.iter().map(|gap| {
             let from = gap.after.saturating_add(1);
-            format!("cluster {cluster}: the rows of log indexes {from} to {} are lost ({})", gap.upto, gap.reason)
+            format!(
+                "cluster {cluster}: the rows of log indexes {from} to {} are lost ({})",
+                gap.upto, gap.reason
+            )
         }));
         // After a gap, validators may be known only from its baselines.
         if export.missing.is_empty() {
@@ -239,7 +294,10 @@ async fn export_database(
             export.missing.extend(unknown);
         }
         export.notes.extend(last_ms.map(|ms| {
-            format!("cluster {cluster}: the newest row is of {}; what it signed later is not here", format_ms(ms))
+            format!(
+                "cluster {cluster}: the newest row is of {}; what it signed later is not here",
+                format_ms(ms)
+            )
         }));
     }
     export.merged_floor()?;
@@ -253,16 +311,22 @@ async fn export_database(
 
 fn export_local(args: &ExportArgs, archive: &LocalArchive, only: Selection) -> Result<Export> {
     let disk = match &archive.data_dir {
-        Some(dir) => restore::Source::from_diverged_survivor(dir).map_err(|error| error.to_string()),
+        Some(dir) => {
+            restore::Source::from_diverged_survivor(dir).map_err(|error| error.to_string())
+        }
         None => Err("a copy of segments alone has none".to_owned()),
     };
-    let known = disk.as_ref().ok().map(|disk| disk.identity.genesis_validators_root);
+    let known = disk
+        .as_ref()
+        .ok()
+        .map(|disk| disk.identity.genesis_validators_root);
     let root = match known.or(args.genesis_validators_root).or(archive.genesis) {
         Some(root) => root,
         None => root_of(archive)?,
     };
     let mut export = Export::new(args, root, only)?;
-    // Failing to write is fatal, whereas the node's state can stand in for rows that cannot be read.
+    // Failing to write is fatal, whereas the node's state can stand in for rows that cannot be
+    // read.
     let mut written = Ok(());
     let read = read_rows(archive, |row| {
         written = export.change(&row.change);
@@ -301,7 +365,9 @@ fn export_local(args: &ExportArgs, archive: &LocalArchive, only: Selection) -> R
 
 /// Reasons why a disk's state may lack signatures from before its last write.
 fn doubts(disk: &restore::Source) -> Vec<String> {
-    let diverged = disk.diverged.map(|diverged| format!("{}: {diverged}: its snapshot or log was altered", disk.name));
+    let diverged = disk
+        .diverged
+        .map(|diverged| format!("{}: {diverged}: its snapshot or log was altered", disk.name));
     let awaits = disk.state.awaits_first_resume().then(|| {
         format!(
             "{}: the cluster was restored and never resumed; what the one before it signed after the newest backup is \

@@ -73,11 +73,18 @@ pub(super) struct FilterArgs {
 }
 
 impl FilterArgs {
-    /// The filter for rows of this network. An epoch selects the blocks in it too, and its length depends on the network.
+    /// The filter for rows of this network. An epoch selects the blocks in it too, and its length
+    /// depends on the network.
     pub(super) fn on(&self, network: Option<&str>) -> RowFilter {
-        let length = network.and_then(Network::by_name).map_or(SLOTS_PER_EPOCH, |network| network.slots_per_epoch());
+        let length = network
+            .and_then(Network::by_name)
+            .map_or(SLOTS_PER_EPOCH, |network| network.slots_per_epoch());
         let slots_of_epochs = self.epoch.as_ref().map(|epochs| {
-            epochs.start().saturating_mul(length)..=epochs.end().saturating_mul(length).saturating_add(length - 1)
+            epochs.start().saturating_mul(length)
+                ..=epochs
+                    .end()
+                    .saturating_mul(length)
+                    .saturating_add(length - 1)
         });
         let tables: BTreeSet<Table> = self.kind.iter().map(|kind| kind.table()).collect();
         RowFilter {
@@ -95,13 +102,20 @@ impl FilterArgs {
 
 /// `7`, or `7-9`.
 fn range(text: &str) -> Result<RangeInclusive<u64>, String> {
-    let number = |text: &str| text.parse::<u64>().map_err(|_| "a number, or FROM-TO, is expected".to_owned());
+    let number = |text: &str| {
+        text.parse::<u64>()
+            .map_err(|_| "a number, or FROM-TO, is expected".to_owned())
+    };
     match text.split_once('-') {
         None => number(text).map(|number| number..=number),
         Some((from, to)) => {
             let from = number(from)?;
             let to = number(to)?;
-            if from <= to { Ok(from..=to) } else { Err(format!("{from} is greater than {to}")) }
+            if from <= to {
+                Ok(from..=to)
+            } else {
+                Err(format!("{from} is greater than {to}"))
+            }
         }
     }
 }
@@ -124,32 +138,100 @@ mod tests {
         let public_key = PublicKey([7; 48]);
         let signing_root = Root([1; 32]);
         let peer = "vc-1".to_owned();
-        let change = Change::SignedVia { public_key, duty, signing_root, peer, node: 2 };
+        let change = Change::SignedVia {
+            public_key,
+            duty,
+            signing_root,
+            peer,
+            node: 2,
+        };
         let columns = Projection::of(&change);
-        (ArchiveRow { index: 5, ordinal: 0, proposed_at_ms: 1_000, change }, columns)
+        (
+            ArchiveRow {
+                index: 5,
+                ordinal: 0,
+                proposed_at_ms: 1_000,
+                change,
+            },
+            columns,
+        )
     }
 
     #[test]
     fn rows_are_chosen_as_the_database_does() {
-        let (vote, votes) = row(AgreedDuty::Attestation { source_epoch: 3, target_epoch: 4 });
+        let (vote, votes) = row(AgreedDuty::Attestation {
+            source_epoch: 3,
+            target_epoch: 4,
+        });
         let (block, blocks) = row(AgreedDuty::Block { slot: 130 });
         let all = RowFilter::default();
         assert!(all.selects(&vote, &votes) && all.selects(&block, &blocks));
         let epoch = CommandLine::parse_from(["x", "--epoch", "4"]).filter;
         let on_mainnet = epoch.on(Some("mainnet"));
-        assert!(on_mainnet.selects(&vote, &votes) && on_mainnet.selects(&block, &blocks), "slot 130 lies in epoch 4");
+        assert!(
+            on_mainnet.selects(&vote, &votes) && on_mainnet.selects(&block, &blocks),
+            "slot 130 lies in epoch 4"
+        );
         let on_gnosis = epoch.on(Some("gnosis"));
-        assert!(on_gnosis.selects(&vote, &votes) && !on_gnosis.selects(&block, &blocks), "and on gnosis in epoch 8");
-        let slot = RowFilter { slots: Some(131..=140), ..all.clone() };
+        assert!(
+            on_gnosis.selects(&vote, &votes) && !on_gnosis.selects(&block, &blocks),
+            "and on gnosis in epoch 8"
+        );
+        let slot = RowFilter {
+            slots: Some(131..=140),
+            ..all.clone()
+        };
         assert!(!slot.selects(&vote, &votes) && !slot.selects(&block, &blocks));
         for (wanted, fits) in [
-            (RowFilter { node: Some(2), ..all.clone() }, true),
-            (RowFilter { node: Some(1), ..all.clone() }, false),
-            (RowFilter { client: Some("vc-1".to_owned()), ..all.clone() }, true),
-            (RowFilter { client: Some("vc-2".to_owned()), ..all.clone() }, false),
-            (RowFilter { since_ms: Some(1_001), ..all.clone() }, false),
-            (RowFilter { tables: Some([Table::Blocks].into()), ..all.clone() }, false),
-            (RowFilter { public_key: Some(PublicKey([8; 48])), ..all }, false),
+            (
+                RowFilter {
+                    node: Some(2),
+                    ..all.clone()
+                },
+                true,
+            ),
+            (
+                RowFilter {
+                    node: Some(1),
+                    ..all.clone()
+                },
+                false,
+            ),
+            (
+                RowFilter {
+                    client: Some("vc-1".to_owned()),
+                    ..all.clone()
+                },
+                true,
+            ),
+            (
+                RowFilter {
+                    client: Some("vc-2".to_owned()),
+                    ..all.clone()
+                },
+                false,
+            ),
+            (
+                RowFilter {
+                    since_ms: Some(1_001),
+                    ..all.clone()
+                },
+                false,
+            ),
+            (
+                RowFilter {
+                    tables: Some([Table::Blocks].into()),
+                    ..all.clone()
+                },
+                false,
+            ),
+            (
+                RowFilter {
+                    public_key: Some(PublicKey([8; 48])),
+                    ..all
+                },
+                false,
+            ),
         ] {
             assert_eq!(wanted.selects(&vote, &votes), fits, "{wanted:?}");
         }

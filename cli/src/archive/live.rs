@@ -55,28 +55,49 @@ impl Live {
     /// Call it before the archive is read.
     pub(super) async fn before(client: ClusterClient) -> Result<Self> {
         let mark = match archive::mark(&client).await.context(UNREACHABLE)? {
-            Some(mark) => Some(ArchiveCursor { index: mark.index, rows: mark.rows, chain: parse(&mark.chain)? }),
+            Some(mark) => Some(ArchiveCursor {
+                index: mark.index,
+                rows: mark.rows,
+                chain: parse(&mark.chain)?,
+            }),
             None => None,
         };
         let before = watermarks(&client).await?;
         Ok(Self {
             #[cfg(feature = "postgres")]
-            cluster_id: archive::look(&client).await.context(UNREACHABLE)?.cluster_id,
+            cluster_id: archive::look(&client)
+                .await
+                .context(UNREACHABLE)?
+                .cluster_id,
             client,
             before,
             mark,
         })
     }
 
-    /// Compares with the maxima of the rows up to `after`; `is_whole` if those start with the cluster's first row.
-    pub(super) async fn compare(&self, mut read: Maxima, after: u64, is_whole: bool) -> Result<Compared> {
-        let mut compared = Compared { mark: self.mark.map(|mark| mark.index), ..Compared::default() };
+    /// Compares with the maxima of the rows up to `after`; `is_whole` if those start with the
+    /// cluster's first row.
+    pub(super) async fn compare(
+        &self,
+        mut read: Maxima,
+        after: u64,
+        is_whole: bool,
+    ) -> Result<Compared> {
+        let mut compared = Compared {
+            mark: self.mark.map(|mark| mark.index),
+            ..Compared::default()
+        };
         let since = self.add_newer_rows(after, &mut read).await?;
         let now = watermarks(&self.client).await?;
         compared.validators = now.len();
-        compared.invented = read.beyond(&now, "in the archive, in the cluster").take(NAMED_MAX).collect();
+        compared.invented = read
+            .beyond(&now, "in the archive, in the cluster")
+            .take(NAMED_MAX)
+            .collect();
         if !is_whole {
-            compared.notes.push("what the archive does not begin with was not compared with the cluster".to_owned());
+            compared.notes.push(
+                "what the archive does not begin with was not compared with the cluster".to_owned(),
+            );
         } else if since > after.saturating_add(1) {
             compared.notes.push(format!(
                 "no node has the rows of log indexes {} to {}; whether something is missing was not compared",
@@ -84,22 +105,28 @@ impl Live {
                 since.saturating_sub(1)
             ));
         } else {
-            compared.missing = self.before.beyond(&read, "in the cluster, in the archive").take(NAMED_MAX).collect();
+            compared.missing = self
+                .before
+                .beyond(&read, "in the cluster, in the archive")
+                .take(NAMED_MAX)
+                .collect();
         }
         Ok(compared)
     }
 
-    /// Adds the rows after `after` from the most complete node. Returns the log index from which that node has all
-    /// rows.
+    /// Adds the rows after `after` from the most complete node. Returns the log index from which
+    /// that node has all rows.
     async fn add_newer_rows(&self, after: u64, read: &mut Maxima) -> Result<u64> {
         let mut best = None;
         let mut failure = CallError::NoEndpoint;
         for endpoint in self.client.endpoints() {
             match recorded_after(&self.client.only(endpoint), after).await {
                 Ok((starts, files)) => {
-                    // A hole may be filled between two pages; the earlier page still lacks its rows.
-                    let since =
-                        starts.iter().try_fold(0, |since: u64, start| parse(start).map(|start| since.max(start)))?;
+                    // A hole may be filled between two pages; the earlier page still lacks its
+                    // rows.
+                    let since = starts.iter().try_fold(0, |since: u64, start| {
+                        parse(start).map(|start| since.max(start))
+                    })?;
                     if best.as_ref().is_none_or(|(known, _)| since < *known) {
                         best = Some((since, files));
                     }
@@ -116,7 +143,8 @@ impl Live {
     }
 }
 
-/// Fetches a node's records after `after`, and for each page the log index from which it is complete.
+/// Fetches a node's records after `after`, and for each page the log index from which it is
+/// complete.
 async fn recorded_after(
     client: &ClusterClient,
     after: u64,
@@ -136,5 +164,10 @@ async fn recorded_after(
 }
 
 async fn watermarks(client: &ClusterClient) -> Result<Maxima> {
-    Maxima::of_lines(&records::watermarks(client, &KeySelection::All).await.context(UNREACHABLE)?.data)
+    Maxima::of_lines(
+        &records::watermarks(client, &KeySelection::All)
+            .await
+            .context(UNREACHABLE)?
+            .data,
+    )
 }

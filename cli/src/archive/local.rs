@@ -1,7 +1,9 @@
-//! Reads a node's own archive: its segments, and the rows in its store if the node is stopped. The store has the newest
-//! rows, but also older ones if the node caught up by snapshot and fetched the rows in between as a segment.
+//! Reads a node's own archive: its segments, and the rows in its store if the node is stopped. The
+//! store has the newest rows, but also older ones if the node caught up by snapshot and fetched the
+//! rows in between as a segment.
 //!
-//! The store is opened on a copy, because opening changes it. The node's lock is held only while copying.
+//! The store is opened on a copy, because opening changes it. The node's lock is held only while
+//! copying.
 
 use super::source::LocalArchive;
 use crate::progress::Progress;
@@ -51,26 +53,54 @@ pub(super) struct ReadSummary {
 
 type Visitor<'a> = &'a mut dyn FnMut(ArchiveRow) -> Result<()>;
 
-/// Passes every row to `take`, in log order. Rows that a running node removes meanwhile do not count as faults.
-pub(super) fn read_rows(archive: &LocalArchive, mut take: impl FnMut(ArchiveRow) -> Result<()>) -> Result<ReadSummary> {
+/// Passes every row to `take`, in log order. Rows that a running node removes meanwhile do not
+/// count as faults.
+pub(super) fn read_rows(
+    archive: &LocalArchive,
+    mut take: impl FnMut(ArchiveRow) -> Result<()>,
+) -> Result<ReadSummary> {
     let mut summary = ReadSummary::default();
     let mut copy = None;
-    if let Some(data_dir) = archive.data_dir.as_ref().filter(|dir| dir.join(STATE).is_dir()) {
+    if let Some(data_dir) = archive
+        .data_dir
+        .as_ref()
+        .filter(|dir| dir.join(STATE).is_dir())
+    {
         copy = StoreCopy::of(data_dir).context(UNREADABLE_STORE)?;
-        summary.tail = if copy.is_some() { Tail::Read } else { Tail::Running };
+        summary.tail = if copy.is_some() {
+            Tail::Read
+        } else {
+            Tail::Running
+        };
     }
-    let opened = copy.as_ref().map(|copy| StateStore::open(&copy.0)).transpose().context(UNREADABLE_STORE)?;
+    let opened = copy
+        .as_ref()
+        .map(|copy| StateStore::open(&copy.0))
+        .transpose()
+        .context(UNREADABLE_STORE)?;
     let store = opened.as_ref().map(|(store, _)| store);
     if let Some(store) = store {
         summary.in_store = store.outbox_coverage().context(UNREADABLE_STORE)?;
     }
 
-    let segments_end = if archive.dir.is_dir() { summary.read_segments(archive, store, &mut take)? } else { 0 };
+    let segments_end = if archive.dir.is_dir() {
+        summary.read_segments(archive, store, &mut take)?
+    } else {
+        0
+    };
     if let Some(store) = store {
-        // Without a segment the first row is unknown: retention or a snapshot may have removed some.
+        // Without a segment the first row is unknown: retention or a snapshot may have removed
+        // some.
         let since = store.outbox_since().context(UNREADABLE_STORE)?;
         if let Some(since) = since.filter(|since| segments_end > 0 && *since != u64::MAX) {
-            summary.faults.extend(summary.in_store.gaps(segments_end, since).as_slice().iter().map(missing_rows));
+            summary.faults.extend(
+                summary
+                    .in_store
+                    .gaps(segments_end, since)
+                    .as_slice()
+                    .iter()
+                    .map(missing_rows),
+            );
         }
         summary.read_store(store, (summary.last, u64::MAX), &mut take)?;
     }
@@ -78,33 +108,48 @@ pub(super) fn read_rows(archive: &LocalArchive, mut take: impl FnMut(ArchiveRow)
 }
 
 pub(super) fn missing_rows(&(after, upto): &(u64, u64)) -> String {
-    format!("the rows of log indexes {} to {upto} are missing", after + 1)
+    format!(
+        "the rows of log indexes {} to {upto} are missing",
+        after + 1
+    )
 }
 
 impl ReadSummary {
     pub(super) fn tail_note(&self) -> String {
         match self.tail {
-            Tail::Read => "the newest rows, which no segment holds yet, were read out of the node's store".to_owned(),
+            Tail::Read => {
+                "the newest rows, which no segment holds yet, were read out of the node's store"
+                    .to_owned()
+            }
             Tail::Running => format!(
                 "the node runs: its rows after log index {} lie in its store and are not read here; `consigner history \
                  export --complete` has them",
                 self.last
             ),
             Tail::Absent => {
-                "there is no store beside the segments: rows that were not spilled yet are not here".to_owned()
+                "there is no store beside the segments: rows that were not spilled yet are not here"
+                    .to_owned()
             }
         }
     }
 
-    /// Reads the segments, and in the holes between them the store. Returns the log index at which they end.
-    fn read_segments(&mut self, archive: &LocalArchive, store: Option<&StateStore>, take: Visitor<'_>) -> Result<u64> {
+    /// Reads the segments, and in the holes between them the store. Returns the log index at which
+    /// they end.
+    fn read_segments(
+        &mut self,
+        archive: &LocalArchive,
+        store: Option<&StateStore>,
+        take: Visitor<'_>,
+    ) -> Result<u64> {
         let mut reader = SegmentReader::open(&archive.dir, &archive.cluster_id)?;
         let mut holes = reader.holes();
         let mut unread_holes = holes.as_slice().iter().peekable();
         let mut progress = Progress::new("read", "entries", reader.entries());
         for (done, row) in (1..).zip(&mut reader) {
             let (index, bytes) = row?;
-            while let Some((store, hole)) = store.zip(unread_holes.next_if(|(_, upto)| *upto < index)) {
+            while let Some((store, hole)) =
+                store.zip(unread_holes.next_if(|(_, upto)| *upto < index))
+            {
                 self.read_store(store, *hole, take)?;
             }
             self.add_entry(index, &bytes, take)?;
@@ -112,20 +157,37 @@ impl ReadSummary {
         }
 
         holes.remove_all(&self.in_store);
-        self.faults.extend(reader.faults().into_iter().map(|fault| SegmentError::Fault(fault).to_string()));
-        self.faults.extend(holes.as_slice().iter().map(missing_rows));
+        self.faults.extend(
+            reader
+                .faults()
+                .into_iter()
+                .map(|fault| SegmentError::Fault(fault).to_string()),
+        );
+        self.faults
+            .extend(holes.as_slice().iter().map(missing_rows));
         Ok(reader.end())
     }
 
-    fn read_store(&mut self, store: &StateStore, (mut after, upto): (u64, u64), take: Visitor<'_>) -> Result<()> {
+    fn read_store(
+        &mut self,
+        store: &StateStore,
+        (mut after, upto): (u64, u64),
+        take: Visitor<'_>,
+    ) -> Result<()> {
         loop {
-            let page = store.outbox_scan(after, upto, PAGE_ROWS).context(UNREADABLE_STORE)?;
-            let Some((last, _)) = page.last() else { return Ok(()) };
+            let page = store
+                .outbox_scan(after, upto, PAGE_ROWS)
+                .context(UNREADABLE_STORE)?;
+            let Some((last, _)) = page.last() else {
+                return Ok(());
+            };
             after = *last;
             for (index, row) in page {
                 match row {
                     Some(bytes) => self.add_entry(index, &bytes, take)?,
-                    None => self.faults.push(format!("the store's row of log index {index} is not what was written")),
+                    None => self.faults.push(format!(
+                        "the store's row of log index {index} is not what was written"
+                    )),
                 }
             }
         }
@@ -138,7 +200,9 @@ impl ReadSummary {
                 self.rows += changes.len() as u64;
                 archive_rows(index, proposed_at_ms, changes).try_for_each(take)?;
             }
-            Err(error) => self.faults.push(format!("the row of log index {index} cannot be read: {error}")),
+            Err(error) => self.faults.push(format!(
+                "the row of log index {index} cannot be read: {error}"
+            )),
         }
         Ok(())
     }
@@ -161,7 +225,8 @@ impl StoreCopy {
             return Ok(None);
         }
         let number = COPIES.fetch_add(1, Ordering::Relaxed);
-        let path = std::env::temp_dir().join(format!("consigner-archive-{}-{number}", std::process::id()));
+        let path =
+            std::env::temp_dir().join(format!("consigner-archive-{}-{number}", std::process::id()));
         std::fs::DirBuilder::new()
             .mode(OWNER_ONLY)
             .create(&path)
@@ -221,7 +286,10 @@ mod tests {
         let (store, _) = StateStore::open(&data_dir.join(STATE)).unwrap();
         store.close().unwrap();
         let held = RealDisk.lock(&data_dir.join(LOCK)).unwrap().unwrap();
-        assert_eq!(read_rows(&segments, |_| Ok(())).unwrap().tail, Tail::Running);
+        assert_eq!(
+            read_rows(&segments, |_| Ok(())).unwrap().tail,
+            Tail::Running
+        );
         drop(held);
         assert_eq!(read_rows(&segments, |_| Ok(())).unwrap().tail, Tail::Read);
 
@@ -236,7 +304,12 @@ mod tests {
     fn rows_that_the_store_has_from_before_a_fetched_segment_are_read_in_order() {
         let dir = tempfile::tempdir().unwrap();
         let archive = archive_in(dir.path());
-        let row = |index: u64| (index, codec::encode(&(index, vec![Change::PolicyRenewed(index)])));
+        let row = |index: u64| {
+            (
+                index,
+                codec::encode(&(index, vec![Change::PolicyRenewed(index)])),
+            )
+        };
 
         // A snapshot replaces the entries 3 to 6, of which the last has no row.
         let store = Arc::new(StateStore::open(&dir.path().join(STATE)).unwrap().0);

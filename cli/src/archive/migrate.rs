@@ -20,7 +20,8 @@ pub(super) struct MigrateArgs {
     /// Print the statements; change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Allow a restored cluster (its cluster.id) to write here too, as the successor of the existing ones
+    /// Allow a restored cluster (its cluster.id) to write here too, as the successor of the
+    /// existing ones
     #[arg(long, value_name = "CLUSTER_ID", conflicts_with = "dry_run")]
     adopt: Option<ClusterId>,
     /// Print JSON for scripts
@@ -41,8 +42,18 @@ two clusters that sign with the same keys get them slashed. Exit codes: 0 done, 
 
 #[cfg(not(feature = "postgres"))]
 pub(super) async fn main(args: &MigrateArgs) -> CommandResult {
-    let MigrateArgs { db, writer: _, reader: _, dry_run: _, adopt: _, json } = args;
-    printed_json(*json, &json!({"error": super::source::NOT_COMPILED, "url": db.url}));
+    let MigrateArgs {
+        db,
+        writer: _,
+        reader: _,
+        dry_run: _,
+        adopt: _,
+        json,
+    } = args;
+    printed_json(
+        *json,
+        &json!({"error": super::source::NOT_COMPILED, "url": db.url}),
+    );
     Err(usage(super::source::NOT_COMPILED))
 }
 
@@ -51,17 +62,28 @@ pub(super) async fn main(args: &MigrateArgs) -> CommandResult {
     use crate::{Exit, output};
     use consigner_storage::archive::{ArchiveError, ErrorKind, Roles, migrate};
 
-    let database = args.db.database()?.ok_or_else(|| usage("name a database: --url, or --config of a node"))?;
+    let database = args
+        .db
+        .database()?
+        .ok_or_else(|| usage("name a database: --url, or --config of a node"))?;
     let mut archive = database.connect().await?;
     if let Some(cluster) = &args.adopt {
-        // Two clusters that sign with the same keys get them slashed, so name the one that wrote last.
+        // Two clusters that sign with the same keys get them slashed, so name the one that wrote
+        // last.
         match archive.other_writer(cluster, None).await {
             Ok(Some(other)) => output::complain(&consigner_node::archive::one_must_stop(&other)),
-            Ok(None) | Err(ArchiveError { kind: ErrorKind::Schema, .. }) => {}
+            Ok(None)
+            | Err(ArchiveError {
+                kind: ErrorKind::Schema,
+                ..
+            }) => {}
             Err(error) => return Err(error.into()),
         }
     }
-    let roles = Roles { writer: args.writer.clone(), reader: args.reader.clone() };
+    let roles = Roles {
+        writer: args.writer.clone(),
+        reader: args.reader.clone(),
+    };
     let plan = if args.dry_run {
         migrate::plan(&mut archive, &roles).await?
     } else {
@@ -70,7 +92,10 @@ pub(super) async fn main(args: &MigrateArgs) -> CommandResult {
     if let Some(cluster) = &args.adopt {
         migrate::adopt(&mut archive, cluster).await?;
     }
-    let steps = plan.steps.iter().map(|step| json!({"version": step.version, "name": step.name, "sql": step.sql}));
+    let steps = plan
+        .steps
+        .iter()
+        .map(|step| json!({"version": step.version, "name": step.name, "sql": step.sql}));
     let answer = json!({
         "dry_run": args.dry_run,
         "found": plan.found,
@@ -83,21 +108,46 @@ pub(super) async fn main(args: &MigrateArgs) -> CommandResult {
         return Ok(Exit::Done);
     }
     if args.dry_run {
-        output::line(&format!("-- found schema version {}, needed {}; nothing was changed", plan.found, plan.needed));
+        output::line(&format!(
+            "-- found schema version {}, needed {}; nothing was changed",
+            plan.found, plan.needed
+        ));
         for step in &plan.steps {
-            output::line(&format!("-- {}: {}\n{}", step.version, step.name, step.sql.trim_end()));
+            output::line(&format!(
+                "-- {}: {}\n{}",
+                step.version,
+                step.name,
+                step.sql.trim_end()
+            ));
         }
         for grant in &plan.grants {
             output::line(&format!("{};", grant.trim_end().trim_end_matches(';')));
         }
         return Ok(Exit::Done);
     }
-    let steps: Vec<String> = plan.steps.iter().map(|step| format!("{} ({})", step.version, step.name)).collect();
-    let what =
-        if steps.is_empty() { "nothing was missing".to_owned() } else { format!("applied {}", steps.join(", ")) };
-    output::line(&format!("the archive has schema version {}: {what}", plan.needed));
+    let steps: Vec<String> = plan
+        .steps
+        .iter()
+        .map(|step| format!("{} ({})", step.version, step.name))
+        .collect();
+    let what = if steps.is_empty() {
+        "nothing was missing".to_owned()
+    } else {
+        format!("applied {}", steps.join(", "))
+    };
+    output::line(&format!(
+        "the archive has schema version {}: {what}",
+        plan.needed
+    ));
     for (role, writes) in &plan.roles {
-        output::line(&format!("role {role}: {}", if *writes { "may read and insert" } else { "may read" }));
+        output::line(&format!(
+            "role {role}: {}",
+            if *writes {
+                "may read and insert"
+            } else {
+                "may read"
+            }
+        ));
     }
     if let Some(cluster) = args.adopt {
         output::line(&format!("cluster {cluster} may write here"));

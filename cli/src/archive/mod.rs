@@ -1,6 +1,8 @@
-//! `consigner archive`: the record of everything the cluster signed, in a database or in a node's segments.
+//! `consigner archive`: the record of everything the cluster signed, in a database or in a node's
+//! segments.
 //!
-//! Only `migrate` and `backfill` change anything. A database needs the feature `postgres`; segments do not.
+//! Only `migrate` and `backfill` change anything. A database needs the feature `postgres`; segments
+//! do not.
 
 mod backfill;
 #[cfg(feature = "postgres")]

@@ -5,8 +5,8 @@ use consigner_rules::primitives::ClusterId;
 use consigner_rules::{Change, PublicKey};
 use std::collections::BTreeSet;
 
-/// Tracks the rows of successive clusters. A restored cluster got its histories from a backup, not from rows, so the
-/// rows of its predecessor are needed too.
+/// Tracks the rows of successive clusters. A restored cluster got its histories from a backup, not
+/// from rows, so the rows of its predecessor are needed too.
 #[derive(Debug, Default)]
 pub(super) struct Origins {
     /// Whether a cluster that started from scratch was seen.
@@ -26,7 +26,11 @@ impl Origins {
             (*key, self.has_first_cluster)
         } else if let Change::HistoryMerged(history) = change {
             (history.public_key, true)
-        } else if let Change::FloorSet { public_key: Some(key), .. } = change {
+        } else if let Change::FloorSet {
+            public_key: Some(key),
+            ..
+        } = change
+        {
             (*key, true)
         } else {
             return;
@@ -36,15 +40,23 @@ impl Origins {
         }
     }
 
-    /// Describes what is missing, after the last row of a cluster was added; names only wanted validators.
-    pub(super) fn missing(&self, cluster: &ClusterId, is_wanted: impl Fn(&PublicKey) -> bool) -> Option<String> {
+    /// Describes what is missing, after the last row of a cluster was added; names only wanted
+    /// validators.
+    pub(super) fn missing(
+        &self,
+        cluster: &ClusterId,
+        is_wanted: impl Fn(&PublicKey) -> bool,
+    ) -> Option<String> {
         let unknown: Vec<&PublicKey> = self.unknown.iter().filter(|&key| is_wanted(key)).collect();
         if self.has_first_cluster && unknown.is_empty() {
             return None;
         }
         let named = match unknown.len() {
             0 => String::new(),
-            count => format!(", and for those with rows: {count} ({})", first_few(unknown)),
+            count => format!(
+                ", and for those with rows: {count} ({})",
+                first_few(unknown)
+            ),
         };
         Some(format!(
             "cluster {cluster} was restored, or has written nothing yet: what was signed before its first row is \
@@ -94,15 +106,35 @@ mod tests {
     fn rows_that_begin_with_a_cluster_lack_nothing() {
         assert_eq!(missing(&[born(), added(1), signed(1), added(2)]), None);
         // The second cluster continues with the keys of the first, and adds one.
-        assert_eq!(missing(&[born(), added(1), signed(1), signed(1), added(4), signed(4)]), None);
+        assert_eq!(
+            missing(&[born(), added(1), signed(1), signed(1), added(4), signed(4)]),
+            None
+        );
     }
 
     #[test]
     fn a_restored_cluster_without_the_one_before_it_lacks_histories() {
-        let history = HistoryImport { public_key: PublicKey([3; 48]), block: None, attestation: None };
-        let alone = missing(&[signed(1), added(2), Change::HistoryMerged(history), added(3), signed(8)]).unwrap();
-        assert!(alone.contains("with rows: 2 (0x0101") && alone.contains(", 0x0202"), "{alone}");
-        assert!(!alone.contains("0x0303") && !alone.contains("0x0808"), "told, or not asked for: {alone}");
+        let history = HistoryImport {
+            public_key: PublicKey([3; 48]),
+            block: None,
+            attestation: None,
+        };
+        let alone = missing(&[
+            signed(1),
+            added(2),
+            Change::HistoryMerged(history),
+            added(3),
+            signed(8),
+        ])
+        .unwrap();
+        assert!(
+            alone.contains("with rows: 2 (0x0101") && alone.contains(", 0x0202"),
+            "{alone}"
+        );
+        assert!(
+            !alone.contains("0x0303") && !alone.contains("0x0808"),
+            "told, or not asked for: {alone}"
+        );
         assert!(missing(&[]).unwrap().contains("without a row; export"));
         // The preceding rows belong to an unrelated cluster.
         let strange = missing(&[born(), added(1), signed(1), signed(5)]).unwrap();

@@ -43,14 +43,21 @@ impl ShownRow {
     pub(super) fn of(lineage: &str, row: &ArchiveRow) -> Self {
         let columns = &Projection::of(&row.change);
         let text = |number: Option<u64>| number.map(|number| number.to_string());
-        let Marks { slot, source_epoch, target_epoch } = columns.shown_marks();
+        let Marks {
+            slot,
+            source_epoch,
+            target_epoch,
+        } = columns.shown_marks();
         let asked = columns.request();
         let (what, note) = match columns {
             Projection::Signed(_) => ("signed", None),
             Projection::Refused(refused) => ("refused", Some(refused.reason.clone())),
             Projection::Event(_, event) => {
                 let subject = unescape(&event.subject).unwrap_or_else(|| event.subject.clone());
-                (event.kind.as_str(), Some(subject).filter(|subject| !subject.is_empty()))
+                (
+                    event.kind.as_str(),
+                    Some(subject).filter(|subject| !subject.is_empty()),
+                )
             }
         };
         Self {
@@ -83,21 +90,43 @@ impl ShownRow {
             (None, None, Some(epoch)) => format!("epoch {epoch}"),
             (slot, source, target) => {
                 let parts = [("slot", slot), ("source", source), ("target", target)];
-                let known = parts.iter().filter_map(|(name, number)| Some(format!("{name} {}", number.as_ref()?)));
+                let known = parts
+                    .iter()
+                    .filter_map(|(name, number)| Some(format!("{name} {}", number.as_ref()?)));
                 known.collect::<Vec<_>>().join(" ")
             }
         };
-        let note = self.note.clone().or_else(|| self.signing_root.as_ref().map(|root| short(root)));
+        let note = self
+            .note
+            .clone()
+            .or_else(|| self.signing_root.as_ref().map(|root| short(root)));
         let node = self.node.map(|node| node.to_string()).unwrap_or_default();
         let key = self.pubkey.as_deref().map(short).unwrap_or_default();
         let client = self.client.clone().unwrap_or_default();
-        let cells =
-            [self.time.clone(), self.log_index.to_string(), what, key, numbers, client, node, note.unwrap_or_default()];
+        let cells = [
+            self.time.clone(),
+            self.log_index.to_string(),
+            what,
+            key,
+            numbers,
+            client,
+            node,
+            note.unwrap_or_default(),
+        ];
         cells.iter().map(|cell| escaped(cell)).collect()
     }
 }
 
-pub(super) const HEAD: [&str; 8] = ["TIME", "LOG", "WHAT", "VALIDATOR", "NUMBERS", "CLIENT", "NODE", "ROOT OR NOTE"];
+pub(super) const HEAD: [&str; 8] = [
+    "TIME",
+    "LOG",
+    "WHAT",
+    "VALIDATOR",
+    "NUMBERS",
+    "CLIENT",
+    "NODE",
+    "ROOT OR NOTE",
+];
 
 const fn duty(duty: AgreedDuty) -> &'static str {
     match duty {
@@ -122,25 +151,57 @@ mod tests {
 
     #[test]
     fn a_row_says_who_signed_what_for_whom() {
-        let duty = AgreedDuty::Attestation { source_epoch: 3, target_epoch: 4 };
+        let duty = AgreedDuty::Attestation {
+            source_epoch: 3,
+            target_epoch: 4,
+        };
         let public_key = PublicKey([7; 48]);
         let signing_root = Root([1; 32]);
         let peer = "vc\u{1b}\0".to_owned();
-        let change = Change::SignedVia { public_key, duty, signing_root, peer, node: 2 };
-        let row = ArchiveRow { index: 5, ordinal: 0, proposed_at_ms: 0, change };
+        let change = Change::SignedVia {
+            public_key,
+            duty,
+            signing_root,
+            peer,
+            node: 2,
+        };
+        let row = ArchiveRow {
+            index: 5,
+            ordinal: 0,
+            proposed_at_ms: 0,
+            change,
+        };
         let line = ShownRow::of("c", &row);
         let cells = line.cells();
-        assert_eq!(cells[2..5], ["signed attestation", "0x070707070707..", "3 -> 4"]);
-        assert_eq!((cells[5].as_str(), cells[6].as_str()), ("vc\\u{1b}\\u{0}", "2"), "nothing steers the terminal");
+        assert_eq!(
+            cells[2..5],
+            ["signed attestation", "0x070707070707..", "3 -> 4"]
+        );
+        assert_eq!(
+            (cells[5].as_str(), cells[6].as_str()),
+            ("vc\\u{1b}\\u{0}", "2"),
+            "nothing steers the terminal"
+        );
         let json = serde_json::to_value(&line).unwrap();
-        assert_eq!((&json["target_epoch"], &json["client"]), (&"4".into(), &"vc\u{1b}\0".into()));
+        assert_eq!(
+            (&json["target_epoch"], &json["client"]),
+            (&"4".into(), &"vc\u{1b}\0".into())
+        );
     }
 
     #[test]
     fn an_event_says_what_happened() {
         let change = Change::PolicyRenewed(4);
-        let row = ArchiveRow { index: 9, ordinal: 1, proposed_at_ms: 0, change };
+        let row = ArchiveRow {
+            index: 9,
+            ordinal: 1,
+            proposed_at_ms: 0,
+            change,
+        };
         let cells = ShownRow::of("c", &row).cells();
-        assert_eq!((cells[2].as_str(), cells[7].as_str()), ("policy_renewed", "version 4"));
+        assert_eq!(
+            (cells[2].as_str(), cells[7].as_str()),
+            ("policy_renewed", "version 4")
+        );
     }
 }

@@ -40,10 +40,16 @@ pub(super) async fn main(args: &ShowArgs) -> CommandResult {
     let summary = match args.source.find()? {
         #[cfg(feature = "postgres")]
         Source::Database(config) => {
-            let mut database = super::database::Database::open(&config, args.source.lineage).await?;
+            let mut database =
+                super::database::Database::open(&config, args.source.lineage).await?;
             for cluster in &database.clusters {
-                let found = database.archive.show(cluster, &args.filter.on(Some(&cluster.network))).await;
-                found?.iter().for_each(|row| keep(ShownRow::of(&cluster.cluster_id.to_string(), row)));
+                let found = database
+                    .archive
+                    .show(cluster, &args.filter.on(Some(&cluster.network)))
+                    .await;
+                found?
+                    .iter()
+                    .for_each(|row| keep(ShownRow::of(&cluster.cluster_id.to_string(), row)));
             }
             super::local::ReadSummary::default()
         }
@@ -63,15 +69,26 @@ pub(super) async fn main(args: &ShowArgs) -> CommandResult {
         }
     };
     if args.json {
-        rows.iter().for_each(|row| print_json(serde_json::to_string(row)));
+        rows.iter()
+            .for_each(|row| print_json(serde_json::to_string(row)));
     } else if rows.is_empty() {
         output::complain("no row fits");
     } else {
-        output::line(&output::table(&HEAD, &rows.iter().map(ShownRow::cells).collect::<Vec<_>>()));
+        output::line(&output::table(
+            &HEAD,
+            &rows.iter().map(ShownRow::cells).collect::<Vec<_>>(),
+        ));
     }
-    summary.faults.iter().for_each(|fault| output::complain(fault));
+    summary
+        .faults
+        .iter()
+        .for_each(|fault| output::complain(fault));
     if summary.tail == Tail::Running {
         output::complain(&summary.tail_note());
     }
-    Ok(if summary.faults.is_empty() { Exit::Done } else { Exit::Partly })
+    Ok(if summary.faults.is_empty() {
+        Exit::Done
+    } else {
+        Exit::Partly
+    })
 }

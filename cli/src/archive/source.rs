@@ -1,4 +1,5 @@
-//! Finds an archive: a database by its flags or by a node's configuration, or the data directory of a node.
+//! Finds an archive: a database by its flags or by a node's configuration, or the data directory of
+//! a node.
 
 use crate::exit::{CommandResult, usage};
 use crate::output;
@@ -14,7 +15,8 @@ use std::time::Duration;
 
 /// The error of a build without Postgres.
 #[cfg(not(feature = "postgres"))]
-pub(super) const NOT_COMPILED: &str = "this program was built without Postgres (feature `postgres`)";
+pub(super) const NOT_COMPILED: &str =
+    "this program was built without Postgres (feature `postgres`)";
 
 /// The subdirectory of a data directory.
 const SEGMENTS: &str = "archive";
@@ -32,7 +34,12 @@ pub(super) enum Binding {
 #[derive(Debug, Clone, Args)]
 pub(super) struct DbArgs {
     /// URL of the archive's database, without a password
-    #[arg(long, visible_alias = "db", value_name = "postgres://USER@HOST:PORT/DATABASE", conflicts_with = "config")]
+    #[arg(
+        long,
+        visible_alias = "db",
+        value_name = "postgres://USER@HOST:PORT/DATABASE",
+        conflicts_with = "config"
+    )]
     pub(super) url: Option<String>,
     /// A node's configuration file, which names its archive
     #[arg(long, value_name = "FILE")]
@@ -47,12 +54,18 @@ pub(super) struct DbArgs {
     #[arg(long, value_name = "FILE", requires = "db_cert")]
     db_key: Option<PathBuf>,
     /// File with the database's password; only its owner (and group) may read it
-    #[arg(long, value_name = "FILE", requires = "url", conflicts_with = "db_password_env")]
+    #[arg(
+        long,
+        value_name = "FILE",
+        requires = "url",
+        conflicts_with = "db_password_env"
+    )]
     db_password_file: Option<PathBuf>,
     /// Environment variable with the password, instead of a file
     #[arg(long, value_name = "NAME", requires = "url")]
     db_password_env: Option<String>,
-    /// Bind the password exchange to the TLS channel; `require` with a password, `prefer` for PgBouncer
+    /// Bind the password exchange to the TLS channel; `require` with a password, `prefer` for
+    /// PgBouncer
     #[arg(long, value_name = "HOW", requires = "url")]
     db_channel_binding: Option<Binding>,
     /// Connect without TLS: anyone on the network path can read and change everything
@@ -71,7 +84,8 @@ pub(super) struct SourceArgs {
     /// A node's data directory: reads its segments, and its newest rows if the node is stopped
     #[arg(long, value_name = "DIR", conflicts_with_all = ["url", "config"])]
     pub(super) data_dir: Option<PathBuf>,
-    /// Only rows of this cluster; with --data-dir, the owner of the segments if the directory does not name it
+    /// Only rows of this cluster; with --data-dir, the owner of the segments if the directory does
+    /// not name it
     #[arg(long, value_name = "CLUSTER_ID")]
     pub(super) lineage: Option<ClusterId>,
 }
@@ -101,13 +115,21 @@ impl DbArgs {
         // Reading a whole archive takes longer than the writes that a node's deadline is meant for.
         let deadline = self.db_deadline;
         if let Some(config) = self.configured()? {
-            return Ok(config.archive.postgres.map(|postgres| ArchiveDb { deadline, ..postgres.database }));
+            return Ok(config.archive.postgres.map(|postgres| ArchiveDb {
+                deadline,
+                ..postgres.database
+            }));
         }
-        let Some(url) = self.url.clone() else { return Ok(None) };
+        let Some(url) = self.url.clone() else {
+            return Ok(None);
+        };
         let server = match (&self.db_ca, self.db_insecure_no_tls) {
             (Some(ca), _) => {
                 let identity = self.db_cert.clone().zip(self.db_key.clone());
-                ServerProof::Tls { ca: ca.clone(), identity }
+                ServerProof::Tls {
+                    ca: ca.clone(),
+                    identity,
+                }
             }
             (None, true) => {
                 output::complain("WARNING: connecting to the database without TLS, as requested");
@@ -129,11 +151,20 @@ impl DbArgs {
             Some(Binding::Prefer) => ChannelBinding::Prefer,
             None => ChannelBinding::strictest(&server, &password),
         };
-        Ok(Some(ArchiveDb { url, password, server, channel_binding, deadline, application: ArchiveDb::APPLICATION }))
+        Ok(Some(ArchiveDb {
+            url,
+            password,
+            server,
+            channel_binding,
+            deadline,
+            application: ArchiveDb::APPLICATION,
+        }))
     }
 
     fn configured(&self) -> CommandResult<Option<Config>> {
-        let Some(file) = &self.config else { return Ok(None) };
+        let Some(file) = &self.config else {
+            return Ok(None);
+        };
         Ok(Some(load(file)?.config))
     }
 }
@@ -150,7 +181,9 @@ impl SourceArgs {
             return Err(usage(format!("{}: {NOT_COMPILED}", config.address())));
         }
         let Some(config) = self.db.configured()? else {
-            return Err(usage("name an archive: --url or --config for a database, --data-dir for a node's own"));
+            return Err(usage(
+                "name an archive: --url or --config for a database, --data-dir for a node's own",
+            ));
         };
         let loaded = consigner_node::serve::network::load(&config.network);
         let (network, genesis) = loaded.map_err(|error| usage(one_line(&error)))?;
@@ -166,17 +199,27 @@ impl SourceArgs {
 
 /// A data directory names its cluster; a copy of segments does not.
 fn in_directory(dir: &Path, wanted: Option<ClusterId>) -> CommandResult<LocalArchive> {
-    let copy =
-        |cluster_id| LocalArchive { data_dir: None, dir: dir.to_owned(), cluster_id, genesis: None, network: None };
+    let copy = |cluster_id| LocalArchive {
+        data_dir: None,
+        dir: dir.to_owned(),
+        cluster_id,
+        genesis: None,
+        network: None,
+    };
     match consigner_storage::identity_of(dir).map(|identity| ClusterId(identity.cluster_id)) {
         Ok(own) if wanted.is_some_and(|wanted| wanted != own) => {
             Err(usage(format!("{} belongs to cluster {own}", dir.display())))
         }
-        Ok(own) => Ok(LocalArchive { data_dir: Some(dir.to_owned()), dir: dir.join(SEGMENTS), ..copy(own) }),
-        Err(error) => wanted
-            .filter(|_| dir.is_dir())
-            .map(copy)
-            .ok_or_else(|| usage(format!("{error}; for a copy of segments, name their cluster: --lineage CLUSTER_ID"))),
+        Ok(own) => Ok(LocalArchive {
+            data_dir: Some(dir.to_owned()),
+            dir: dir.join(SEGMENTS),
+            ..copy(own)
+        }),
+        Err(error) => wanted.filter(|_| dir.is_dir()).map(copy).ok_or_else(|| {
+            usage(format!(
+                "{error}; for a copy of segments, name their cluster: --lineage CLUSTER_ID"
+            ))
+        }),
     }
 }
 
@@ -198,18 +241,35 @@ mod tests {
 
     #[test]
     fn a_database_proves_who_it_is_unless_the_operator_insists() {
-        let named = |more: &str| parsed(&format!("x --url postgres://a@b/c{more}")).db.database();
+        let named = |more: &str| {
+            parsed(&format!("x --url postgres://a@b/c{more}"))
+                .db
+                .database()
+        };
         assert_eq!(named("").unwrap_err().report(), Exit::Usage);
-        let strict = named(" --db-ca ca.pem --db-password-file p").unwrap().unwrap();
+        let strict = named(" --db-ca ca.pem --db-password-file p")
+            .unwrap()
+            .unwrap();
         assert_eq!(strict.channel_binding, ChannelBinding::Require);
-        assert_eq!(strict.server, ServerProof::Tls { ca: "ca.pem".into(), identity: None });
-        let pooled = named(" --db-ca ca.pem --db-password-env P --db-channel-binding prefer").unwrap().unwrap();
+        assert_eq!(
+            strict.server,
+            ServerProof::Tls {
+                ca: "ca.pem".into(),
+                identity: None
+            }
+        );
+        let pooled = named(" --db-ca ca.pem --db-password-env P --db-channel-binding prefer")
+            .unwrap()
+            .unwrap();
         assert_eq!(
             (pooled.channel_binding, pooled.password),
             (ChannelBinding::Prefer, PasswordSource::Env("P".to_owned()))
         );
         let open = named(" --db-insecure-no-tls").unwrap().unwrap();
-        assert_eq!((open.server, open.channel_binding), (ServerProof::None, ChannelBinding::Prefer));
+        assert_eq!(
+            (open.server, open.channel_binding),
+            (ServerProof::None, ChannelBinding::Prefer)
+        );
         assert_eq!(open.deadline, Duration::from_secs(300));
     }
 
@@ -217,10 +277,19 @@ mod tests {
     fn a_directory_that_does_not_say_whose_it_is_needs_to_be_told() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().display();
-        assert_eq!(parsed(&format!("x --data-dir {path}")).find().err().unwrap().report(), Exit::Usage);
+        assert_eq!(
+            parsed(&format!("x --data-dir {path}"))
+                .find()
+                .err()
+                .unwrap()
+                .report(),
+            Exit::Usage
+        );
         assert_eq!(parsed("x").find().err().unwrap().report(), Exit::Usage);
         let id = "00112233445566778899aabbccddeeff";
-        let Ok(Source::Local(found)) = parsed(&format!("x --data-dir {path} --lineage {id}")).find() else {
+        let Ok(Source::Local(found)) =
+            parsed(&format!("x --data-dir {path} --lineage {id}")).find()
+        else {
             unreachable!("a copy of segments")
         };
         assert_eq!((found.data_dir, found.dir.as_path()), (None, dir.path()));

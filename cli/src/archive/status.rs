@@ -45,7 +45,10 @@ pub(super) async fn main(args: &StatusArgs) -> CommandResult {
         Err(error) => json!({"endpoint": look.endpoint, "error": one_line(error)}),
     };
     let all: Vec<_> = looks.iter().map(of_json).collect();
-    if !printed_json(args.access.json, &json!({"ok": exit == Exit::Done, "nodes": all})) {
+    if !printed_json(
+        args.access.json,
+        &json!({"ok": exit == Exit::Done, "nodes": all}),
+    ) {
         print(&looks);
     }
     Ok(exit)
@@ -70,13 +73,20 @@ fn print(looks: &[Look]) {
             Ok(view) => {
                 let row = row(view);
                 rows.push(row.cells);
-                notes.extend(row.notes.into_iter().map(|note| format!("node {}: {note}", view.node)));
+                notes.extend(
+                    row.notes
+                        .into_iter()
+                        .map(|note| format!("node {}: {note}", view.node)),
+                );
             }
             Err(error) => notes.push(format!("{}: {}", look.endpoint, one_line(error))),
         }
     }
     if !rows.is_empty() {
-        output::line(&output::table(&["NODE", "ARCHIVE", "STATE", "MARK", "ROWS", "LAG", "OUTBOX"], &rows));
+        output::line(&output::table(
+            &["NODE", "ARCHIVE", "STATE", "MARK", "ROWS", "LAG", "OUTBOX"],
+            &rows,
+        ));
     }
     for note in notes {
         print_line(&note);
@@ -93,14 +103,35 @@ fn row(view: &ArchiveView) -> NodeStatus {
         state = state_text(exporter.state).to_owned();
         lag = format!("{} entries", exporter.lag_entries);
         if exporter.lag_entries > 0 {
-            lag = format!("{lag}, {}", human(Duration::from_secs(exporter.lag_seconds)));
+            lag = format!(
+                "{lag}, {}",
+                human(Duration::from_secs(exporter.lag_seconds))
+            );
         }
         is_fine &= exporter.state != ExporterState::Paused && exporter.trouble.is_none();
-        notes.extend(exporter.reason.as_ref().map(|reason| format!("{state}: {reason}")));
-        notes.extend(exporter.trouble.as_ref().map(|trouble| trouble_text("now", trouble)));
-        notes.extend(exporter.last_trouble.as_ref().map(|trouble| trouble_text("over", trouble)));
+        notes.extend(
+            exporter
+                .reason
+                .as_ref()
+                .map(|reason| format!("{state}: {reason}")),
+        );
+        notes.extend(
+            exporter
+                .trouble
+                .as_ref()
+                .map(|trouble| trouble_text("now", trouble)),
+        );
+        notes.extend(
+            exporter
+                .last_trouble
+                .as_ref()
+                .map(|trouble| trouble_text("over", trouble)),
+        );
         let gap = |(after, upto): &(u64, u64)| {
-            format!("GAP: the rows of the log indexes {} to {upto} are lost for good", after.saturating_add(1))
+            format!(
+                "GAP: the rows of the log indexes {} to {upto} are lost for good",
+                after.saturating_add(1)
+            )
         };
         notes.extend(exporter.gaps.iter().map(gap));
         if exporter.insecure {
@@ -121,8 +152,16 @@ fn row(view: &ArchiveView) -> NodeStatus {
             "its outbox takes 80 % of archive.outbox-share-percent or more; it signs until the disk is full".to_owned(),
         );
     }
-    let of = if outbox.limit_bytes == 0 { String::new() } else { format!(" of {}", size(outbox.limit_bytes)) };
-    let kept = if outbox.kept_rows == 0 { String::new() } else { format!("; {} kept", size(outbox.kept_bytes)) };
+    let of = if outbox.limit_bytes == 0 {
+        String::new()
+    } else {
+        format!(" of {}", size(outbox.limit_bytes))
+    };
+    let kept = if outbox.kept_rows == 0 {
+        String::new()
+    } else {
+        format!("; {} kept", size(outbox.kept_bytes))
+    };
     let leads = if view.leader { " (leads)" } else { "" };
     let mark = view.mark.as_ref();
     let cells = vec![
@@ -134,7 +173,11 @@ fn row(view: &ArchiveView) -> NodeStatus {
         lag,
         format!("{} rows, {}{of}{kept}", outbox.rows, size(outbox.bytes)),
     ];
-    NodeStatus { cells, notes, is_fine }
+    NodeStatus {
+        cells,
+        notes,
+        is_fine,
+    }
 }
 
 const fn state_text(state: ExporterState) -> &'static str {
@@ -147,9 +190,19 @@ const fn state_text(state: ExporterState) -> &'static str {
 }
 
 fn trouble_text(when: &str, trouble: &ExportFailure) -> String {
-    let ExportFailure { class, reason, since_ms, last_ms, times } = trouble;
+    let ExportFailure {
+        class,
+        reason,
+        since_ms,
+        last_ms,
+        times,
+    } = trouble;
     let time = consigner_base::time::format_with_millis;
-    format!("{when} [{class}] {reason} ({times} times, {} to {})", time(*since_ms), time(*last_ms))
+    format!(
+        "{when} [{class}] {reason} ({times} times, {} to {})",
+        time(*since_ms),
+        time(*last_ms)
+    )
 }
 
 /// `17 KiB`.
@@ -188,22 +241,41 @@ mod tests {
             cluster_id: None,
             leader: true,
             mode: "postgres".to_owned(),
-            mark: Some(CursorView { index: 7, rows: 5, chain: "0x00".to_owned() }),
+            mark: Some(CursorView {
+                index: 7,
+                rows: 5,
+                chain: "0x00".to_owned(),
+            }),
             applied_index: 10,
-            outbox: OutboxStatus { rows: 3, bytes: 2048, limit_bytes: 3 << 30, ..OutboxStatus::default() },
+            outbox: OutboxStatus {
+                rows: 3,
+                bytes: 2048,
+                limit_bytes: 3 << 30,
+                ..OutboxStatus::default()
+            },
             exporter: Some(exporter),
         }
     }
 
     fn look(view: Option<ArchiveView>) -> Look {
-        Look { endpoint: "https://a".to_owned(), view: view.ok_or(CallError::NoEndpoint) }
+        Look {
+            endpoint: "https://a".to_owned(),
+            view: view.ok_or(CallError::NoEndpoint),
+        }
     }
 
     #[test]
     fn a_line_says_how_far_and_how_full() {
         let row = row(&view(ExporterState::Exporting));
-        let expected =
-            ["2 (leads)", "postgres", "exporting", "7", "5", "3 entries, 1 min 1 s", "3 rows, 2 KiB of 3072 MiB"];
+        let expected = [
+            "2 (leads)",
+            "postgres",
+            "exporting",
+            "7",
+            "5",
+            "3 entries, 1 min 1 s",
+            "3 rows, 2 KiB of 3072 MiB",
+        ];
         assert_eq!(row.cells, expected);
         assert!(row.notes.is_empty() && row.is_fine);
     }
@@ -212,7 +284,10 @@ mod tests {
     fn what_is_wrong_is_said_and_counts() {
         let fine = || look(Some(view(ExporterState::Exporting)));
         let paused = look(Some(view(ExporterState::Paused)));
-        assert_eq!(row(paused.view.as_ref().unwrap()).notes, ["PAUSED: the disk is full"]);
+        assert_eq!(
+            row(paused.view.as_ref().unwrap()).notes,
+            ["PAUSED: the disk is full"]
+        );
         assert_eq!(judge(&[fine(), fine()]), Exit::Done);
         assert_eq!(judge(&[fine(), paused]), Exit::Partly);
         assert_eq!(judge(&[fine(), look(None)]), Exit::Partly);

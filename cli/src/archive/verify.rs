@@ -77,11 +77,16 @@ pub(super) async fn main(args: &VerifyArgs) -> CommandResult {
         Source::Local(archive) => vec![verify_local(&archive, live.as_ref()).await?],
     };
     let holds = |one: &Verified| {
-        one.faults.is_empty() && one.replaced_by.is_none() && one.live.as_ref().is_none_or(Compared::agrees)
+        one.faults.is_empty()
+            && one.replaced_by.is_none()
+            && one.live.as_ref().is_none_or(Compared::agrees)
     };
     let ok = verified.iter().all(holds);
     let complete = verified.iter().all(|one| one.gaps.is_empty());
-    if !printed_json(args.access.json, &json!({"ok": ok, "complete": ok && complete, "lineages": verified})) {
+    if !printed_json(
+        args.access.json,
+        &json!({"ok": ok, "complete": ok && complete, "lineages": verified}),
+    ) {
         verified.iter().for_each(print);
     }
     Ok(match (ok, complete) {
@@ -92,12 +97,25 @@ pub(super) async fn main(args: &VerifyArgs) -> CommandResult {
 }
 
 fn listed(faults: &[impl ToString], more: u64) -> Vec<String> {
-    faults.iter().map(ToString::to_string).chain((more > 0).then(|| format!("and {more} more"))).collect()
+    faults
+        .iter()
+        .map(ToString::to_string)
+        .chain((more > 0).then(|| format!("and {more} more")))
+        .collect()
 }
 
 fn print(one: &Verified) {
-    let Verified { lineage, rows, upto, .. } = one;
-    let list = |label: &str, items: &[String]| items.iter().for_each(|item| print_line(&format!("{label}: {item}")));
+    let Verified {
+        lineage,
+        rows,
+        upto,
+        ..
+    } = one;
+    let list = |label: &str, items: &[String]| {
+        items
+            .iter()
+            .for_each(|item| print_line(&format!("{label}: {item}")))
+    };
     list("BROKEN", &one.faults);
     list("GAP", &one.gaps);
     if let Some(newer) = &one.replaced_by {
@@ -114,14 +132,25 @@ fn print(one: &Verified) {
     }
     let compared = match &one.live {
         Some(live) if live.agrees() && live.notes.is_empty() => {
-            let mark = live.mark.map_or_else(String::new, |mark| format!(", its mark is at log index {mark}"));
-            format!("; the live cluster agrees ({} validators{mark})", live.validators)
+            let mark = live.mark.map_or_else(String::new, |mark| {
+                format!(", its mark is at log index {mark}")
+            });
+            format!(
+                "; the live cluster agrees ({} validators{mark})",
+                live.validators
+            )
         }
         Some(_) => String::new(),
         None => "; not compared with a live cluster".to_owned(),
     };
-    let chain = if one.faults.is_empty() { "the chain holds" } else { "the archive does NOT hold" };
-    print_line(&format!("{chain}: cluster {lineage}, {rows} rows up to log index {upto}{compared}"));
+    let chain = if one.faults.is_empty() {
+        "the chain holds"
+    } else {
+        "the archive does NOT hold"
+    };
+    print_line(&format!(
+        "{chain}: cluster {lineage}, {rows} rows up to log index {upto}{compared}"
+    ));
 }
 
 #[cfg(feature = "postgres")]
@@ -131,17 +160,27 @@ async fn verify_database(
     live: Option<&Live>,
 ) -> Result<Vec<Verified>> {
     use super::database::Database;
-    let Database { mut archive, clusters } = Database::open(config, args.source.lineage).await?;
+    let Database {
+        mut archive,
+        clusters,
+    } = Database::open(config, args.source.lineage).await?;
     let mut verified = Vec::new();
     // A live cluster that does not report its id is assumed to be the newest.
     let live_id = live.and_then(|live| live.cluster_id.as_ref());
-    let named = clusters.iter().position(|cluster| Some(&cluster.cluster_id.to_string()) == live_id);
+    let named = clusters
+        .iter()
+        .position(|cluster| Some(&cluster.cluster_id.to_string()) == live_id);
     for (position, cluster) in clusters.iter().enumerate() {
         let is_newest = position + 1 == clusters.len();
         let live = live.filter(|_| named.map_or(is_newest, |named| named == position));
         let mark = live.and_then(|live| live.mark);
-        let report =
-            consigner_storage::archive::verify(&mut archive, cluster, mark, verify_progress("rows", 1)).await?;
+        let report = consigner_storage::archive::verify(
+            &mut archive,
+            cluster,
+            mark,
+            verify_progress("rows", 1),
+        )
+        .await?;
         let gaps = report.gaps.iter().map(|gap| {
             format!(
                 "the rows of log indexes {} to {} are lost ({}); the greatest numbers of {} validators stand for them",
@@ -164,15 +203,25 @@ async fn verify_database(
         if let Some(live) = live {
             // A restored cluster also knows what its predecessors signed.
             let knows_all = args.source.lineage.is_none() && is_newest;
-            let known = if knows_all { vec![None] } else { clusters[..=position].iter().map(Some).collect() };
+            let known = if knows_all {
+                vec![None]
+            } else {
+                clusters[..=position].iter().map(Some).collect()
+            };
             let mut maxima = Maxima::default();
             for whose in known {
-                archive.maxima(whose).await?.iter().for_each(|history| maxima.add_history(history));
+                archive
+                    .maxima(whose)
+                    .await?
+                    .iter()
+                    .for_each(|history| maxima.add_history(history));
             }
             one.live = Some(live.compare(maxima, one.upto, true).await?);
         }
         if named == Some(position) {
-            let newer = archive.successor(cluster, consigner_node::archive::SUCCESSOR_SILENT).await?;
+            let newer = archive
+                .successor(cluster, consigner_node::archive::SUCCESSOR_SILENT)
+                .await?;
             one.replaced_by = newer.map(|newer| newer.to_string());
         }
         verified.push(one);
@@ -181,7 +230,13 @@ async fn verify_database(
 }
 
 async fn verify_local(archive: &LocalArchive, live: Option<&Live>) -> Result<Verified> {
-    let verify = || verify_segments(&archive.dir, &archive.cluster_id, &mut verify_progress("KiB", 1024));
+    let verify = || {
+        verify_segments(
+            &archive.dir,
+            &archive.cluster_id,
+            &mut verify_progress("KiB", 1024),
+        )
+    };
     let mut report = archive.dir.is_dir().then(verify).transpose()?;
     let mut maxima = Maxima::default();
     let read = read_rows(archive, |row| {
@@ -204,13 +259,21 @@ async fn verify_local(archive: &LocalArchive, live: Option<&Live>) -> Result<Ver
     if let Some(report) = &report {
         one.chain = Some(report.mark.chain.to_string());
         one.faults = listed(&report.damaged, report.more_faults);
-        one.faults.extend(report.holes.as_slice().iter().map(missing_rows));
+        one.faults
+            .extend(report.holes.as_slice().iter().map(missing_rows));
         // Reading finds some of the same faults again.
-        let names_damaged_file = |fault: &str| report.damaged.iter().any(|known| fault.contains(&known.name));
+        let names_damaged_file = |fault: &str| {
+            report
+                .damaged
+                .iter()
+                .any(|known| fault.contains(&known.name))
+        };
         more_faults.retain(|fault| !one.faults.contains(fault) && !names_damaged_file(fault));
         if report.floor > 0 {
             let floor = report.floor;
-            one.notes.push(format!("rows up to log index {floor} were removed on purpose (retention, or an archive)"));
+            one.notes.push(format!(
+                "rows up to log index {floor} were removed on purpose (retention, or an archive)"
+            ));
         }
     }
     one.faults.extend(more_faults);

@@ -14,8 +14,9 @@ pub struct Anchors {
     pub silent: Vec<String>,
 }
 
-/// Asks every endpoint, because an attacker with a node's disk may control its answers too; the newest anchor wins.
-/// Fails if no endpoint answers, or if two report different hashes for one line.
+/// Asks every endpoint, because an attacker with a node's disk may control its answers too; the
+/// newest anchor wins. Fails if no endpoint answers, or if two report different hashes for one
+/// line.
 pub async fn anchors(client: &ClusterClient) -> Result<Anchors, CallError> {
     let mut found = Anchors::default();
     let mut newest: BTreeMap<(u64, [u8; 32]), AuditAnchor> = BTreeMap::new();
@@ -25,17 +26,28 @@ pub async fn anchors(client: &ClusterClient) -> Result<Anchors, CallError> {
         let anchors = match ask(&client.only(endpoint)).await {
             Ok(anchors) => anchors,
             Err(error) => {
-                found.silent.push(format!("{endpoint}: {}", consigner_base::error::one_line(&error)));
+                found.silent.push(format!(
+                    "{endpoint}: {}",
+                    consigner_base::error::one_line(&error)
+                ));
                 failure = failure.or(error);
                 continue;
             }
         };
         answered = true;
         for anchor in anchors {
-            let held = newest.entry((anchor.node, anchor.public_key)).or_insert(anchor.clone());
+            let held = newest
+                .entry((anchor.node, anchor.public_key))
+                .or_insert(anchor.clone());
             if held.sequence == anchor.sequence && held.hash != anchor.hash {
-                let reason = format!("it remembers another line {} of node {}", anchor.sequence, anchor.node);
-                return Err(CallError::Answer { url: endpoint.clone(), reason });
+                let reason = format!(
+                    "it remembers another line {} of node {}",
+                    anchor.sequence, anchor.node
+                );
+                return Err(CallError::Answer {
+                    url: endpoint.clone(),
+                    reason,
+                });
             }
             if anchor.sequence > held.sequence {
                 *held = anchor;
@@ -52,10 +64,21 @@ async fn ask(client: &ClusterClient) -> Result<Vec<AuditAnchor>, CallError> {
     let parse = |entry: AnchorEntry| {
         let public_key = bytes(&entry.public_key)?;
         let hash = bytes(&entry.hash)?;
-        Some(AuditAnchor { node: entry.node, public_key, sequence: entry.sequence, hash })
+        Some(AuditAnchor {
+            node: entry.node,
+            public_key,
+            sequence: entry.sequence,
+            hash,
+        })
     };
-    let wrong = || CallError::Answer { url: answer.url.clone(), reason: "an anchor is not one".to_owned() };
-    list.data.into_iter().map(|entry| parse(entry).ok_or_else(wrong)).collect()
+    let wrong = || CallError::Answer {
+        url: answer.url.clone(),
+        reason: "an anchor is not one".to_owned(),
+    };
+    list.data
+        .into_iter()
+        .map(|entry| parse(entry).ok_or_else(wrong))
+        .collect()
 }
 
 fn bytes(hex: &str) -> Option<[u8; 32]> {

@@ -74,15 +74,26 @@ impl ShowArgs {
             && self.since.is_none_or(|since| line.time_ms >= since)
             && self.until.is_none_or(|until| line.time_ms <= until)
             && (self.key.is_none() || self.key == line.key)
-            && self.operation.as_ref().is_none_or(|pattern| matches(pattern, &line.operation))
-            && self.outcome.as_ref().is_none_or(|pattern| matches(pattern, &line.outcome))
-            && self.identity.as_ref().is_none_or(|part| line.identity.to_lowercase().contains(&part.to_lowercase()))
+            && self
+                .operation
+                .as_ref()
+                .is_none_or(|pattern| matches(pattern, &line.operation))
+            && self
+                .outcome
+                .as_ref()
+                .is_none_or(|pattern| matches(pattern, &line.outcome))
+            && self
+                .identity
+                .as_ref()
+                .is_none_or(|part| line.identity.to_lowercase().contains(&part.to_lowercase()))
     }
 }
 
 fn matches(pattern: &str, text: &str) -> bool {
     match pattern.strip_suffix('*') {
-        Some(prefix) => text.get(..prefix.len()).is_some_and(|start| start.eq_ignore_ascii_case(prefix)),
+        Some(prefix) => text
+            .get(..prefix.len())
+            .is_some_and(|start| start.eq_ignore_ascii_case(prefix)),
         None => pattern.eq_ignore_ascii_case(text),
     }
 }
@@ -100,8 +111,13 @@ pub(super) fn main(args: &ShowArgs) -> CommandResult {
             }
             ControlFlow::Continue(())
         });
-        let withheld =
-            read.map_err(|error| if matches!(error, AuditError::Nothing(_)) { usage(error) } else { failed(error) })?;
+        let withheld = read.map_err(|error| {
+            if matches!(error, AuditError::Nothing(_)) {
+                usage(error)
+            } else {
+                failed(error)
+            }
+        })?;
         if withheld > 0 {
             output::complain(&format!(
                 "{}: {withheld} lines are not shown: they cannot be read, or do not match their own hash; see \
@@ -118,25 +134,43 @@ pub(super) fn main(args: &ShowArgs) -> CommandResult {
         lines.drain(..lines.len().saturating_sub(args.last));
     }
     for (_, text) in &lines {
-        output::line(&if args.json { escaped_json(text) } else { sentence(text) });
+        output::line(&if args.json {
+            escaped_json(text)
+        } else {
+            sentence(text)
+        });
     }
     if selected > lines.len() {
-        output::complain(&format!("{} older lines match too; --last {selected} shows them", selected - lines.len()));
+        output::complain(&format!(
+            "{} older lines match too; --last {selected} shows them",
+            selected - lines.len()
+        ));
     }
     Ok(exit)
 }
 
 /// Formats a line for reading.
 pub(super) fn sentence(text: &str) -> String {
-    let Ok(line) = serde_json::from_str::<Value>(text) else { return escaped(text) };
+    let Ok(line) = serde_json::from_str::<Value>(text) else {
+        return escaped(text);
+    };
     let word = |name: &str| escaped(line[name].as_str().unwrap_or_default());
     let value = |value: &Value| escaped_json(&value.to_string());
-    let head = format!("{} node {} seq {}", word("time"), value(&line["node"]), value(&line["seq"]));
+    let head = format!(
+        "{} node {} seq {}",
+        word("time"),
+        value(&line["node"]),
+        value(&line["seq"])
+    );
     let kind = word("kind");
     if kind != "event" {
         let rest = ["why", "reason", "count", "file", "upto", "bytes", "kept"];
-        let rest = rest.iter().filter(|name| !line[**name].is_null() && line[**name] != "");
-        let rest: Vec<String> = rest.map(|name| format!("{name}={}", value(&line[*name]))).collect();
+        let rest = rest
+            .iter()
+            .filter(|name| !line[**name].is_null() && line[**name] != "");
+        let rest: Vec<String> = rest
+            .map(|name| format!("{name}={}", value(&line[*name])))
+            .collect();
         return format!("{head} [{kind}] {}", rest.join(" "));
     }
     let mut parts = vec![head, word("operation"), word("outcome").to_uppercase()];
@@ -148,11 +182,27 @@ pub(super) fn sentence(text: &str) -> String {
         who.push_str(&format!(" at {}", escaped(door)));
     }
     parts.push(who);
-    parts.extend(line["key"].as_str().map(|key| format!("key {}", escaped(key))));
-    parts.extend(["slot", "epoch"].iter().filter_map(|name| Some(format!("{name} {}", line[name].as_u64()?))));
-    parts.extend(line["log_index"].as_u64().map(|index| format!("log {index}")));
+    parts.extend(
+        line["key"]
+            .as_str()
+            .map(|key| format!("key {}", escaped(key))),
+    );
+    parts.extend(
+        ["slot", "epoch"]
+            .iter()
+            .filter_map(|name| Some(format!("{name} {}", line[name].as_u64()?))),
+    );
+    parts.extend(
+        line["log_index"]
+            .as_u64()
+            .map(|index| format!("log {index}")),
+    );
     let reason = word("reason");
-    let reason = if reason.is_empty() { reason } else { format!(": {reason}") };
+    let reason = if reason.is_empty() {
+        reason
+    } else {
+        format!(": {reason}")
+    };
     format!("{}{reason}", parts.join(" "))
 }
 
@@ -160,5 +210,9 @@ pub(super) fn sentence(text: &str) -> String {
 pub(super) fn validator(text: &str) -> Result<String, String> {
     let digits = text.strip_prefix("0x").unwrap_or(text).to_ascii_lowercase();
     let fits = digits.len() == 96 && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
-    if fits { Ok(format!("0x{digits}")) } else { Err("96 hexadecimal digits are expected".to_owned()) }
+    if fits {
+        Ok(format!("0x{digits}"))
+    } else {
+        Err("96 hexadecimal digits are expected".to_owned())
+    }
 }

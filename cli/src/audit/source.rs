@@ -31,16 +31,23 @@ pub(super) struct Source {
 }
 
 impl SourceArgs {
-    /// The log that the flags name, or else those of all nodes in `dev`, a directory of `consigner dev`.
+    /// The log that the flags name, or else those of all nodes in `dev`, a directory of
+    /// `consigner dev`.
     pub(super) fn find(&self, dev: Option<&Path>) -> CommandResult<Vec<Source>> {
         if let Some(dir) = &self.data_dir {
             let inside = dir.join(AUDIT);
-            return Ok(vec![Source { dir: if inside.is_dir() { inside } else { dir.clone() }, ..Source::default() }]);
+            return Ok(vec![Source {
+                dir: if inside.is_dir() { inside } else { dir.clone() },
+                ..Source::default()
+            }]);
         }
         if let Some(file) = &self.config {
             let config = load(file)?.config;
             let Some(audit) = config.audit else {
-                return Err(usage(format!("{}: audit.enabled is false; this node keeps no audit log", file.display())));
+                return Err(usage(format!(
+                    "{}: audit.enabled is false; this node keeps no audit log",
+                    file.display()
+                )));
             };
             let expect = Expect {
                 node: Some(config.node.id),
@@ -48,9 +55,15 @@ impl SourceArgs {
                 files_max: Some(audit.files_max),
                 ..Expect::default()
             };
-            return Ok(vec![Source { name: None, dir: audit.dir, expect }]);
+            return Ok(vec![Source {
+                name: None,
+                dir: audit.dir,
+                expect,
+            }]);
         }
-        let dev = dev.ok_or_else(|| usage("name a log: --data-dir DIR, --config FILE, or --dir of `consigner dev`"))?;
+        let dev = dev.ok_or_else(|| {
+            usage("name a log: --data-dir DIR, --config FILE, or --dir of `consigner dev`")
+        })?;
         if crate::init::wrote(dev) {
             return Err(usage(
                 "each node keeps its audit log on its own host: run this there, with --config /etc/consigner/consigner.yaml. \
@@ -62,7 +75,10 @@ impl SourceArgs {
         let sources = deployment.nodes.iter().map(|node| Source {
             name: Some(format!("node {}", node.id)),
             dir: node.data_dir.join(AUDIT),
-            expect: Expect { node: Some(node.id), ..Expect::default() },
+            expect: Expect {
+                node: Some(node.id),
+                ..Expect::default()
+            },
         });
         Ok(sources.collect())
     }

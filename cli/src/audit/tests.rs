@@ -6,7 +6,10 @@ use crate::Exit;
 fn public_keys_are_taken_in_any_case_and_with_or_without_their_prefix() {
     let key = "AB".repeat(48);
     assert_eq!(validator(&key).unwrap(), format!("0x{}", "ab".repeat(48)));
-    assert_eq!(validator(&format!("0x{key}")).unwrap(), validator(&key).unwrap());
+    assert_eq!(
+        validator(&format!("0x{key}")).unwrap(),
+        validator(&key).unwrap()
+    );
     assert!(validator("0xab").is_err());
 }
 
@@ -19,15 +22,30 @@ fn a_line_is_a_sentence_that_says_why() {
          0xab log 9: double proposal"
     );
     let note = r#"{"seq":8,"time":"t","node":2,"kind":"left-out","count":3,"reason":"the queue was full"}"#;
-    assert_eq!(sentence(note), "t node 2 seq 8 [left-out] reason=\"the queue was full\" count=3");
+    assert_eq!(
+        sentence(note),
+        "t node 2 seq 8 [left-out] reason=\"the queue was full\" count=3"
+    );
 }
 
 #[test]
 fn a_data_directory_or_the_lines_themselves_may_be_named() {
     let dir = tempfile::tempdir().unwrap();
-    let args = SourceArgs { data_dir: Some(dir.path().to_owned()), config: None };
+    let args = SourceArgs {
+        data_dir: Some(dir.path().to_owned()),
+        config: None,
+    };
     assert_eq!(args.find(None).unwrap()[0].dir, dir.path());
     std::fs::create_dir(dir.path().join("audit")).unwrap();
     assert_eq!(args.find(None).unwrap()[0].dir, dir.path().join("audit"));
-    assert_eq!(SourceArgs { data_dir: None, config: None }.find(None).unwrap_err().report(), Exit::Usage);
+    assert_eq!(
+        SourceArgs {
+            data_dir: None,
+            config: None
+        }
+        .find(None)
+        .unwrap_err()
+        .report(),
+        Exit::Usage
+    );
 }

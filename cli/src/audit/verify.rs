@@ -44,17 +44,28 @@ type Verified = (Source, Result<VerifyReport, AuditError>);
 
 pub(super) async fn main(args: &VerifyArgs) -> CommandResult {
     let sources = args.source.find(args.access.dir.as_deref())?;
-    let (anchors, silent) = ask_anchors(args).await?.map(|found| (found.anchors, found.silent)).unzip();
+    let (anchors, silent) = ask_anchors(args)
+        .await?
+        .map(|found| (found.anchors, found.silent))
+        .unzip();
     let silent = silent.unwrap_or_default();
     let mut logs = Vec::new();
     for source in sources {
-        let expect = Expect { anchors: anchors.clone(), public_key: args.public_key, from: args.from, ..source.expect };
+        let expect = Expect {
+            anchors: anchors.clone(),
+            public_key: args.public_key,
+            from: args.from,
+            ..source.expect
+        };
         let result = verify(&source.dir, &expect, &mut verify_progress("KiB", 1024));
         logs.push((source, result));
     }
     let exit = exit(&logs);
     let objects: Vec<Value> = logs.iter().map(to_json).collect();
-    if !printed_json(args.access.json, &json!({"ok": exit == Exit::Done, "silent": silent, "logs": objects})) {
+    if !printed_json(
+        args.access.json,
+        &json!({"ok": exit == Exit::Done, "silent": silent, "logs": objects}),
+    ) {
         for endpoint in &silent {
             output::complain(&escaped(&format!("not asked for anchors: {endpoint}")));
         }
@@ -69,7 +80,11 @@ fn exit(logs: &[Verified]) -> Exit {
     if errors().any(|error| !matches!(error, AuditError::Nothing(_) | AuditError::Options(_))) {
         return Exit::Failed;
     }
-    if errors().next().is_some() { Exit::Usage } else { Exit::Done }
+    if errors().next().is_some() {
+        Exit::Usage
+    } else {
+        Exit::Done
+    }
 }
 
 /// Asks the cluster for its anchors, if the flags name one.
@@ -79,8 +94,17 @@ async fn ask_anchors(args: &VerifyArgs) -> CommandResult<Option<Anchors>> {
         return Ok(None);
     }
     let client = args.access.admin()?;
-    let hint = if is_implied { "; --offline verifies the logs without it" } else { "" };
-    let unasked = |error| failed(format!("the cluster cannot be asked for its anchors: {}{hint}", one_line(&error)));
+    let hint = if is_implied {
+        "; --offline verifies the logs without it"
+    } else {
+        ""
+    };
+    let unasked = |error| {
+        failed(format!(
+            "the cluster cannot be asked for its anchors: {}{hint}",
+            one_line(&error)
+        ))
+    };
     anchors::anchors(&client).await.map(Some).map_err(unasked)
 }
 
@@ -98,11 +122,18 @@ fn to_json((source, result): &Verified) -> Value {
 }
 
 fn print((source, result): &Verified) {
-    let name = source.name.as_ref().map(|name| format!("{name}: ")).unwrap_or_default();
+    let name = source
+        .name
+        .as_ref()
+        .map(|name| format!("{name}: "))
+        .unwrap_or_default();
     match result {
         Ok(report) => {
             print_line(&format!("{name}{}", summary(report)));
-            report.notices.iter().for_each(|notice| print_line(&format!("  note: {notice}")));
+            report
+                .notices
+                .iter()
+                .for_each(|notice| print_line(&format!("  note: {notice}")));
         }
         Err(AuditError::Broken(fault)) => print_line(&format!("{name}BROKEN: {fault}")),
         Err(error) => output::complain(&escaped(&format!("{name}{error}"))),
@@ -110,14 +141,27 @@ fn print((source, result): &Verified) {
 }
 
 fn summary(report: &VerifyReport) -> String {
-    let VerifyReport { node, files, lines, checkpoints, first_seq, last_seq, unsigned, .. } = report;
+    let VerifyReport {
+        node,
+        files,
+        lines,
+        checkpoints,
+        first_seq,
+        last_seq,
+        unsigned,
+        ..
+    } = report;
     let from = format_with_millis(report.first_time_ms);
     let to = format_with_millis(report.last_time_ms);
     let anchor = match report.anchor {
         Some(anchor) => format!("; the cluster remembers line {anchor}, and it is the same"),
         None => "; not compared with what the cluster remembers".to_owned(),
     };
-    let unsigned = if *unsigned > 0 { format!("; {unsigned} lines behind the last checkpoint") } else { String::new() };
+    let unsigned = if *unsigned > 0 {
+        format!("; {unsigned} lines behind the last checkpoint")
+    } else {
+        String::new()
+    };
     format!(
         "the chain holds: node {node}, lines {first_seq} to {last_seq} ({lines} lines, {checkpoints} checkpoints, {files} \
          files), {from} to {to}{unsigned}{anchor}; key {}",
@@ -127,7 +171,9 @@ fn summary(report: &VerifyReport) -> String {
 
 fn public_key(text: &str) -> Result<[u8; 32], String> {
     let bytes = hex::decode(text.trim()).map_err(|error| error.to_string())?;
-    bytes.try_into().map_err(|_| "64 hexadecimal digits are expected, as in key.pub".to_owned())
+    bytes
+        .try_into()
+        .map_err(|_| "64 hexadecimal digits are expected, as in key.pub".to_owned())
 }
 
 #[cfg(test)]
@@ -138,9 +184,18 @@ mod tests {
     fn a_broken_log_counts_more_than_one_that_is_not_there() {
         let good = || (Source::default(), Ok(VerifyReport::default()));
         let absent = || (Source::default(), Err(AuditError::Nothing("a".into())));
-        let fault = consigner_storage::records::Finding { location: Default::default(), what: String::new() };
+        let fault = consigner_storage::records::Finding {
+            location: Default::default(),
+            what: String::new(),
+        };
         assert_eq!(exit(&[good(), good()]), Exit::Done);
         assert_eq!(exit(&[good(), absent()]), Exit::Usage);
-        assert_eq!(exit(&[absent(), (Source::default(), Err(AuditError::Broken(fault)))]), Exit::Failed);
+        assert_eq!(
+            exit(&[
+                absent(),
+                (Source::default(), Err(AuditError::Broken(fault)))
+            ]),
+            Exit::Failed
+        );
     }
 }

@@ -28,14 +28,21 @@ Exit codes: 0 done, 1 failed or refused, 2 usage.";
 
 pub(super) async fn main(args: &AcceptRestartArgs) -> CommandResult {
     let client = client_of_node(args).await?;
-    let accepted: RestartAccepted = client.post(path::ACCEPT_RESTART, &MemberId { id: args.id }).await?;
+    let accepted: RestartAccepted = client
+        .post(path::ACCEPT_RESTART, &MemberId { id: args.id })
+        .await?;
     if !args.access.printed_json(&accepted) {
         output::line(&format!(
             "node {} takes part; nodes that did not vouch for it: {}",
             args.id,
             json!(accepted.missing)
         ));
-        if let Some(FollowedPeer { certificate, members, .. }) = &accepted.follows {
+        if let Some(FollowedPeer {
+            certificate,
+            members,
+            ..
+        }) = &accepted.follows
+        {
             output::line(&format!(
                 "it follows the node with the certificate {}: the members are {}",
                 json!(certificate),
@@ -50,7 +57,9 @@ pub(super) async fn main(args: &AcceptRestartArgs) -> CommandResult {
 async fn client_of_node(args: &AcceptRestartArgs) -> CommandResult<ClusterClient> {
     let client = args.access.admin()?;
     let node = match args.access.deployment()? {
-        Some(deployment) => deployment.node(args.id).map(|node| client.only(&node.api_url)),
+        Some(deployment) => deployment
+            .node(args.id)
+            .map(|node| client.only(&node.api_url)),
         None => members::endpoint_of(&client, args.id).await,
     };
     Ok(node.unwrap_or(client))

@@ -1,6 +1,7 @@
 //! `consigner cluster backup` and `consigner cluster backup verify`.
 //!
-//! The file is encrypted locally, so the nodes never learn the passphrase. It is read back before success is reported.
+//! The file is encrypted locally, so the nodes never learn the passphrase. It is read back before
+//! success is reported.
 
 use super::backup_dir;
 use super::backup_keys::{MasterKeyArgs, NeededKey, needed_keys};
@@ -31,10 +32,12 @@ pub(super) struct BackupArgs {
     command: Option<BackupCommand>,
     #[command(flatten)]
     access: AccessArgs,
-    /// File to write, which must not exist yet; or a directory, in which the file is named by the time
+    /// File to write, which must not exist yet; or a directory, in which the file is named by the
+    /// time
     #[arg(long, value_name = "FILE|DIR", required = true)]
     to: Option<PathBuf>,
-    /// After a good backup into a directory, delete all but this many of the files that were named so
+    /// After a good backup into a directory, delete all but this many of the files that were named
+    /// so
     #[arg(long, value_name = "COUNT")]
     keep: Option<NonZeroUsize>,
     /// File with the passphrase, 16 bytes or more, readable only by its owner (chmod 600)
@@ -81,12 +84,21 @@ pub(super) async fn main(args: &BackupArgs) -> CommandResult {
         return verify(args).await;
     }
 
-    let (Some(to), Some(passphrase_file)) = (&args.to, &args.passphrase_file) else { return Ok(Exit::Usage) };
+    let (Some(to), Some(passphrase_file)) = (&args.to, &args.passphrase_file) else {
+        return Ok(Exit::Usage);
+    };
     if args.keep.is_some() && !to.is_dir() {
-        return Err(usage(format!("--keep needs a directory in --to, and {} is none: create it first", to.display())));
+        return Err(usage(format!(
+            "--keep needs a directory in --to, and {} is none: create it first",
+            to.display()
+        )));
     }
 
-    let file = if to.is_dir() { backup_dir::new_file(to, now_ms()) } else { to.clone() };
+    let file = if to.is_dir() {
+        backup_dir::new_file(to, now_ms())
+    } else {
+        to.clone()
+    };
     let (summary, state) = make(&args.access.admin()?, &file, passphrase_file).await?;
     print(&file, &summary, &state, false, args.access.json);
 
@@ -97,7 +109,11 @@ pub(super) async fn main(args: &BackupArgs) -> CommandResult {
     Ok(Exit::Done)
 }
 
-async fn make(client: &ClusterClient, to: &Path, passphrase_file: &Path) -> Result<(BackupSummary, State)> {
+async fn make(
+    client: &ClusterClient,
+    to: &Path,
+    passphrase_file: &Path,
+) -> Result<(BackupSummary, State)> {
     let passphrase = read_passphrase(passphrase_file)?;
     // Only a warning: a nightly backup must not fail over this.
     if !passphrase.is_as_typed() {
@@ -109,28 +125,43 @@ async fn make(client: &ClusterClient, to: &Path, passphrase_file: &Path) -> Resu
     if to.exists() {
         bail!("{} exists; a backup never overwrites a file", to.display());
     }
-    let answer = client.call(Method::GET, path::BACKUP, &[], Bytes::new(), LONG_TIMEOUT).await?.ok()?;
+    let answer = client
+        .call(Method::GET, path::BACKUP, &[], Bytes::new(), LONG_TIMEOUT)
+        .await?
+        .ok()?;
     let content = answer.response.body;
     let backup = read_backup(&content).context(&answer.url)?;
     let encrypted = tokio::task::spawn_blocking(move || encrypt(&passphrase, &content)).await;
-    let Ok(encrypted) = encrypted else { bail!("the encryption of the backup panicked") };
+    let Ok(encrypted) = encrypted else {
+        bail!("the encryption of the backup panicked")
+    };
     let file = encrypted.with_context(|| to.display().to_string())?;
     let written = files::create(to, &file, files::SECRET);
-    if written.as_ref().is_err_and(|error| error.kind() != std::io::ErrorKind::AlreadyExists) {
+    if written
+        .as_ref()
+        .is_err_and(|error| error.kind() != std::io::ErrorKind::AlreadyExists)
+    {
         // A partial file would be mistaken for a backup.
         let _best_effort = std::fs::remove_file(to);
     }
     written.with_context(|| format!("{} cannot be written", to.display()))?;
     if read_file(to)? != file {
-        bail!("{} does not hold what was written to it; it is no backup", to.display());
+        bail!(
+            "{} does not hold what was written to it; it is no backup",
+            to.display()
+        );
     }
     Ok(backup)
 }
 
 async fn verify(args: &VerifyArgs) -> CommandResult {
     let content = open(&args.file, &read_passphrase(&args.passphrase_file)?)?;
-    let (summary, state) = read_backup(&content).with_context(|| args.file.display().to_string())?;
-    let keys_opened = args.master_key.try_on(&state, summary.identity.cluster_id).await?;
+    let (summary, state) =
+        read_backup(&content).with_context(|| args.file.display().to_string())?;
+    let keys_opened = args
+        .master_key
+        .try_on(&state, summary.identity.cluster_id)
+        .await?;
 
     print(&args.file, &summary, &state, keys_opened, args.json);
     Ok(Exit::Done)
@@ -138,7 +169,8 @@ async fn verify(args: &VerifyArgs) -> CommandResult {
 
 /// Reads and decrypts a backup file.
 pub(super) fn open(file: &Path, passphrase: &BackupPassphrase) -> Result<Zeroizing<Vec<u8>>> {
-    let (content, reading) = decrypt(passphrase, &read_file(file)?).with_context(|| file.display().to_string())?;
+    let (content, reading) =
+        decrypt(passphrase, &read_file(file)?).with_context(|| file.display().to_string())?;
     if reading != SecretVariant::Plain {
         output::complain(&format!("warning: {} opens with {reading}", file.display()));
     }
@@ -165,8 +197,22 @@ fn print(file: &Path, summary: &BackupSummary, state: &State, keys_opened: bool,
         }));
     }
 
-    let BackupSummary { identity, position, keys, records, digest, members, taken_at_ms, node, version, .. } = summary;
-    let at = position.map_or_else(|| "nothing".to_owned(), |at| format!("index {} of term {}", at.index, at.term));
+    let BackupSummary {
+        identity,
+        position,
+        keys,
+        records,
+        digest,
+        members,
+        taken_at_ms,
+        node,
+        version,
+        ..
+    } = summary;
+    let at = position.map_or_else(
+        || "nothing".to_owned(),
+        |at| format!("index {} of term {}", at.index, at.term),
+    );
     output::line(&format!("{}: the backup is good", file.display()));
     output::line(&format!(
         "  cluster   {} of {} members, network {}",
@@ -175,12 +221,21 @@ fn print(file: &Path, summary: &BackupSummary, state: &State, keys_opened: bool,
         identity.network
     ));
     output::line(&format!("  chain     {}", identity.genesis_validators_root));
-    output::line(&format!("  up to     {at}, {records} records, digest {digest}"));
-    output::line(&format!("  made      {} by node {node}, version {version}", format_ms(*taken_at_ms)));
+    output::line(&format!(
+        "  up to     {at}, {records} records, digest {digest}"
+    ));
+    output::line(&format!(
+        "  made      {} by node {node}, version {version}",
+        format_ms(*taken_at_ms)
+    ));
     output::line(&format!("  keys      {keys} sealed"));
     for NeededKey { sealer, name } in master_keys {
         let name = name.unwrap_or_else(|| "unknown to this build".to_owned());
-        let tried = if keys_opened { "opens them" } else { "not tried: use `verify` with --key-file or --config" };
+        let tried = if keys_opened {
+            "opens them"
+        } else {
+            "not tried: use `verify` with --key-file or --config"
+        };
         output::line(&format!("  master    {name} ({sealer}), {tried}"));
     }
     output::line(&format!("  signed    {}", describe(&summary.maxima)));
@@ -189,7 +244,12 @@ fn print(file: &Path, summary: &BackupSummary, state: &State, keys_opened: bool,
 /// Describes the highest slot and epochs.
 pub(super) fn describe(maxima: &Maxima) -> String {
     let mark = |mark: Option<u64>| mark.map_or_else(|| "none".to_owned(), |mark| mark.to_string());
-    let Maxima { validators, slot, source, target } = maxima;
+    let Maxima {
+        validators,
+        slot,
+        source,
+        target,
+    } = maxima;
     format!(
         "{validators} histories; greatest slot {}, source epoch {}, target epoch {}",
         mark(*slot),

@@ -19,9 +19,15 @@ pub(super) fn new_file(dir: &Path, now_ms: u64) -> PathBuf {
     dir.join(name(now_ms))
 }
 
-/// Deletes the oldest backups until `keep` are left. The new one stays, even if a wrong clock has given it an early name.
+/// Deletes the oldest backups until `keep` are left. The new one stays, even if a wrong clock has
+/// given it an early name.
 pub(super) fn prune(dir: &Path, new: &Path, keep: NonZeroUsize) -> Result<()> {
-    let unreadable = || format!("the backup is written, but {} cannot be read", dir.display());
+    let unreadable = || {
+        format!(
+            "the backup is written, but {} cannot be read",
+            dir.display()
+        )
+    };
 
     let mut others = Vec::new();
     for entry in std::fs::read_dir(dir).with_context(unreadable)? {
@@ -33,8 +39,12 @@ pub(super) fn prune(dir: &Path, new: &Path, keep: NonZeroUsize) -> Result<()> {
     others.sort();
 
     for old in others.iter().rev().skip(keep.get() - 1) {
-        std::fs::remove_file(old)
-            .with_context(|| format!("the backup is written, but {} cannot be deleted", old.display()))?;
+        std::fs::remove_file(old).with_context(|| {
+            format!(
+                "the backup is written, but {} cannot be deleted",
+                old.display()
+            )
+        })?;
     }
     Ok(())
 }
@@ -56,7 +66,10 @@ mod tests {
 
         prune(dir.path(), &scheduled[0], NonZeroUsize::new(2).unwrap()).unwrap();
 
-        assert_eq!(scheduled.map(|file| file.exists()), [true, false, false, true]);
+        assert_eq!(
+            scheduled.map(|file| file.exists()),
+            [true, false, false, true]
+        );
         assert!(by_hand.exists());
     }
 }

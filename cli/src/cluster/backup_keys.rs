@@ -26,8 +26,15 @@ pub(super) struct NeededKey {
 /// Leaves out the master keys of data keys that seal nothing, as a restore does.
 pub(super) fn needed_keys(state: &State) -> BTreeSet<NeededKey> {
     let in_use: BTreeSet<_> = state.keys().map(|sealed| sealed.data_key).collect();
-    let data_keys = state.data_keys().filter(|data_key| in_use.contains(&data_key.id));
-    data_keys.map(|data_key| NeededKey { sealer: data_key.sealer.clone(), name: master_key_of(data_key) }).collect()
+    let data_keys = state
+        .data_keys()
+        .filter(|data_key| in_use.contains(&data_key.id));
+    data_keys
+        .map(|data_key| NeededKey {
+            sealer: data_key.sealer.clone(),
+            name: master_key_of(data_key),
+        })
+        .collect()
 }
 
 /// Where the master key to try comes from.
@@ -36,7 +43,8 @@ pub(super) struct MasterKeyArgs {
     /// Also open every key with this master key, such as the sealing.key of `consigner init`
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
-    /// Also open every key with the sealers of this node's configuration: KMS, Vault, a passphrase or several key files
+    /// Also open every key with the sealers of this node's configuration: KMS, Vault, a passphrase
+    /// or several key files
     #[arg(long, value_name = "FILE", conflicts_with = "key_file")]
     config: Option<PathBuf>,
 }
@@ -44,11 +52,21 @@ pub(super) struct MasterKeyArgs {
 impl MasterKeyArgs {
     /// Opens every key of a backup. Returns false if no master key was given.
     pub async fn try_on(&self, state: &State, cluster: ClusterId) -> CommandResult<bool> {
-        let Some(sealers) = self.sealers(cluster).await? else { return Ok(false) };
+        let Some(sealers) = self.sealers(cluster).await? else {
+            return Ok(false);
+        };
 
         let data_keys: Vec<_> = state.data_keys().cloned().collect();
         let keys = state.keys().cloned().collect();
-        let checked = check_keys(ClusterSealers { sealers: &sealers, cluster }, &data_keys, keys).await;
+        let checked = check_keys(
+            ClusterSealers {
+                sealers: &sealers,
+                cluster,
+            },
+            &data_keys,
+            keys,
+        )
+        .await;
         checked.context("the backup is whole, but its keys do not open with this master key")?;
         Ok(true)
     }
@@ -56,16 +74,22 @@ impl MasterKeyArgs {
     async fn sealers(&self, cluster: ClusterId) -> CommandResult<Option<Sealers>> {
         if let Some(file) = &self.key_file {
             crate::keys::harden();
-            let sealer =
-                LocalSealer::from_key_file(file).map_err(|error| usage(format!("--key-file: {}", one_line(&error))))?;
+            let sealer = LocalSealer::from_key_file(file)
+                .map_err(|error| usage(format!("--key-file: {}", one_line(&error))))?;
             return Ok(Some(Sealers::new(Arc::new(sealer), Vec::new())));
         }
 
-        let Some(file) = &self.config else { return Ok(None) };
+        let Some(file) = &self.config else {
+            return Ok(None);
+        };
         crate::keys::harden();
         // Only the sealers' files are needed, so this also works on a machine that is no node.
-        let config = config::load(file, config::environment(), &[]).map_err(usage)?.config;
+        let config = config::load(file, config::environment(), &[])
+            .map_err(usage)?
+            .config;
         let sealers = sealers::build(&config.keys.sealer, cluster, None).await;
-        Ok(Some(sealers.map_err(|error| usage(format!("{}: {}", file.display(), one_line(&error))))?))
+        Ok(Some(sealers.map_err(|error| {
+            usage(format!("{}: {}", file.display(), one_line(&error)))
+        })?))
     }
 }

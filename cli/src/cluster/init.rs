@@ -19,13 +19,16 @@ use std::time::Duration;
 pub(super) struct InitArgs {
     #[command(flatten)]
     access: AccessArgs,
-    /// A member: ID,NAME,PEER-HOST:PORT[,API-URL]; once per node [default: `members` of the profile]
+    /// A member: ID,NAME,PEER-HOST:PORT[,API-URL]; once per node [default: `members` of the
+    /// profile]
     #[arg(long = "member", value_name = "MEMBER", value_parser = profile::member)]
     members: Vec<InitMember>,
-    /// Retry this long (90s, 10m) until all endpoints and members answer; succeed if they are a cluster already
+    /// Retry this long (90s, 10m) until all endpoints and members answer; succeed if they are a
+    /// cluster already
     #[arg(long, value_name = "TIME", value_parser = durations::seconds)]
     wait: Option<Duration>,
-    /// The policy to start with; a cluster that has a policy or keys is left as it is [default: `policy` of the profile]
+    /// The policy to start with; a cluster that has a policy or keys is left as it is [default:
+    /// `policy` of the profile]
     #[arg(long, value_name = "FILE")]
     policy: Option<PathBuf>,
 }
@@ -51,7 +54,11 @@ enum Outcome {
 }
 
 pub(super) async fn main(args: &InitArgs) -> CommandResult {
-    let members = if args.members.is_empty() { args.access.members()? } else { args.members.clone() };
+    let members = if args.members.is_empty() {
+        args.access.members()?
+    } else {
+        args.members.clone()
+    };
     if members.is_empty() {
         return Err(usage(NO_MEMBERS));
     }
@@ -66,9 +73,10 @@ pub(super) async fn main(args: &InitArgs) -> CommandResult {
     let is_in_use = matches!(&outcome, Outcome::Found { status, .. } if holds_keys(status));
     let (cluster, state) = match outcome {
         Outcome::Formed(cluster) => (cluster, "is initialised"),
-        Outcome::Found { url, status } if args.wait.is_some() => {
-            (same_cluster(&client, &url, &status, &members).await?, "was initialised before")
-        }
+        Outcome::Found { url, status } if args.wait.is_some() => (
+            same_cluster(&client, &url, &status, &members).await?,
+            "was initialised before",
+        ),
         Outcome::Found { url, .. } => {
             return Err(failed(format!(
                 "{url} already belongs to an initialised cluster, so no other is formed. `consigner cluster status` \
@@ -82,18 +90,30 @@ pub(super) async fn main(args: &InitArgs) -> CommandResult {
     }
 
     if !args.access.printed_json(&cluster) {
-        output::line(&format!("cluster {} of {} members {state}", cluster.cluster_id, cluster.members.len()));
+        output::line(&format!(
+            "cluster {} of {} members {state}",
+            cluster.cluster_id,
+            cluster.members.len()
+        ));
     }
     Ok(Exit::Done)
 }
 
 fn holds_keys(status: &ClusterStatus) -> bool {
-    status.nodes.iter().filter_map(|node| node.status.as_ref()).any(|node| node.keys > 0)
+    status
+        .nodes
+        .iter()
+        .filter_map(|node| node.status.as_ref())
+        .any(|node| node.keys > 0)
 }
 
-/// Skips endpoints that do not answer, as every command does; but if a profile says that they are the members, a silent
-/// one may hold the cluster.
-async fn form_at_once(client: &ClusterClient, members: &[InitMember], all_must_answer: bool) -> CommandResult<Outcome> {
+/// Skips endpoints that do not answer, as every command does; but if a profile says that they are
+/// the members, a silent one may hold the cluster.
+async fn form_at_once(
+    client: &ClusterClient,
+    members: &[InitMember],
+    all_must_answer: bool,
+) -> CommandResult<Outcome> {
     match existing(client, members).await {
         Ok(Some(found)) => Ok(found),
         Err(error) if all_must_answer => Err(failed(format!(
@@ -104,7 +124,11 @@ async fn form_at_once(client: &ClusterClient, members: &[InitMember], all_must_a
     }
 }
 
-async fn form_within(wait: Duration, client: &ClusterClient, members: &[InitMember]) -> CommandResult<Outcome> {
+async fn form_within(
+    wait: Duration,
+    client: &ClusterClient,
+    members: &[InitMember],
+) -> CommandResult<Outcome> {
     let said = RefCell::new(String::new());
     let is_transient = |error: &CallError| {
         let why = one_line(error);
@@ -113,12 +137,18 @@ async fn form_within(wait: Duration, client: &ClusterClient, members: &[InitMemb
         }
         error.may_pass()
     };
-    client::retry(wait, is_transient, || try_to_form(client, members)).await.map_err(|error| {
-        if !error.may_pass() {
-            return CommandError::from(error);
-        }
-        failed(format!("no cluster after {} s: {}. Start every node, then repeat", wait.as_secs(), one_line(&error)))
-    })
+    client::retry(wait, is_transient, || try_to_form(client, members))
+        .await
+        .map_err(|error| {
+            if !error.may_pass() {
+                return CommandError::from(error);
+            }
+            failed(format!(
+                "no cluster after {} s: {}. Start every node, then repeat",
+                wait.as_secs(),
+                one_line(&error)
+            ))
+        })
 }
 
 async fn try_to_form(client: &ClusterClient, members: &[InitMember]) -> Result<Outcome, CallError> {
@@ -129,23 +159,40 @@ async fn try_to_form(client: &ClusterClient, members: &[InitMember]) -> Result<O
     let first = client.only(client.endpoints().first().ok_or(CallError::NoEndpoint)?);
     match admin::initialise(&first, members).await {
         // Another run of this command may have been faster.
-        Err(error @ CallError::Status { status: StatusCode::CONFLICT | StatusCode::BAD_REQUEST, .. }) => {
-            existing(client, members).await?.ok_or(error)
-        }
+        Err(
+            error @ CallError::Status {
+                status: StatusCode::CONFLICT | StatusCode::BAD_REQUEST,
+                ..
+            },
+        ) => existing(client, members).await?.ok_or(error),
         formed => formed.map(Outcome::Formed),
     }
 }
 
-/// Looks for a cluster at all endpoints and members. The node that forms one sees only the members, and only an
-/// endpoint that answers is known to hold none.
-async fn existing(client: &ClusterClient, members: &[InitMember]) -> Result<Option<Outcome>, CallError> {
+/// Looks for a cluster at all endpoints and members. The node that forms one sees only the members,
+/// and only an endpoint that answers is known to hold none.
+async fn existing(
+    client: &ClusterClient,
+    members: &[InitMember],
+) -> Result<Option<Outcome>, CallError> {
     let endpoints = client.endpoints();
-    let others = members.iter().map(|member| &member.api_url).filter(|url| !url.is_empty() && !endpoints.contains(url));
-    let asked = endpoints.iter().chain(others).map(async |url| (url, cluster_at(&client.only(url)).await));
+    let others = members
+        .iter()
+        .map(|member| &member.api_url)
+        .filter(|url| !url.is_empty() && !endpoints.contains(url));
+    let asked = endpoints
+        .iter()
+        .chain(others)
+        .map(async |url| (url, cluster_at(&client.only(url)).await));
     let mut unknown = None;
     for (url, answer) in futures::future::join_all(asked).await {
         match answer {
-            Ok(Some(status)) => return Ok(Some(Outcome::Found { url: url.clone(), status })),
+            Ok(Some(status)) => {
+                return Ok(Some(Outcome::Found {
+                    url: url.clone(),
+                    status,
+                }));
+            }
             Err(error) if endpoints.contains(url) => unknown = unknown.or(Some(error)),
             Ok(None) | Err(_) => {}
         }
@@ -157,11 +204,16 @@ async fn cluster_at(node: &ClusterClient) -> Result<Option<ClusterStatus>, CallE
     let answer = node.get_json(path::CLUSTER_STATUS, QUICK_TIMEOUT).await?;
     let status: ClusterStatus = answer.json()?;
     // Nodes of the first release do not say that they are empty.
-    let has_voters = status.nodes.iter().filter_map(|node| node.status.as_ref()).any(|node| !node.voters.is_empty());
+    let has_voters = status
+        .nodes
+        .iter()
+        .filter_map(|node| node.status.as_ref())
+        .any(|node| !node.voters.is_empty());
     Ok((has_voters && !answer.is_from_empty_node()).then_some(status))
 }
 
-/// The cluster that was found, if it is the only one and has all of `members`. It may have grown since it was formed.
+/// The cluster that was found, if it is the only one and has all of `members`. It may have grown
+/// since it was formed.
 async fn same_cluster(
     client: &ClusterClient,
     url: &str,
@@ -169,13 +221,26 @@ async fn same_cluster(
     members: &[InitMember],
 ) -> CommandResult<ClusterInitialised> {
     let mut endpoints = admin::endpoints(&client.only(url)).await;
-    endpoints.extend(admin::endpoints(client).await.into_iter().filter(|endpoint| endpoint.url != url));
+    endpoints.extend(
+        admin::endpoints(client)
+            .await
+            .into_iter()
+            .filter(|endpoint| endpoint.url != url),
+    );
     if !admin::are_one_cluster(&endpoints) {
-        let each = endpoints.iter().filter_map(|endpoint| Some(format!("\n{}: {}", endpoint.url, endpoint.ids()?)));
-        return Err(failed(format!("the nodes belong to several clusters; keep only one:{}", String::from_iter(each))));
+        let each = endpoints
+            .iter()
+            .filter_map(|endpoint| Some(format!("\n{}: {}", endpoint.url, endpoint.ids()?)));
+        return Err(failed(format!(
+            "the nodes belong to several clusters; keep only one:{}",
+            String::from_iter(each)
+        )));
     }
     let ids: Vec<u64> = status.nodes.iter().map(|node| node.id).collect();
-    if let Some(stranger) = members.iter().find(|member| !status.nodes.iter().any(|node| is_member(node, member))) {
+    if let Some(stranger) = members
+        .iter()
+        .find(|member| !status.nodes.iter().any(|node| is_member(node, member)))
+    {
         return Err(failed(format!(
             "{url} already belongs to an initialised cluster of the nodes {ids:?}, and {} at {} is not among them. No \
              other is formed; `consigner cluster add` adds a node",
@@ -187,14 +252,22 @@ async fn same_cluster(
             output::complain(&format!("warning: node {id} takes no part: {why}"));
         }
     }
-    let cluster_id = endpoints.into_iter().find_map(|endpoint| endpoint.cluster).unwrap_or_default();
-    Ok(ClusterInitialised { cluster_id, members: ids })
+    let cluster_id = endpoints
+        .into_iter()
+        .find_map(|endpoint| endpoint.cluster)
+        .unwrap_or_default();
+    Ok(ClusterInitialised {
+        cluster_id,
+        members: ids,
+    })
 }
 
 /// A node that replaced another has a new id; of one that is down only the id is known.
 fn is_member(node: &MemberStatus, member: &InitMember) -> bool {
     match &node.status {
-        Some(status) => status.member.name == member.name && status.member.peer_addr == member.peer_addr,
+        Some(status) => {
+            status.member.name == member.name && status.member.peer_addr == member.peer_addr
+        }
         None => node.id == member.id,
     }
 }

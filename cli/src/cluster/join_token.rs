@@ -7,7 +7,9 @@ use crate::output;
 use crate::progress::human;
 use clap::Args;
 use consigner_api::client::{CallError, ClusterClient};
-use consigner_api::wire::{CreateJoinToken, Data, JoinTokenEntry, NewJoinToken, RevokeToken, TokenRevoked, path};
+use consigner_api::wire::{
+    CreateJoinToken, Data, JoinTokenEntry, NewJoinToken, RevokeToken, TokenRevoked, path,
+};
 use consigner_base::time::format_ms;
 use consigner_node::files;
 use serde_json::json;
@@ -53,22 +55,40 @@ pub(super) async fn main(args: &JoinTokenArgs) -> CommandResult {
     }
     if let Some(id) = &args.revoke {
         let status = revoke(&client, id).await?.status;
-        if !args.access.printed_json(&json!({"id": id, "status": status})) {
+        if !args
+            .access
+            .printed_json(&json!({"id": id, "status": status}))
+        {
             output::line(&format!("join token {id}: {status}"));
         }
-        return Ok(if status == "revoked" { Exit::Done } else { Exit::Partly });
+        return Ok(if status == "revoked" {
+            Exit::Done
+        } else {
+            Exit::Partly
+        });
     }
     let tokens: Data<JoinTokenEntry> = client.get(path::JOIN_TOKENS).await?;
     if !args.access.printed_json(&tokens) {
-        output::print_table(&["TOKEN", "NODE", "STATE", "ENDS"], tokens.data.iter().map(row));
+        output::print_table(
+            &["TOKEN", "NODE", "STATE", "ENDS"],
+            tokens.data.iter().map(row),
+        );
     }
     Ok(Exit::Done)
 }
 
 async fn create(args: &JoinTokenArgs, client: &ClusterClient, node: u64) -> CommandResult {
-    let request = CreateJoinToken { node, expires_in_s: args.expires.as_secs() };
+    let request = CreateJoinToken {
+        node,
+        expires_in_s: args.expires.as_secs(),
+    };
     let created: NewJoinToken = client.post(path::JOIN_TOKENS, &request).await?;
-    let NewJoinToken { id, token, expires_ms, .. } = &created;
+    let NewJoinToken {
+        id,
+        token,
+        expires_ms,
+        ..
+    } = &created;
     let Some(file) = &args.to else {
         if !args.access.printed_json(&created) {
             output::line(&token.0);
@@ -81,19 +101,36 @@ async fn create(args: &JoinTokenArgs, client: &ClusterClient, node: u64) -> Comm
         revoke(client, id).await?;
         return Ok(Exit::Failed);
     }
-    if !args.access.printed_json(&json!({"id": id, "node": node, "expires_ms": expires_ms, "file": file})) {
+    if !args
+        .access
+        .printed_json(&json!({"id": id, "node": node, "expires_ms": expires_ms, "file": file}))
+    {
         let ends = format_ms(*expires_ms);
-        output::line(&format!("join token {id} for node {node} is in {}; it ends {ends}", file.display()));
+        output::line(&format!(
+            "join token {id} for node {node} is in {}; it ends {ends}",
+            file.display()
+        ));
     }
     Ok(Exit::Done)
 }
 
 async fn revoke(client: &ClusterClient, id: &str) -> Result<TokenRevoked, CallError> {
-    client.post(path::JOIN_TOKENS_REVOKE, &RevokeToken { id: id.to_owned() }).await
+    client
+        .post(path::JOIN_TOKENS_REVOKE, &RevokeToken { id: id.to_owned() })
+        .await
 }
 
 fn row(token: &JoinTokenEntry) -> Vec<String> {
     let lives = Duration::from_millis(token.expires_ms.saturating_sub(token.created_ms));
-    let state = if token.expired { "expired".to_owned() } else { format!("made for {}", human(lives)) };
-    vec![token.id.clone(), token.node.to_string(), state, format_ms(token.expires_ms)]
+    let state = if token.expired {
+        "expired".to_owned()
+    } else {
+        format!("made for {}", human(lives))
+    };
+    vec![
+        token.id.clone(),
+        token.node.to_string(),
+        state,
+        format_ms(token.expires_ms),
+    ]
 }

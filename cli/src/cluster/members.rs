@@ -7,7 +7,8 @@ use crate::output;
 use clap::Args;
 use consigner_api::client::{CallError, retry};
 use consigner_api::wire::{
-    MemberId, MemberIds, MembershipChange, MoveMember, NewMember, PromoteMembers, ReplaceMember, TransferLeader, path,
+    MemberId, MemberIds, MembershipChange, MoveMember, NewMember, PromoteMembers, ReplaceMember,
+    TransferLeader, path,
 };
 use consigner_node::config::values;
 use serde::Serialize;
@@ -17,7 +18,12 @@ use std::time::Duration;
 #[derive(Debug, Args)]
 struct NewNode {
     /// Where clients reach it [default: as the node advertises itself]
-    #[arg(long, value_name = "URL", default_value = "", hide_default_value = true)]
+    #[arg(
+        long,
+        value_name = "URL",
+        default_value = "",
+        hide_default_value = true
+    )]
     api_url: String,
     /// How long it may take to catch up before it is removed again
     #[arg(long, value_name = "TIME", default_value = "2m", value_parser = seconds)]
@@ -162,48 +168,107 @@ fn host_port(text: &str) -> Result<String, String> {
 
 impl NewNode {
     fn member(&self, id: u64, peer_addr: Option<String>, promote: bool) -> NewMember {
-        NewMember { id, peer_addr, api_url: self.api_url.clone(), promote, catch_up_s: self.catch_up.as_secs() }
+        NewMember {
+            id,
+            peer_addr,
+            api_url: self.api_url.clone(),
+            promote,
+            catch_up_s: self.catch_up.as_secs(),
+        }
     }
 }
 
 pub(super) async fn add(args: &AddArgs) -> CommandResult {
-    let request = args.new.member(args.id, Some(args.peer_addr.clone()), !args.no_promote);
-    let done = format!("node {} {}", args.id, if args.no_promote { "is a learner" } else { "votes" });
-    change_within(args.new.wait, &args.access, path::MEMBERS_ADD, &request, &done).await
+    let request = args
+        .new
+        .member(args.id, Some(args.peer_addr.clone()), !args.no_promote);
+    let done = format!(
+        "node {} {}",
+        args.id,
+        if args.no_promote {
+            "is a learner"
+        } else {
+            "votes"
+        }
+    );
+    change_within(
+        args.new.wait,
+        &args.access,
+        path::MEMBERS_ADD,
+        &request,
+        &done,
+    )
+    .await
 }
 
 pub(super) async fn replace(args: &ReplaceArgs) -> CommandResult {
-    let request = ReplaceMember { id: args.id, with: args.new.member(args.with, args.peer_addr.clone(), true) };
+    let request = ReplaceMember {
+        id: args.id,
+        with: args.new.member(args.with, args.peer_addr.clone(), true),
+    };
     let done = format!("node {} votes, node {} is out", args.with, args.id);
-    change_within(args.new.wait, &args.access, path::MEMBERS_REPLACE, &request, &done).await
+    change_within(
+        args.new.wait,
+        &args.access,
+        path::MEMBERS_REPLACE,
+        &request,
+        &done,
+    )
+    .await
 }
 
 pub(super) async fn promote(args: &PromoteArgs) -> CommandResult {
     let (id, done) = match &args.id[..] {
         [id] => (MemberIds::One(*id), format!("node {id} votes")),
-        ids => (MemberIds::Many(ids.iter().copied().collect()), format!("nodes {} vote", list(ids))),
+        ids => (
+            MemberIds::Many(ids.iter().copied().collect()),
+            format!("nodes {} vote", list(ids)),
+        ),
     };
-    let request = PromoteMembers { id, catch_up_s: args.catch_up.as_secs() };
+    let request = PromoteMembers {
+        id,
+        catch_up_s: args.catch_up.as_secs(),
+    };
     change(&args.access, path::MEMBERS_PROMOTE, &request, &done).await
 }
 
 pub(super) async fn move_to(args: &MoveArgs) -> CommandResult {
-    let request = MoveMember { id: args.id, peer_addr: args.peer_addr.clone() };
+    let request = MoveMember {
+        id: args.id,
+        peer_addr: args.peer_addr.clone(),
+    };
     let done = format!("node {} is reached at {}", args.id, args.peer_addr);
     change(&args.access, path::MEMBERS_MOVE, &request, &done).await
 }
 
 pub(super) async fn remove(args: &RemoveArgs) -> CommandResult {
     let done = format!("node {} is out; its id is never used again", args.id);
-    change(&args.access, path::MEMBERS_REMOVE, &MemberId { id: args.id }, &done).await
+    change(
+        &args.access,
+        path::MEMBERS_REMOVE,
+        &MemberId { id: args.id },
+        &done,
+    )
+    .await
 }
 
 pub(super) async fn transfer_leader(args: &TransferArgs) -> CommandResult {
-    change(&args.access, path::TRANSFER_LEADER, &TransferLeader { to: args.to }, "leadership moved").await
+    change(
+        &args.access,
+        path::TRANSFER_LEADER,
+        &TransferLeader { to: args.to },
+        "leadership moved",
+    )
+    .await
 }
 
 /// Requests a change, then prints `done` and the new membership.
-async fn change(access: &AccessArgs, path: &str, request: &impl Serialize, done: &str) -> CommandResult {
+async fn change(
+    access: &AccessArgs,
+    path: &str,
+    request: &impl Serialize,
+    done: &str,
+) -> CommandResult {
     change_within(None, access, path, request, done).await
 }
 
@@ -216,8 +281,10 @@ async fn change_within(
     done: &str,
 ) -> CommandResult {
     let client = access.admin()?;
-    let membership: MembershipChange =
-        retry(wait.unwrap_or_default(), CallError::may_pass, || client.post(path, request)).await?;
+    let membership: MembershipChange = retry(wait.unwrap_or_default(), CallError::may_pass, || {
+        client.post(path, request)
+    })
+    .await?;
 
     if !access.printed_json(&membership) {
         output::line(&format!("{done}: {}", describe(&membership)));
@@ -243,7 +310,11 @@ fn describe(membership: &MembershipChange) -> String {
 }
 
 fn list(nodes: &[u64]) -> String {
-    nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+    nodes
+        .iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 #[cfg(test)]
@@ -253,10 +324,18 @@ mod tests {
 
     #[test]
     fn the_membership_is_described_in_one_line() {
-        let mut membership = MembershipChange { voters: vec![1, 2, 3], learners: vec![], leader: 2, warnings: vec![] };
+        let mut membership = MembershipChange {
+            voters: vec![1, 2, 3],
+            learners: vec![],
+            leader: 2,
+            warnings: vec![],
+        };
         assert_eq!(describe(&membership), "voters 1, 2, 3; node 2 leads");
         membership.learners.push(4);
-        assert_eq!(describe(&membership), "voters 1, 2, 3; learners 4; node 2 leads");
+        assert_eq!(
+            describe(&membership),
+            "voters 1, 2, 3; learners 4; node 2 leads"
+        );
         membership.leader = 0;
         assert!(describe(&membership).ends_with("; nobody leads yet"));
     }

@@ -13,9 +13,14 @@ pub(super) struct ResumeArgs {
     #[command(flatten)]
     access: AccessArgs,
     /// First epoch to sign for; `now` is the current epoch plus two
-    #[arg(long, value_name = "EPOCH", required_unless_present = "justified_epoch")]
+    #[arg(
+        long,
+        value_name = "EPOCH",
+        required_unless_present = "justified_epoch"
+    )]
     at_epoch: Option<ResumeAt>,
-    /// Highest epoch that any of your beacon nodes has justified; lets validators attest while the chain is stalled
+    /// Highest epoch that any of your beacon nodes has justified; lets validators attest while the
+    /// chain is stalled
     #[arg(long, value_name = "EPOCH")]
     justified_epoch: Option<u64>,
     /// Trust the clock, although most validators have records slightly ahead of it
@@ -41,12 +46,22 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
         ResumeAt::Now => Number::Text("now".to_owned()),
         ResumeAt::Epoch(epoch) => Number::Whole(epoch),
     });
-    let request = Resume { at, allow_future: args.allow_future, justified_epoch: args.justified_epoch };
+    let request = Resume {
+        at,
+        allow_future: args.allow_future,
+        justified_epoch: args.justified_epoch,
+    };
     let resumed: Resumed = args.access.admin()?.post(path::RESUME, &request).await?;
     if args.access.printed_json(&resumed) {
         return Ok(Exit::Done);
     }
-    let Resumed { epoch, floor, raised, wait, ahead } = resumed;
+    let Resumed {
+        epoch,
+        floor,
+        raised,
+        wait,
+        ahead,
+    } = resumed;
     output::line(&format!(
         "the cluster signs from epoch {epoch} on: {raised} validators have a floor at slot {}, source epoch {}, target epoch {}",
         floor.slot, floor.source_epoch, floor.target_epoch

@@ -21,10 +21,12 @@ use std::time::{Duration, Instant};
 pub(super) struct StatusArgs {
     #[command(flatten)]
     access: AccessArgs,
-    /// Add the facts of the status page, and refresh every second until ctrl-c; with --json one line each time
+    /// Add the facts of the status page, and refresh every second until ctrl-c; with --json one
+    /// line each time
     #[arg(long)]
     watch: bool,
-    /// First wait up to this long (90s, 10m) until every member is ready, as between the restarts of two nodes
+    /// First wait up to this long (90s, 10m) until every member is ready, as between the restarts
+    /// of two nodes
     #[arg(long, value_name = "TIME", value_parser = durations::seconds, conflicts_with = "watch")]
     wait: Option<Duration>,
 }
@@ -77,40 +79,68 @@ pub(super) async fn main(args: &StatusArgs) -> CommandResult {
         }
         output::line(&rendered(&status, time::now_secs().cast_signed()));
     }
-    Ok(if is_healthy(&status) { Exit::Done } else { Exit::Partly })
+    Ok(if is_healthy(&status) {
+        Exit::Done
+    } else {
+        Exit::Partly
+    })
 }
 
 fn is_healthy(status: &Status) -> bool {
     let is_ready = |status: &NodeStatus| {
-        status.ready && status.description.not_ready.is_none() && status.description.floor_alert().is_none()
+        status.ready
+            && status.description.not_ready.is_none()
+            && status.description.floor_alert().is_none()
     };
-    let all_ready = status.cluster.nodes.iter().all(|node| node.status.as_ref().is_some_and(is_ready));
+    let all_ready = status
+        .cluster
+        .nodes
+        .iter()
+        .all(|node| node.status.as_ref().is_some_and(is_ready));
     all_ready && admin::are_one_cluster(&status.endpoints)
 }
 
 /// Asks until the status is healthy, the time is over, or an error comes that waiting will not end.
-async fn until_healthy(client: &ClusterClient, json: bool, wait: Duration) -> Result<Status, CallError> {
+async fn until_healthy(
+    client: &ClusterClient,
+    json: bool,
+    wait: Duration,
+) -> Result<Status, CallError> {
     let deadline = Instant::now() + wait;
     loop {
-        let fetched = if json { fetch(client).await } else { fetch_with_verdict(client).await };
-        let is_final = fetched.as_ref().map_or_else(|error| !error.may_pass(), is_healthy);
+        let fetched = if json {
+            fetch(client).await
+        } else {
+            fetch_with_verdict(client).await
+        };
+        let is_final = fetched
+            .as_ref()
+            .map_or_else(|error| !error.may_pass(), is_healthy);
         if is_final || Instant::now() >= deadline {
             return fetched;
         }
 
-        // Nodes do not announce that they are ready, and asking more often would use up the overview's rate limit.
+        // Nodes do not announce that they are ready, and asking more often would use up the
+        // overview's rate limit.
         tokio::time::sleep(WATCH_EVERY).await;
     }
 }
 
 async fn fetch(client: &ClusterClient) -> Result<Status, CallError> {
-    Ok(Status { endpoints: admin::endpoints(client).await, cluster: admin::status(client).await?, overview: None })
+    Ok(Status {
+        endpoints: admin::endpoints(client).await,
+        cluster: admin::status(client).await?,
+        overview: None,
+    })
 }
 
 /// The overview shares a rate limit with open status pages. Those must not make the command fail.
 async fn fetch_with_verdict(client: &ClusterClient) -> Result<Status, CallError> {
     match fetch_overview(client).await {
-        Err(CallError::Status { status: StatusCode::TOO_MANY_REQUESTS, .. }) => fetch(client).await,
+        Err(CallError::Status {
+            status: StatusCode::TOO_MANY_REQUESTS,
+            ..
+        }) => fetch(client).await,
         fetched => fetched,
     }
 }
@@ -118,7 +148,11 @@ async fn fetch_with_verdict(client: &ClusterClient) -> Result<Status, CallError>
 async fn fetch_overview(client: &ClusterClient) -> Result<Status, CallError> {
     let endpoints = admin::endpoints(client).await;
     let (cluster, overview) = admin::overview(client, &endpoints).await?;
-    Ok(Status { cluster, endpoints, overview })
+    Ok(Status {
+        cluster,
+        endpoints,
+        overview,
+    })
 }
 
 /// Runs until ctrl-c. A failed request is shown and does not end it.
@@ -148,49 +182,111 @@ fn frame(looked: &Result<Status, CallError>, json: bool, terminal: bool) -> Stri
         Ok(status) if json => serde_json::to_string(status).unwrap_or_default(),
         Ok(status) => watched(status, time::now_secs().cast_signed()),
         Err(error) if json => serde_json::json!({"error": one_line(error)}).to_string(),
-        Err(error) => overview::printable(&[format!("{}: {}", time::format_ms(time::now_ms()), one_line(error))]),
+        Err(error) => overview::printable(&[format!(
+            "{}: {}",
+            time::format_ms(time::now_ms()),
+            one_line(error)
+        )]),
     };
-    if terminal && !json { format!("{CLEAR}{text}") } else { text }
+    if terminal && !json {
+        format!("{CLEAR}{text}")
+    } else {
+        text
+    }
 }
 
-/// The tables between the verdict and the other facts. The last line repeats the verdict for a terminal that is too short.
+/// The tables between the verdict and the other facts. The last line repeats the verdict for a
+/// terminal that is too short.
 fn watched(status: &Status, now: i64) -> String {
     let tables = overview::printable(&rendered(status, now).lines().collect::<Vec<_>>());
-    let seen = format!("{} from node {}", time::format_secs(now), status.cluster.node);
+    let seen = format!(
+        "{} from node {}",
+        time::format_secs(now),
+        status.cluster.node
+    );
     match &status.overview {
         Some(facts) => {
             let last = overview::printable(&[format!("{seen}: {}", facts.verdict.headline)]);
-            format!("{}\n\n{tables}\n\n{}\n{last}\n", overview::verdict(facts), overview::facts(facts))
+            format!(
+                "{}\n\n{tables}\n\n{}\n{last}\n",
+                overview::verdict(facts),
+                overview::facts(facts)
+            )
         }
-        None => format!("{tables}\n{seen}, which runs an older version and tells no more than this\n"),
+        None => {
+            format!("{tables}\n{seen}, which runs an older version and tells no more than this\n")
+        }
     }
 }
 
 /// Three tables: each member's Raft state, process and timing.
 fn rendered(status: &Status, now: i64) -> String {
-    let raft =
-        ["NODE", "NAME", "ROLE", "TERM", "LOG", "COMMIT", "APPLIED", "LAG", "SNAPSHOT", "KEYS", "DIGEST", "READY"];
-    let process = ["NODE", "VERSION", "RULES", "BOOT", "SEALERS", "ARCHIVE", "CERTIFICATE", "DISK"];
+    let raft = [
+        "NODE", "NAME", "ROLE", "TERM", "LOG", "COMMIT", "APPLIED", "LAG", "SNAPSHOT", "KEYS",
+        "DIGEST", "READY",
+    ];
+    let process = [
+        "NODE",
+        "VERSION",
+        "RULES",
+        "BOOT",
+        "SEALERS",
+        "ARCHIVE",
+        "CERTIFICATE",
+        "DISK",
+    ];
     let timing = ["NODE", "LEASE", "WRITE", "ROUND TRIPS", "TIMEOUTS"];
-    let answered: Vec<&NodeStatus> = status.cluster.nodes.iter().filter_map(|node| node.status.as_ref()).collect();
+    let answered: Vec<&NodeStatus> = status
+        .cluster
+        .nodes
+        .iter()
+        .filter_map(|node| node.status.as_ref())
+        .collect();
     let newest = answered.iter().filter_map(|node| node.commit_index).max();
     let mut parts = vec![
-        output::table(&raft, &status.cluster.nodes.iter().map(|node| raft_row(node, newest)).collect::<Vec<_>>()),
+        output::table(
+            &raft,
+            &status
+                .cluster
+                .nodes
+                .iter()
+                .map(|node| raft_row(node, newest))
+                .collect::<Vec<_>>(),
+        ),
         String::new(),
-        output::table(&process, &status.cluster.nodes.iter().map(|node| process_row(node, now)).collect::<Vec<_>>()),
+        output::table(
+            &process,
+            &status
+                .cluster
+                .nodes
+                .iter()
+                .map(|node| process_row(node, now))
+                .collect::<Vec<_>>(),
+        ),
         String::new(),
-        output::table(&timing, &answered.iter().map(|node| timing_row(node)).collect::<Vec<_>>()),
+        output::table(
+            &timing,
+            &answered
+                .iter()
+                .map(|node| timing_row(node))
+                .collect::<Vec<_>>(),
+        ),
     ];
     parts.extend(answered.iter().flat_map(|node| reasons(node)));
     parts.extend(warnings(&answered));
     parts.extend(
-        status.cluster.nodes.iter().filter_map(|node| Some(format!("node {}: {}", node.id, node.error.as_ref()?))),
+        status
+            .cluster
+            .nodes
+            .iter()
+            .filter_map(|node| Some(format!("node {}: {}", node.id, node.error.as_ref()?))),
     );
     parts.extend(clusters(&status.endpoints));
     parts.join("\n")
 }
 
-/// The cluster's ids, for use in health checks; or each endpoint with its ids if they belong to different clusters.
+/// The cluster's ids, for use in health checks; or each endpoint with its ids if they belong to
+/// different clusters.
 fn clusters(endpoints: &[Endpoint]) -> Vec<String> {
     if admin::are_one_cluster(endpoints) {
         return endpoints
@@ -200,8 +296,12 @@ fn clusters(endpoints: &[Endpoint]) -> Vec<String> {
             .into_iter()
             .collect();
     }
-    let each = endpoints.iter().filter_map(|endpoint| Some(format!("  {}: {}", endpoint.url, endpoint.ids()?)));
-    let warning = "THE ENDPOINTS BELONG TO DIFFERENT CLUSTERS, each of which may sign: stop all but one".to_owned();
+    let each = endpoints
+        .iter()
+        .filter_map(|endpoint| Some(format!("  {}: {}", endpoint.url, endpoint.ids()?)));
+    let warning =
+        "THE ENDPOINTS BELONG TO DIFFERENT CLUSTERS, each of which may sign: stop all but one"
+            .to_owned();
     std::iter::once(warning).chain(each).collect()
 }
 
@@ -222,28 +322,53 @@ fn raft_row(node: &MemberStatus, newest: Option<u64>) -> Vec<String> {
         cell(status.snapshot_index),
         status.keys.to_string(),
         status.digest.chars().take(14).collect(),
-        if not_ready(status).is_some() { "no" } else { "yes" }.to_owned(),
+        if not_ready(status).is_some() {
+            "no"
+        } else {
+            "yes"
+        }
+        .to_owned(),
     ]
 }
 
 fn not_ready(status: &NodeStatus) -> Option<&String> {
-    status.not_ready.as_ref().or(status.description.not_ready.as_ref())
+    status
+        .not_ready
+        .as_ref()
+        .or(status.description.not_ready.as_ref())
 }
 
 /// The reasons that are too long for a table cell.
 fn reasons(node: &NodeStatus) -> Vec<String> {
     let not_ready = not_ready(node).map(|why| format!("node {} is not ready: {why}", node.id));
     let sealers = node.description.sealers.iter();
-    let failed =
-        sealers.filter_map(|sealer| Some(format!("node {}: {}: {}", node.id, sealer.kind, sealer.error.as_ref()?)));
+    let failed = sealers.filter_map(|sealer| {
+        Some(format!(
+            "node {}: {}: {}",
+            node.id,
+            sealer.kind,
+            sealer.error.as_ref()?
+        ))
+    });
     not_ready.into_iter().chain(failed).collect()
 }
 
 fn process_row(node: &MemberStatus, now: i64) -> Vec<String> {
-    let Some(status) = &node.status else { return vec![node.id.to_string(), "no answer".to_owned()] };
-    let Description { certificate, disk_used_percent, .. } = &status.description;
+    let Some(status) = &node.status else {
+        return vec![node.id.to_string(), "no answer".to_owned()];
+    };
+    let Description {
+        certificate,
+        disk_used_percent,
+        ..
+    } = &status.description;
     let certificate = certificate.as_ref().map(|end| {
-        format!("{}, {} d ({})", time::format_secs(end.not_after), (end.not_after - now).div_euclid(86_400), end.what)
+        format!(
+            "{}, {} d ({})",
+            time::format_secs(end.not_after),
+            (end.not_after - now).div_euclid(86_400),
+            end.what
+        )
     });
     let disk = disk_used_percent.map(|percent| format!("{percent} %"));
     vec![
@@ -259,14 +384,29 @@ fn process_row(node: &MemberStatus, now: i64) -> Vec<String> {
 }
 
 fn timing_row(status: &NodeStatus) -> Vec<String> {
-    let Description { lease_us, disk_write_us, round_trips_us, timeouts_us, .. } = &status.description;
+    let Description {
+        lease_us,
+        disk_write_us,
+        round_trips_us,
+        timeouts_us,
+        ..
+    } = &status.description;
     let ms = |micros: u64| format!("{}.{} ms", micros / 1_000, micros % 1_000 / 100);
     let by_node = |times: &BTreeMap<u64, u64>| {
-        let each: Vec<String> = times.iter().map(|(node, time)| format!("{node}: {}", ms(*time))).collect();
+        let each: Vec<String> = times
+            .iter()
+            .map(|(node, time)| format!("{node}: {}", ms(*time)))
+            .collect();
         (!each.is_empty()).then(|| each.join(", "))
     };
     let id = Some(status.id.to_string());
-    let cells = [id, lease_us.map(ms), disk_write_us.map(ms), by_node(round_trips_us), by_node(timeouts_us)];
+    let cells = [
+        id,
+        lease_us.map(ms),
+        disk_write_us.map(ms),
+        by_node(round_trips_us),
+        by_node(timeouts_us),
+    ];
     cells.map(cell).into()
 }
 
@@ -274,16 +414,31 @@ fn warnings(nodes: &[&NodeStatus]) -> Vec<String> {
     let floor_alert = nodes.iter().find_map(|node| node.description.floor_alert());
     let mut lines = Vec::from_iter(floor_alert.map(|alert| format!("critical: {alert}")));
     for node in nodes {
-        lines.extend(node.description.warnings.iter().map(|warning| format!("warning: node {}: {warning}", node.id)));
+        lines.extend(
+            node.description
+                .warnings
+                .iter()
+                .map(|warning| format!("warning: node {}: {warning}", node.id)),
+        );
     }
-    for node in nodes.iter().filter(|node| node.description.keys_waiting > 0) {
+    for node in nodes
+        .iter()
+        .filter(|node| node.description.keys_waiting > 0)
+    {
         let id = node.id;
         let closed = node.description.keys_waiting;
         let all = node.keys;
-        lines.push(format!("warning: node {id}: {closed} of {all} keys are closed; it answers 503 for them"));
+        lines.push(format!(
+            "warning: node {id}: {closed} of {all} keys are closed; it answers 503 for them"
+        ));
     }
-    let sealings = nodes.iter().filter_map(|node| Some((node.id, node.description.sealing.as_ref()?)));
-    lines.extend(Sealing::disagreement(sealings).map(|what| format!("warning: {what}; give all the same keys.sealer")));
+    let sealings = nodes
+        .iter()
+        .filter_map(|node| Some((node.id, node.description.sealing.as_ref()?)));
+    lines.extend(
+        Sealing::disagreement(sealings)
+            .map(|what| format!("warning: {what}; give all the same keys.sealer")),
+    );
     let versions: BTreeSet<&str> = nodes.iter().map(|node| node.version.as_str()).collect();
     if versions.len() > 1 {
         lines.push(format!(
@@ -291,7 +446,10 @@ fn warnings(nodes: &[&NodeStatus]) -> Vec<String> {
             Vec::from_iter(versions).join(", ")
         ));
     }
-    let leases: BTreeSet<u64> = nodes.iter().filter_map(|node| node.description.lease_us).collect();
+    let leases: BTreeSet<u64> = nodes
+        .iter()
+        .filter_map(|node| node.description.lease_us)
+        .collect();
     if leases.len() > 1 {
         lines.push("warning: the leases differ: give all nodes the same raft.lease".to_owned());
     }

@@ -19,7 +19,8 @@ pub struct DoctorArgs {
     /// A node's configuration file, examined on the machine that it runs on
     #[arg(long, value_name = "FILE", conflicts_with_all = ["endpoint", "profile", "dir"])]
     config: Option<PathBuf>,
-    /// The node's user: name, UID or UID:GID [default: you; for root, the user that runs the node or owns its data]
+    /// The node's user: name, UID or UID:GID [default: you; for root, the user that runs the node
+    /// or owns its data]
     #[arg(long, value_name = "USER", value_parser = User::parse, requires = "config")]
     user: Option<User>,
     #[command(flatten)]
@@ -52,9 +53,17 @@ pub async fn main(args: DoctorArgs) -> CommandResult {
         if let Some(verdict) = verdict(&args).await {
             output::line(&format!("{verdict}\n"));
         }
-        output::line(&doctor::render::text(&report, args.all, std::io::stdout().is_terminal()));
+        output::line(&doctor::render::text(
+            &report,
+            args.all,
+            std::io::stdout().is_terminal(),
+        ));
     }
-    Ok(if report.is_good(args.strict) { Exit::Done } else { Exit::Failed })
+    Ok(if report.is_good(args.strict) {
+        Exit::Done
+    } else {
+        Exit::Failed
+    })
 }
 
 /// Whether the cluster signs, if one is examined. If it does not answer, the findings say why.
@@ -64,7 +73,9 @@ async fn verdict(args: &DoctorArgs) -> Option<String> {
     }
 
     let client = args.access.admin().ok()?;
-    let (_, facts) = admin::overview(&client, &admin::endpoints(&client).await).await.ok()?;
+    let (_, facts) = admin::overview(&client, &admin::endpoints(&client).await)
+        .await
+        .ok()?;
     facts.as_ref().map(overview::verdict)
 }
 
@@ -72,9 +83,15 @@ async fn examine(args: &DoctorArgs) -> CommandResult<DoctorReport> {
     let host = Host::this();
     if let Some(file) = &args.config {
         let variables: Vec<(String, String)> = consigner_node::config::environment().collect();
-        return doctor::configuration(file, &variables, args.user.clone(), &args.enclave.flags(), &host)
-            .await
-            .map_err(usage);
+        return doctor::configuration(
+            file,
+            &variables,
+            args.user.clone(),
+            &args.enclave.flags(),
+            &host,
+        )
+        .await
+        .map_err(usage);
     }
     if !args.access.names_cluster() {
         return Err(usage(
@@ -84,7 +101,9 @@ async fn examine(args: &DoctorArgs) -> CommandResult<DoctorReport> {
     let client = args.access.admin()?;
     let named = args.enclave.measurements(&args.access)?;
     match args.access.dir.as_ref().zip(args.access.deployment()?) {
-        Some((dir, deployment)) => doctor::directory(dir, &deployment, &client, &named, &host).await,
+        Some((dir, deployment)) => {
+            doctor::directory(dir, &deployment, &client, &named, &host).await
+        }
         None => Ok(doctor::endpoints(&client, &Trust::new(&named)?).await),
     }
 }

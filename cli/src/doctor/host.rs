@@ -47,7 +47,8 @@ impl Host {
 
     /// Where the kernel sends core dumps.
     pub fn core_pattern(&self) -> Option<String> {
-        self.text("proc/sys/kernel/core_pattern").map(|text| text.trim().to_owned())
+        self.text("proc/sys/kernel/core_pattern")
+            .map(|text| text.trim().to_owned())
     }
 
     /// A process, if it is there.
@@ -55,8 +56,11 @@ impl Host {
         let limits = self.text(&format!("proc/{pid}/limits")).unwrap_or_default();
         let status = self.text(&format!("proc/{pid}/status"))?;
         let mut process = process::parse(&limits, &status);
-        // The kernel gives the directory of an undumpable process to root. For a process of root, that shows nothing.
-        let owner = std::fs::metadata(self.at(&format!("proc/{pid}"))).ok().map(|metadata| metadata.uid());
+        // The kernel gives the directory of an undumpable process to root. For a process of root,
+        // that shows nothing.
+        let owner = std::fs::metadata(self.at(&format!("proc/{pid}")))
+            .ok()
+            .map(|metadata| metadata.uid());
         process.undumpable = match (owner, process.uid) {
             (Some(0), Some(uid)) if uid != 0 => Some(true),
             (Some(owner), Some(uid)) if uid != 0 => Some(owner != uid),
@@ -67,7 +71,8 @@ impl Host {
 
     /// The name of a process's executable, to check what a pid belongs to.
     pub fn command(&self, pid: u32) -> Option<String> {
-        self.text(&format!("proc/{pid}/comm")).map(|text| text.trim().to_owned())
+        self.text(&format!("proc/{pid}/comm"))
+            .map(|text| text.trim().to_owned())
     }
 
     /// This process's limits, which a node started from here would inherit.
@@ -78,9 +83,14 @@ impl Host {
     /// The volume that holds a directory.
     pub fn volume(&self, directory: &Path) -> Option<Volume> {
         // A directory that does not exist yet will be on its parent's volume.
-        let there = directory.ancestors().find_map(|path| std::fs::canonicalize(path).ok())?;
+        let there = directory
+            .ancestors()
+            .find_map(|path| std::fs::canonicalize(path).ok())?;
         let mounts = self.text("proc/self/mountinfo")?;
-        let mount = mounts.lines().filter_map(Mount::parse).filter(|mount| there.starts_with(&mount.point));
+        let mount = mounts
+            .lines()
+            .filter_map(Mount::parse)
+            .filter(|mount| there.starts_with(&mount.point));
         // Of the deepest mounts, the last one hides the others.
         let mount = mount.max_by_key(|mount| mount.point.components().count())?;
         let device = match mount.source.strip_prefix("/dev/") {
@@ -88,24 +98,36 @@ impl Host {
             Some(_) | None => mount.device.clone(),
         };
         let dm_uuids = self.uuids(&device);
-        Some(Volume { file_system: mount.file_system, source: mount.source, dm_uuids })
+        Some(Volume {
+            file_system: mount.file_system,
+            source: mount.source,
+            dm_uuids,
+        })
     }
 
     /// Whether a block device, or a file as a swap area, is encrypted.
     pub fn is_encrypted(&self, area: &str) -> bool {
         let crypt = |uuids: Vec<String>| uuids.iter().any(|uuid| uuid.starts_with("CRYPT-"));
         match area.strip_prefix("/dev/") {
-            Some(name) => self.device_of(name).is_some_and(|device| crypt(self.uuids(&device))),
-            None => self.volume(Path::new(area)).is_some_and(|volume| crypt(volume.dm_uuids)),
+            Some(name) => self
+                .device_of(name)
+                .is_some_and(|device| crypt(self.uuids(&device))),
+            None => self
+                .volume(Path::new(area))
+                .is_some_and(|volume| crypt(volume.dm_uuids)),
         }
     }
 
     /// `MAJOR:MINOR` of a name below `/dev`, links such as `mapper/root` followed.
     fn device_of(&self, name: &str) -> Option<String> {
         let node = std::fs::canonicalize(self.at("dev").join(name)).ok();
-        let node_name = node.and_then(|node| node.file_name().map(|name| name.to_string_lossy().into_owned()));
+        let node_name = node.and_then(|node| {
+            node.file_name()
+                .map(|name| name.to_string_lossy().into_owned())
+        });
         let name = node_name.unwrap_or_else(|| name.to_owned());
-        self.text(&format!("sys/class/block/{name}/dev")).map(|text| text.trim().to_owned())
+        self.text(&format!("sys/class/block/{name}/dev"))
+            .map(|text| text.trim().to_owned())
     }
 
     /// `dm/uuid` of a device and of everything below it.
@@ -114,11 +136,20 @@ impl Host {
         let mut seen = BTreeSet::new();
         let mut left = vec![self.at(&format!("sys/dev/block/{device}"))];
         while let Some(path) = left.pop() {
-            if seen.len() >= DEVICES_MAX || !seen.insert(std::fs::canonicalize(&path).unwrap_or(path.clone())) {
+            if seen.len() >= DEVICES_MAX
+                || !seen.insert(std::fs::canonicalize(&path).unwrap_or(path.clone()))
+            {
                 continue;
             }
-            uuids.extend(std::fs::read_to_string(path.join("dm/uuid")).ok().map(|text| text.trim().to_owned()));
-            let slaves = std::fs::read_dir(path.join("slaves")).into_iter().flatten().flatten();
+            uuids.extend(
+                std::fs::read_to_string(path.join("dm/uuid"))
+                    .ok()
+                    .map(|text| text.trim().to_owned()),
+            );
+            let slaves = std::fs::read_dir(path.join("slaves"))
+                .into_iter()
+                .flatten()
+                .flatten();
             left.extend(slaves.map(|slave| slave.path()));
         }
         uuids
@@ -132,7 +163,11 @@ impl Host {
         if let Some(text) = run("chronyc", &["-n", "tracking"]).await {
             return chrony(&text);
         }
-        let asked = run("timedatectl", &["show", "--property=NTPSynchronized", "--value"]).await;
+        let asked = run(
+            "timedatectl",
+            &["show", "--property=NTPSynchronized", "--value"],
+        )
+        .await;
         match asked.as_deref().map(str::trim) {
             Some("yes") => ClockSync::Yes("timedatectl".to_owned()),
             Some("no") => ClockSync::No("timedatectl".to_owned()),
@@ -142,7 +177,10 @@ impl Host {
 }
 
 fn chrony(text: &str) -> ClockSync {
-    let leap = text.lines().find_map(|line| line.strip_prefix("Leap status")).unwrap_or_default();
+    let leap = text
+        .lines()
+        .find_map(|line| line.strip_prefix("Leap status"))
+        .unwrap_or_default();
     match leap.trim_start_matches([' ', ':']).trim() {
         "" => ClockSync::Unknown,
         "Not synchronised" => ClockSync::No("chrony".to_owned()),
@@ -153,9 +191,18 @@ fn chrony(text: &str) -> ClockSync {
 /// The output of a program that exists and succeeds.
 async fn run(program: &str, arguments: &[&str]) -> Option<String> {
     let mut command = tokio::process::Command::new(program);
-    command.args(arguments).stdin(std::process::Stdio::null()).kill_on_drop(true);
-    let output = tokio::time::timeout(PROGRAM_DEADLINE, command.output()).await.ok()?.ok()?;
-    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+    command
+        .args(arguments)
+        .stdin(std::process::Stdio::null())
+        .kill_on_drop(true);
+    let output = tokio::time::timeout(PROGRAM_DEADLINE, command.output())
+        .await
+        .ok()?
+        .ok()?;
+    output
+        .status
+        .success()
+        .then(|| String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// A line of `/proc/PID/mountinfo` (proc(5)).
@@ -178,7 +225,12 @@ impl Mount {
         let source = tail.next()?;
         // Spaces are written in octal.
         let point = PathBuf::from(point.replace("\\040", " "));
-        Some(Self { device: device.into(), point, file_system: file_system.into(), source: source.into() })
+        Some(Self {
+            device: device.into(),
+            point,
+            file_system: file_system.into(),
+            source: source.into(),
+        })
     }
 }
 
@@ -188,7 +240,8 @@ mod tests {
     use std::fs;
     use std::os::unix::fs::symlink;
 
-    /// A machine whose `/` is ext4 on LVM on dm-crypt on a partition, with a plain second disk on `/plain`.
+    /// A machine whose `/` is ext4 on LVM on dm-crypt on a partition, with a plain second disk on
+    /// `/plain`.
     fn machine() -> (tempfile::TempDir, Host) {
         let dir = tempfile::tempdir().unwrap();
         let write = |path: &str, text: &str| {
@@ -203,7 +256,10 @@ mod tests {
             plain.display()
         );
         write("proc/self/mountinfo", &mounts);
-        write("proc/swaps", "Filename Type Size Used Priority\n/dev/mapper/vg-swap partition 1 0 -2\n");
+        write(
+            "proc/swaps",
+            "Filename Type Size Used Priority\n/dev/mapper/vg-swap partition 1 0 -2\n",
+        );
         for (device, uuid, below) in [
             ("253:1", Some("LVM-root"), Some("253:0")),
             ("253:2", Some("LVM-swap"), Some("253:0")),
@@ -234,9 +290,15 @@ mod tests {
         let (dir, host) = machine();
         let root = host.volume(Path::new("/no such directory yet")).unwrap();
         assert_eq!(root.dm_uuids, ["LVM-root", "CRYPT-LUKS2-0123-crypt"]);
-        assert_eq!((root.file_system.as_str(), root.source.as_str()), ("ext4", "/dev/mapper/vg-root"));
+        assert_eq!(
+            (root.file_system.as_str(), root.source.as_str()),
+            ("ext4", "/dev/mapper/vg-root")
+        );
         let plain = host.volume(&dir.path().join("plain/data")).unwrap();
-        assert_eq!((plain.source.as_str(), plain.dm_uuids.len()), ("/dev/sdb", 0));
+        assert_eq!(
+            (plain.source.as_str(), plain.dm_uuids.len()),
+            ("/dev/sdb", 0)
+        );
         assert!(host.is_encrypted("/dev/mapper/vg-swap"));
         assert!(!host.is_encrypted("/dev/mapper/other"));
     }
@@ -253,8 +315,14 @@ mod tests {
     #[test]
     fn the_words_of_chrony() {
         for (text, sync) in [
-            ("Stratum : 2\nLeap status     : Normal\n", ClockSync::Yes("chrony".into())),
-            ("Leap status     : Not synchronised\n", ClockSync::No("chrony".into())),
+            (
+                "Stratum : 2\nLeap status     : Normal\n",
+                ClockSync::Yes("chrony".into()),
+            ),
+            (
+                "Leap status     : Not synchronised\n",
+                ClockSync::No("chrony".into()),
+            ),
             ("506 Cannot talk to daemon\n", ClockSync::Unknown),
         ] {
             assert_eq!(chrony(text), sync, "{text}");

@@ -1,4 +1,5 @@
-//! Examines a running cluster: queries it as an operator, and probes its listeners without credentials.
+//! Examines a running cluster: queries it as an operator, and probes its listeners without
+//! credentials.
 
 use super::catalog;
 use super::checks::access;
@@ -9,7 +10,9 @@ use super::report::{Finding, Verdict};
 use crate::enclave::Trust;
 use consigner_api::client::keyholder::{Visit, show, visit_all};
 use consigner_api::client::{CallError, ClusterClient, QUICK_TIMEOUT, admin};
-use consigner_api::wire::{ClusterStatus, CurrentPolicy, Data, DataKeys, SealerEntry, TokenEntry, path};
+use consigner_api::wire::{
+    ClusterStatus, CurrentPolicy, Data, DataKeys, SealerEntry, TokenEntry, path,
+};
 use consigner_base::error::one_line;
 use http::header::DATE;
 use http::{Method, StatusCode};
@@ -50,7 +53,10 @@ pub async fn examine(client: &ClusterClient) -> ClusterFindings {
                 one_line(&error),
                 "name endpoints of running nodes, with a certificate that may administrate",
             );
-            return ClusterFindings { policy: None, findings: vec![verdict.on(&catalog::REACHED, CLUSTER)] };
+            return ClusterFindings {
+                policy: None,
+                findings: vec![verdict.on(&catalog::REACHED, CLUSTER)],
+            };
         }
     };
     findings.extend(members(&status));
@@ -67,21 +73,36 @@ pub async fn examine(client: &ClusterClient) -> ClusterFindings {
     for listener in targets(client, &status) {
         findings.extend(look(&listener).await);
     }
-    ClusterFindings { policy: policy.ok(), findings }
+    ClusterFindings {
+        policy: policy.ok(),
+        findings,
+    }
 }
 
 /// Has each node's keyholder attest itself.
 pub async fn keyholders(client: &ClusterClient, trust: &Trust) -> Vec<Finding> {
     let finding = |Visit { node, url, outcome }| {
         let verdict = Result::unwrap_or_else(outcome, |why: String| unasked(&why, trust));
-        verdict.on(&catalog::KEYHOLDER, node.map(|id| format!("node {id}")).or(url).unwrap_or_default())
+        verdict.on(
+            &catalog::KEYHOLDER,
+            node.map(|id| format!("node {id}"))
+                .or(url)
+                .unwrap_or_default(),
+        )
     };
-    visit_all(client, async |_, shown| keyholder::running(trust, &shown)).await.into_iter().map(finding).collect()
+    visit_all(client, async |_, shown| keyholder::running(trust, &shown))
+        .await
+        .into_iter()
+        .map(finding)
+        .collect()
 }
 
 /// Has one node's keyholder attest itself.
 pub async fn keyholder_of(node: &ClusterClient, trust: &Trust) -> Verdict {
-    show(node).await.map_or_else(|error| unasked(&one_line(&error), trust), |shown| keyholder::running(trust, &shown))
+    show(node).await.map_or_else(
+        |error| unasked(&one_line(&error), trust),
+        |shown| keyholder::running(trust, &shown),
+    )
 }
 
 /// A node that cannot be asked must not pass for the expected enclave.
@@ -95,10 +116,24 @@ fn unasked(why: &str, trust: &Trust) -> Verdict {
 }
 
 fn members(status: &ClusterStatus) -> Vec<Finding> {
-    let known: Vec<_> = status.nodes.iter().filter_map(|node| node.status.as_ref()).collect();
-    let voters = known.iter().find(|node| node.id == status.node).map_or(0, |node| node.voters.len());
-    let versions = known.iter().map(|node| (node.member.name.clone(), node.version.clone())).collect();
-    let reached = format!("{} of {} nodes report their status", known.len(), status.nodes.len());
+    let known: Vec<_> = status
+        .nodes
+        .iter()
+        .filter_map(|node| node.status.as_ref())
+        .collect();
+    let voters = known
+        .iter()
+        .find(|node| node.id == status.node)
+        .map_or(0, |node| node.voters.len());
+    let versions = known
+        .iter()
+        .map(|node| (node.member.name.clone(), node.version.clone()))
+        .collect();
+    let reached = format!(
+        "{} of {} nodes report their status",
+        known.len(),
+        status.nodes.len()
+    );
     let fix = "the same program on all: old and new rules in one cluster could judge differently";
     vec![
         Verdict::pass(reached).on(&catalog::REACHED, CLUSTER),
@@ -107,17 +142,32 @@ fn members(status: &ClusterStatus) -> Vec<Finding> {
         keys::opening(&known).on(&catalog::OPENING, CLUSTER),
         keys::master_key(&known).on(&catalog::MASTER_KEY, CLUSTER),
         cluster::equal("version", &versions, fix).on(&catalog::VERSIONS, CLUSTER),
-        cluster::clock_protection(known.iter().filter_map(|node| node.description.time.clone()))
-            .on(&catalog::CLOCK_PROTECTION, CLUSTER),
+        cluster::clock_protection(
+            known
+                .iter()
+                .filter_map(|node| node.description.time.clone()),
+        )
+        .on(&catalog::CLOCK_PROTECTION, CLUSTER),
         cluster::state(&status.nodes).on(&catalog::STATE, CLUSTER),
     ]
 }
 
 /// Reads a part of the cluster; the error says why `what` cannot be examined.
-async fn get<T: DeserializeOwned>(client: &ClusterClient, path: &str, what: &str) -> Result<T, String> {
-    match client.get_json(path, QUICK_TIMEOUT).await.and_then(|answer| answer.json()) {
+async fn get<T: DeserializeOwned>(
+    client: &ClusterClient,
+    path: &str,
+    what: &str,
+) -> Result<T, String> {
+    match client
+        .get_json(path, QUICK_TIMEOUT)
+        .await
+        .and_then(|answer| answer.json())
+    {
         Ok(answer) => Ok(answer),
-        Err(CallError::Status { status: StatusCode::NOT_FOUND, .. }) => Err(format!("this cluster has no {what}")),
+        Err(CallError::Status {
+            status: StatusCode::NOT_FOUND,
+            ..
+        }) => Err(format!("this cluster has no {what}")),
         Err(error) => Err(format!("{what}: {}", one_line(&error))),
     }
 }
@@ -125,7 +175,11 @@ async fn get<T: DeserializeOwned>(client: &ClusterClient, path: &str, what: &str
 async fn policy(client: &ClusterClient) -> Result<u64, String> {
     let current: CurrentPolicy = get(client, path::POLICY, "policy").await?;
     // The version alone does not show whether there is a policy.
-    Ok(if current.policy.is_some() { current.version } else { 0 })
+    Ok(if current.policy.is_some() {
+        current.version
+    } else {
+        0
+    })
 }
 
 async fn tokens(client: &ClusterClient) -> Verdict {
@@ -137,10 +191,17 @@ async fn tokens(client: &ClusterClient) -> Verdict {
 
 async fn data_keys(client: &ClusterClient) -> Verdict {
     match get(client, path::DATA_KEYS, "data keys").await {
-        Ok(DataKeys { in_use, sealers, data }) => match sealers.iter().find(|sealer| sealer.kind == in_use) {
-            Some(SealerEntry { error: Some(why), .. }) => {
-                Verdict::fail(format!("sealer {in_use} fails: {why}"), "mend it before a node restarts")
-            }
+        Ok(DataKeys {
+            in_use,
+            sealers,
+            data,
+        }) => match sealers.iter().find(|sealer| sealer.kind == in_use) {
+            Some(SealerEntry {
+                error: Some(why), ..
+            }) => Verdict::fail(
+                format!("sealer {in_use} fails: {why}"),
+                "mend it before a node restarts",
+            ),
             Some(_) | None => keys::data_keys(&in_use, &data),
         },
         Err(why) => Verdict::skip(why),
@@ -152,9 +213,14 @@ async fn archives(client: &ClusterClient, status: &ClusterStatus) -> [Finding; 2
     let mut views = Vec::new();
     let mut places = BTreeMap::new();
     for (node, url) in api_urls(client, status) {
-        let view = consigner_api::client::archive::look(&client.only(&url)).await.ok();
+        let view = consigner_api::client::archive::look(&client.only(&url))
+            .await
+            .ok();
         if let Some(view) = &view {
-            let database = view.exporter.as_ref().map(|exporter| exporter.database.clone());
+            let database = view
+                .exporter
+                .as_ref()
+                .map(|exporter| exporter.database.clone());
             places.insert(node.clone(), database.unwrap_or_else(|| view.mode.clone()));
         }
         views.push((node, view));
@@ -166,24 +232,42 @@ async fn archives(client: &ClusterClient, status: &ClusterStatus) -> [Finding; 2
     ]
 }
 
-/// Compares each node's clock with this machine's. Uses the advertised URLs, so that a load balancer's clock is not
-/// mistaken for a node's.
+/// Compares each node's clock with this machine's. Uses the advertised URLs, so that a load
+/// balancer's clock is not mistaken for a node's.
 async fn clocks(client: &ClusterClient, status: &ClusterStatus) -> Verdict {
     let mut offsets = BTreeMap::new();
     for (node, url) in api_urls(client, status) {
-        let seconds = |time: SystemTime| time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
+        let seconds = |time: SystemTime| {
+            time.duration_since(UNIX_EPOCH)
+                .unwrap_or_default()
+                .as_secs_f64()
+        };
         let node_client = client.only(&url);
         // The second request reuses the connection, so that no handshake is timed.
         for _ in 0..2 {
             let asked = seconds(SystemTime::now());
-            let Ok(answer) = node_client.call(Method::GET, UPCHECK, &[], bytes::Bytes::new(), QUICK_TIMEOUT).await
+            let Ok(answer) = node_client
+                .call(
+                    Method::GET,
+                    UPCHECK,
+                    &[],
+                    bytes::Bytes::new(),
+                    QUICK_TIMEOUT,
+                )
+                .await
             else {
                 continue;
             };
-            let date =
-                answer.response.headers.get(DATE).and_then(|date| httpdate::parse_http_date(date.to_str().ok()?).ok());
+            let date = answer
+                .response
+                .headers
+                .get(DATE)
+                .and_then(|date| httpdate::parse_http_date(date.to_str().ok()?).ok());
             if let Some(date) = date {
-                offsets.insert(node.clone(), ClockOffset::seen(seconds(date), asked, seconds(SystemTime::now())));
+                offsets.insert(
+                    node.clone(),
+                    ClockOffset::seen(seconds(date), asked, seconds(SystemTime::now())),
+                );
             }
         }
     }
@@ -197,32 +281,65 @@ fn api_urls(client: &ClusterClient, status: &ClusterStatus) -> Vec<(String, Stri
         .filter(|node| !node.member.api_url.is_empty())
         .map(|node| (node.member.name.clone(), node.member.api_url.clone()))
         .collect();
-    if urls.is_empty() { client.endpoints().iter().map(|url| (url.clone(), url.clone())).collect() } else { urls }
+    if urls.is_empty() {
+        client
+            .endpoints()
+            .iter()
+            .map(|url| (url.clone(), url.clone()))
+            .collect()
+    } else {
+        urls
+    }
 }
 
 fn targets(client: &ClusterClient, status: &ClusterStatus) -> Vec<Target> {
-    let api = api_urls(client, status).into_iter().filter_map(|(node, url)| {
-        let authority = url.strip_prefix("https://")?.trim_end_matches('/');
-        let has_port = authority.rsplit_once(':').is_some_and(|(_, port)| port.bytes().all(|c| c.is_ascii_digit()));
-        let address = if has_port { authority.to_owned() } else { format!("{authority}:443") };
-        Some(Target { node, listener: "api", address })
-    });
-    let peers = status.nodes.iter().filter_map(|node| node.status.as_ref()).map(|node| Target {
-        node: node.member.name.clone(),
-        listener: "peer",
-        address: node.member.peer_addr.clone(),
-    });
+    let api = api_urls(client, status)
+        .into_iter()
+        .filter_map(|(node, url)| {
+            let authority = url.strip_prefix("https://")?.trim_end_matches('/');
+            let has_port = authority
+                .rsplit_once(':')
+                .is_some_and(|(_, port)| port.bytes().all(|c| c.is_ascii_digit()));
+            let address = if has_port {
+                authority.to_owned()
+            } else {
+                format!("{authority}:443")
+            };
+            Some(Target {
+                node,
+                listener: "api",
+                address,
+            })
+        });
+    let peers = status
+        .nodes
+        .iter()
+        .filter_map(|node| node.status.as_ref())
+        .map(|node| Target {
+            node: node.member.name.clone(),
+            listener: "peer",
+            address: node.member.peer_addr.clone(),
+        });
     api.chain(peers).collect()
 }
 
 async fn look(target: &Target) -> Vec<Finding> {
-    let Target { node, listener, address } = target;
-    let host = address.rsplit_once(':').map_or(address.as_str(), |(host, _)| host);
+    let Target {
+        node,
+        listener,
+        address,
+    } = target;
+    let host = address
+        .rsplit_once(':')
+        .map_or(address.as_str(), |(host, _)| host);
     let name = format!("{listener} listener (from outside)");
-    let seen = match probe::look(address, host.trim_start_matches('[').trim_end_matches(']')).await {
+    let seen = match probe::look(address, host.trim_start_matches('[').trim_end_matches(']')).await
+    {
         Ok(seen) => seen,
         Err(error) => {
-            let verdict = Verdict::skip(format!("{name}: {address} cannot be reached from here: {error}"));
+            let verdict = Verdict::skip(format!(
+                "{name}: {address} cannot be reached from here: {error}"
+            ));
             return vec![verdict.on(&catalog::MUTUAL_TLS, node)];
         }
     };

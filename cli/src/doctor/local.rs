@@ -13,7 +13,8 @@ pub const MACHINE: &str = "machine";
 /// Swap and clock: the same for all nodes of a machine.
 pub async fn machine_of(host: &Host) -> Vec<Finding> {
     vec![
-        machine::swap(host.swaps().as_deref(), |area| host.is_encrypted(area)).on(&catalog::SWAP, MACHINE),
+        machine::swap(host.swaps().as_deref(), |area| host.is_encrypted(area))
+            .on(&catalog::SWAP, MACHINE),
         machine::clock(&host.clock().await).on(&catalog::CLOCK, MACHINE),
     ]
 }
@@ -22,7 +23,10 @@ pub async fn machine_of(host: &Host) -> Vec<Finding> {
 pub fn node_on(host: &Host, node: &NodeSetup, pid: Option<u32>) -> Vec<Finding> {
     let volume = match node.data_dir() {
         Some(dir) if is_in_memory(dir) => Verdict::fail(
-            format!("{} lies in memory (tmpfs or ramfs): a restart forgets what was signed", dir.display()),
+            format!(
+                "{} lies in memory (tmpfs or ramfs): a restart forgets what was signed",
+                dir.display()
+            ),
             "a directory on a disk",
         ),
         Some(dir) => machine::volume(&dir.display().to_string(), host.volume(dir).as_ref()),
@@ -35,7 +39,10 @@ pub fn node_on(host: &Host, node: &NodeSetup, pid: Option<u32>) -> Vec<Finding> 
 
 /// The running process of a node, or the limits that one started from here would have.
 fn process_of(host: &Host, node: &str, pid: Option<u32>) -> Vec<Finding> {
-    let running = pid.filter(|pid| host.command(*pid).is_some_and(|name| name.starts_with("consigner")));
+    let running = pid.filter(|pid| {
+        host.command(*pid)
+            .is_some_and(|name| name.starts_with("consigner"))
+    });
     let seen = running.and_then(|pid| host.process(pid));
     let pattern = host.core_pattern();
     match (seen, pid) {
@@ -45,7 +52,9 @@ fn process_of(host: &Host, node: &str, pid: Option<u32>) -> Vec<Finding> {
         ],
         (None, Some(pid)) => {
             let why = format!("process {pid} of {node} is not running");
-            [&catalog::CORE_DUMPS, &catalog::MEMORY_LOCK].map(|check| Verdict::skip(why.clone()).on(check, node)).into()
+            [&catalog::CORE_DUMPS, &catalog::MEMORY_LOCK]
+                .map(|check| Verdict::skip(why.clone()).on(check, node))
+                .into()
         }
         (None, None) => {
             let why = "no process is named; a node sets its core limit to 0 and makes itself undumpable at its start";

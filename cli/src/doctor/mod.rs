@@ -1,7 +1,8 @@
-//! `consigner doctor`: compares a configuration or a running cluster with the security guidelines, check by check.
+//! `consigner doctor`: compares a configuration or a running cluster with the security guidelines,
+//! check by check.
 //!
-//! [`offline`] examines a configuration, [`local`] the machine, [`live`] a cluster. A check that cannot be made is
-//! reported as SKIP with the reason, never as a pass. Nothing is changed.
+//! [`offline`] examines a configuration, [`local`] the machine, [`live`] a cluster. A check that
+//! cannot be made is reported as SKIP with the reason, never as a pass. Nothing is changed.
 
 pub(crate) mod catalog;
 mod checks;
@@ -41,18 +42,30 @@ async fn configuration(
     host: &Host,
 ) -> Result<DoctorReport, ConfigError> {
     let node = NodeSetup::read(file, variables, user)?;
-    let pid =
-        node.config.node.pid_file.as_ref().and_then(|file| std::fs::read_to_string(file).ok()?.trim().parse().ok());
+    let pid = node
+        .config
+        .node
+        .pid_file
+        .as_ref()
+        .and_then(|file| std::fs::read_to_string(file).ok()?.trim().parse().ok());
     let mut findings = offline::examine(&node, None);
     findings.push(keyholder::configured(&node.config, named).on(&catalog::KEYHOLDER, &node.name));
     findings.extend(local::node_on(host, &node, pid));
     findings.extend(local::machine_of(host).await);
     findings.push(lease(std::slice::from_ref(&node)));
-    findings
-        .push(checks::cluster::configured_clock_protection(&node.config).on(&catalog::CLOCK_PROTECTION, &node.name));
-    findings.push(access::audit_log(&node.config, None).await.on(&catalog::AUDIT_VERIFIED, &node.name));
+    findings.push(
+        checks::cluster::configured_clock_protection(&node.config)
+            .on(&catalog::CLOCK_PROTECTION, &node.name),
+    );
+    findings.push(
+        access::audit_log(&node.config, None)
+            .await
+            .on(&catalog::AUDIT_VERIFIED, &node.name),
+    );
     let why = "the policy is stored in the cluster: ask it with --dir or --endpoint";
-    findings.extend([catalog::POLICY, catalog::TOKENS].map(|check| Verdict::skip(why).on(&check, &node.name)));
+    findings.extend(
+        [catalog::POLICY, catalog::TOKENS].map(|check| Verdict::skip(why).on(&check, &node.name)),
+    );
     let why = "one configuration shows no cluster: ask it with --endpoint or --dir";
     skip_unseen(&mut findings, |group| group == Group::Cluster, why);
     Ok(DoctorReport::new(file.display().to_string(), findings))
@@ -67,7 +80,8 @@ async fn endpoints(client: &ClusterClient, trust: &Trust) -> DoctorReport {
     DoctorReport::new(client.endpoints().join(","), findings)
 }
 
-/// Examines a cluster of `consigner dev`: configurations, machine, processes, and the running nodes.
+/// Examines a cluster of `consigner dev`: configurations, machine, processes, and the running
+/// nodes.
 async fn directory(
     dir: &Path,
     deployment: &Deployment,
@@ -75,22 +89,41 @@ async fn directory(
     named: &Measurements,
     host: &Host,
 ) -> CommandResult<DoctorReport> {
-    let live::ClusterFindings { policy, mut findings } = live::examine(client).await;
+    let live::ClusterFindings {
+        policy,
+        mut findings,
+    } = live::examine(client).await;
     // The certificate files show more than the probes of the listeners.
     findings.retain(|finding| finding.id != catalog::LIFETIMES.id);
-    let anchors = crate::audit::anchors::anchors(client).await.ok().map(|found| found.anchors);
+    let anchors = crate::audit::anchors::anchors(client)
+        .await
+        .ok()
+        .map(|found| found.anchors);
     let mut nodes = Vec::new();
     for entry in &deployment.nodes {
-        let node = NodeSetup::read(&entry.data_dir.with_file_name(DEV_CONFIG), &[], None).map_err(usage)?;
-        findings.push(keyholder::configured(&node.config, named).on(&catalog::KEYHOLDER, &node.name));
+        let node = NodeSetup::read(&entry.data_dir.with_file_name(DEV_CONFIG), &[], None)
+            .map_err(usage)?;
+        findings
+            .push(keyholder::configured(&node.config, named).on(&catalog::KEYHOLDER, &node.name));
         if let Some(configured) = &node.config.keys.keyholder {
-            let trust = Trust::new(&named.clone().or(configured.enclave.clone().unwrap_or_default()))?;
-            findings
-                .push(live::keyholder_of(&client.at(&entry.api_url), &trust).await.on(&catalog::KEYHOLDER, &node.name));
+            let trust = Trust::new(
+                &named
+                    .clone()
+                    .or(configured.enclave.clone().unwrap_or_default()),
+            )?;
+            findings.push(
+                live::keyholder_of(&client.at(&entry.api_url), &trust)
+                    .await
+                    .on(&catalog::KEYHOLDER, &node.name),
+            );
         }
         findings.extend(offline::examine(&node, policy));
         findings.extend(local::node_on(host, &node, Some(entry.pid)));
-        findings.push(access::audit_log(&node.config, anchors.clone()).await.on(&catalog::AUDIT_VERIFIED, &node.name));
+        findings.push(
+            access::audit_log(&node.config, anchors.clone())
+                .await
+                .on(&catalog::AUDIT_VERIFIED, &node.name),
+        );
         nodes.push(node);
     }
     findings.extend(local::machine_of(host).await);
@@ -107,12 +140,19 @@ fn skip_unseen(findings: &mut Vec<Finding>, is_wanted: fn(Group) -> bool, why: &
     }
 }
 
-/// Whether `raft.lease` is the same on all nodes: a deletion or a policy change waits for the longest.
+/// Whether `raft.lease` is the same on all nodes: a deletion or a policy change waits for the
+/// longest.
 fn lease(nodes: &[NodeSetup]) -> Finding {
-    let leases = nodes.iter().map(|node| (node.name.clone(), format!("{:?}", node.config.raft.lease))).collect();
+    let leases = nodes
+        .iter()
+        .map(|node| (node.name.clone(), format!("{:?}", node.config.raft.lease)))
+        .collect();
     let mut verdict = cluster::equal("raft.lease", &leases, "the same raft.lease on all nodes");
     if verdict.status == Status::Pass && nodes.len() < 2 {
-        verdict = Verdict::skip(format!("{} here; it must be the same on all nodes", verdict.reason));
+        verdict = Verdict::skip(format!(
+            "{} here; it must be the same on all nodes",
+            verdict.reason
+        ));
     }
     verdict.on(&catalog::LEASE, live::CLUSTER)
 }

@@ -1,7 +1,9 @@
 //! Runs the checks that need only one configuration and its files.
 
 use super::catalog::*;
-use super::checks::{access, archive, certificates, credentials, files, keyholder, keys, listeners};
+use super::checks::{
+    access, archive, certificates, credentials, files, keyholder, keys, listeners,
+};
 use super::report::{Finding, Verdict};
 use super::setup::NodeSetup;
 
@@ -27,7 +29,10 @@ pub fn examine(node: &NodeSetup, policy: Option<u64>) -> Vec<Finding> {
         (NAMES, certificates::names(config)),
         (SEPARATE_CAS, certificates::separate_cas(config)),
         (REVOCATION, certificates::revocation(config)),
-        (ARCHIVE, archive::connection(config.archive.postgres.as_ref())),
+        (
+            ARCHIVE,
+            archive::connection(config.archive.postgres.as_ref()),
+        ),
         (ARCHIVE_KEPT, archive::kept(&config.archive)),
         (BIND, listeners::bind(node)),
         (HOSTS, listeners::hosts(node)),
@@ -42,14 +47,30 @@ pub fn examine(node: &NodeSetup, policy: Option<u64>) -> Vec<Finding> {
         (DATA_DIR, files::data_dir(node)),
         (OWNERS, files::owners(node, &source_files)),
     ];
-    verdicts.into_iter().map(|(check, verdict)| verdict.on(&check, &node.name)).collect()
+    verdicts
+        .into_iter()
+        .map(|(check, verdict)| verdict.on(&check, &node.name))
+        .collect()
 }
 
 fn valid(node: &NodeSetup) -> Verdict {
     let fix = "`consigner config check` says the same";
     let verdicts: Vec<Verdict> = match &node.start {
-        Ok(warnings) => warnings.iter().map(|warning| Verdict::warn(warning, fix)).collect(),
-        Err(error) => error.0.iter().map(|problem| Verdict::fail(problem.to_string(), fix)).collect(),
+        Ok(warnings) => warnings
+            .iter()
+            .map(|warning| Verdict::warn(warning, fix))
+            .collect(),
+        Err(error) => error
+            .0
+            .iter()
+            .map(|problem| Verdict::fail(problem.to_string(), fix))
+            .collect(),
     };
-    Verdict::worst(verdicts, format!("`consigner run` would accept it, as user {}", node.user.name()))
+    Verdict::worst(
+        verdicts,
+        format!(
+            "`consigner run` would accept it, as user {}",
+            node.user.name()
+        ),
+    )
 }

@@ -53,10 +53,24 @@ fn merged(findings: &[Finding]) -> Vec<(&Finding, Vec<&str>)> {
 
 fn lines_of(finding: &Finding, scopes: &[&str], colour: bool) -> Vec<String> {
     let word = finding.status.word();
-    let word = if colour { format!("{}{word}{RESET}", code(finding.status)) } else { word.to_owned() };
-    let mut lines = vec![format!("{word}  {} ({}) [{}]", finding.title, finding.id, scopes.join(", "))];
+    let word = if colour {
+        format!("{}{word}{RESET}", code(finding.status))
+    } else {
+        word.to_owned()
+    };
+    let mut lines = vec![format!(
+        "{word}  {} ({}) [{}]",
+        finding.title,
+        finding.id,
+        scopes.join(", ")
+    )];
     lines.extend(wrapped(&finding.reason));
-    lines.extend(finding.fix.iter().flat_map(|fix| wrapped(&format!("fix: {fix}"))));
+    lines.extend(
+        finding
+            .fix
+            .iter()
+            .flat_map(|fix| wrapped(&format!("fix: {fix}"))),
+    );
     lines
 }
 
@@ -138,6 +152,12 @@ c.yaml: 2 passed, 1 warnings, 0 failed, 0 not looked at
         let long = "word ".repeat(60);
         let lines = wrapped(&long);
         assert!(lines.len() > 1 && lines.iter().all(|line| line.chars().count() <= WIDTH));
-        assert_eq!(lines.iter().map(|line| line.split_whitespace().count()).sum::<usize>(), 60);
+        assert_eq!(
+            lines
+                .iter()
+                .map(|line| line.split_whitespace().count())
+                .sum::<usize>(),
+            60
+        );
     }
 }

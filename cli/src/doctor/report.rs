@@ -43,55 +43,98 @@ pub struct Verdict {
 impl Verdict {
     /// Meets the guidelines.
     pub fn pass(reason: impl Into<String>) -> Self {
-        Self { status: Status::Pass, reason: reason.into(), fix: None }
+        Self {
+            status: Status::Pass,
+            reason: reason.into(),
+            fix: None,
+        }
     }
 
     /// Not checked, with the reason.
     pub fn skip(reason: impl Into<String>) -> Self {
-        Self { status: Status::Skip, reason: reason.into(), fix: None }
+        Self {
+            status: Status::Skip,
+            reason: reason.into(),
+            fix: None,
+        }
     }
 
     /// Weaker than it could be, and how to fix it.
     pub fn warn(reason: impl Into<String>, fix: impl Into<String>) -> Self {
-        Self { status: Status::Warn, reason: reason.into(), fix: Some(fix.into()) }
+        Self {
+            status: Status::Warn,
+            reason: reason.into(),
+            fix: Some(fix.into()),
+        }
     }
 
     /// Violates the guidelines, with the fix.
     pub fn fail(reason: impl Into<String>, fix: impl Into<String>) -> Self {
-        Self { status: Status::Fail, reason: reason.into(), fix: Some(fix.into()) }
+        Self {
+            status: Status::Fail,
+            reason: reason.into(),
+            fix: Some(fix.into()),
+        }
     }
 
     /// Joins the verdicts that have the worst status; if all pass, the reason is `good`.
     pub fn worst(verdicts: impl IntoIterator<Item = Self>, good: impl Into<String>) -> Self {
         let verdicts: Vec<Self> = verdicts.into_iter().collect();
-        let status = verdicts.iter().map(|verdict| verdict.status).max().unwrap_or(Status::Pass);
+        let status = verdicts
+            .iter()
+            .map(|verdict| verdict.status)
+            .max()
+            .unwrap_or(Status::Pass);
         if status == Status::Pass {
             return Self::pass(good);
         }
         let mut reasons = Vec::new();
         let mut fixes = Vec::new();
-        for verdict in verdicts.into_iter().filter(|verdict| verdict.status == status) {
+        for verdict in verdicts
+            .into_iter()
+            .filter(|verdict| verdict.status == status)
+        {
             if !reasons.contains(&verdict.reason) {
                 reasons.push(verdict.reason);
             }
             fixes.extend(verdict.fix.filter(|fix| !fixes.contains(fix)));
         }
         let fix = (!fixes.is_empty()).then(|| fixes.join("; "));
-        Self { status, reason: reasons.join("; "), fix }
+        Self {
+            status,
+            reason: reasons.join("; "),
+            fix,
+        }
     }
 
     /// Like [`Self::worst`], but if all pass, their reasons are joined.
     pub fn all(verdicts: impl IntoIterator<Item = Self>) -> Self {
         let verdicts: Vec<Self> = verdicts.into_iter().collect();
-        let good = verdicts.iter().map(|verdict| verdict.reason.as_str()).collect::<Vec<_>>().join("; ");
+        let good = verdicts
+            .iter()
+            .map(|verdict| verdict.reason.as_str())
+            .collect::<Vec<_>>()
+            .join("; ");
         Self::worst(verdicts, good)
     }
 
     /// The verdict as a finding about a check.
     pub fn on(self, check: &Check, scope: impl Into<String>) -> Finding {
-        let Self { status, reason, fix } = self;
+        let Self {
+            status,
+            reason,
+            fix,
+        } = self;
         let Check { id, group, title } = *check;
-        Finding { id, group, title, scope: scope.into(), status, reason, fix }
+        Finding {
+            id,
+            group,
+            title,
+            scope: scope.into(),
+            status,
+            reason,
+            fix,
+        }
     }
 }
 
@@ -144,15 +187,30 @@ pub struct Summary {
 impl DoctorReport {
     /// Sorts the findings by their check; those of one check keep their order.
     pub fn new(subject: String, mut findings: Vec<Finding>) -> Self {
-        findings.sort_by_key(|finding| (finding.group, CHECKS.iter().position(|check| check.id == finding.id)));
-        let count = |status| findings.iter().filter(|finding| finding.status == status).count();
+        findings.sort_by_key(|finding| {
+            (
+                finding.group,
+                CHECKS.iter().position(|check| check.id == finding.id),
+            )
+        });
+        let count = |status| {
+            findings
+                .iter()
+                .filter(|finding| finding.status == status)
+                .count()
+        };
         let summary = Summary {
             pass: count(Status::Pass),
             warn: count(Status::Warn),
             fail: count(Status::Fail),
             skip: count(Status::Skip),
         };
-        Self { subject, version: crate::version::VERSION, summary, findings }
+        Self {
+            subject,
+            version: crate::version::VERSION,
+            summary,
+            findings,
+        }
     }
 
     /// Whether the exit code is 0: no FAIL, and with `strict` no WARN either.
@@ -174,14 +232,22 @@ mod tests {
             Verdict::warn("meh", "better"),
             Verdict::fail("b is open", "close it"),
         ];
-        assert_eq!(Verdict::worst(looks, "good"), Verdict::fail("a is open; b is open", "close it"));
-        assert_eq!(Verdict::worst([Verdict::pass("fine")], "good"), Verdict::pass("good"));
+        assert_eq!(
+            Verdict::worst(looks, "good"),
+            Verdict::fail("a is open; b is open", "close it")
+        );
+        assert_eq!(
+            Verdict::worst([Verdict::pass("fine")], "good"),
+            Verdict::pass("good")
+        );
         assert_eq!(Verdict::worst([], "good"), Verdict::pass("good"));
     }
 
     #[test]
     fn only_fail_makes_it_bad_and_strict_takes_warn_for_it() {
-        let report = |verdict: Verdict| DoctorReport::new("x".into(), vec![verdict.on(&catalog::SWAP, "machine")]);
+        let report = |verdict: Verdict| {
+            DoctorReport::new("x".into(), vec![verdict.on(&catalog::SWAP, "machine")])
+        };
         for (verdict, plain, strict) in [
             (Verdict::pass(""), true, true),
             (Verdict::skip(""), true, true),
@@ -189,7 +255,11 @@ mod tests {
             (Verdict::fail("", ""), false, false),
         ] {
             let report = report(verdict);
-            assert_eq!((report.is_good(false), report.is_good(true)), (plain, strict), "{report:?}");
+            assert_eq!(
+                (report.is_good(false), report.is_good(true)),
+                (plain, strict),
+                "{report:?}"
+            );
         }
     }
 
@@ -199,7 +269,8 @@ mod tests {
             Verdict::fail("r", "f").on(&catalog::SWAP, "machine"),
             Verdict::pass("fine").on(&catalog::SEALER, "node1"),
         ];
-        let json = serde_json::to_value(DoctorReport::new("consigner.yaml".into(), findings)).unwrap();
+        let json =
+            serde_json::to_value(DoctorReport::new("consigner.yaml".into(), findings)).unwrap();
         let expected = serde_json::json!({
             "subject": "consigner.yaml",
             "version": crate::version::VERSION,

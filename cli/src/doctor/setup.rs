@@ -7,7 +7,8 @@ use consigner_node::serve::preflight;
 use consigner_node::user::User;
 use std::path::Path;
 
-/// Suffixes of keys that may name a secret which the node does not read: in a disabled section, or for another login.
+/// Suffixes of keys that may name a secret which the node does not read: in a disabled section, or
+/// for another login.
 const UNUSED_SECRETS: &[&str] = &[
     ".token-file",
     ".secret-id-file",
@@ -37,14 +38,20 @@ pub struct NodeSetup {
 
 impl NodeSetup {
     /// Fails only if the file cannot be read at all; mistakes in it end up in [`Self::start`].
-    pub fn read(file: &Path, variables: &[(String, String)], user: Option<User>) -> Result<Self, ConfigError> {
+    pub fn read(
+        file: &Path,
+        variables: &[(String, String)],
+        user: Option<User>,
+    ) -> Result<Self, ConfigError> {
         let settings = config::gather(file, variables.iter().cloned(), &[]);
         if let Some(problem) = &settings.unread {
             return Err(ConfigError(vec![problem.clone()]));
         }
         let user = user.unwrap_or_else(|| User::of_node(&settings));
         Ok(Self {
-            name: settings.text("node.name").unwrap_or_else(|| file.display().to_string()),
+            name: settings
+                .text("node.name")
+                .unwrap_or_else(|| file.display().to_string()),
             config: Config::with_problems(&settings).0,
             start: preflight::check(&settings, &user),
             settings,
@@ -52,15 +59,23 @@ impl NodeSetup {
         })
     }
 
-    /// All secrets that the configuration names, including unused ones: they are on the disk all the same.
+    /// All secrets that the configuration names, including unused ones: they are on the disk all
+    /// the same.
     pub fn secrets(&self) -> Vec<SecretFile> {
         let mut secrets = self.config.secret_files();
-        for key in KEYS.iter().filter(|key| UNUSED_SECRETS.iter().any(|end| key.path.ends_with(*end))) {
+        for key in KEYS
+            .iter()
+            .filter(|key| UNUSED_SECRETS.iter().any(|end| key.path.ends_with(*end)))
+        {
             for text in self.settings.texts(key.path) {
                 let path = self.settings.base().join(&text);
                 if !text.is_empty() && secrets.iter().all(|known| known.path != path) {
                     let is_master_key = key.path.starts_with("keys.sealer.local.");
-                    secrets.push(SecretFile { key: key.path.to_owned(), path, is_master_key });
+                    secrets.push(SecretFile {
+                        key: key.path.to_owned(),
+                        path,
+                        is_master_key,
+                    });
                 }
             }
         }
@@ -69,6 +84,8 @@ impl NodeSetup {
 
     /// The data directory, unless the configuration lacks it.
     pub fn data_dir(&self) -> Option<&Path> {
-        self.settings.text("node.data-dir").map(|_| self.config.node.data_dir.as_path())
+        self.settings
+            .text("node.data-dir")
+            .map(|_| self.config.node.data_dir.as_path())
     }
 }

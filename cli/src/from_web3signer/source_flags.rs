@@ -23,21 +23,46 @@ const FLAGS: &[(&str, &str)] = &[
 
 /// The flags, ready for a shell.
 pub(super) fn source_flags(settings: &Settings) -> String {
-    let is_enabled = |store: &str| settings.text(&format!("keys.source.{store}.enabled")).as_deref() == Some("true");
+    let is_enabled = |store: &str| {
+        settings
+            .text(&format!("keys.source.{store}.enabled"))
+            .as_deref()
+            == Some("true")
+    };
 
     let mut flags = Vec::from_iter(is_enabled("aws-secrets").then(|| "--aws-secrets".to_owned()));
     for (name, flag) in FLAGS {
         let path = format!("keys.source.{name}");
-        if settings.is_set(&path) && name.split_once('.').is_none_or(|(store, _)| is_enabled(store)) {
-            flags.extend(settings.texts(&path).iter().map(|value| format!("{flag} {}", shell_word(value))));
+        if settings.is_set(&path)
+            && name
+                .split_once('.')
+                .is_none_or(|(store, _)| is_enabled(store))
+        {
+            flags.extend(
+                settings
+                    .texts(&path)
+                    .iter()
+                    .map(|value| format!("{flag} {}", shell_word(value))),
+            );
         }
     }
 
     // Web3Signer's default.
-    if flags.is_empty() { "--web3signer-config ITS-WORKING-DIRECTORY".to_owned() } else { flags.join(" ") }
+    if flags.is_empty() {
+        "--web3signer-config ITS-WORKING-DIRECTORY".to_owned()
+    } else {
+        flags.join(" ")
+    }
 }
 
 fn shell_word(value: &str) -> String {
-    let is_plain = !value.is_empty() && value.chars().all(|c| c.is_ascii_alphanumeric() || "/._-:=".contains(c));
-    if is_plain { value.to_owned() } else { format!("'{}'", value.replace('\'', r"'\''")) }
+    let is_plain = !value.is_empty()
+        && value
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || "/._-:=".contains(c));
+    if is_plain {
+        value.to_owned()
+    } else {
+        format!("'{}'", value.replace('\'', r"'\''"))
+    }
 }

@@ -33,7 +33,8 @@ impl KeysArgs {
         !self.keys.is_empty() || self.keys_file.is_some()
     }
 
-    /// The named validators, or all if none were named. An empty file is an error: it must not mean all.
+    /// The named validators, or all if none were named. An empty file is an error: it must not mean
+    /// all.
     pub(crate) fn which(&self) -> Result<KeySelection, String> {
         let mut named: BTreeSet<PublicKey> = self.keys.iter().copied().collect();
         if let Some(file) = &self.keys_file {
@@ -42,23 +43,34 @@ impl KeysArgs {
                 return Err(format!("{} names no public key", file.display()));
             }
         }
-        Ok(if named.is_empty() { KeySelection::All } else { KeySelection::These(named.into_iter().collect()) })
+        Ok(if named.is_empty() {
+            KeySelection::All
+        } else {
+            KeySelection::These(named.into_iter().collect())
+        })
     }
 }
 
 /// The public keys that a file lists.
 pub(crate) fn listed(file: &Path) -> Result<Vec<PublicKey>, String> {
-    let text =
-        text::read(file, LIST_BYTES_MAX).map_err(|error| format!("{} cannot be read: {error}", file.display()))?;
+    let text = text::read(file, LIST_BYTES_MAX)
+        .map_err(|error| format!("{} cannot be read: {error}", file.display()))?;
     // Also accepts a spreadsheet column, or the JSON array of `publicKeys`.
     let is_separator = |character: char| character.is_whitespace() || ",;\"'[]".contains(character);
     let mut keys = Vec::new();
     for (line, number) in text.lines().flat_map(|line| line.split('\r')).zip(1..) {
-        let words = line.split('#').next().unwrap_or_default().split(is_separator);
+        let words = line
+            .split('#')
+            .next()
+            .unwrap_or_default()
+            .split(is_separator);
         for word in words.filter(|word| !word.is_empty()) {
             // The word is not quoted: the wrong file may hold secrets.
             keys.push(word.parse().map_err(|error| {
-                format!("{}:{number}: no public key: {error}; put # before what is no key", file.display())
+                format!(
+                    "{}:{number}: no public key: {error}; put # before what is no key",
+                    file.display()
+                )
             })?);
         }
     }
@@ -73,7 +85,10 @@ mod tests {
     fn an_empty_list_never_means_all() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("keys");
-        let args = KeysArgs { keys: Vec::new(), keys_file: Some(file.clone()) };
+        let args = KeysArgs {
+            keys: Vec::new(),
+            keys_file: Some(file.clone()),
+        };
         assert_eq!(KeysArgs::default().which(), Ok(KeySelection::All));
         assert!(args.which().unwrap_err().contains("cannot be read"));
         std::fs::write(&file, "# none\n").unwrap();
@@ -88,9 +103,15 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         let keys = [PublicKey([7; 48]), PublicKey([8; 48])];
         let [one, two] = keys;
-        let utf16 = format!("\u{feff}{one}\t\r\n{two}\t\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect();
-        let texts =
-            [format!("\"{one}\";\r\n;\r\n\"{two}\";"), format!("{one} # a\r{two}"), format!("[\"{one}\",\"{two}\"]")];
+        let utf16 = format!("\u{feff}{one}\t\r\n{two}\t\r\n")
+            .encode_utf16()
+            .flat_map(u16::to_le_bytes)
+            .collect();
+        let texts = [
+            format!("\"{one}\";\r\n;\r\n\"{two}\";"),
+            format!("{one} # a\r{two}"),
+            format!("[\"{one}\",\"{two}\"]"),
+        ];
         for content in texts.map(String::into_bytes).into_iter().chain([utf16]) {
             std::fs::write(&file, content).unwrap();
             assert_eq!(listed(file.path()), Ok(keys.to_vec()));

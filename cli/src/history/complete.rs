@@ -1,8 +1,8 @@
-//! `history export --complete`: all pages of one node's outbox, plus the minimal export, so that the file covers
-//! everything ever signed even if the node has dropped records.
+//! `history export --complete`: all pages of one node's outbox, plus the minimal export, so that
+//! the file covers everything ever signed even if the node has dropped records.
 //!
-//! The file is written as the pages arrive, so a validator may be listed more than once. Importers merge such entries
-//! (EIP-3076 has tests for it).
+//! The file is written as the pages arrive, so a validator may be listed more than once. Importers
+//! merge such entries (EIP-3076 has tests for it).
 
 use super::maxima::{Maxima, parse};
 use super::sink::Sink;
@@ -55,9 +55,15 @@ struct Gathered {
 }
 
 /// Writes all records that one node has, and the maxima that cover the rest.
-pub(super) async fn export(client: &ClusterClient, which: &KeySelection, to: Option<&Path>) -> Result<Exported> {
+pub(super) async fn export(
+    client: &ClusterClient,
+    which: &KeySelection,
+    to: Option<&Path>,
+) -> Result<Exported> {
     // One node gives all pages, because each has its own outbox.
-    let (client, first) = client.first_to_answer(async |node| records::recorded(node, "0", None, which).await).await?;
+    let (client, first) = client
+        .first_to_answer(async |node| records::recorded(node, "0", None, which).await)
+        .await?;
     let mut sink = Sink::new(to, &first.interchange.metadata).context(CANNOT_WRITE)?;
     let mut gathered = Gathered::default();
     let node = first.node;
@@ -66,9 +72,13 @@ pub(super) async fn export(client: &ClusterClient, which: &KeySelection, to: Opt
     let mut complete_from = 0;
     loop {
         if page.node != node {
-            bail!("node {} answered after node {node}: name one node, not a load balancer", page.node);
+            bail!(
+                "node {} answered after node {node}: name one node, not a load balancer",
+                page.node
+            );
         }
-        // A gap may be filled between two pages; its records are still missing from the earlier page.
+        // A gap may be filled between two pages; its records are still missing from the earlier
+        // page.
         complete_from = parse::<u64>(&page.complete_from_log_index)?.max(complete_from);
         gathered.take(page.interchange)?;
         gathered.write(&mut sink, GATHERED_MAX)?;
@@ -96,29 +106,44 @@ impl Gathered {
             let known = self
                 .waiting
                 .entry(validator.pubkey.clone())
-                .or_insert_with(|| Validator { pubkey: validator.pubkey.clone(), ..Validator::default() });
+                .or_insert_with(|| Validator {
+                    pubkey: validator.pubkey.clone(),
+                    ..Validator::default()
+                });
             known.signed_blocks.append(&mut validator.signed_blocks);
-            known.signed_attestations.append(&mut validator.signed_attestations);
+            known
+                .signed_attestations
+                .append(&mut validator.signed_attestations);
         }
         Ok(())
     }
 
-    /// Adds those records of the minimal export that the file does not cover yet: from a gap, or signed just now.
+    /// Adds those records of the minimal export that the file does not cover yet: from a gap, or
+    /// signed just now.
     fn cover(&mut self, minimal: File) -> Result<()> {
         let mut missing = Vec::new();
         for mut validator in minimal.data {
             let [slot, source, target] = self.maxima.get(&parse(&validator.pubkey)?);
             // Keeps an unparsable number, so that `take` refuses it.
-            let is_above = |text: &str, known| text.parse::<u64>().ok().is_none_or(|number| Some(number) > known);
-            validator.signed_blocks.retain(|block| is_above(&block.slot, slot));
+            let is_above = |text: &str, known| {
+                text.parse::<u64>()
+                    .ok()
+                    .is_none_or(|number| Some(number) > known)
+            };
             validator
-                .signed_attestations
-                .retain(|vote| is_above(&vote.source_epoch, source) || is_above(&vote.target_epoch, target));
+                .signed_blocks
+                .retain(|block| is_above(&block.slot, slot));
+            validator.signed_attestations.retain(|vote| {
+                is_above(&vote.source_epoch, source) || is_above(&vote.target_epoch, target)
+            });
             if !(validator.signed_blocks.is_empty() && validator.signed_attestations.is_empty()) {
                 missing.push(validator);
             }
         }
-        self.take(File { metadata: minimal.metadata, data: missing })
+        self.take(File {
+            metadata: minimal.metadata,
+            data: missing,
+        })
     }
 
     /// Writes the buffered records if there are more than `limit`.
@@ -128,7 +153,10 @@ impl Gathered {
         }
         self.written += self.count as u64;
         self.count = 0;
-        std::mem::take(&mut self.waiting).values().try_for_each(|validator| sink.add(validator)).context(CANNOT_WRITE)
+        std::mem::take(&mut self.waiting)
+            .values()
+            .try_for_each(|validator| sink.add(validator))
+            .context(CANNOT_WRITE)
     }
 }
 

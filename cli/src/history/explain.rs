@@ -42,10 +42,15 @@ Exit codes: 0 answered, whatever became of the duty; 1 no answer; 2 usage.";
 
 pub(super) async fn main(args: &ExplainArgs) -> CommandResult {
     let slot = args.slot.map(|slot| format!("&slot={slot}"));
-    let when = slot.or(args.epoch.map(|epoch| format!("&epoch={epoch}"))).unwrap_or_default();
+    let when = slot
+        .or(args.epoch.map(|epoch| format!("&epoch={epoch}")))
+        .unwrap_or_default();
     let path = format!("{}?pubkey={}{when}", path::HISTORY_EXPLAIN, args.pubkey);
 
-    let report: DutyReport = ask(&args.access.admin()?, &path).await.map_err(with_advice)?.json()?;
+    let report: DutyReport = ask(&args.access.admin()?, &path)
+        .await
+        .map_err(with_advice)?
+        .json()?;
 
     if !printed_json(args.access.json, &report) {
         print(&report);
@@ -53,9 +58,12 @@ pub(super) async fn main(args: &ExplainArgs) -> CommandResult {
     Ok(Exit::Done)
 }
 
-/// Asks only nodes that are running, those that are ready first. A frozen one would cost the whole time of a search.
+/// Asks only nodes that are running, those that are ready first. A frozen one would cost the whole
+/// time of a search.
 async fn ask(client: &ClusterClient, path: &str) -> Result<Answer, CallError> {
-    let mut nodes = client.ask_each(async |node| node.probe("/ready", PROBE_TIMEOUT).await).await;
+    let mut nodes = client
+        .ask_each(async |node| node.probe("/ready", PROBE_TIMEOUT).await)
+        .await;
     nodes.retain(|(_, status)| status.is_some());
     nodes.sort_by_key(|(_, status)| *status != Some(StatusCode::OK));
 
@@ -94,7 +102,10 @@ fn print(report: &DutyReport) {
         print_line(&format!("  {}", verdict.summary));
     }
 
-    let events = report.events.iter().map(|event| format!("{}  {}", format_with_millis(event.time_ms), event.text));
+    let events = report
+        .events
+        .iter()
+        .map(|event| format!("{}  {}", format_with_millis(event.time_ms), event.text));
     print_list("What happened", &Vec::from_iter(events));
     print_list("What the cluster cannot know", &report.unknown);
 }
@@ -103,6 +114,8 @@ fn print_list(title: &str, items: &[String]) {
     if !items.is_empty() {
         print_line("");
         print_line(title);
-        items.iter().for_each(|item| print_line(&format!("  {item}")));
+        items
+            .iter()
+            .for_each(|item| print_line(&format!("  {item}")));
     }
 }

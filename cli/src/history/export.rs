@@ -44,21 +44,31 @@ pub(super) async fn main(args: &ExportArgs) -> CommandResult {
     let which = args.keys.which().map_err(usage)?;
     let client = args.access.admin()?;
     let to = args.to.as_deref();
-    let exported =
-        if args.complete { complete::export(&client, &which, to).await } else { minimal(&client, &which, to).await };
+    let exported = if args.complete {
+        complete::export(&client, &which, to).await
+    } else {
+        minimal(&client, &which, to).await
+    };
     let exit = report(args, &exported?);
     super::report_floors(&client, &which).await;
     Ok(exit)
 }
 
-async fn minimal(client: &ClusterClient, which: &KeySelection, to: Option<&Path>) -> Result<Exported> {
+async fn minimal(
+    client: &ClusterClient,
+    which: &KeySelection,
+    to: Option<&Path>,
+) -> Result<Exported> {
     let file = records::minimal(client, which).await?;
     let mut sink = Sink::new(to, &file.metadata).context(CANNOT_WRITE)?;
     for validator in &file.data {
         sink.add(validator).context(CANNOT_WRITE)?;
     }
     sink.finish().context(CANNOT_WRITE)?;
-    Ok(Exported { validators: file.data.len(), ..Exported::default() })
+    Ok(Exported {
+        validators: file.data.len(),
+        ..Exported::default()
+    })
 }
 
 fn report(args: &ExportArgs, exported: &Exported) -> Exit {
@@ -75,9 +85,21 @@ fn report(args: &ExportArgs, exported: &Exported) -> Exit {
             report["node"] = json!(exported.node);
         }
         if !args.access.printed_json(&report) {
-            let what = if args.complete { "everything recorded" } else { "history" };
-            output::line(&format!("{}: {what} of {} validators", file.display(), exported.validators));
+            let what = if args.complete {
+                "everything recorded"
+            } else {
+                "history"
+            };
+            output::line(&format!(
+                "{}: {what} of {} validators",
+                file.display(),
+                exported.validators
+            ));
         }
     }
-    if gap.is_some() { Exit::Partly } else { Exit::Done }
+    if gap.is_some() {
+        Exit::Partly
+    } else {
+        Exit::Done
+    }
 }

@@ -24,7 +24,9 @@ pub(crate) fn read_histories(paths: &[PathBuf]) -> CommandResult<Interchange> {
     for named in paths {
         let mut found = false;
         for path in files_of(named, 0)? {
-            let Some(history) = read_history(&path, path == *named)? else { continue };
+            let Some(history) = read_history(&path, path == *named)? else {
+                continue;
+            };
             match &mut all {
                 Some(all) => all.merge(history).map_err(|_| {
                     let path = path.display();
@@ -37,7 +39,10 @@ pub(crate) fn read_histories(paths: &[PathBuf]) -> CommandResult<Interchange> {
             found = true;
         }
         if !found {
-            return Err(usage(format!("no interchange file (EIP-3076) in {}", named.display())));
+            return Err(usage(format!(
+                "no interchange file (EIP-3076) in {}",
+                named.display()
+            )));
         }
     }
     all.ok_or_else(|| usage("no interchange file (EIP-3076) in the command line"))
@@ -49,7 +54,10 @@ fn files_of(path: &Path, depth: usize) -> CommandResult<Vec<PathBuf>> {
         return Ok(vec![path.to_owned()]);
     }
     if depth > DEPTH_MAX {
-        return Err(unreadable(path, format!("more than {DEPTH_MAX} folders deep")));
+        return Err(unreadable(
+            path,
+            format!("more than {DEPTH_MAX} folders deep"),
+        ));
     }
     let mut files = Vec::new();
     for entry in std::fs::read_dir(path).map_err(|error| unreadable(path, error))? {
@@ -68,9 +76,13 @@ fn read_history(path: &Path, is_named: bool) -> CommandResult<Option<Interchange
         return Ok(None);
     }
 
-    let way_out = if is_named { "" } else { "; to go on without this file, move it out of the directory" };
-    let text =
-        text::read(path, FILE_BYTES_MAX as u64).map_err(|error| unreadable(path, format!("{error}{way_out}")))?;
+    let way_out = if is_named {
+        ""
+    } else {
+        "; to go on without this file, move it out of the directory"
+    };
+    let text = text::read(path, FILE_BYTES_MAX as u64)
+        .map_err(|error| unreadable(path, format!("{error}{way_out}")))?;
     let parsed = Interchange::parse(text.as_bytes());
     if parsed.is_err() && belongs_to_keys(&text) {
         if is_named {
@@ -93,7 +105,11 @@ fn read_history(path: &Path, is_named: bool) -> CommandResult<Option<Interchange
 /// Whether a file that was found in a directory may be an export, even a failed or packed one.
 fn may_be_history(path: &Path) -> io::Result<bool> {
     // This includes `history.json.txt`, but not the lock of a keystore.
-    let name = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
+    let name = path
+        .file_name()
+        .unwrap_or_default()
+        .to_string_lossy()
+        .to_lowercase();
     if name.contains(".json") && !name.ends_with(".lock") {
         return Ok(true);
     }
@@ -107,7 +123,8 @@ fn may_be_history(path: &Path) -> io::Result<bool> {
     let format = BinaryFormat::detect(&bytes);
     let text = text::ascii_of(&bytes);
     // Teku's database is a YAML file for each validator.
-    if matches!(format, Some(BinaryFormat::Database(_))) || (text.contains("lastSigned") && !looks_like_history(&text))
+    if matches!(format, Some(BinaryFormat::Database(_)))
+        || (text.contains("lastSigned") && !looks_like_history(&text))
     {
         output::complain(&format!(
             "warning: left out: {} is a client's own database; if the other files lack its records, export them with \
@@ -119,22 +136,26 @@ fn may_be_history(path: &Path) -> io::Result<bool> {
 
     let text = text.trim_start();
     if format.is_some() || text.is_empty() {
-        return Ok(!name.split(['.', '-', '_']).any(|word| OTHER_NAMES.contains(&word)));
+        return Ok(!name
+            .split(['.', '-', '_'])
+            .any(|word| OTHER_NAMES.contains(&word)));
     }
     // An export may have ended before its first field.
-    let is_unfinished =
-        text.starts_with('{') && serde_json::from_str::<IgnoredAny>(text).is_err_and(|error| error.is_eof());
+    let is_unfinished = text.starts_with('{')
+        && serde_json::from_str::<IgnoredAny>(text).is_err_and(|error| error.is_eof());
     Ok(is_unfinished || looks_like_history(text))
 }
 
-/// Whether this is a keystore or deposit data: tools write histories into the folder that holds those.
+/// Whether this is a keystore or deposit data: tools write histories into the folder that holds
+/// those.
 fn belongs_to_keys(text: &str) -> bool {
     #[derive(serde::Deserialize)]
     struct Deposit {
         #[serde(rename = "deposit_data_root")]
         _root: IgnoredAny,
     }
-    (looks_like_keystore(text) && !looks_like_history(text)) || serde_json::from_str::<Vec<Deposit>>(text).is_ok()
+    (looks_like_keystore(text) && !looks_like_history(text))
+        || serde_json::from_str::<Vec<Deposit>>(text).is_ok()
 }
 
 fn unreadable(path: &Path, why: impl std::fmt::Display) -> CommandError {
@@ -155,22 +176,34 @@ mod tests {
 
     fn slots(paths: &[PathBuf]) -> Result<Vec<u64>, String> {
         let all = read_histories(paths).map_err(|error| error.to_string())?;
-        Ok(all.reduce().iter().map(|history| history.block.unwrap().slot).collect())
+        Ok(all
+            .reduce()
+            .iter()
+            .map(|history| history.block.unwrap().slot)
+            .collect())
     }
 
     #[test]
     fn a_directory_gives_all_its_histories_however_they_were_saved() {
         let dir = tempfile::tempdir().unwrap();
-        let write = |name: &str, content: &[u8]| std::fs::write(dir.path().join(name), content).unwrap();
-        let utf16: Vec<u8> =
-            format!("\u{feff}{}", history(7, 2, 20)).encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let write =
+            |name: &str, content: &[u8]| std::fs::write(dir.path().join(name), content).unwrap();
+        let utf16: Vec<u8> = format!("\u{feff}{}", history(7, 2, 20))
+            .encode_utf16()
+            .flat_map(u16::to_le_bytes)
+            .collect();
         write("a.json", history(7, 1, 11).as_bytes());
         write("b.JSON", &utf16);
         write(
             "c.json",
-            json!({"data": [{"status": "deleted"}], "slashing_protection": history(7, 1, 10)}).to_string().as_bytes(),
+            json!({"data": [{"status": "deleted"}], "slashing_protection": history(7, 1, 10)})
+                .to_string()
+                .as_bytes(),
         );
-        write("keystore-m_12381_3600_0_0_0.json", br#"{"crypto": {}, "version": 4}"#);
+        write(
+            "keystore-m_12381_3600_0_0_0.json",
+            br#"{"crypto": {}, "version": 4}"#,
+        );
         write("deposit_data-1.json", br#"[{"deposit_data_root": "00"}]"#);
         write("._a.json", b"\0\x05\x16\x07");
         write("keystore-m_12381_3600_0_0_0.json.lock", b"");
@@ -180,10 +213,15 @@ mod tests {
         std::fs::create_dir(dir.path().join("newer")).unwrap();
         write("newer/export", history(7, 3, 30).as_bytes());
         assert_eq!(slots(&[dir.path().into()]), Ok(vec![11, 20, 30]));
-        assert_eq!(slots(&[dir.path().join("c.json"), dir.path().join("newer")]), Ok(vec![10, 30]));
+        assert_eq!(
+            slots(&[dir.path().join("c.json"), dir.path().join("newer")]),
+            Ok(vec![10, 30])
+        );
         let named = slots(&[dir.path().join("keystore-m_12381_3600_0_0_0.json")]).unwrap_err();
         assert!(
-            named.ends_with("is a keystore or deposit data: name the history that the old signer exported"),
+            named.ends_with(
+                "is a keystore or deposit data: name the history that the old signer exported"
+            ),
             "{named}"
         );
     }
@@ -194,12 +232,24 @@ mod tests {
         let export = dir.path().join("export");
         std::fs::write(dir.path().join("a.json"), history(7, 1, 10)).unwrap();
         std::os::unix::fs::symlink(dir.path().join("gone"), &export).unwrap();
-        assert!(slots(&[dir.path().into()]).unwrap_err().contains("export cannot be read"));
+        assert!(
+            slots(&[dir.path().into()])
+                .unwrap_err()
+                .contains("export cannot be read")
+        );
         std::fs::remove_file(&export).unwrap();
         std::fs::write(&export, [history(7, 2, 20).as_bytes(), b"\xff"].concat()).unwrap();
-        assert!(slots(&[dir.path().into()]).unwrap_err().contains("export cannot be read: line 1 is not UTF-8"));
+        assert!(
+            slots(&[dir.path().into()])
+                .unwrap_err()
+                .contains("export cannot be read: line 1 is not UTF-8")
+        );
 
-        for (content, cause) in [(&b""[..], "is empty"), (b"\x1f\x8b\x08\0", "unpack it"), (b"{\"meta", "truncated")] {
+        for (content, cause) in [
+            (&b""[..], "is empty"),
+            (b"\x1f\x8b\x08\0", "unpack it"),
+            (b"{\"meta", "truncated"),
+        ] {
             std::fs::write(&export, content).unwrap();
             let said = slots(&[dir.path().into()]).unwrap_err();
             assert!(said.contains("/export ") && said.contains(cause), "{said}");
@@ -210,13 +260,23 @@ mod tests {
     fn one_bad_file_refuses_the_directory_and_is_named() {
         let dir = tempfile::tempdir().unwrap();
         let paths = [dir.path().to_owned()];
-        assert!(slots(&paths).unwrap_err().starts_with("no interchange file"));
+        assert!(
+            slots(&paths)
+                .unwrap_err()
+                .starts_with("no interchange file")
+        );
         std::fs::write(dir.path().join("a.json"), history(7, 1, 10)).unwrap();
         for (content, why) in [
             ("", "the interchange file is empty"),
-            (&history(7, 2, 20)[..100], "the interchange file is truncated"),
+            (
+                &history(7, 2, 20)[..100],
+                "the interchange file is truncated",
+            ),
             (r#"{"message": "Unauthorized"}"#, "metadata: missing"),
-            (&format!("[{}]", history(7, 2, 20)), "file: expected an object"),
+            (
+                &format!("[{}]", history(7, 2, 20)),
+                "file: expected an object",
+            ),
             (&history(8, 2, 20), "for another chain"),
         ] {
             std::fs::write(dir.path().join("b.json"), content).unwrap();

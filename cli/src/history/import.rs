@@ -36,7 +36,13 @@ pub(super) struct ImportArgs {
     access: AccessArgs,
     /// Interchange files (EIP-3076), or a directory of them
     #[arg(long, value_name = "FILE|DIR", num_args = 1..)]
-    #[cfg_attr(feature = "postgres", arg(required_unless_present = "web3signer_db", conflicts_with = "web3signer_db"))]
+    #[cfg_attr(
+        feature = "postgres",
+        arg(
+            required_unless_present = "web3signer_db",
+            conflicts_with = "web3signer_db"
+        )
+    )]
     #[cfg_attr(not(feature = "postgres"), arg(required = true))]
     from: Vec<PathBuf>,
     /// Accept a history that ends far ahead of the clock: its validators sign nothing until then
@@ -64,7 +70,9 @@ pub(super) async fn main(args: ImportArgs) -> CommandResult {
         print(&report);
     }
     if report.data.is_empty() {
-        output::complain("WARNING: the file names no validator: nothing is known of what any has signed");
+        output::complain(
+            "WARNING: the file names no validator: nothing is known of what any has signed",
+        );
     }
     if let unrecorded @ 1.. = unrecorded(&report) {
         output::complain(&format!(
@@ -76,16 +84,20 @@ pub(super) async fn main(args: ImportArgs) -> CommandResult {
     Ok(exit_code(&report))
 }
 
-/// The text to send. A file that is too large for a node is reduced to the records that the node would keep.
+/// The text to send. A file that is too large for a node is reduced to the records that the node
+/// would keep.
 fn to_send(file: &Interchange) -> String {
     let text = file.to_json();
     if text.len() <= SENT_BYTES_MAX {
         return text;
     }
-    output::complain("the file is large: only the newest records of each validator are sent, which is what is kept");
+    output::complain(
+        "the file is large: only the newest records of each validator are sent, which is what is kept",
+    );
     let mut reduced = Interchange::minimal(*file.genesis_validators_root(), file.reduce());
     // The node must still see validators without records, and any proof of two signers.
-    let is_doubtful = |report: &ValidatorReport| report.two_signers || report.blocks + report.attestations == 0;
+    let is_doubtful =
+        |report: &ValidatorReport| report.two_signers || report.blocks + report.attestations == 0;
     for (report, (key, records)) in file.report().iter().zip(file.validators()) {
         if is_doubtful(report) {
             reduced.records_mut(*key).clone_from(records);
@@ -97,9 +109,14 @@ fn to_send(file: &Interchange) -> String {
 /// The node cannot warn of these itself: it receives their records without a root.
 fn warn_of_unusable_roots(report: &mut Data<ImportedHistory>, file: &Interchange) {
     for line in &mut report.data {
-        let records = line.pubkey.parse().ok().and_then(|key| file.validators().get(&key));
+        let records = line
+            .pubkey
+            .parse()
+            .ok()
+            .and_then(|key| file.validators().get(&key));
         if let Some(count @ 1..) = records.map(|records| records.unusable_roots) {
-            line.message.push_str(&format!("; warning: {}", Warning::UnusableRoots { count }));
+            line.message
+                .push_str(&format!("; warning: {}", Warning::UnusableRoots { count }));
         }
     }
 }

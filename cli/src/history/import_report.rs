@@ -15,22 +15,39 @@ pub(super) fn print(report: &Data<ImportedHistory>) {
             line.message.clone(),
         ]
     };
-    output::print_table(&["VALIDATOR", "STATUS", "SLOT", "SOURCE", "TARGET", "MESSAGE"], report.data.iter().map(row));
-    let failed = report.data.iter().filter(|line| line.status == "error").count();
-    output::line(&format!("{} validators, {failed} failed", report.data.len()));
+    output::print_table(
+        &["VALIDATOR", "STATUS", "SLOT", "SOURCE", "TARGET", "MESSAGE"],
+        report.data.iter().map(row),
+    );
+    let failed = report
+        .data
+        .iter()
+        .filter(|line| line.status == "error")
+        .count();
+    output::line(&format!(
+        "{} validators, {failed} failed",
+        report.data.len()
+    ));
 }
 
 /// Counts the validators that came without any record.
 pub(super) fn unrecorded(report: &Data<ImportedHistory>) -> usize {
     let is_bare = |line: &&ImportedHistory| {
-        line.status == "unchanged" && line.slot.is_none() && line.source_epoch.is_none() && line.target_epoch.is_none()
+        line.status == "unchanged"
+            && line.slot.is_none()
+            && line.source_epoch.is_none()
+            && line.target_epoch.is_none()
     };
     report.data.iter().filter(is_bare).count()
 }
 
 /// An import without any record, or with proof of two signers, does not count as a full success.
 pub(super) fn exit_code(report: &Data<ImportedHistory>) -> Exit {
-    let failed = report.data.iter().filter(|line| line.status == "error").count();
+    let failed = report
+        .data
+        .iter()
+        .filter(|line| line.status == "error")
+        .count();
     match failed {
         0 if unrecorded(report) == report.data.len() => Exit::Partly,
         0 if report.data.iter().any(|line| line.two_signers) => Exit::Partly,
@@ -44,11 +61,20 @@ mod tests {
 
     #[test]
     fn exit_codes_tell_all_some_and_none() {
-        let line = |status: &&str| ImportedHistory { status: (*status).to_owned(), ..ImportedHistory::default() };
-        let report = |statuses: &[&str]| Data { data: statuses.iter().map(line).collect() };
+        let line = |status: &&str| ImportedHistory {
+            status: (*status).to_owned(),
+            ..ImportedHistory::default()
+        };
+        let report = |statuses: &[&str]| Data {
+            data: statuses.iter().map(line).collect(),
+        };
         assert_eq!(exit_code(&report(&[])), Exit::Partly, "no validator");
         assert_eq!(exit_code(&report(&["merged", "unchanged"])), Exit::Done);
-        assert_eq!(exit_code(&report(&["unchanged", "unchanged"])), Exit::Partly, "no record of anybody");
+        assert_eq!(
+            exit_code(&report(&["unchanged", "unchanged"])),
+            Exit::Partly,
+            "no record of anybody"
+        );
         assert_eq!(exit_code(&report(&["merged", "error"])), Exit::Partly);
         assert_eq!(exit_code(&report(&["error", "error"])), Exit::Failed);
     }

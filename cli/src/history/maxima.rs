@@ -1,4 +1,5 @@
-//! The highest slot and epochs that each validator has signed, gathered from rows, histories and files.
+//! The highest slot and epochs that each validator has signed, gathered from rows, histories and
+//! files.
 
 use consigner_api::wire::{File, ValidatorWatermarks};
 use consigner_base::error::{Context as _, Result};
@@ -24,9 +25,10 @@ impl Maxima {
         if let Some(signed) = change.signed() {
             let marks = match signed.duty {
                 AgreedDuty::Block { slot } => [Some(slot), None, None],
-                AgreedDuty::Attestation { source_epoch, target_epoch } => {
-                    [None, Some(source_epoch), Some(target_epoch)]
-                }
+                AgreedDuty::Attestation {
+                    source_epoch,
+                    target_epoch,
+                } => [None, Some(source_epoch), Some(target_epoch)],
                 AgreedDuty::VoluntaryExit { .. } => [None; 3],
             };
             self.raise(signed.public_key, marks);
@@ -34,15 +36,25 @@ impl Maxima {
             self.add_history(history);
         } else if let Change::KeyAdded(key) = change {
             self.raise(*key, [None; 3]);
-        } else if let Change::Resumed(Floor { slot, source, target }) = change {
+        } else if let Change::Resumed(Floor {
+            slot,
+            source,
+            target,
+        }) = change
+        {
             raised(&mut self.floor, [Some(*slot), Some(*source), Some(*target)]);
         }
     }
 
     pub(crate) fn add_history(&mut self, history: &HistoryImport) {
         let slot = history.block.map(|block| block.slot);
-        let votes = history.attestation.map(|votes| (votes.max_source_epoch, votes.max_target_epoch));
-        self.raise(history.public_key, [slot, votes.map(|votes| votes.0), votes.map(|votes| votes.1)]);
+        let votes = history
+            .attestation
+            .map(|votes| (votes.max_source_epoch, votes.max_target_epoch));
+        self.raise(
+            history.public_key,
+            [slot, votes.map(|votes| votes.0), votes.map(|votes| votes.1)],
+        );
     }
 
     pub(crate) fn add_file(&mut self, file: &File) -> Result<()> {
@@ -53,7 +65,14 @@ impl Maxima {
                 self.raise(key, [Some(parse(&block.slot)?), None, None]);
             }
             for vote in &validator.signed_attestations {
-                self.raise(key, [None, Some(parse(&vote.source_epoch)?), Some(parse(&vote.target_epoch)?)]);
+                self.raise(
+                    key,
+                    [
+                        None,
+                        Some(parse(&vote.source_epoch)?),
+                        Some(parse(&vote.target_epoch)?),
+                    ],
+                );
             }
         }
         Ok(())
@@ -64,7 +83,10 @@ impl Maxima {
         let mut maxima = Self::default();
         for line in lines {
             let key = parse(&line.pubkey)?;
-            let marks = line.floor.as_ref().map_or(&line.marks, |floor| &floor.recorded);
+            let marks = line
+                .floor
+                .as_ref()
+                .map_or(&line.marks, |floor| &floor.recorded);
             let numbers = [&marks.slot, &marks.source_epoch, &marks.target_epoch];
             let [slot, source, target] = numbers.map(|text| text.as_deref().map(parse).transpose());
             maxima.raise(key, [slot?, source?, target?]);
@@ -88,7 +110,10 @@ impl Maxima {
 
     /// Drops the floor.
     pub(crate) fn without_floor(self) -> Self {
-        Self { floor: [None; 3], ..self }
+        Self {
+            floor: [None; 3],
+            ..self
+        }
     }
 
     /// The maxima of each validator, including the floor.
@@ -96,14 +121,23 @@ impl Maxima {
         self.of.keys().map(|key| (*key, self.get(key)))
     }
 
-    /// Describes each number that is higher here than in `other`, with `lacking` between the two values.
-    pub(crate) fn beyond<'a>(&'a self, other: &'a Self, lacking: &'a str) -> impl Iterator<Item = String> + 'a {
+    /// Describes each number that is higher here than in `other`, with `lacking` between the two
+    /// values.
+    pub(crate) fn beyond<'a>(
+        &'a self,
+        other: &'a Self,
+        lacking: &'a str,
+    ) -> impl Iterator<Item = String> + 'a {
         self.iter().flat_map(move |(key, marks)| {
             let theirs = other.get(&key);
-            let named = NAMES.into_iter().zip(marks.into_iter().zip(theirs.into_iter().zip(other.floor)));
+            let named = NAMES
+                .into_iter()
+                .zip(marks.into_iter().zip(theirs.into_iter().zip(other.floor)));
             let beyond = named.filter(|(_, (own, (theirs, floor)))| *own > (*theirs).max(*floor));
             beyond.map(move |(name, (own, (theirs, _)))| {
-                let text = |number: Option<u64>| number.map_or_else(|| "none".to_owned(), |number| number.to_string());
+                let text = |number: Option<u64>| {
+                    number.map_or_else(|| "none".to_owned(), |number| number.to_string())
+                };
                 format!("{key}: {name} {} {lacking} {}", text(own), text(theirs))
             })
         })
@@ -122,7 +156,9 @@ fn raised(known: &mut Marks, marks: Marks) {
 
 /// Parses a number, key or hash that a node sent as text.
 pub(crate) fn parse<T: std::str::FromStr>(text: &str) -> Result<T> {
-    text.parse().ok().with_context(|| format!("the cluster's answer is not understood: {text:?}"))
+    text.parse()
+        .ok()
+        .with_context(|| format!("the cluster's answer is not understood: {text:?}"))
 }
 
 #[cfg(test)]
@@ -133,7 +169,13 @@ mod tests {
     fn signed(key: u8, duty: AgreedDuty) -> Change {
         let public_key = PublicKey([key; 48]);
         let signing_root = Root([1; 32]);
-        Change::SignedVia { public_key, duty, signing_root, peer: "vc".to_owned(), node: 1 }
+        Change::SignedVia {
+            public_key,
+            duty,
+            signing_root,
+            peer: "vc".to_owned(),
+            node: 1,
+        }
     }
 
     #[test]
@@ -141,14 +183,26 @@ mod tests {
         let mut archive = Maxima::default();
         let mut live = Maxima::default();
         archive.add_change(&signed(1, AgreedDuty::Block { slot: 7 }));
-        archive.add_change(&signed(1, AgreedDuty::Attestation { source_epoch: 3, target_epoch: 4 }));
+        archive.add_change(&signed(
+            1,
+            AgreedDuty::Attestation {
+                source_epoch: 3,
+                target_epoch: 4,
+            },
+        ));
         live.clone_from(&archive);
-        assert_eq!(archive.beyond(&live, "-").count() + live.beyond(&archive, "-").count(), 0);
+        assert_eq!(
+            archive.beyond(&live, "-").count() + live.beyond(&archive, "-").count(),
+            0
+        );
         live.add_change(&signed(1, AgreedDuty::Block { slot: 8 }));
         live.add_change(&signed(2, AgreedDuty::Block { slot: 1 }));
         let missing: Vec<String> = live.beyond(&archive, "live, in the archive").collect();
         assert_eq!(missing.len(), 2);
-        assert!(missing[0].contains("slot 8 live, in the archive 7") && missing[1].ends_with("none"), "{missing:?}");
+        assert!(
+            missing[0].contains("slot 8 live, in the archive 7") && missing[1].ends_with("none"),
+            "{missing:?}"
+        );
         assert_eq!(archive.beyond(&live, "-").count(), 0);
     }
 
@@ -157,7 +211,11 @@ mod tests {
         let mut archive = Maxima::default();
         let mut live = Maxima::default();
         archive.add_change(&Change::KeyAdded(PublicKey([1; 48])));
-        archive.add_change(&Change::Resumed(Floor { slot: 64, source: 1, target: 2 }));
+        archive.add_change(&Change::Resumed(Floor {
+            slot: 64,
+            source: 1,
+            target: 2,
+        }));
         let lines = [ValidatorWatermarks {
             pubkey: PublicKey([1; 48]).to_string(),
             held: true,
@@ -169,6 +227,9 @@ mod tests {
             },
         }];
         live.clone_from(&Maxima::of_lines(&lines).unwrap());
-        assert_eq!(archive.beyond(&live, "-").count() + live.beyond(&archive, "-").count(), 0);
+        assert_eq!(
+            archive.beyond(&live, "-").count() + live.beyond(&archive, "-").count(),
+            0
+        );
     }
 }

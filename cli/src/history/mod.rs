@@ -1,4 +1,5 @@
-//! `consigner history explain|export|import|watermark`: what validators have signed, on a live cluster.
+//! `consigner history explain|export|import|watermark`: what validators have signed, on a live
+//! cluster.
 
 mod chosen;
 mod complete;

@@ -1,4 +1,5 @@
-//! Streams an interchange file of any size. The file appears under its name only once it is complete.
+//! Streams an interchange file of any size. The file appears under its name only once it is
+//! complete.
 
 use consigner_api::wire::Validator;
 use serde_json::Value;
@@ -35,30 +36,52 @@ impl Sink {
         let (mut out, file): (Box<dyn Write>, _) = match path {
             None => (Box::new(BufWriter::new(io::stdout())), None),
             Some(path) => {
-                let mut name = path.file_name().ok_or(io::ErrorKind::InvalidInput)?.to_owned();
+                let mut name = path
+                    .file_name()
+                    .ok_or(io::ErrorKind::InvalidInput)?
+                    .to_owned();
                 name.push(format!(".{}.tmp", std::process::id()));
                 let temporary = path.with_file_name(name);
                 let handle = File::create(&temporary)?;
                 let out = Box::new(BufWriter::new(handle.try_clone()?));
-                (out, Some(PartialFile { path: path.to_owned(), temporary, handle, done: false }))
+                (
+                    out,
+                    Some(PartialFile {
+                        path: path.to_owned(),
+                        temporary,
+                        handle,
+                        done: false,
+                    }),
+                )
             }
         };
         write!(out, "{{\n  \"metadata\": {metadata},\n  \"data\": [")?;
-        Ok(Self { out, file, validators: 0 })
+        Ok(Self {
+            out,
+            file,
+            validators: 0,
+        })
     }
 
     /// Adds a validator.
     pub(crate) fn add(&mut self, validator: &Validator) -> io::Result<()> {
-        self.out.write_all(if self.validators == 0 { b"\n    " } else { b",\n    " })?;
+        self.out.write_all(if self.validators == 0 {
+            b"\n    "
+        } else {
+            b",\n    "
+        })?;
         self.validators += 1;
         serde_json::to_writer(&mut self.out, validator).map_err(io::Error::other)
     }
 
-    /// Completes the file, syncs it and renames it into place. An error never leaves a partial file under that name.
+    /// Completes the file, syncs it and renames it into place. An error never leaves a partial file
+    /// under that name.
     pub(crate) fn finish(mut self) -> io::Result<()> {
         self.out.write_all(b"\n  ]\n}\n")?;
         self.out.flush()?;
-        let Some(partial) = &mut self.file else { return Ok(()) };
+        let Some(partial) = &mut self.file else {
+            return Ok(());
+        };
         partial.handle.sync_all()?;
         std::fs::rename(&partial.temporary, &partial.path)?;
         partial.done = true;
@@ -77,10 +100,17 @@ mod tests {
         let path = dir.path().join("history.json");
         let metadata = serde_json::json!({"interchange_format_version": "5"});
         let mut sink = Sink::new(Some(&path), &metadata).unwrap();
-        let one = |key: &str| Validator { pubkey: key.into(), ..Validator::default() };
+        let one = |key: &str| Validator {
+            pubkey: key.into(),
+            ..Validator::default()
+        };
         sink.add(&one("0x01")).unwrap();
         drop(sink);
-        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0, "an export that broke off leaves nothing");
+        assert_eq!(
+            std::fs::read_dir(dir.path()).unwrap().count(),
+            0,
+            "an export that broke off leaves nothing"
+        );
         for count in 0..3 {
             let mut sink = Sink::new(Some(&path), &metadata).unwrap();
             (0..count).for_each(|_| sink.add(&one("0x01")).unwrap());

@@ -1,4 +1,5 @@
-//! `consigner history watermark show|raise|set-high|clear-high`: Web3Signer's `watermark-repair`, on a live cluster.
+//! `consigner history watermark show|raise|set-high|clear-high`: Web3Signer's `watermark-repair`,
+//! on a live cluster.
 
 use super::chosen::KeysArgs;
 use crate::access::AccessArgs;
@@ -120,7 +121,10 @@ pub(super) async fn main(args: WatermarkArgs) -> CommandResult {
         WatermarkCommand::Show(args) => show(args).await,
         WatermarkCommand::Raise(args) => raise(args).await,
         WatermarkCommand::SetHigh(args) => {
-            let to = HighMark { epoch: args.epoch.to_string(), slot: args.slot.to_string() };
+            let to = HighMark {
+                epoch: args.epoch.to_string(),
+                slot: args.slot.to_string(),
+            };
             change_high(&args.access, &args.guard, Some(&to)).await
         }
         WatermarkCommand::ClearHigh(args) => change_high(&args.access, &args.guard, None).await,
@@ -139,11 +143,23 @@ async fn show(args: &ShowArgs) -> CommandResult {
 fn print_marks(found: &Watermarks) {
     let row = |line: &ValidatorWatermarks| {
         let [slot, source, target] = cells(&line.marks);
-        vec![line.pubkey.clone(), slot, source, target, if line.held { "yes" } else { "no" }.to_owned()]
+        vec![
+            line.pubkey.clone(),
+            slot,
+            source,
+            target,
+            if line.held { "yes" } else { "no" }.to_owned(),
+        ]
     };
-    output::print_table(&["VALIDATOR", "SLOT", "SOURCE", "TARGET", "KEY HELD"], found.data.iter().map(row));
+    output::print_table(
+        &["VALIDATOR", "SLOT", "SOURCE", "TARGET", "KEY HELD"],
+        found.data.iter().map(row),
+    );
     floor_notes(found).for_each(|note| output::line(&note));
-    output::line(&format!("high watermark: {}", high_text(found.high_watermark.as_ref())));
+    output::line(&format!(
+        "high watermark: {}",
+        high_text(found.high_watermark.as_ref())
+    ));
 }
 
 /// One line for each cause of a floor that is part of these watermarks.
@@ -154,15 +170,20 @@ fn floor_notes(found: &Watermarks) -> impl Iterator<Item = String> {
         *count += 1;
         *latest = (*latest).max(&floor.set_at);
     }
-    by_cause.into_iter().map(|(cause, (count, latest))| floor_note(count, &format!("{cause} ({latest})")))
+    by_cause
+        .into_iter()
+        .map(|(cause, (count, latest))| floor_note(count, &format!("{cause} ({latest})")))
 }
 
 /// Says that an export holds more than was signed. `when` completes "set".
 pub(crate) fn floor_note(validators: usize, when: &str) -> String {
-    format!("note: for {validators} validators this includes a floor, set {when}; in an export it counts as signed")
+    format!(
+        "note: for {validators} validators this includes a floor, set {when}; in an export it counts as signed"
+    )
 }
 
-/// Tells the operator about the floors in an export. The export is complete without that, so a failure is ignored.
+/// Tells the operator about the floors in an export. The export is complete without that, so a
+/// failure is ignored.
 pub(crate) async fn report_floors(client: &ClusterClient, which: &KeySelection) {
     if let Ok(found) = records::watermarks(client, which).await {
         floor_notes(&found).for_each(|note| output::complain(&note));
@@ -174,26 +195,42 @@ fn cells(marks: &Marks) -> [String; 3] {
 }
 
 fn high_text(high: Option<&HighMark>) -> String {
-    high.map_or_else(|| "none".to_owned(), |high| format!("epoch {}, slot {}", high.epoch, high.slot))
+    high.map_or_else(
+        || "none".to_owned(),
+        |high| format!("epoch {}, slot {}", high.epoch, high.slot),
+    )
 }
 
 async fn raise(args: &RaiseArgs) -> CommandResult {
     if args.all == args.keys.given() {
-        return Err(usage("say which validators: --pubkey, --pubkey-file, or --all"));
+        return Err(usage(
+            "say which validators: --pubkey, --pubkey-file, or --all",
+        ));
     }
     let which = args.keys.which().map_err(usage)?;
     let client = args.access.admin()?;
     let text = |number: Option<u64>| number.map(|number| number.to_string());
-    let to = Marks { slot: text(args.slot), source_epoch: text(args.source), target_epoch: text(args.target) };
+    let to = Marks {
+        slot: text(args.slot),
+        source_epoch: text(args.source),
+        target_epoch: text(args.target),
+    };
     let plan = records::raise(&client, &to, &which, true, args.allow_future).await?;
-    let rising = plan.data.iter().filter(|line| line.status == "raised").count();
+    let rising = plan
+        .data
+        .iter()
+        .filter(|line| line.status == "raised")
+        .count();
     let done = if args.guard.dry_run {
         plan
     } else {
         if rising > 0 {
             let [slot, source, target] = cells(&to);
-            let future =
-                plan.data.iter().find_map(|line| line.message.find("warning: ").and_then(|at| line.message.get(at..)));
+            let future = plan.data.iter().find_map(|line| {
+                line.message
+                    .find("warning: ")
+                    .and_then(|at| line.message.get(at..))
+            });
             if let Some(warning) = future {
                 output::complain(warning);
             }
@@ -216,19 +253,30 @@ fn print_raised(done: &Raised) {
     let row = |line: &RaisedValidator| {
         let mut row = vec![line.pubkey.clone(), line.status.clone()];
         for (before, after) in cells(&line.before).into_iter().zip(cells(&line.after)) {
-            row.push(if before == after { after } else { format!("{before}->{after}") });
+            row.push(if before == after {
+                after
+            } else {
+                format!("{before}->{after}")
+            });
         }
         row.push(line.message.clone());
         row
     };
-    output::print_table(&["VALIDATOR", "STATUS", "SLOT", "SOURCE", "TARGET", "MESSAGE"], done.data.iter().map(row));
+    output::print_table(
+        &["VALIDATOR", "STATUS", "SLOT", "SOURCE", "TARGET", "MESSAGE"],
+        done.data.iter().map(row),
+    );
     if done.dry_run {
         output::line("nothing was changed: --dry-run");
     }
 }
 
 fn exit_code(done: &Raised) -> Exit {
-    let failed = done.data.iter().filter(|line| line.status == "error").count();
+    let failed = done
+        .data
+        .iter()
+        .filter(|line| line.status == "error")
+        .count();
     Exit::from_failures(failed, done.data.len())
 }
 
@@ -240,9 +288,14 @@ async fn change_high(access: &AccessArgs, guard: &Guard, to: Option<&HighMark>) 
         let before = high_text(done.before.as_ref());
         let question = match to {
             Some(to) => {
-                format!("No validator would sign anything at or above {} (now: {before}).", high_text(Some(to)))
+                format!(
+                    "No validator would sign anything at or above {} (now: {before}).",
+                    high_text(Some(to))
+                )
             }
-            None => format!("Every validator would sign again beyond the high watermark (now: {before})."),
+            None => format!(
+                "Every validator would sign again beyond the high watermark (now: {before})."
+            ),
         };
         confirmed(guard.yes, &question)?;
         done = records::set_high(&client, to, false).await?;
@@ -250,7 +303,11 @@ async fn change_high(access: &AccessArgs, guard: &Guard, to: Option<&HighMark>) 
     if !access.printed_json(&done) {
         let before = high_text(done.before.as_ref());
         let after = high_text(done.after.as_ref());
-        let note = if done.dry_run { " (nothing was changed: --dry-run)" } else { "" };
+        let note = if done.dry_run {
+            " (nothing was changed: --dry-run)"
+        } else {
+            ""
+        };
         output::line(&format!("high watermark: {before} -> {after}{note}"));
     }
     Ok(Exit::Done)
@@ -269,8 +326,12 @@ mod tests {
             after: Marks::default(),
             message: String::new(),
         };
-        let judged =
-            |statuses: &[&str]| exit_code(&Raised { dry_run: false, data: statuses.iter().map(line).collect() });
+        let judged = |statuses: &[&str]| {
+            exit_code(&Raised {
+                dry_run: false,
+                data: statuses.iter().map(line).collect(),
+            })
+        };
         assert_eq!(judged(&["raised", "unchanged"]), Exit::Done);
         assert_eq!(judged(&["raised", "error"]), Exit::Partly);
         assert_eq!(judged(&["error"]), Exit::Failed);

@@ -1,8 +1,10 @@
-//! `consigner history import --web3signer-db`: imports signing records straight from Web3Signer's database.
+//! `consigner history import --web3signer-db`: imports signing records straight from Web3Signer's
+//! database.
 //!
-//! The database is read once, over verified TLS, and imported like an interchange file. Of the two high watermarks the
-//! lower one applies, so that a limit is not lost in the move. If the cluster already holds keys, Web3Signer's is
-//! adopted only on request: it was often set just to stop Web3Signer.
+//! The database is read once, over verified TLS, and imported like an interchange file. Of the two
+//! high watermarks the lower one applies, so that a limit is not lost in the move. If the cluster
+//! already holds keys, Web3Signer's is adopted only on request: it was often set just to stop
+//! Web3Signer.
 
 use super::import_report::{exit_code, print};
 use crate::access::AccessArgs;
@@ -20,12 +22,15 @@ use consigner_node::files;
 use consigner_rules::command::HighWatermark;
 use consigner_rules::interchange::Interchange;
 use consigner_rules::{Network, PublicKey};
-use consigner_storage::web3signer::{self, PasswordSource, ServerProof, SignerRecords, Web3SignerDb};
+use consigner_storage::web3signer::{
+    self, PasswordSource, ServerProof, SignerRecords, Web3SignerDb,
+};
 use serde_json::json;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// A database whose newest record is more epochs old than this may be a copy. Five hours on mainnet.
+/// A database whose newest record is more epochs old than this may be a copy. Five hours on
+/// mainnet.
 const AGE_MAX: u64 = 50;
 
 /// Where the database is.
@@ -50,7 +55,12 @@ pub(crate) struct DbArgs {
     #[arg(long, requires = "web3signer_db", conflicts_with = "db_ca")]
     db_insecure: bool,
     /// Time limit for reading the whole database
-    #[arg(long, value_name = "TIME", default_value = "10min", requires = "web3signer_db")]
+    #[arg(
+        long,
+        value_name = "TIME",
+        default_value = "10min",
+        requires = "web3signer_db"
+    )]
     #[arg(value_parser = crate::durations::seconds_or_number)]
     db_timeout: Duration,
 }
@@ -75,18 +85,31 @@ impl DbArgs {
         let server = match (&self.db_ca, self.db_insecure) {
             (Some(ca), _) => {
                 let identity = self.db_cert.clone().zip(self.db_key.clone());
-                ServerProof::Tls { ca: ca.clone(), identity }
+                ServerProof::Tls {
+                    ca: ca.clone(),
+                    identity,
+                }
             }
             (None, true) => ServerProof::None,
             (None, false) => {
-                bail!("the database must prove who it is: give --db-ca (or, knowingly, --db-insecure)")
+                bail!(
+                    "the database must prove who it is: give --db-ca (or, knowingly, --db-insecure)"
+                )
             }
         };
         for secret in self.db_password_file.iter().chain(&self.db_key) {
             files::open_private(secret)?;
         }
-        let password = self.db_password_file.clone().map_or(PasswordSource::None, PasswordSource::File);
-        Ok(Web3SignerDb { url, password, server, deadline: self.db_timeout })
+        let password = self
+            .db_password_file
+            .clone()
+            .map_or(PasswordSource::None, PasswordSource::File);
+        Ok(Web3SignerDb {
+            url,
+            password,
+            server,
+            deadline: self.db_timeout,
+        })
     }
 }
 
@@ -121,7 +144,10 @@ fn warnings(found: &SignerRecords) -> Vec<String> {
             found.other_sessions
         ));
     }
-    let disabled = found.validators.iter().filter(|validator| !validator.enabled);
+    let disabled = found
+        .validators
+        .iter()
+        .filter(|validator| !validator.enabled);
     let disabled: Vec<PublicKey> = disabled.map(|validator| validator.public_key).collect();
     if !disabled.is_empty() {
         warnings.push(format!(
@@ -129,9 +155,15 @@ fn warnings(found: &SignerRecords) -> Vec<String> {
             validators(&disabled)
         ));
     }
-    let unrecorded = found.validators.iter().filter(|validator| validator.history.is_none()).count();
+    let unrecorded = found
+        .validators
+        .iter()
+        .filter(|validator| validator.history.is_none())
+        .count();
     if unrecorded > 0 {
-        warnings.push(format!("{unrecorded} validators have no record at all: nothing is known of what they signed"));
+        warnings.push(format!(
+            "{unrecorded} validators have no record at all: nothing is known of what they signed"
+        ));
     }
     warnings
 }
@@ -140,9 +172,14 @@ fn warnings(found: &SignerRecords) -> Vec<String> {
 pub(crate) fn doubts(found: &SignerRecords, epochs_max: u64) -> Vec<String> {
     let mut doubts = Vec::new();
     if found.unowned_attestations {
-        doubts.push("the database has attestations of no validator; nobody can say whose they are".to_owned());
+        doubts.push(
+            "the database has attestations of no validator; nobody can say whose they are"
+                .to_owned(),
+        );
     }
-    if let Some(epochs) = epochs_behind(found, time::now_secs()).filter(|epochs| *epochs > epochs_max) {
+    if let Some(epochs) =
+        epochs_behind(found, time::now_secs()).filter(|epochs| *epochs > epochs_max)
+    {
         doubts.push(format!(
             "the newest attestation in the database is {epochs} epochs old: if this is a copy or a restored backup, \
              what was signed since is not in it"
@@ -151,13 +188,20 @@ pub(crate) fn doubts(found: &SignerRecords, epochs_max: u64) -> Vec<String> {
     doubts
 }
 
-/// The age in epochs of the newest attestation of any validator; `None` without an attestation or a clock.
+/// The age in epochs of the newest attestation of any validator; `None` without an attestation or a
+/// clock.
 fn epochs_behind(found: &SignerRecords, now_s: u64) -> Option<u64> {
     let network = Network::by_root(&found.genesis_validators_root?)?;
-    let votes = found.validators.iter().filter_map(|validator| validator.history.as_ref()?.attestation);
+    let votes = found
+        .validators
+        .iter()
+        .filter_map(|validator| validator.history.as_ref()?.attestation);
     let current = network.epoch_at_time(now_s.saturating_mul(1000))?;
     // One vote in the future must not hide how old all others are.
-    let newest = votes.map(|votes| votes.max_target_epoch).filter(|target| *target <= current + 1).max()?;
+    let newest = votes
+        .map(|votes| votes.max_target_epoch)
+        .filter(|target| *target <= current + 1)
+        .max()?;
     Some(current.saturating_sub(newest))
 }
 
@@ -166,11 +210,15 @@ pub(crate) fn validators(keys: &[PublicKey]) -> String {
     format!("{} validators ({})", keys.len(), first_few(keys))
 }
 
-/// Uses the same call as a file import, so that authorization, audit and the chain check are the same.
+/// Uses the same call as a file import, so that authorization, audit and the chain check are the
+/// same.
 async fn import(client: &ClusterClient, found: &SignerRecords) -> Result<Data<ImportedHistory>> {
     let mut report = match &found.genesis_validators_root {
         Some(root) => {
-            let histories = found.validators.iter().filter_map(|validator| validator.history.clone());
+            let histories = found
+                .validators
+                .iter()
+                .filter_map(|validator| validator.history.clone());
             let text = Interchange::minimal(*root, histories).to_json();
             admin::import(client, text.into(), false).await?
         }
@@ -185,26 +233,57 @@ async fn import(client: &ClusterClient, found: &SignerRecords) -> Result<Data<Im
     let rows: std::collections::HashMap<String, (i64, i64)> = found
         .validators
         .iter()
-        .map(|known| (known.public_key.to_string(), (known.blocks, known.attestations)))
+        .map(|known| {
+            (
+                known.public_key.to_string(),
+                (known.blocks, known.attestations),
+            )
+        })
         .collect();
-    for imported in report.data.iter_mut().filter(|imported| imported.status != "error" && !imported.two_signers) {
+    for imported in report
+        .data
+        .iter_mut()
+        .filter(|imported| imported.status != "error" && !imported.two_signers)
+    {
         let (blocks, attestations) = rows.get(&imported.pubkey).copied().unwrap_or_default();
-        imported.message = format!("blocks {blocks}, attestations {attestations}, and low watermarks");
+        imported.message =
+            format!("blocks {blocks}, attestations {attestations}, and low watermarks");
     }
-    let empty = found.validators.iter().filter(|validator| validator.history.is_none());
-    report.data.extend(empty.map(|empty| line(empty.public_key.to_string(), "unchanged", "no records")));
-    report.data.extend(found.unreadable.iter().map(|why| line("-".to_owned(), "error", why)));
+    let empty = found
+        .validators
+        .iter()
+        .filter(|validator| validator.history.is_none());
+    report
+        .data
+        .extend(empty.map(|empty| line(empty.public_key.to_string(), "unchanged", "no records")));
+    report.data.extend(
+        found
+            .unreadable
+            .iter()
+            .map(|why| line("-".to_owned(), "error", why)),
+    );
     Ok(report)
 }
 
-/// Adopts Web3Signer's high watermark; epoch and slot each count only if lower than the cluster's own.
-async fn adopt_high_watermark(client: &ClusterClient, theirs: HighWatermark, asked_for: bool) -> Result<HighMark> {
+/// Adopts Web3Signer's high watermark; epoch and slot each count only if lower than the cluster's
+/// own.
+async fn adopt_high_watermark(
+    client: &ClusterClient,
+    theirs: HighWatermark,
+    asked_for: bool,
+) -> Result<HighMark> {
     let now = records::watermarks(client, &KeySelection::All).await?;
     let ours = now.high_watermark;
     let number = |text: &str| text.parse::<u64>().unwrap_or(u64::MAX);
-    let lower = |ours: Option<&String>, theirs: u64| ours.map_or(theirs, |ours| number(ours).min(theirs)).to_string();
+    let lower = |ours: Option<&String>, theirs: u64| {
+        ours.map_or(theirs, |ours| number(ours).min(theirs))
+            .to_string()
+    };
     let epoch = lower(ours.as_ref().map(|ours| &ours.epoch), theirs.epoch);
-    let wanted = HighMark { epoch, slot: lower(ours.as_ref().map(|ours| &ours.slot), theirs.slot) };
+    let wanted = HighMark {
+        epoch,
+        slot: lower(ours.as_ref().map(|ours| &ours.slot), theirs.slot),
+    };
     if ours.as_ref() == Some(&wanted) {
         return Ok(wanted);
     }
@@ -243,7 +322,9 @@ fn print_all(
                 limit.epoch, limit.slot
             ));
         }
-        Some(Err(why)) => output::complain(&format!("the high watermark was not taken over: {why}")),
+        Some(Err(why)) => {
+            output::complain(&format!("the high watermark was not taken over: {why}"))
+        }
         None => {}
     }
 }
@@ -270,10 +351,26 @@ mod tests {
 
     #[test]
     fn a_database_proves_who_it_is_unless_the_operator_insists() {
-        assert!(args(None, false).parse().err().unwrap().to_string().contains("--db-insecure"));
-        assert_eq!(args(None, true).parse().ok().unwrap().server, ServerProof::None);
-        let strict = ServerProof::Tls { ca: "ca.pem".into(), identity: None };
-        assert_eq!(args(Some("ca.pem"), false).parse().ok().unwrap().server, strict);
+        assert!(
+            args(None, false)
+                .parse()
+                .err()
+                .unwrap()
+                .to_string()
+                .contains("--db-insecure")
+        );
+        assert_eq!(
+            args(None, true).parse().ok().unwrap().server,
+            ServerProof::None
+        );
+        let strict = ServerProof::Tls {
+            ca: "ca.pem".into(),
+            identity: None,
+        };
+        assert_eq!(
+            args(Some("ca.pem"), false).parse().ok().unwrap().server,
+            strict
+        );
     }
 
     #[test]
@@ -281,10 +378,24 @@ mod tests {
         let mainnet = Network::by_name("mainnet").unwrap();
         let now_s = mainnet.genesis_time().unwrap() + 1060 * 32 * 12;
         let validator = |target: u64| {
-            let votes = ImportedAttestation { max_source_epoch: 0, max_target_epoch: target, at_max_target: None };
+            let votes = ImportedAttestation {
+                max_source_epoch: 0,
+                max_target_epoch: target,
+                at_max_target: None,
+            };
             let public_key = PublicKey([1; 48]);
-            let history = Some(HistoryImport { public_key, block: None, attestation: Some(votes) });
-            SignerValidator { public_key, enabled: true, blocks: 0, attestations: 1, history }
+            let history = Some(HistoryImport {
+                public_key,
+                block: None,
+                attestation: Some(votes),
+            });
+            SignerValidator {
+                public_key,
+                enabled: true,
+                blocks: 0,
+                attestations: 1,
+                history,
+            }
         };
         let mut found = SignerRecords {
             genesis_validators_root: mainnet.genesis_validators_root(),
@@ -296,7 +407,11 @@ mod tests {
         };
         assert_eq!(epochs_behind(&found, now_s), Some(60));
         found.genesis_validators_root = Some(Root([1; 32]));
-        assert_eq!(epochs_behind(&found, now_s), None, "nobody knows the clock of this chain");
+        assert_eq!(
+            epochs_behind(&found, now_s),
+            None,
+            "nobody knows the clock of this chain"
+        );
     }
 
     #[test]
@@ -304,11 +419,21 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("password");
         std::fs::write(&file, "hunter2\n").unwrap();
-        let mode = |mode| std::fs::set_permissions(&file, std::fs::Permissions::from_mode(mode)).unwrap();
-        let parse = || DbArgs { db_password_file: Some(file.clone()), ..args(None, true) }.parse();
+        let mode =
+            |mode| std::fs::set_permissions(&file, std::fs::Permissions::from_mode(mode)).unwrap();
+        let parse = || {
+            DbArgs {
+                db_password_file: Some(file.clone()),
+                ..args(None, true)
+            }
+            .parse()
+        };
         mode(0o644);
         assert!(parse().err().unwrap().to_string().contains("chmod 600"));
         mode(0o600);
-        assert_eq!(parse().ok().unwrap().password, PasswordSource::File(file.clone()));
+        assert_eq!(
+            parse().ok().unwrap().password,
+            PasswordSource::File(file.clone())
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! The files of one command. They are gathered in memory first, so that bad input leaves nothing behind.
+//! The files of one command. They are gathered in memory first, so that bad input leaves nothing
+//! behind.
 
 use consigner_base::error::{Context as _, Result};
 use consigner_node::config::FILE_BYTES_MAX;
@@ -27,7 +28,11 @@ pub(super) struct Batch {
 
 impl Batch {
     pub fn new(dir: &Path) -> Self {
-        Self { dir: dir.to_owned(), created: Vec::new(), replaced: Vec::new() }
+        Self {
+            dir: dir.to_owned(),
+            created: Vec::new(),
+            replaced: Vec::new(),
+        }
     }
 
     pub fn dir(&self) -> &Path {
@@ -41,8 +46,15 @@ impl Batch {
     /// The text that a file will have.
     pub fn read(&self, file: &str) -> Result<Zeroizing<String>> {
         let path = self.path(file);
-        if let Some(entry) = self.replaced.iter().chain(&self.created).find(|entry| entry.path == path) {
-            return Ok(Zeroizing::new(std::str::from_utf8(&entry.content)?.to_owned()));
+        if let Some(entry) = self
+            .replaced
+            .iter()
+            .chain(&self.created)
+            .find(|entry| entry.path == path)
+        {
+            return Ok(Zeroizing::new(
+                std::str::from_utf8(&entry.content)?.to_owned(),
+            ));
         }
         read(&path)
     }
@@ -50,13 +62,26 @@ impl Batch {
     /// Path and content of the files that a folder will have. Hidden ones belong to other programs.
     pub fn files_in(&self, folder: &str) -> Result<BTreeMap<PathBuf, Zeroizing<Vec<u8>>>> {
         let folder = self.path(folder);
-        let names = if folder.exists() { list(&folder)? } else { Vec::new() };
+        let names = if folder.exists() {
+            list(&folder)?
+        } else {
+            Vec::new()
+        };
 
         let mut files = BTreeMap::new();
-        for path in names.iter().filter(|name| !name.starts_with('.')).map(|name| folder.join(name)) {
+        for path in names
+            .iter()
+            .filter(|name| !name.starts_with('.'))
+            .map(|name| folder.join(name))
+        {
             files.insert(path.clone(), read_bytes(&path)?);
         }
-        for entry in self.created.iter().chain(&self.replaced).filter(|entry| entry.path.parent() == Some(&folder)) {
+        for entry in self
+            .created
+            .iter()
+            .chain(&self.replaced)
+            .filter(|entry| entry.path.parent() == Some(&folder))
+        {
             files.insert(entry.path.clone(), entry.content.clone());
         }
         Ok(files)
@@ -67,26 +92,37 @@ impl Batch {
         self.created.push(self.entry(file, content.as_ref(), mode));
     }
 
-    /// Adds a file that may exist already. A key is replaced only if the operator has asked for that.
+    /// Adds a file that may exist already. A key is replaced only if the operator has asked for
+    /// that.
     pub fn replace(&mut self, file: &str, content: impl AsRef<[u8]>, mode: u32) {
         let entry = self.entry(file, content.as_ref(), mode);
         for earlier in [&mut self.created, &mut self.replaced] {
             earlier.retain(|earlier| earlier.path != entry.path);
         }
-        if entry.path.exists() { self.replaced.push(entry) } else { self.created.push(entry) }
+        if entry.path.exists() {
+            self.replaced.push(entry)
+        } else {
+            self.created.push(entry)
+        }
     }
 
     fn entry(&self, file: &str, content: &[u8], mode: u32) -> Entry {
-        Entry { path: self.path(file), content: Zeroizing::new(content.to_vec()), mode }
+        Entry {
+            path: self.path(file),
+            content: Zeroizing::new(content.to_vec()),
+            mode,
+        }
     }
 
-    /// Writes the new files, then replaces the others one by one. After a failure the new ones are removed again.
+    /// Writes the new files, then replaces the others one by one. After a failure the new ones are
+    /// removed again.
     pub fn write(self) -> Result<()> {
         let mut made = Vec::new();
         let written = self.write_noting(&mut made);
         if written.is_err() {
             for path in made.iter().rev() {
-                let _gone_or_not_empty = std::fs::remove_file(path).or_else(|_| std::fs::remove_dir(path));
+                let _gone_or_not_empty =
+                    std::fs::remove_file(path).or_else(|_| std::fs::remove_dir(path));
             }
         }
         written
@@ -97,7 +133,12 @@ impl Batch {
         for entry in &self.created {
             create(entry, made).with_context(|| unwritten(&entry.path))?;
         }
-        for Entry { path, content, mode } in &self.replaced {
+        for Entry {
+            path,
+            content,
+            mode,
+        } in &self.replaced
+        {
             files::replace(path, content, *mode).with_context(|| unwritten(path))?;
         }
         Ok(())
@@ -107,12 +148,16 @@ impl Batch {
 /// Reads a small text file.
 pub(super) fn read(path: &Path) -> Result<Zeroizing<String>> {
     let text = consigner_base::text::read(path, FILE_BYTES_MAX);
-    Ok(Zeroizing::new(text.with_context(|| format!("{} cannot be read", path.display()))?.to_string()))
+    Ok(Zeroizing::new(
+        text.with_context(|| format!("{} cannot be read", path.display()))?
+            .to_string(),
+    ))
 }
 
 /// Reads a small file of any kind.
 pub(super) fn read_bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>> {
-    consigner_base::file::read(path, FILE_BYTES_MAX).with_context(|| format!("{} cannot be read", path.display()))
+    consigner_base::file::read(path, FILE_BYTES_MAX)
+        .with_context(|| format!("{} cannot be read", path.display()))
 }
 
 /// The names in a folder, in order.
@@ -121,21 +166,41 @@ pub(super) fn list(folder: &Path) -> Result<Vec<String>> {
 
     let mut names = Vec::new();
     for entry in std::fs::read_dir(folder).with_context(unreadable)? {
-        names.push(entry.with_context(unreadable)?.file_name().to_string_lossy().into_owned());
+        names.push(
+            entry
+                .with_context(unreadable)?
+                .file_name()
+                .to_string_lossy()
+                .into_owned(),
+        );
     }
     names.sort();
     Ok(names)
 }
 
-fn create(Entry { path, content, mode }: &Entry, made: &mut Vec<PathBuf>) -> io::Result<()> {
-    let folders: Vec<&Path> = path.ancestors().skip(1).filter(|folder| *folder != Path::new("")).collect();
+fn create(
+    Entry {
+        path,
+        content,
+        mode,
+    }: &Entry,
+    made: &mut Vec<PathBuf>,
+) -> io::Result<()> {
+    let folders: Vec<&Path> = path
+        .ancestors()
+        .skip(1)
+        .filter(|folder| *folder != Path::new(""))
+        .collect();
     for folder in folders.into_iter().rev().filter(|folder| !folder.exists()) {
         DirBuilder::new().mode(FOLDER_MODE).create(folder)?;
         made.push(folder.to_owned());
     }
     let written = files::create(path, content, *mode);
     // A file that was there is somebody else's; one that is written in part is ours.
-    if !written.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::AlreadyExists) {
+    if !written
+        .as_ref()
+        .is_err_and(|error| error.kind() == io::ErrorKind::AlreadyExists)
+    {
         made.push(path.clone());
     }
     written

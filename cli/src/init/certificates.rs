@@ -24,33 +24,53 @@ impl Issuers {
     pub fn create(plan: &Plan, days: u16, batch: &mut Batch) -> Result<Self> {
         let mut authorities = BTreeMap::new();
         for ca in Ca::ALL {
-            authorities.insert(ca, create_authority(&ca_name(plan, ca), &[ca.cert_file(), ca.key_file()], batch)?);
+            authorities.insert(
+                ca,
+                create_authority(&ca_name(plan, ca), &[ca.cert_file(), ca.key_file()], batch)?,
+            );
         }
-        Ok(Self { authorities, validity: Validity::days(days) })
+        Ok(Self {
+            authorities,
+            validity: Validity::days(days),
+        })
     }
 
     /// Opens the CAs of these holders, and warns of each that ends before a new certificate would.
     pub fn open(holders: &[Holder], days: u16, batch: &Batch) -> Result<Self> {
         let validity = Validity::days(days);
         let mut authorities = BTreeMap::new();
-        for ca in Ca::ALL.into_iter().filter(|ca| holders.iter().any(|holder| holder.issuer == *ca)) {
+        for ca in Ca::ALL
+            .into_iter()
+            .filter(|ca| holders.iter().any(|holder| holder.issuer == *ca))
+        {
             let name = ca.name();
-            let authority = Authority::open(&batch.path(&ca.cert_file()), &batch.path(&ca.key_file()))
-                .with_context(|| format!("the {name}' CA cannot sign; bring back the folder ca as `init` wrote it"))?;
+            let authority = Authority::open(
+                &batch.path(&ca.cert_file()),
+                &batch.path(&ca.key_file()),
+            )
+            .with_context(|| {
+                format!("the {name}' CA cannot sign; bring back the folder ca as `init` wrote it")
+            })?;
             let end = time::format_secs(authority.until());
             let cure = format!("replace it, starting with `consigner init renew --add-ca {name}`");
             if authority.until() <= time::now_secs() {
                 bail!("the {name}' CA ended at {end}: {cure}");
             }
             if authority.until() < validity.until {
-                output::complain(&format!("warning: the {name}' CA ends at {end}, and its certificates too: {cure}"));
+                output::complain(&format!(
+                    "warning: the {name}' CA ends at {end}, and its certificates too: {cure}"
+                ));
             }
             authorities.insert(ca, authority);
         }
-        Ok(Self { authorities, validity })
+        Ok(Self {
+            authorities,
+            validity,
+        })
     }
 
-    /// Warns of each CA that was exchanged in place, without the steps that keep a running cluster signing.
+    /// Warns of each CA that was exchanged in place, without the steps that keep a running cluster
+    /// signing.
     pub fn warn_if_distrusted(&self, holders: &[Holder], batch: &Batch) {
         for (ca, authority) in &self.authorities {
             if first_to_distrust(holders, *ca, authority, batch).is_some() {
@@ -66,12 +86,25 @@ impl Issuers {
 
     /// When the first of the new certificates ends.
     pub fn until(&self) -> String {
-        time::format_secs(self.authorities.values().map(Authority::until).fold(self.validity.until, u64::min))
+        time::format_secs(
+            self.authorities
+                .values()
+                .map(Authority::until)
+                .fold(self.validity.until, u64::min),
+        )
     }
 
     pub fn issue(&self, holder: &Holder, key: &Key, batch: &mut Batch) -> Result<()> {
-        let authority = self.authorities.get(&holder.issuer).context("its CA is not open")?;
-        place(holder, key, &authority.issue(&holder.subject, key, self.validity)?, batch)
+        let authority = self
+            .authorities
+            .get(&holder.issuer)
+            .context("its CA is not open")?;
+        place(
+            holder,
+            key,
+            &authority.issue(&holder.subject, key, self.validity)?,
+            batch,
+        )
     }
 }
 
@@ -95,14 +128,22 @@ pub(super) fn create_authority(
 }
 
 /// Gives each holder a new key, and a certificate or, without issuers, a request.
-pub(super) fn enroll(holders: &[Holder], issuers: Option<&Issuers>, batch: &mut Batch) -> Result<()> {
+pub(super) fn enroll(
+    holders: &[Holder],
+    issuers: Option<&Issuers>,
+    batch: &mut Batch,
+) -> Result<()> {
     for holder in holders {
         let key = Key::generate()?;
         batch.create(&holder.key_file, key.pem(), SECRET);
         add_password(holder, batch)?;
         match issuers {
             Some(issuers) => issuers.issue(holder, &key, batch)?,
-            None => batch.create(&holder.request_file(), key.request(&holder.subject)?, PUBLIC),
+            None => batch.create(
+                &holder.request_file(),
+                key.request(&holder.subject)?,
+                PUBLIC,
+            ),
         }
     }
     Ok(())
@@ -130,15 +171,29 @@ fn add_password(holder: &Holder, batch: &mut Batch) -> Result<()> {
 
 /// Puts a certificate chain into the holder's folder, in each form, with the CAs that it trusts.
 pub(super) fn place(holder: &Holder, key: &Key, chain: &str, batch: &mut Batch) -> Result<()> {
-    let trusted = holder.trusts.iter().map(|(ca, copy)| Ok((copy, trusted_certificates(*ca, batch)?)));
+    let trusted = holder
+        .trusts
+        .iter()
+        .map(|(ca, copy)| Ok((copy, trusted_certificates(*ca, batch)?)));
     let trusted = trusted.collect::<Result<Vec<_>>>()?;
     match &holder.bundle {
         Some(Bundle::Pem { file }) => {
-            batch.replace(file, Zeroizing::new([chain.trim_end(), "\n", &key.pem()].concat()), SECRET);
+            batch.replace(
+                file,
+                Zeroizing::new([chain.trim_end(), "\n", &key.pem()].concat()),
+                SECRET,
+            );
         }
-        Some(Bundle::Pkcs12 { file, password_file }) => {
+        Some(Bundle::Pkcs12 {
+            file,
+            password_file,
+        }) => {
             let password = batch.read(password_file)?;
-            batch.replace(file, key.pkcs12(&holder.subject.name, chain, password.trim_end())?, SECRET);
+            batch.replace(
+                file,
+                key.pkcs12(&holder.subject.name, chain, password.trim_end())?,
+                SECRET,
+            );
         }
         None => {}
     }
@@ -149,7 +204,8 @@ pub(super) fn place(holder: &Holder, key: &Key, chain: &str, batch: &mut Batch) 
     Ok(())
 }
 
-/// The certificates by which a group is recognized: those of its CA, and while that is being replaced, of the other too.
+/// The certificates by which a group is recognized: those of its CA, and while that is being
+/// replaced, of the other too.
 pub(super) fn trusted_certificates(ca: Ca, batch: &Batch) -> Result<String> {
     let mut certificates = read_certificates(batch, &ca.cert_file())?;
     for [cert_file, _] in [ca.next_files(), ca.previous_files()] {
@@ -168,17 +224,24 @@ pub(super) fn first_to_distrust<'a>(
     batch: &Batch,
 ) -> Option<&'a Holder> {
     let lacks_it = |copy: &str| authority.is_in(&batch.path(copy)).is_ok_and(|is_in| !is_in);
-    holders.iter().find(|holder| holder.copy_of(ca).is_some_and(lacks_it))
+    holders
+        .iter()
+        .find(|holder| holder.copy_of(ca).is_some_and(lacks_it))
 }
 
 /// Certificates that the operator has supplied, in a form that curl and HAProxy read too.
 pub(super) fn read_certificates(batch: &Batch, file: &str) -> Result<String> {
-    Ok(pem::normalize_certificates(&batch.path(file), batch.read(file)?.as_bytes())?)
+    Ok(pem::normalize_certificates(
+        &batch.path(file),
+        batch.read(file)?.as_bytes(),
+    )?)
 }
 
 /// `N` random bytes in hexadecimal.
 pub(super) fn random_hex<const N: usize>() -> Result<Zeroizing<String>> {
     let mut bytes = Zeroizing::new([0; N]);
-    getrandom::fill(&mut *bytes).ok().context("the system has no randomness")?;
+    getrandom::fill(&mut *bytes)
+        .ok()
+        .context("the system has no randomness")?;
     Ok(Zeroizing::new(hex::encode(bytes.as_slice())))
 }

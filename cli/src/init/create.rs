@@ -4,7 +4,9 @@ use super::batch::{self, Batch};
 use super::certificates::{Issuers, enroll, random_hex};
 use super::holder::Holder;
 use super::host::Host;
-use super::plan::{NETWORK_FILE, Node, PLAN_FILE, Plan, SEALING_KEY, Sealer, VAULT_CA, VAULT_TOKEN, holder_name};
+use super::plan::{
+    NETWORK_FILE, Node, PLAN_FILE, Plan, SEALING_KEY, Sealer, VAULT_CA, VAULT_TOKEN, holder_name,
+};
 use super::steps::Steps;
 use super::{derive, shared};
 use crate::exit::{CommandResult, Exit, usage};
@@ -21,7 +23,13 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 /// Loopback, RFC 1918, and the shared range that overlay networks use.
-const PRIVATE_NETWORKS: [&str; 5] = ["127.0.0.0/8", "10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10"];
+const PRIVATE_NETWORKS: [&str; 5] = [
+    "127.0.0.0/8",
+    "10.0.0.0/8",
+    "172.16.0.0/12",
+    "192.168.0.0/16",
+    "100.64.0.0/10",
+];
 
 /// Unique local addresses, which count where a host has an IPv6 address.
 const PRIVATE_IPV6: &str = "fc00::/7";
@@ -34,13 +42,18 @@ pub(super) struct CreateArgs {
     /// mainnet, hoodi, sepolia or another network's name, or its file
     #[arg(long, value_name = "NAME|FILE", required = true)]
     network: Option<String>,
-    /// 1, 3, 5 or 7 nodes, comma-separated: DNS name or IP address; the API's port (9000; peers and metrics take the next
-    /// two); the address to listen on, if it is another
+    /// 1, 3, 5 or 7 nodes, comma-separated: DNS name or IP address; the API's port (9000; peers and
+    /// metrics take the next two); the address to listen on, if it is another
     #[arg(long = "host", alias = "hosts", value_name = "HOST[:PORT][=IP]", required = true, num_args = 1..)]
     #[arg(value_delimiter = ',', value_parser = Host::parse_node)]
     hosts: Vec<Host>,
     /// Names of the validator clients, comma-separated; each gets a certificate
-    #[arg(long = "client", alias = "clients", value_name = "NAME", default_value = "validator")]
+    #[arg(
+        long = "client",
+        alias = "clients",
+        value_name = "NAME",
+        default_value = "validator"
+    )]
     #[arg(value_delimiter = ',', value_parser = holder_name)]
     clients: Vec<String>,
     /// Name of the administrator
@@ -52,17 +65,24 @@ pub(super) struct CreateArgs {
     /// Where validator clients call HAProxy; by default it runs beside each of them
     #[arg(long, value_name = "HOST[:PORT]", default_value = "localhost", value_parser = Host::parse)]
     balancer: Host,
-    /// HAProxy's address, so that it tells nodes the clients' addresses; nothing else can then call from there
+    /// HAProxy's address, so that it tells nodes the clients' addresses; nothing else can then call
+    /// from there
     #[arg(long, value_name = "IP")]
     proxy_from: Option<IpAddr>,
-    /// Networks of nodes, balancer, clients and administrators, comma-separated [default: all private networks]
+    /// Networks of nodes, balancer, clients and administrators, comma-separated [default: all
+    /// private networks]
     #[arg(long, value_name = "CIDR", value_delimiter = ',')]
     allow: Vec<String>,
     /// Addresses of Prometheus, comma-separated [default: metrics are served on loopback]
     #[arg(long, value_name = "CIDR", value_delimiter = ',')]
     metrics_from: Vec<String>,
     /// How long certificates are valid
-    #[arg(long = "valid-for", visible_alias = "days", value_name = "TIME", default_value = "365d")]
+    #[arg(
+        long = "valid-for",
+        visible_alias = "days",
+        value_name = "TIME",
+        default_value = "365d"
+    )]
     #[arg(value_parser = crate::durations::days)]
     days: u16,
     /// Write certificate requests for your own CA, instead of CAs and certificates
@@ -93,7 +113,8 @@ struct SealerArgs {
     /// Name of the transit key
     #[arg(long, value_name = "NAME", value_parser = one_line_of_text, requires = "vault_transit")]
     vault_key: Option<String>,
-    /// File with the nodes' Vault token [default: VAULT_TOKEN in each node's /etc/consigner/environment]
+    /// File with the nodes' Vault token [default: VAULT_TOKEN in each node's
+    /// /etc/consigner/environment]
     #[arg(long, value_name = "FILE", requires = "vault_transit")]
     vault_token_file: Option<PathBuf>,
     /// CAs of the Vault server, PEM [default: the system's]
@@ -142,7 +163,10 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
     }
     plan.check().map_err(usage)?;
 
-    let issuers = plan.days.map(|days| Issuers::create(&plan, days, &mut batch)).transpose()?;
+    let issuers = plan
+        .days
+        .map(|days| Issuers::create(&plan, days, &mut batch))
+        .transpose()?;
     let holders = Holder::all(&plan);
     enroll(&holders, issuers.as_ref(), &mut batch)?;
     for node in &plan.nodes {
@@ -174,24 +198,30 @@ pub(super) fn check_empty(dir: &Path) -> CommandResult<()> {
     match std::fs::read_dir(dir).map(|mut entries| entries.next().is_none()) {
         Ok(true) => Ok(()),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(usage(format!("--to {shown}: {error}; name a new directory"))),
+        Err(error) => Err(usage(format!(
+            "--to {shown}: {error}; name a new directory"
+        ))),
         Ok(false) if dir.join(PLAN_FILE).exists() => Err(usage(format!(
             "--to {shown} holds a cluster's keys already, and nothing is overwritten. The subcommands of `consigner \
              init` work on it; another cluster needs another directory"
         ))),
-        Ok(false) => Err(usage(format!("--to {shown} is not empty, and nothing is overwritten: name a new directory"))),
+        Ok(false) => Err(usage(format!(
+            "--to {shown} is not empty, and nothing is overwritten: name a new directory"
+        ))),
     }
 }
 
 /// Loads the network as a node will, and returns the setting's value.
 fn add_network(args: &CreateArgs, name_or_file: &str, batch: &mut Batch) -> CommandResult<String> {
-    let built_in = Some(name_or_file.to_ascii_lowercase()).filter(|name| Network::by_name(name).is_some());
+    let built_in =
+        Some(name_or_file.to_ascii_lowercase()).filter(|name| Network::by_name(name).is_some());
     let config = NetworkConfig {
         name_or_file: built_in.clone().unwrap_or_else(|| name_or_file.to_owned()),
         genesis_validators_root: args.genesis_validators_root,
         genesis_time: args.genesis_time,
     };
-    let (network, _) = network::load(&config).map_err(|error| usage(format!("--network: {}", one_line(&error))))?;
+    let (network, _) = network::load(&config)
+        .map_err(|error| usage(format!("--network: {}", one_line(&error))))?;
     if network.genesis_time().is_none() {
         return Err(usage(format!(
             "--network {name_or_file}: its genesis time is not known, and new keys need it for their floor; give \
@@ -199,7 +229,11 @@ fn add_network(args: &CreateArgs, name_or_file: &str, batch: &mut Batch) -> Comm
         )));
     }
     if built_in.is_none() {
-        batch.create(NETWORK_FILE, batch::read(Path::new(name_or_file)).map_err(usage)?, PUBLIC);
+        batch.create(
+            NETWORK_FILE,
+            batch::read(Path::new(name_or_file)).map_err(usage)?,
+            PUBLIC,
+        );
     }
     Ok(built_in.unwrap_or_else(|| NETWORK_FILE.to_owned()))
 }
@@ -213,8 +247,17 @@ fn nodes(hosts: &[Host]) -> CommandResult<Vec<Node>> {
         )));
     }
     let node = |(id, host): (u64, &Host)| {
-        let runs_in_folder = hosts.iter().filter(|other| other.shares_machine_with(host)).count() > 1;
-        Node { id, host: host.clone(), runs_in_folder, joins: false }
+        let runs_in_folder = hosts
+            .iter()
+            .filter(|other| other.shares_machine_with(host))
+            .count()
+            > 1;
+        Node {
+            id,
+            host: host.clone(),
+            runs_in_folder,
+            joins: false,
+        }
     };
     Ok((1..).zip(hosts).map(node).collect())
 }
@@ -222,12 +265,20 @@ fn nodes(hosts: &[Host]) -> CommandResult<Vec<Node>> {
 /// The networks of `--allow`, and every known address of the cluster that they leave out.
 fn allowed(args: &CreateArgs) -> CommandResult<Vec<String>> {
     let hosts = args.hosts.iter().chain([&args.balancer]);
-    let known = hosts.flat_map(|host| [host.address(), host.listen]).chain([args.proxy_from]).flatten();
+    let known = hosts
+        .flat_map(|host| [host.address(), host.listen])
+        .chain([args.proxy_from])
+        .flatten();
     let known: Vec<IpAddr> = known.filter(|address| !address.is_unspecified()).collect();
     let mut allow = args.allow.clone();
     if allow.is_empty() {
         allow.extend(PRIVATE_NETWORKS.map(str::to_owned));
-        allow.extend(known.iter().any(IpAddr::is_ipv6).then(|| PRIVATE_IPV6.to_owned()));
+        allow.extend(
+            known
+                .iter()
+                .any(IpAddr::is_ipv6)
+                .then(|| PRIVATE_IPV6.to_owned()),
+        );
     }
     for address in known {
         if !allowlist("--allow", &allow)?.allows(address) {
@@ -244,9 +295,16 @@ fn allowlist(flag: &str, networks: &[String]) -> CommandResult<IpAllowlist> {
 
 fn add_sealer(args: &SealerArgs, batch: &mut Batch) -> CommandResult<Sealer> {
     if let Some(key_id) = args.aws_kms.clone() {
-        let of_arn = key_id.strip_prefix("arn:").and_then(|rest| rest.split(':').nth(2)).and_then(values::text);
+        let of_arn = key_id
+            .strip_prefix("arn:")
+            .and_then(|rest| rest.split(':').nth(2))
+            .and_then(values::text);
         let region = args.aws_region.clone().or(of_arn);
-        let region = region.ok_or_else(|| usage(format!("--aws-kms {key_id} names no region: give --aws-region")))?;
+        let region = region.ok_or_else(|| {
+            usage(format!(
+                "--aws-kms {key_id} names no region: give --aws-region"
+            ))
+        })?;
         return Ok(Sealer::AwsKms { key_id, region });
     }
     let Some((address, key)) = args.vault_transit.clone().zip(args.vault_key.clone()) else {
@@ -257,7 +315,8 @@ fn add_sealer(args: &SealerArgs, batch: &mut Batch) -> CommandResult<Sealer> {
         batch.create(VAULT_TOKEN, batch::read(file).map_err(usage)?, SECRET);
     }
     if let Some(file) = &args.vault_ca {
-        consigner_base::pem::certificates(file).map_err(|error| usage(format!("--vault-ca: {}", one_line(&error))))?;
+        consigner_base::pem::certificates(file)
+            .map_err(|error| usage(format!("--vault-ca: {}", one_line(&error))))?;
         batch.create(VAULT_CA, batch::read(file)?, PUBLIC);
     }
     Ok(Sealer::VaultTransit {

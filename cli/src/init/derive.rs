@@ -1,4 +1,5 @@
-//! Keeps the files that follow from the plan in step with it, and never overwrites what the operator has edited.
+//! Keeps the files that follow from the plan in step with it, and never overwrites what the
+//! operator has edited.
 
 use super::batch::{self, Batch};
 use super::plan::{Node, PLAN_FILE, Plan, SEALING_KEY};
@@ -19,24 +20,40 @@ pub(super) fn add_common_files(plan: &Plan, node: &Node, batch: &mut Batch) -> R
     let config = shared::config(plan, node)?;
 
     // The shared settings may have replaced a file, such as a master key that was then destroyed.
-    for file in plan.common_files().into_iter().filter(|file| config.contains(file)) {
+    for file in plan
+        .common_files()
+        .into_iter()
+        .filter(|file| config.contains(file))
+    {
         if file == SEALING_KEY {
-            batch.create(&format!("{name}/credentials.conf"), include_str!("credentials.conf"), PUBLIC);
+            batch.create(
+                &format!("{name}/credentials.conf"),
+                include_str!("credentials.conf"),
+                PUBLIC,
+            );
         }
-        let content = batch.read(file).with_context(|| format!("{name} needs the directory's {file}"))?;
+        let content = batch
+            .read(file)
+            .with_context(|| format!("{name} needs the directory's {file}"))?;
         batch.create(&format!("{name}/{file}"), content, SECRET);
     }
     Ok(())
 }
 
-/// Copies the files in `shared/` of a directory to each node's folder. The copy of a master key is never replaced.
+/// Copies the files in `shared/` of a directory to each node's folder. The copy of a master key is
+/// never replaced.
 pub(super) fn add_shared_files(plan: &Plan, dir: &Path, batch: &mut Batch) -> CommandResult<()> {
     let master_keys = [shared::master_key_files(plan)?, plan.master_keys.clone()].concat();
 
     for node in &plan.nodes {
         let config = shared::config(plan, node)?;
         let is_missing = |file: &&String| config.contains(*file) && !dir.join(file).exists();
-        if let Some(file) = plan.master_keys.iter().filter(|file| file.starts_with(shared::FOLDER)).find(is_missing) {
+        if let Some(file) = plan
+            .master_keys
+            .iter()
+            .filter(|file| file.starts_with(shared::FOLDER))
+            .find(is_missing)
+        {
             return Err(usage(format!(
                 "{} is missing, and the nodes need this master key. Copy it back from a node's folder or from your safe",
                 dir.join(file).display()
@@ -50,7 +67,8 @@ pub(super) fn add_shared_files(plan: &Plan, dir: &Path, batch: &mut Batch) -> Co
             let copy = format!("{}/{file}", node.name());
             let path = batch.path(&copy);
 
-            if master_keys.contains(&file) && path.exists() && batch::read_bytes(&path)? != content {
+            if master_keys.contains(&file) && path.exists() && batch::read_bytes(&path)? != content
+            {
                 return Err(usage(format!(
                     "{file} is a master key, and differs from its copy in {}, which may be the only one left. Copy that \
                      back, and give a new key a new name",
@@ -63,17 +81,23 @@ pub(super) fn add_shared_files(plan: &Plan, dir: &Path, batch: &mut Batch) -> Co
     Ok(())
 }
 
-/// Writes the plan and all that is derived from it. `old` is the plan that the directory was written from.
+/// Writes the plan and all that is derived from it. `old` is the plan that the directory was
+/// written from.
 ///
 /// Returns how many files were left alone because they were edited.
 pub(super) fn refresh(old: Option<&Plan>, plan: &Plan, batch: &mut Batch) -> CommandResult<usize> {
-    let old_texts = old.map(|old| derived_texts(old, batch)).transpose()?.unwrap_or_default();
+    let old_texts = old
+        .map(|old| derived_texts(old, batch))
+        .transpose()?
+        .unwrap_or_default();
 
     let mut edited = 0;
     for (file, new) in derived_texts(plan, batch)? {
         let old = old_texts.get(&file).map_or("", String::as_str);
-        let is_unedited =
-            !batch.path(&file).exists() || batch.read(&file).is_ok_and(|text| [old, &new].contains(&&**text));
+        let is_unedited = !batch.path(&file).exists()
+            || batch
+                .read(&file)
+                .is_ok_and(|text| [old, &new].contains(&&**text));
 
         if is_unedited {
             batch.replace(&file, new, PUBLIC);
@@ -84,7 +108,11 @@ pub(super) fn refresh(old: Option<&Plan>, plan: &Plan, batch: &mut Batch) -> Com
     }
 
     for node in &plan.nodes {
-        batch.replace(&format!("{}/install.sh", node.name()), include_str!("install.sh"), SCRIPT_MODE);
+        batch.replace(
+            &format!("{}/install.sh", node.name()),
+            include_str!("install.sh"),
+            SCRIPT_MODE,
+        );
     }
 
     revoke::copy_lists(plan, batch)?;
@@ -101,21 +129,34 @@ pub(super) fn derived_texts(plan: &Plan, batch: &Batch) -> Result<BTreeMap<Strin
         derived.insert(texts::config_file(node), shared::config(plan, node)?);
     }
     for admin in plan.active_admins() {
-        derived.insert(texts::profile_file(plan, admin), texts::profile(plan, admin));
+        derived.insert(
+            texts::profile_file(plan, admin),
+            texts::profile(plan, admin),
+        );
     }
     if plan.has_policy {
         derived.insert(texts::POLICY_FILE.to_owned(), texts::policy(plan));
     }
-    derived.insert(texts::HAPROXY_FILE.to_owned(), texts::haproxy(plan, batch.dir()));
+    derived.insert(
+        texts::HAPROXY_FILE.to_owned(),
+        texts::haproxy(plan, batch.dir()),
+    );
     derived.extend(hand_out::script(plan).map(|script| (HAND_OUT_SCRIPT.to_owned(), script)));
     Ok(derived)
 }
 
 fn warn_of_edit(batch: &Batch, file: &str, new: &str) {
     let present = batch.read(file).unwrap_or_default();
-    let lacking: Vec<&str> = new.lines().filter(|line| !present.lines().any(|known| known == *line)).collect();
+    let lacking: Vec<&str> = new
+        .lines()
+        .filter(|line| !present.lines().any(|known| known == *line))
+        .collect();
 
-    let needs = if lacking.is_empty() { "." } else { "; it needs:" };
+    let needs = if lacking.is_empty() {
+        "."
+    } else {
+        "; it needs:"
+    };
     output::complain(&format!(
         "warning: {} was edited or written by another version, so it is left as it is{needs}",
         batch.path(file).display()

@@ -99,8 +99,13 @@ pub(super) fn node(args: &NodeArgs) -> CommandResult {
     plan.nodes.retain(|node| Some(node.id) != args.replaces);
     plan.nodes.push(node.clone());
     let allowlist = IpAllowlist::parse(&plan.allow)?;
-    let outside = node.host.address().or(node.host.listen).filter(|address| !allowlist.allows(*address));
-    plan.allow.extend(outside.map(|address| address.to_string()));
+    let outside = node
+        .host
+        .address()
+        .or(node.host.listen)
+        .filter(|address| !allowlist.allows(*address));
+    plan.allow
+        .extend(outside.map(|address| address.to_string()));
     shared::read_settings(&mut plan, dir)?;
     lockout::check_shared_lists(&plan)?;
 
@@ -116,7 +121,10 @@ pub(super) fn node(args: &NodeArgs) -> CommandResult {
 fn new_node(args: &NodeArgs, plan: &Plan) -> CommandResult<Node> {
     let ids: Vec<u64> = plan.nodes.iter().map(|node| node.id).collect();
     if let Some(unknown) = args.replaces.filter(|id| !ids.contains(id)) {
-        return Err(usage(format!("--replaces {unknown}: the nodes of {} are {ids:?}", args.dir.display())));
+        return Err(usage(format!(
+            "--replaces {unknown}: the nodes of {} are {ids:?}",
+            args.dir.display()
+        )));
     }
     if args.replaces.is_some() && ids.len() < 3 {
         return Err(usage(format!(
@@ -128,19 +136,30 @@ fn new_node(args: &NodeArgs, plan: &Plan) -> CommandResult<Node> {
     let last = plan.last_id();
     let id = args.id.unwrap_or(last.saturating_add(1));
     if id <= last {
-        return Err(usage(format!("--id {id}: an id is used once, so give one above {last}")));
+        return Err(usage(format!(
+            "--id {id}: an id is used once, so give one above {last}"
+        )));
     }
     let is_beside = |other: &Node| {
-        other.host.shares_machine_with(&args.host) && (other.runs_in_folder || Some(other.id) != args.replaces)
+        other.host.shares_machine_with(&args.host)
+            && (other.runs_in_folder || Some(other.id) != args.replaces)
     };
-    Ok(Node { id, host: args.host.clone(), runs_in_folder: plan.nodes.iter().any(is_beside), joins: true })
+    Ok(Node {
+        id,
+        host: args.host.clone(),
+        runs_in_folder: plan.nodes.iter().any(is_beside),
+        joins: true,
+    })
 }
 
 /// A batch with the keys of new holders, and their certificates or requests.
 fn enrolled(plan: &Plan, dir: &Path, holders: &[Holder]) -> CommandResult<Batch> {
     plan.check().map_err(usage)?;
     let mut batch = Batch::new(dir);
-    let issuers = plan.days.map(|days| Issuers::open(holders, days, &batch)).transpose()?;
+    let issuers = plan
+        .days
+        .map(|days| Issuers::open(holders, days, &batch))
+        .transpose()?;
     enroll(holders, issuers.as_ref(), &mut batch)?;
     Ok(batch)
 }

@@ -11,7 +11,8 @@ use std::path::Path;
 /// Names the step whose files the hosts may not have yet. The script deletes it.
 pub(super) const PENDING: &str = "ca/not-handed-out";
 
-/// Exists while the nodes may lack settings that they get only with a restart. The script deletes it.
+/// Exists while the nodes may lack settings that they get only with a restart. The script deletes
+/// it.
 const NOT_RESTARTED: &str = "not-restarted";
 
 /// `None` for a trial, whose nodes run in their folders.
@@ -20,7 +21,10 @@ pub(super) fn script(plan: &Plan) -> Option<String> {
         return None;
     }
 
-    let steps = Steps { plan, dir: Path::new("") };
+    let steps = Steps {
+        plan,
+        dir: Path::new(""),
+    };
     let mut balancer = steps.balancer_tls_commands();
     if plan.balancer.is_loopback() {
         balancer = vec![
@@ -30,7 +34,10 @@ pub(super) fn script(plan: &Plan) -> Option<String> {
     }
 
     let script = include_str!("hand-out.sh")
-        .replace("COPY_CERTIFICATES", &[steps.tls_commands(), balancer].concat().join("\n    "))
+        .replace(
+            "COPY_CERTIFICATES",
+            &[steps.tls_commands(), balancer].concat().join("\n    "),
+        )
         .replace("PENDING", PENDING)
         .replace("NOT_RESTARTED", NOT_RESTARTED)
         .replace("RESTART_NODES", &steps.restart_commands().join("\n    "));

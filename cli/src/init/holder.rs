@@ -3,7 +3,8 @@
 use super::plan::{BALANCER_NAME, Node, Plan};
 use consigner_node::certs::{Subject, Usage};
 
-/// The revocation lists of the clients' and administrators' CAs, and of the nodes', in `ca` and in each node's `tls`.
+/// The revocation lists of the clients' and administrators' CAs, and of the nodes', in `ca` and in
+/// each node's `tls`.
 pub(super) const API_CRL: &str = "api-crl.pem";
 pub(super) const PEER_CRL: &str = "peer-crl.pem";
 
@@ -71,13 +72,20 @@ impl Holder {
         let nodes = plan.nodes.iter().flat_map(|node| Self::of_node(plan, node));
         let clients = plan.active_clients().map(|name| Self::client(name));
         let admins = plan.active_admins().map(|name| Self::admin(plan, name));
-        nodes.chain(clients).chain(admins).chain([Self::balancer()]).collect()
+        nodes
+            .chain(clients)
+            .chain(admins)
+            .chain([Self::balancer()])
+            .collect()
     }
 
     /// Those of the old plan that the new one lacks.
     pub fn gone(old: &Plan, new: &Plan) -> Vec<Self> {
         let staying = Self::all(new);
-        Self::all(old).into_iter().filter(|holder| !staying.iter().any(|other| other.stem == holder.stem)).collect()
+        Self::all(old)
+            .into_iter()
+            .filter(|holder| !staying.iter().any(|other| other.stem == holder.stem))
+            .collect()
     }
 
     /// The API and the peer listener have a key each, and only the second can call other nodes.
@@ -90,19 +98,42 @@ impl Holder {
             cert_file: format!("{name}/tls/{name}-{listener}.pem"),
             key_file: format!("{name}/tls/{name}-{listener}.key"),
             bundle: None,
-            trusts: trusts.iter().map(|ca| (*ca, format!("{name}/tls/{}-ca.pem", ca.name()))).collect(),
+            trusts: trusts
+                .iter()
+                .map(|ca| (*ca, format!("{name}/tls/{}-ca.pem", ca.name())))
+                .collect(),
         };
-        let api = Subject { name: api_name(node), hosts: plan.api_hosts(node), usage: Usage::Server };
-        let peer = Subject { name: node.name(), hosts: vec![node.host.name.clone()], usage: Usage::Peer };
-        [listener("api", api, &[Ca::Clients, Ca::Admins]), listener("peer", peer, &[Ca::Nodes])]
+        let api = Subject {
+            name: api_name(node),
+            hosts: plan.api_hosts(node),
+            usage: Usage::Server,
+        };
+        let peer = Subject {
+            name: node.name(),
+            hosts: vec![node.host.name.clone()],
+            usage: Usage::Peer,
+        };
+        [
+            listener("api", api, &[Ca::Clients, Ca::Admins]),
+            listener("peer", peer, &[Ca::Nodes]),
+        ]
     }
 
     pub fn client(name: &str) -> Self {
-        Self::caller(&format!("client-{name}"), &format!("clients/{name}"), name, Ca::Clients)
+        Self::caller(
+            &format!("client-{name}"),
+            &format!("clients/{name}"),
+            name,
+            Ca::Clients,
+        )
     }
 
     pub fn admin(plan: &Plan, name: &str) -> Self {
-        let stem = if name == plan.admin { "admin".to_owned() } else { format!("admin-{name}") };
+        let stem = if name == plan.admin {
+            "admin".to_owned()
+        } else {
+            format!("admin-{name}")
+        };
         Self::caller(&stem, &plan.admin_folder(name), name, Ca::Admins)
     }
 
@@ -114,7 +145,10 @@ impl Holder {
             issuer,
             cert_file: format!("{folder}/cert.pem"),
             key_file: format!("{folder}/key.pem"),
-            bundle: Some(Bundle::Pkcs12 { file, password_file: format!("{folder}/identity.password") }),
+            bundle: Some(Bundle::Pkcs12 {
+                file,
+                password_file: format!("{folder}/identity.password"),
+            }),
             trusts: vec![(Ca::Nodes, format!("{folder}/ca.pem"))],
         }
     }
@@ -126,19 +160,26 @@ impl Holder {
             issuer: Ca::Clients,
             cert_file: "haproxy/consigner/cert.pem".to_owned(),
             key_file: "haproxy/consigner/key.pem".to_owned(),
-            bundle: Some(Bundle::Pem { file: "haproxy/consigner/health.pem".to_owned() }),
+            bundle: Some(Bundle::Pem {
+                file: "haproxy/consigner/health.pem".to_owned(),
+            }),
             trusts: vec![(Ca::Nodes, "haproxy/consigner/ca.pem".to_owned())],
         }
     }
 
-    /// Whether the operator means this certificate by that name. A node's name stands for both of its certificates.
+    /// Whether the operator means this certificate by that name. A node's name stands for both of
+    /// its certificates.
     pub fn is_called(&self, name: &str) -> bool {
-        self.subject.name == name || (self.issuer == Ca::Nodes && self.subject.name == format!("{name}-api"))
+        self.subject.name == name
+            || (self.issuer == Ca::Nodes && self.subject.name == format!("{name}-api"))
     }
 
     /// Its copy of that CA's certificate, if it trusts that CA.
     pub fn copy_of(&self, ca: Ca) -> Option<&str> {
-        self.trusts.iter().find(|(trusted, _)| *trusted == ca).map(|(_, copy)| copy.as_str())
+        self.trusts
+            .iter()
+            .find(|(trusted, _)| *trusted == ca)
+            .map(|(_, copy)| copy.as_str())
     }
 
     /// All files that it has in its folder.
@@ -146,7 +187,10 @@ impl Holder {
         let mut files = vec![self.cert_file.clone(), self.key_file.clone()];
         match &self.bundle {
             Some(Bundle::Pem { file }) => files.push(file.clone()),
-            Some(Bundle::Pkcs12 { file, password_file }) => files.extend([file.clone(), password_file.clone()]),
+            Some(Bundle::Pkcs12 {
+                file,
+                password_file,
+            }) => files.extend([file.clone(), password_file.clone()]),
             None => {}
         }
         files.extend(self.trusts.iter().map(|(_, copy)| copy.clone()));
@@ -164,7 +208,10 @@ impl Holder {
 
     /// Its stem, with its host if it has one.
     pub fn title(&self) -> String {
-        self.subject.hosts.first().map_or_else(|| self.stem.clone(), |host| format!("{} ({host})", self.stem))
+        self.subject.hosts.first().map_or_else(
+            || self.stem.clone(),
+            |host| format!("{} ({host})", self.stem),
+        )
     }
 }
 

@@ -30,14 +30,27 @@ impl Host {
         let (authority, listen) = match text.split_once('=') {
             Some((authority, listen)) => {
                 let address = listen.trim_matches(['[', ']']).parse();
-                (authority, Some(address.map_err(|_| "only an IP address may follow `=`, as in a.example=10.0.0.1")?))
+                (
+                    authority,
+                    Some(address.map_err(
+                        |_| "only an IP address may follow `=`, as in a.example=10.0.0.1",
+                    )?),
+                )
             }
             None => (text.as_str(), None),
         };
-        let (name, port) = split_port(authority.strip_prefix("https://").unwrap_or(authority).trim_end_matches('/'))?;
+        let (name, port) = split_port(
+            authority
+                .strip_prefix("https://")
+                .unwrap_or(authority)
+                .trim_end_matches('/'),
+        )?;
         let name = match name.parse().map(|address: IpAddr| address.to_canonical()) {
             Ok(address) if address.is_unspecified() || address.is_multicast() => {
-                return Err("no machine is reached at this address: give the one that the others call".to_owned());
+                return Err(
+                    "no machine is reached at this address: give the one that the others call"
+                        .to_owned(),
+                );
             }
             Ok(address) => address.to_string(),
             Err(_) => dns_name(name)?,
@@ -64,7 +77,11 @@ impl Host {
 
     /// The name, if it is an address.
     pub fn address(&self) -> Option<IpAddr> {
-        if self.name == "localhost" { Some(Ipv4Addr::LOCALHOST.into()) } else { self.name.parse().ok() }
+        if self.name == "localhost" {
+            Some(Ipv4Addr::LOCALHOST.into())
+        } else {
+            self.name.parse().ok()
+        }
     }
 
     /// The address to listen on, if it is known.
@@ -73,7 +90,8 @@ impl Host {
     }
 
     pub fn is_loopback(&self) -> bool {
-        self.own_address().is_some_and(|address| address.is_loopback())
+        self.own_address()
+            .is_some_and(|address| address.is_loopback())
     }
 
     /// Whether one port cannot be bound by both.
@@ -87,7 +105,11 @@ impl Host {
 
     /// The name as URLs have it.
     pub fn bracketed(&self) -> String {
-        if self.name.contains(':') { format!("[{}]", self.name) } else { self.name.clone() }
+        if self.name.contains(':') {
+            format!("[{}]", self.name)
+        } else {
+            self.name.clone()
+        }
     }
 
     /// `HOST:PORT` of the API.
@@ -107,15 +129,29 @@ impl Host {
 
 fn split_port(authority: &str) -> Result<(&str, Option<u16>), String> {
     let (name, port) = match authority.rsplit_once(':') {
-        Some(_) if authority.ends_with(']') || authority.parse::<Ipv6Addr>().is_ok() => (authority, None),
+        Some(_) if authority.ends_with(']') || authority.parse::<Ipv6Addr>().is_ok() => {
+            (authority, None)
+        }
         Some((name, port)) if !port.contains('/') => {
             let number = port.parse().ok().filter(|port| *port != 0);
-            (name, Some(number.ok_or_else(|| format!("{port:?} is no port: give a number from 1 to 65535"))?))
+            (
+                name,
+                Some(number.ok_or_else(|| {
+                    format!("{port:?} is no port: give a number from 1 to 65535")
+                })?),
+            )
         }
         Some(_) | None => (authority, None),
     };
-    let inner = name.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
-    Ok((inner.filter(|inner| inner.parse::<Ipv6Addr>().is_ok()).unwrap_or(name), port))
+    let inner = name
+        .strip_prefix('[')
+        .and_then(|rest| rest.strip_suffix(']'));
+    Ok((
+        inner
+            .filter(|inner| inner.parse::<Ipv6Addr>().is_ok())
+            .unwrap_or(name),
+        port,
+    ))
 }
 
 fn dns_name(text: &str) -> Result<String, String> {
@@ -123,12 +159,21 @@ fn dns_name(text: &str) -> Result<String, String> {
     let is_label = |label: &str| {
         (1..=63).contains(&label.len())
             && label.trim_matches('-') == label
-            && label.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'))
+            && label
+                .chars()
+                .all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'))
     };
     // Such as 10.0.0.256.
-    let ends_in_number = name.rsplit('.').next().is_some_and(|last| last.chars().all(|c| c.is_ascii_digit()));
+    let ends_in_number = name
+        .rsplit('.')
+        .next()
+        .is_some_and(|last| last.chars().all(|c| c.is_ascii_digit()));
     // Allowlists give these two words a meaning.
-    if name.len() <= 253 && name.split('.').all(is_label) && !ends_in_number && !matches!(name, "all" | "none") {
+    if name.len() <= 253
+        && name.split('.').all(is_label)
+        && !ends_in_number
+        && !matches!(name, "all" | "none")
+    {
         return Ok(name.to_owned());
     }
     Err("neither a DNS name nor an IP address: write node1.example, 10.0.0.1:9000 or [fd00::1]:9000".to_owned())

@@ -1,4 +1,5 @@
-//! Refuses changes of the directory that would shut out the cluster's own clients or its last administrator.
+//! Refuses changes of the directory that would shut out the cluster's own clients or its last
+//! administrator.
 
 use super::plan::Plan;
 use super::shared::{self, SETTINGS_FILE};
@@ -26,21 +27,32 @@ pub(super) fn check_shared_lists(plan: &Plan) -> CommandResult<()> {
     };
 
     if let Some(clients) = list("api.clients").map(ClientPolicy::from_setting)
-        && let Some(name) = plan.active_clients().find(|name| !clients.allows(Some(name)))
+        && let Some(name) = plan
+            .active_clients()
+            .find(|name| !clients.allows(Some(name)))
     {
         return lacks("api.clients", &format!("the client {name}"));
     }
 
     if let Some(admins) = list("api.admins").map(ClientPolicy::from_setting)
         && !shared::admits_by_policy(plan)
-        && !plan.active_operators().any(|name| admins.allows(Some(name)))
+        && !plan
+            .active_operators()
+            .any(|name| admins.allows(Some(name)))
     {
-        return lacks("api.admins", &format!("the administrator {}", plan.first_admin()));
+        return lacks(
+            "api.admins",
+            &format!("the administrator {}", plan.first_admin()),
+        );
     }
 
     if let Some(entries) = list("api.host-allowlist") {
         let allowlist = HostAllowlist::parse(&entries).map_err(usage)?;
-        let mut hosts = plan.nodes.iter().map(|node| &node.host).chain([&plan.balancer]);
+        let mut hosts = plan
+            .nodes
+            .iter()
+            .map(|node| &node.host)
+            .chain([&plan.balancer]);
         if let Some(host) = hosts.find(|host| !allowlist.allows(&host.authority())) {
             return lacks("api.host-allowlist", &format!("the host {}", host.name));
         }
@@ -53,7 +65,9 @@ pub(super) async fn check_policy_exists(plan: &Plan, dir: &Path) -> CommandResul
     let client = admin_client(plan, plan.first_admin(), dir)?;
 
     match client.get(path::POLICY).await {
-        Ok(CurrentPolicy { policy: Some(_), .. }) => Ok(()),
+        Ok(CurrentPolicy {
+            policy: Some(_), ..
+        }) => Ok(()),
         Ok(CurrentPolicy { policy: None, .. }) => Err(usage(format!(
             "api.clients in {SETTINGS_FILE} leaves the clients to the policy, but the cluster has none, so all signing \
              would stop. Run `consigner policy apply` first"
@@ -70,7 +84,11 @@ pub(super) async fn check_an_operator_remains(plan: &Plan, dir: &Path) -> Comman
     for name in plan.active_operators() {
         match may_change_access(&admin_client(plan, name, dir)?, name).await {
             Ok(true) => return Ok(()),
-            Ok(false) | Err(CallError::Status { status: StatusCode::FORBIDDEN, .. }) => {}
+            Ok(false)
+            | Err(CallError::Status {
+                status: StatusCode::FORBIDDEN,
+                ..
+            }) => {}
             Err(error) => {
                 warn_unchecked(&format!("admits {name}"), &error);
                 return Ok(());
@@ -93,9 +111,14 @@ async fn may_change_access(client: &ClusterClient, name: &str) -> Result<bool, C
         return Ok(true);
     }
 
-    let request =
-        CheckPolicy { r#as: vec![format!("cn:{name}")], key: None, operation: "admin.policy-write".to_owned() };
-    let checked: PolicyChecked = client.post_within(path::POLICY_CHECK, &request, QUICK_TIMEOUT).await?;
+    let request = CheckPolicy {
+        r#as: vec![format!("cn:{name}")],
+        key: None,
+        operation: "admin.policy-write".to_owned(),
+    };
+    let checked: PolicyChecked = client
+        .post_within(path::POLICY_CHECK, &request, QUICK_TIMEOUT)
+        .await?;
     Ok(checked.allowed)
 }
 
@@ -110,10 +133,26 @@ fn warn_unchecked(condition: &str, error: &CallError) {
 /// A client with the profile of one of the directory's administrators.
 pub(super) fn admin_client(plan: &Plan, name: &str, dir: &Path) -> CommandResult<ClusterClient> {
     let file = dir.join(texts::profile_file(plan, name));
-    let profile = Profile::default().complete(Some(&file), false, &|_| None).map_err(usage)?;
+    let profile = Profile::default()
+        .complete(Some(&file), false, &|_| None)
+        .map_err(usage)?;
 
-    let Profile { endpoints, ca: Some(ca), cert: Some(cert), key: Some(key), .. } = profile else {
-        return Err(usage(format!("{} must name ca, cert and key", file.display())));
+    let Profile {
+        endpoints,
+        ca: Some(ca),
+        cert: Some(cert),
+        key: Some(key),
+        ..
+    } = profile
+    else {
+        return Err(usage(format!(
+            "{} must name ca, cert and key",
+            file.display()
+        )));
     };
-    Ok(ClusterClient::new(endpoints, &ClientTls { cert, key, ca }, 1)?)
+    Ok(ClusterClient::new(
+        endpoints,
+        &ClientTls { cert, key, ca },
+        1,
+    )?)
 }

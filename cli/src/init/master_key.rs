@@ -23,7 +23,8 @@ const OVERRIDES: [&str; 4] = [
 /// How the names of all key files but the first begin.
 const NUMBERED: &str = "master-";
 
-/// Writes a new key file, and makes it the one in use. The others still open what they have wrapped.
+/// Writes a new key file, and makes it the one in use. The others still open what they have
+/// wrapped.
 pub(super) fn add(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
     check_is_managed(plan)?;
     if let [current, _, ..] = plan.master_keys.as_slice() {
@@ -35,9 +36,15 @@ pub(super) fn add(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
 
     let mut files = (2_u32..).map(|number| format!("{}/{NUMBERED}{number}.key", shared::FOLDER));
     let is_taken = |file: &String| {
-        dir.join(file).exists() || plan.nodes.iter().any(|node| dir.join(node.name()).join(file).exists())
+        dir.join(file).exists()
+            || plan
+                .nodes
+                .iter()
+                .any(|node| dir.join(node.name()).join(file).exists())
     };
-    let file = files.find(|file| !is_taken(file)).ok_or_else(|| failed("no name is left for a master key"))?;
+    let file = files
+        .find(|file| !is_taken(file))
+        .ok_or_else(|| failed("no name is left for a master key"))?;
 
     let mut batch = Batch::new(dir);
     batch.create(&file, random_hex::<32>()?, SECRET);
@@ -47,29 +54,44 @@ pub(super) fn add(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
     Ok(())
 }
 
-/// Takes the previous key files out of the settings, once the cluster says that it needs none of them.
+/// Takes the previous key files out of the settings, once the cluster says that it needs none of
+/// them.
 pub(super) async fn drop_old(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
     check_is_managed(plan)?;
-    let [current, _, ..] = plan.master_keys.as_slice() else { return Ok(()) };
+    let [current, _, ..] = plan.master_keys.as_slice() else {
+        return Ok(());
+    };
     let wanted = LocalSealer::from_key_file(&dir.join(current))?.master();
 
     let answer = keys::data_keys(&admin_client(plan, plan.first_admin(), dir)?).await;
     let data_keys = answer.map_err(|error| {
-        failed(format!("the cluster cannot say whether it still needs the old master key: {}", one_line(&error)))
+        failed(format!(
+            "the cluster cannot say whether it still needs the old master key: {}",
+            one_line(&error)
+        ))
     })?;
 
-    if !data_keys.sealers.iter().any(|sealer| sealer.master == wanted) {
-        return Err(usage(format!("the nodes do not use {current} yet: restart them with their new folders first")));
+    if !data_keys
+        .sealers
+        .iter()
+        .any(|sealer| sealer.master == wanted)
+    {
+        return Err(usage(format!(
+            "the nodes do not use {current} yet: restart them with their new folders first"
+        )));
     }
     if data_keys.data.iter().any(|data_key| !data_key.current) {
-        return Err(usage("the cluster still needs the old master key: run `consigner keys rewrap` first"));
+        return Err(usage(
+            "the cluster still needs the old master key: run `consigner keys rewrap` first",
+        ));
     }
 
     plan.master_keys.truncate(1);
     Ok(())
 }
 
-/// Puts the former key files that the directory still has back into the settings, since older backups need them.
+/// Puts the former key files that the directory still has back into the settings, since older
+/// backups need them.
 pub(super) fn recall_former(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
     if plan.master_keys.is_empty() {
         return Ok(());
@@ -77,11 +99,17 @@ pub(super) fn recall_former(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
 
     let prefix = format!("{}/{NUMBERED}", shared::FOLDER);
     let is_numbered = |file: &String| {
-        let number = file.strip_prefix(&prefix).and_then(|rest| rest.strip_suffix(".key"));
+        let number = file
+            .strip_prefix(&prefix)
+            .and_then(|rest| rest.strip_suffix(".key"));
         number.is_some_and(|number| number.parse::<u32>().is_ok())
     };
 
-    for file in shared::files(dir)?.into_iter().filter(is_numbered).chain([SEALING_KEY.to_owned()]) {
+    for file in shared::files(dir)?
+        .into_iter()
+        .filter(is_numbered)
+        .chain([SEALING_KEY.to_owned()])
+    {
         if dir.join(&file).exists() && !plan.master_keys.contains(&file) {
             plan.master_keys.push(file);
         }

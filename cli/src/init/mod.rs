@@ -1,4 +1,5 @@
-//! `consigner init`: writes all files of a production cluster into one directory, and keeps them up to date.
+//! `consigner init`: writes all files of a production cluster into one directory, and keeps them up
+//! to date.
 //!
 //! ```text
 //! flags -> plan -> texts, certificates -> batch -> directory
@@ -60,7 +61,8 @@ enum InitCommand {
     Admin(extend::AdminArgs),
     /// Write the folder of a further node, or of one that replaces another
     Node(extend::NodeArgs),
-    /// Derive the folders anew from shared.yaml; take out nodes or callers, revoke certificates, change the master key
+    /// Derive the folders anew from shared.yaml; take out nodes or callers, revoke certificates,
+    /// change the master key
     Update(update::UpdateArgs),
     /// Write the directory of a cluster that is restored from a backup of this one
     Restore(restore::RestoreArgs),
@@ -79,7 +81,8 @@ pub(crate) fn admin_profile(dir: &Path) -> CommandResult<PathBuf> {
 
 /// Runs the command.
 pub fn main(args: &InitArgs) -> CommandResult {
-    // Keys must reach no core dump. Where that cannot be had, they are written to files all the same.
+    // Keys must reach no core dump. Where that cannot be had, they are written to files all the
+    // same.
     let _hardening = consigner_keys::harden_process();
     match &args.command {
         None => create::main(&args.create),

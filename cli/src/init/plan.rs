@@ -41,7 +41,8 @@ pub(super) struct Plan {
     /// The roles of those that are no [`OPERATOR`].
     #[serde(default)]
     pub limited_roles: BTreeMap<String, String>,
-    /// Clients and administrators that were shut out. Their certificates may still be valid, so the names stay taken.
+    /// Clients and administrators that were shut out. Their certificates may still be valid, so the
+    /// names stay taken.
     #[serde(default)]
     pub retired: BTreeSet<String>,
     /// Whether the cluster starts with a policy, which then alone admits clients.
@@ -66,7 +67,8 @@ pub(super) struct Plan {
     /// The highest id among the nodes that were removed.
     #[serde(default)]
     pub last_removed_id: u64,
-    /// The key files of the local sealer, the one in use first. Empty while [`SEALING_KEY`] has been the only one.
+    /// The key files of the local sealer, the one in use first. Empty while [`SEALING_KEY`] has
+    /// been the only one.
     #[serde(default)]
     pub master_keys: Vec<String>,
     /// Whether a certificate has ever been revoked.
@@ -88,8 +90,16 @@ pub(super) struct Node {
 #[serde(rename_all = "kebab-case")]
 pub(super) enum Sealer {
     Local,
-    AwsKms { key_id: String, region: String },
-    VaultTransit { address: String, key: String, has_token: bool, has_ca: bool },
+    AwsKms {
+        key_id: String,
+        region: String,
+    },
+    VaultTransit {
+        address: String,
+        key: String,
+        has_token: bool,
+        has_ca: bool,
+    },
 }
 
 impl Node {
@@ -100,19 +110,30 @@ impl Node {
 }
 
 impl Plan {
-    /// Reads the plan, and keeps other runs out of the directory until the returned lock is dropped.
+    /// Reads the plan, and keeps other runs out of the directory until the returned lock is
+    /// dropped.
     pub fn open(dir: &Path) -> CommandResult<(Self, File)> {
         let lock = File::open(dir).map_err(|why| unreadable(dir, &why))?;
-        lock.try_lock().map_err(|why| failed(format!("{} is in use by another command: {why}", dir.display())))?;
+        lock.try_lock().map_err(|why| {
+            failed(format!(
+                "{} is in use by another command: {why}",
+                dir.display()
+            ))
+        })?;
         Ok((Self::read(dir)?, lock))
     }
 
     /// Reads the plan for a command that changes nothing.
     pub fn read(dir: &Path) -> CommandResult<Self> {
         let file = dir.join(PLAN_FILE);
-        let text = consigner_base::text::read(&file, FILE_BYTES_MAX).map_err(|why| unreadable(dir, &why))?;
-        serde_json::from_str(&text)
-            .map_err(|why| usage(format!("{} is damaged: {why}. Take it from a backup", file.display())))
+        let text = consigner_base::text::read(&file, FILE_BYTES_MAX)
+            .map_err(|why| unreadable(dir, &why))?;
+        serde_json::from_str(&text).map_err(|why| {
+            usage(format!(
+                "{} is damaged: {why}. Take it from a backup",
+                file.display()
+            ))
+        })
     }
 
     /// The content of [`PLAN_FILE`].
@@ -122,7 +143,10 @@ impl Plan {
 
     /// The highest id that a node has had.
     pub fn last_id(&self) -> u64 {
-        self.nodes.iter().map(|node| node.id).fold(self.last_removed_id, u64::max)
+        self.nodes
+            .iter()
+            .map(|node| node.id)
+            .fold(self.last_removed_id, u64::max)
     }
 
     /// Refuses hosts and names that cannot work together.
@@ -136,13 +160,18 @@ impl Plan {
                     ));
                 }
                 if host.is_loopback() != other.is_loopback() {
-                    return Err(format!("{both} cannot call each other: name all hosts as other machines reach them"));
+                    return Err(format!(
+                        "{both} cannot call each other: name all hosts as other machines reach them"
+                    ));
                 }
             }
         }
         if let Some(node) = self.node_at(&self.balancer) {
             let balancer = self.balancer.authority();
-            return Err(format!("the balancer's {balancer} is a port of {}: give one of them another", node.name()));
+            return Err(format!(
+                "the balancer's {balancer} is a port of {}: give one of them another",
+                node.name()
+            ));
         }
         let mut taken = vec![BALANCER_NAME];
         for name in self.names() {
@@ -157,7 +186,9 @@ impl Plan {
                 .strip_prefix("node")
                 .is_some_and(|id| id.trim_end_matches("-api").parse::<u64>().is_ok())
             {
-                return Err(format!("the name {name} is kept for a node: choose another"));
+                return Err(format!(
+                    "the name {name} is kept for a node: choose another"
+                ));
             }
             taken.push(name);
         }
@@ -166,23 +197,34 @@ impl Plan {
 
     /// The names of all clients and administrators that there have been.
     pub fn names(&self) -> impl Iterator<Item = &String> {
-        [&self.admin].into_iter().chain(&self.further_admins).chain(&self.clients)
+        [&self.admin]
+            .into_iter()
+            .chain(&self.further_admins)
+            .chain(&self.clients)
     }
 
     pub fn active_clients(&self) -> impl Iterator<Item = &String> {
-        self.clients.iter().filter(|name| !self.retired.contains(*name))
+        self.clients
+            .iter()
+            .filter(|name| !self.retired.contains(*name))
     }
 
     pub fn active_admins(&self) -> impl Iterator<Item = &String> {
-        [&self.admin].into_iter().chain(&self.further_admins).filter(|name| !self.retired.contains(*name))
+        [&self.admin]
+            .into_iter()
+            .chain(&self.further_admins)
+            .filter(|name| !self.retired.contains(*name))
     }
 
     pub fn role_of_admin(&self, name: &str) -> &str {
-        self.limited_roles.get(name).map_or(OPERATOR, String::as_str)
+        self.limited_roles
+            .get(name)
+            .map_or(OPERATOR, String::as_str)
     }
 
     pub fn active_operators(&self) -> impl Iterator<Item = &String> {
-        self.active_admins().filter(|name| self.role_of_admin(name) == OPERATOR)
+        self.active_admins()
+            .filter(|name| self.role_of_admin(name) == OPERATOR)
     }
 
     /// The administrator whose profile `--dir` and the printed commands use.
@@ -192,7 +234,11 @@ impl Plan {
 
     /// The key files of the local sealer, the one in use first.
     pub fn master_key_files(&self) -> Vec<String> {
-        if self.master_keys.is_empty() { vec![SEALING_KEY.to_owned()] } else { self.master_keys.clone() }
+        if self.master_keys.is_empty() {
+            vec![SEALING_KEY.to_owned()]
+        } else {
+            self.master_keys.clone()
+        }
     }
 
     /// Whether some nodes share a machine, and are started by hand.
@@ -202,13 +248,24 @@ impl Plan {
 
     /// The folder with an administrator's certificate and profile.
     pub fn admin_folder(&self, name: &str) -> String {
-        if name == self.admin { "admin".to_owned() } else { format!("admins/{name}") }
+        if name == self.admin {
+            "admin".to_owned()
+        } else {
+            format!("admins/{name}")
+        }
     }
 
     /// The node that listens on this port.
     pub fn node_at(&self, host: &Host) -> Option<&Node> {
-        let holds = |node: &&Node| host.port().checked_sub(node.host.port()).is_some_and(|above| above < NODE_PORTS);
-        self.nodes.iter().filter(|node| node.host.has_ports_of(host)).find(holds)
+        let holds = |node: &&Node| {
+            host.port()
+                .checked_sub(node.host.port())
+                .is_some_and(|above| above < NODE_PORTS)
+        };
+        self.nodes
+            .iter()
+            .filter(|node| node.host.has_ports_of(host))
+            .find(holds)
     }
 
     /// The names by which clients call a node, directly or through the balancer.
@@ -228,10 +285,25 @@ impl Plan {
         let files = [
             (NETWORK_FILE, self.network == NETWORK_FILE),
             (SEALING_KEY, matches!(self.sealer, Sealer::Local)),
-            (VAULT_TOKEN, matches!(self.sealer, Sealer::VaultTransit { has_token: true, .. })),
-            (VAULT_CA, matches!(self.sealer, Sealer::VaultTransit { has_ca: true, .. })),
+            (
+                VAULT_TOKEN,
+                matches!(
+                    self.sealer,
+                    Sealer::VaultTransit {
+                        has_token: true,
+                        ..
+                    }
+                ),
+            ),
+            (
+                VAULT_CA,
+                matches!(self.sealer, Sealer::VaultTransit { has_ca: true, .. }),
+            ),
         ];
-        files.into_iter().filter_map(|(file, is_used)| is_used.then_some(file)).collect()
+        files
+            .into_iter()
+            .filter_map(|(file, is_used)| is_used.then_some(file))
+            .collect()
     }
 }
 
@@ -244,6 +316,9 @@ fn unreadable(dir: &Path, why: &std::io::Error) -> CommandError {
 
 /// Parses the name of a client or an administrator, which also names a folder.
 pub(super) fn holder_name(text: &str) -> Result<String, String> {
-    let name = values::name(text.trim()).filter(|name| name.starts_with(|c: char| c.is_ascii_alphanumeric()));
-    name.ok_or_else(|| "a name has up to 64 letters, digits and ._- and begins with a letter or digit".to_owned())
+    let name = values::name(text.trim())
+        .filter(|name| name.starts_with(|c: char| c.is_ascii_alphanumeric()));
+    name.ok_or_else(|| {
+        "a name has up to 64 letters, digits and ._- and begins with a letter or digit".to_owned()
+    })
 }

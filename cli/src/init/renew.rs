@@ -32,10 +32,12 @@ pub(super) struct RenewArgs {
     /// How long the certificates are valid [default: as at first]
     #[arg(long = "valid-for", visible_alias = "days", value_name = "TIME", value_parser = crate::durations::days)]
     days: Option<u16>,
-    /// Also replace the keys of these nodes, clients and administrators, or of the balancer; comma-separated
+    /// Also replace the keys of these nodes, clients and administrators, or of the balancer;
+    /// comma-separated
     #[arg(long, value_name = "NAME", value_delimiter = ',', conflicts_with_all = ["add_ca", "drop_ca"])]
     new_key: Vec<String>,
-    /// Trust a second CA for this group: a new one, or yours in ca/GROUP-next.pem and ca/GROUP-next.key
+    /// Trust a second CA for this group: a new one, or yours in ca/GROUP-next.pem and
+    /// ca/GROUP-next.key
     #[arg(long, value_name = "GROUP", group = "ca_step", conflicts_with = "days")]
     add_ca: Option<Ca>,
     /// Issue the group's certificates by the CA that was added
@@ -89,7 +91,8 @@ pub(super) fn renew(args: &RenewArgs) -> CommandResult {
     };
 
     // The old keys must not be revoked before the hosts have the new ones.
-    let new_keys = (!args.new_key.is_empty() && !dir.join(hand_out::PENDING).exists()).then(|| "--new-key".to_owned());
+    let new_keys = (!args.new_key.is_empty() && !dir.join(hand_out::PENDING).exists())
+        .then(|| "--new-key".to_owned());
     if let Some(step) = ca_step.or(new_keys) {
         hand_out::note_pending(&plan, dir, &step)?;
     }
@@ -99,8 +102,14 @@ pub(super) fn renew(args: &RenewArgs) -> CommandResult {
 impl RenewArgs {
     /// The step of replacing a CA, as it was typed.
     fn ca_step(&self) -> Option<String> {
-        let steps = [("--add-ca", self.add_ca), ("--switch-ca", self.switch_ca), ("--drop-ca", self.drop_ca)];
-        steps.into_iter().find_map(|(flag, ca)| Some(format!("{flag} {}", ca?.name())))
+        let steps = [
+            ("--add-ca", self.add_ca),
+            ("--switch-ca", self.switch_ca),
+            ("--drop-ca", self.drop_ca),
+        ];
+        steps
+            .into_iter()
+            .find_map(|(flag, ca)| Some(format!("{flag} {}", ca?.name())))
     }
 }
 
@@ -120,15 +129,30 @@ fn renew_certificates(args: &RenewArgs, steps: &Steps<'_>, days: u16) -> Command
 }
 
 fn check_names(holders: &[Holder], new_keys: &[String]) -> CommandResult<()> {
-    if let Some(unknown) = new_keys.iter().find(|name| !holders.iter().any(|holder| holder.is_called(name))) {
-        let names: Vec<&str> = holders.iter().map(|holder| holder.subject.name.as_str()).collect();
-        return Err(usage(format!("--new-key {unknown}: there is no such certificate, only {}", names.join(", "))));
+    if let Some(unknown) = new_keys
+        .iter()
+        .find(|name| !holders.iter().any(|holder| holder.is_called(name)))
+    {
+        let names: Vec<&str> = holders
+            .iter()
+            .map(|holder| holder.subject.name.as_str())
+            .collect();
+        return Err(usage(format!(
+            "--new-key {unknown}: there is no such certificate, only {}",
+            names.join(", ")
+        )));
     }
     Ok(())
 }
 
-/// Gives these holders new certificates, and new keys to those in `new_keys`. Returns how many got none.
-fn reissue(steps: &Steps<'_>, holders: &[Holder], days: u16, new_keys: &[String]) -> CommandResult<usize> {
+/// Gives these holders new certificates, and new keys to those in `new_keys`. Returns how many got
+/// none.
+fn reissue(
+    steps: &Steps<'_>,
+    holders: &[Holder],
+    days: u16,
+    new_keys: &[String],
+) -> CommandResult<usize> {
     let mut batch = Batch::new(steps.dir);
     let issuers = Issuers::open(holders, days, &batch)?;
     issuers.warn_if_distrusted(holders, &batch);
@@ -139,12 +163,20 @@ fn reissue(steps: &Steps<'_>, holders: &[Holder], days: u16, new_keys: &[String]
         if new_keys.iter().any(|name| holder.is_called(name)) {
             return replace_key(holder, &issuers, &mut batch);
         }
-        issuers.issue(holder, &Key::read(&batch.path(&holder.key_file))?, &mut batch)
+        issuers.issue(
+            holder,
+            &Key::read(&batch.path(&holder.key_file))?,
+            &mut batch,
+        )
     });
     batch.write()?;
 
     if done > 0 {
-        output::line(&format!("Renewed {done} of {} certificates, until {}.", holders.len(), issuers.until()));
+        output::line(&format!(
+            "Renewed {done} of {} certificates, until {}.",
+            holders.len(),
+            issuers.until()
+        ));
         steps.hand_out(holders);
     }
     if !new_keys.is_empty() {
@@ -168,18 +200,31 @@ pub(super) fn collect(CollectArgs { dir }: &CollectArgs) -> CommandResult {
     let mut batch = Batch::new(dir);
     for ca in Ca::ALL {
         let file = batch.path(&ca.cert_file());
-        let cure = format!("put the certificate of the CA that signs the {} there", ca.name());
+        let cure = format!(
+            "put the certificate of the CA that signs the {} there",
+            ca.name()
+        );
         pem::certificates(&file).map_err(|error| usage(format!("{}; {cure}", one_line(&error))))?;
         refuse_key(&batch, &ca.cert_file()).map_err(usage)?;
     }
-    let is_renewal = holders.iter().all(|holder| batch.path(&holder.cert_file).exists());
+    let is_renewal = holders
+        .iter()
+        .all(|holder| batch.path(&holder.cert_file).exists());
     let done = for_each(&holders, |holder| {
         let key = Key::read(&batch.path(&holder.key_file))?;
         check_signed(holder, &key, &batch)?;
-        place(holder, &key, &read_certificates(&batch, &holder.signed_file())?, &mut batch)
+        place(
+            holder,
+            &key,
+            &read_certificates(&batch, &holder.signed_file())?,
+            &mut batch,
+        )
     });
     batch.write()?;
-    output::line(&format!("Put {done} of {} certificates into their folders.", holders.len()));
+    output::line(&format!(
+        "Put {done} of {} certificates into their folders.",
+        holders.len()
+    ));
     if done == holders.len() {
         let steps = Steps { plan: &plan, dir };
         if !is_renewal {
@@ -211,19 +256,30 @@ fn check_signed(holder: &Holder, key: &Key, batch: &Batch) -> Result<()> {
         bail!("{file} is missing: {cure}");
     }
     refuse_key(batch, &holder.signed_file())?;
-    let leaf = pem::certificates(&path)?.first().and_then(|der| CertificateInfo::parse(der));
+    let leaf = pem::certificates(&path)?
+        .first()
+        .and_then(|der| CertificateInfo::parse(der));
     let leaf = leaf.with_context(|| format!("{file} holds no X.509 certificate"))?;
     if !key.fits(&leaf) {
         bail!("the first certificate in {file} is for another key: {cure}");
     }
     if leaf.name != holder.subject.name {
-        bail!("{file} has the common name {:?}, not {}: {cure}", leaf.name, holder.subject.name);
+        bail!(
+            "{file} has the common name {:?}, not {}: {cure}",
+            leaf.name,
+            holder.subject.name
+        );
     }
     if let Some(host) = holder.subject.hosts.iter().find(|host| !leaf.is_for(host)) {
-        bail!("{file} is not valid for {host}: {cure}, with its extensions (openssl: -copy_extensions copy)");
+        bail!(
+            "{file} is not valid for {host}: {cure}, with its extensions (openssl: -copy_extensions copy)"
+        );
     }
     if leaf.not_after <= time::now_secs().cast_signed() {
-        bail!("{file} ended at {}: {cure}", time::format_secs(leaf.not_after));
+        bail!(
+            "{file} ended at {}: {cure}",
+            time::format_secs(leaf.not_after)
+        );
     }
     let sides: &[Side] = match holder.subject.usage {
         Usage::Server => &[Side::Server],
@@ -231,8 +287,14 @@ fn check_signed(holder: &Holder, key: &Key, batch: &Batch) -> Result<()> {
         Usage::Peer => &[Side::Server, Side::Client],
     };
     let ca = batch.path(&holder.issuer.cert_file());
-    if let Err(why) = sides.iter().try_for_each(|side| verify_chain(&path, &ca, *side)) {
-        bail!("{}: {cure} by that CA, and append its intermediate CAs", one_line(&why));
+    if let Err(why) = sides
+        .iter()
+        .try_for_each(|side| verify_chain(&path, &ca, *side))
+    {
+        bail!(
+            "{}: {cure} by that CA, and append its intermediate CAs",
+            one_line(&why)
+        );
     }
     Ok(())
 }
@@ -240,7 +302,10 @@ fn check_signed(holder: &Holder, key: &Key, batch: &Batch) -> Result<()> {
 /// The file is copied as it is, and a CA's key must never reach a node.
 fn refuse_key(batch: &Batch, file: &str) -> Result<()> {
     if batch.read(file)?.contains("PRIVATE KEY-----") {
-        bail!("{} holds a private key: leave only certificates in it", batch.path(file).display());
+        bail!(
+            "{} holds a private key: leave only certificates in it",
+            batch.path(file).display()
+        );
     }
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! Replaces a CA in three steps, so that at every moment each side trusts the certificate that the other shows.
+//! Replaces a CA in three steps, so that at every moment each side trusts the certificate that the
+//! other shows.
 //!
 //! ```text
 //!          signs   trusted     files in ca/
@@ -10,7 +11,9 @@
 //! The files are the only state, and each step can be repeated.
 
 use super::batch::Batch;
-use super::certificates::{ca_name, create_authority, first_to_distrust, random_hex, trusted_certificates};
+use super::certificates::{
+    ca_name, create_authority, first_to_distrust, random_hex, trusted_certificates,
+};
 use super::holder::{Ca, Holder};
 use super::plan::Plan;
 use super::revoke;
@@ -46,17 +49,33 @@ pub(super) fn switch(plan: &Plan, ca: Ca, dir: &Path) -> CommandResult<()> {
     let name = ca.name();
 
     if !exists(dir, &ca.previous_files()) {
-        let add_first = || usage(format!("the folders trust no other {name}' CA yet: run --add-ca {name} first"));
+        let add_first = || {
+            usage(format!(
+                "the folders trust no other {name}' CA yet: run --add-ca {name} first"
+            ))
+        };
         if !exists(dir, &ca.next_files()) {
             return Err(add_first());
         }
-        if first_to_distrust(&Holder::all(plan), ca, &open_next(ca, dir)?, &Batch::new(dir)).is_some() {
+        if first_to_distrust(
+            &Holder::all(plan),
+            ca,
+            &open_next(ca, dir)?,
+            &Batch::new(dir),
+        )
+        .is_some()
+        {
             return Err(add_first());
         }
     }
 
     let current_files = [ca.cert_file(), ca.key_file()];
-    for ((next, current), previous) in ca.next_files().into_iter().zip(current_files).zip(ca.previous_files()) {
+    for ((next, current), previous) in ca
+        .next_files()
+        .into_iter()
+        .zip(current_files)
+        .zip(ca.previous_files())
+    {
         let [next, current, previous] = [next, current, previous].map(|file| dir.join(file));
         if !next.exists() {
             continue;
@@ -72,7 +91,8 @@ pub(super) fn switch(plan: &Plan, ca: Ca, dir: &Path) -> CommandResult<()> {
         rename(&next, &current)?;
     }
 
-    // Otherwise a power cut could bring the old CA back after the new one's certificates are written.
+    // Otherwise a power cut could bring the old CA back after the new one's certificates are
+    // written.
     let synced = sync_directory(&dir.join(ca.cert_file()));
     Ok(synced.with_context(|| format!("{} cannot be written", dir.join("ca").display()))?)
 }
@@ -81,19 +101,30 @@ pub(super) fn switch(plan: &Plan, ca: Ca, dir: &Path) -> CommandResult<()> {
 pub(super) fn drop(plan: &Plan, ca: Ca, dir: &Path) -> CommandResult<()> {
     let name = ca.name();
     if exists(dir, &ca.next_files()) && !exists(dir, &ca.previous_files()) {
-        return Err(usage(format!("the old {name}' CA still signs: run --switch-ca {name} first")));
+        return Err(usage(format!(
+            "the old {name}' CA still signs: run --switch-ca {name} first"
+        )));
     }
 
     let ca_file = dir.join(ca.cert_file());
-    for holder in Holder::all(plan).iter().filter(|holder| holder.issuer == ca) {
+    for holder in Holder::all(plan)
+        .iter()
+        .filter(|holder| holder.issuer == ca)
+    {
         let cert_file = dir.join(&holder.cert_file);
-        let side = if holder.subject.usage == Usage::Client { Side::Client } else { Side::Server };
+        let side = if holder.subject.usage == Usage::Client {
+            Side::Client
+        } else {
+            Side::Server
+        };
         if cert_file.exists()
             && let Err(error) = verify_chain(&cert_file, &ca_file, side)
         {
             let title = holder.title();
             let error = one_line(&error);
-            return Err(usage(format!("{title} would be shut out: {error}. Run --switch-ca {name} again")));
+            return Err(usage(format!(
+                "{title} would be shut out: {error}. Run --switch-ca {name} again"
+            )));
         }
     }
 
@@ -108,11 +139,19 @@ pub(super) fn drop(plan: &Plan, ca: Ca, dir: &Path) -> CommandResult<()> {
 
 fn open_next(ca: Ca, dir: &Path) -> CommandResult<Authority> {
     let [cert_file, key_file] = ca.next_files().map(|file| dir.join(file));
-    let cure = format!("Correct {} and {}, or delete both to have a CA made", cert_file.display(), key_file.display());
+    let cure = format!(
+        "Correct {} and {}, or delete both to have a CA made",
+        cert_file.display(),
+        key_file.display()
+    );
 
-    let authority = Authority::open(&cert_file, &key_file).map_err(|error| usage(format!("{error}. {cure}")))?;
+    let authority = Authority::open(&cert_file, &key_file)
+        .map_err(|error| usage(format!("{error}. {cure}")))?;
     if authority.until() <= time::now_secs() {
-        return Err(usage(format!("the new CA ended at {}. {cure}", time::format_secs(authority.until()))));
+        return Err(usage(format!(
+            "the new CA ended at {}. {cure}",
+            time::format_secs(authority.until())
+        )));
     }
     Ok(authority)
 }
@@ -121,7 +160,10 @@ fn write_trust(plan: &Plan, ca: Ca, dir: &Path) -> Result<()> {
     let mut batch = Batch::new(dir);
     let certificates = trusted_certificates(ca, &batch)?;
 
-    for copy in Holder::all(plan).iter().filter_map(|holder| holder.copy_of(ca)) {
+    for copy in Holder::all(plan)
+        .iter()
+        .filter_map(|holder| holder.copy_of(ca))
+    {
         batch.replace(copy, &certificates, PUBLIC);
     }
     revoke::sign_lists(plan, &mut batch)?;
@@ -129,7 +171,10 @@ fn write_trust(plan: &Plan, ca: Ca, dir: &Path) -> Result<()> {
 }
 
 fn unfinished(ca: Ca) -> CommandError {
-    usage(format!("the {0}' CA is still being replaced: finish that with --drop-ca {0} first", ca.name()))
+    usage(format!(
+        "the {0}' CA is still being replaced: finish that with --drop-ca {0} first",
+        ca.name()
+    ))
 }
 
 fn exists(dir: &Path, files: &[String]) -> bool {
@@ -137,5 +182,6 @@ fn exists(dir: &Path, files: &[String]) -> bool {
 }
 
 fn rename(from: &Path, to: &Path) -> Result<()> {
-    std::fs::rename(from, to).with_context(|| format!("{} cannot be renamed to {}", from.display(), to.display()))
+    std::fs::rename(from, to)
+        .with_context(|| format!("{} cannot be renamed to {}", from.display(), to.display()))
 }

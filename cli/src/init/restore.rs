@@ -1,7 +1,7 @@
 //! `consigner init restore`: the directory of a cluster that takes the place of a lost one.
 //!
-//! It has a new cluster id, but the same hosts, certificates and master key, so clients need no new files. The old
-//! directory is only read.
+//! It has a new cluster id, but the same hosts, certificates and master key, so clients need no new
+//! files. The old directory is only read.
 
 use super::batch::{self, Batch};
 use super::certificates::random_hex;
@@ -65,28 +65,40 @@ pub(super) fn main(RestoreArgs { dir, to }: &RestoreArgs) -> CommandResult {
     batch.write()?;
 
     warn_of_edits(&old, &source)?;
-    Steps { plan: &plan, dir: to }.restore(dir);
+    Steps {
+        plan: &plan,
+        dir: to,
+    }
+    .restore(dir);
     Ok(Exit::Done)
 }
 
 /// Whether a path, which need not exist yet, is inside of a directory.
 fn lies_in(path: &Path, dir: &Path) -> Result<bool> {
-    let existing = std::path::absolute(path)?.ancestors().find_map(|folder| folder.canonicalize().ok());
+    let existing = std::path::absolute(path)?
+        .ancestors()
+        .find_map(|folder| folder.canonicalize().ok());
     let dir = dir.canonicalize()?;
     Ok(existing.is_some_and(|folder| folder.starts_with(dir)))
 }
 
-/// The files that cannot be derived. Data directories and join tokens belong to the old cluster, and stay behind.
+/// The files that cannot be derived. Data directories and join tokens belong to the old cluster,
+/// and stay behind.
 fn kept_files(plan: &Plan, source: &Batch) -> Result<BTreeSet<String>> {
     let mut files = BTreeSet::from([shared::SETTINGS_FILE.to_owned()]);
     files.extend(plan.common_files().into_iter().map(str::to_owned));
     files.extend(Holder::all(plan).iter().flat_map(Holder::files));
     files.extend(shared::files(source.dir())?);
 
-    for folder in
-        ["ca", revoke::REPLACED, revoke::REVOKED, "requests"].into_iter().filter(|folder| source.path(folder).exists())
+    for folder in ["ca", revoke::REPLACED, revoke::REVOKED, "requests"]
+        .into_iter()
+        .filter(|folder| source.path(folder).exists())
     {
-        files.extend(batch::list(&source.path(folder))?.into_iter().map(|name| format!("{folder}/{name}")));
+        files.extend(
+            batch::list(&source.path(folder))?
+                .into_iter()
+                .map(|name| format!("{folder}/{name}")),
+        );
     }
 
     files.retain(|file| file != hand_out::PENDING && source.path(file).is_file());

@@ -1,7 +1,8 @@
 //! Revokes certificates, and signs the lists that tell the nodes.
 //!
-//! A renewal leaves the old certificate valid, so each one is kept in [`REPLACED`] until it ends. Serial numbers are
-//! random, which lets every CA list all revoked certificates, whichever issued them.
+//! A renewal leaves the old certificate valid, so each one is kept in [`REPLACED`] until it ends.
+//! Serial numbers are random, which lets every CA list all revoked certificates, whichever issued
+//! them.
 
 use super::batch::Batch;
 use super::holder::{API_CRL, Ca, Holder, PEER_CRL};
@@ -18,7 +19,8 @@ use std::path::Path;
 pub(super) const REPLACED: &str = "ca/replaced";
 pub(super) const REVOKED: &str = "ca/revoked";
 
-/// Keeps the certificates that these holders have in their folders, so that they can still be revoked later.
+/// Keeps the certificates that these holders have in their folders, so that they can still be
+/// revoked later.
 pub(super) fn remember(holders: &[Holder], batch: &mut Batch) {
     for holder in holders {
         // A folder that is lost or damaged is one reason to renew.
@@ -30,15 +32,21 @@ pub(super) fn remember(holders: &[Holder], batch: &mut Batch) {
 }
 
 fn keep(folder: &str, certificate: &CertificateInfo, batch: &mut Batch) {
-    batch.replace(&format!("{folder}/{}.der", hex::encode(&certificate.serial)), &certificate.der, PUBLIC);
+    batch.replace(
+        &format!("{folder}/{}.der", hex::encode(&certificate.serial)),
+        &certificate.der,
+        PUBLIC,
+    );
 }
 
 /// The certificates in one of the two folders that have not ended.
 fn kept_in(folder: &str, batch: &Batch) -> Result<Vec<CertificateInfo>> {
     let mut certificates = Vec::new();
     for (path, der) in batch.files_in(folder)? {
-        certificates
-            .push(CertificateInfo::parse(&der).with_context(|| format!("{} is no certificate", path.display()))?);
+        certificates.push(
+            CertificateInfo::parse(&der)
+                .with_context(|| format!("{} is no certificate", path.display()))?,
+        );
     }
 
     certificates.retain(|certificate| certificate.not_after > time::now_secs().cast_signed());
@@ -49,12 +57,17 @@ fn kept_in(folder: &str, batch: &Batch) -> Result<Vec<CertificateInfo>> {
 pub(super) fn revoke(plan: &Plan, name: &str, batch: &mut Batch) -> CommandResult<()> {
     let holders = Holder::all(plan);
     let present = holders.iter().filter(|holder| holder.is_called(name));
-    let keys = present.map(|holder| Key::read(&batch.path(&holder.key_file))).collect::<Result<Vec<_>>>()?;
+    let keys = present
+        .map(|holder| Key::read(&batch.path(&holder.key_file)))
+        .collect::<Result<Vec<_>>>()?;
 
     let mut certificates = kept_in(REPLACED, batch)?;
-    let is_node = name.strip_prefix("node").is_some_and(|id| id.parse::<u64>().is_ok());
-    certificates
-        .retain(|certificate| certificate.name == name || (is_node && certificate.name == format!("{name}-api")));
+    let is_node = name
+        .strip_prefix("node")
+        .is_some_and(|id| id.parse::<u64>().is_ok());
+    certificates.retain(|certificate| {
+        certificate.name == name || (is_node && certificate.name == format!("{name}-api"))
+    });
     certificates.retain(|certificate| !keys.iter().any(|key| key.fits(certificate)));
 
     if certificates.is_empty() {
@@ -63,24 +76,35 @@ pub(super) fn revoke(plan: &Plan, name: &str, batch: &mut Batch) -> CommandResul
              renew --new-key {name}`, or take it out with --retire or --remove"
         )));
     }
-    certificates.iter().for_each(|certificate| keep(REVOKED, certificate, batch));
+    certificates
+        .iter()
+        .for_each(|certificate| keep(REVOKED, certificate, batch));
     Ok(())
 }
 
-/// Has every trusted CA sign a new list, because a node refuses all certificates of a CA without one.
+/// Has every trusted CA sign a new list, because a node refuses all certificates of a CA without
+/// one.
 pub(super) fn sign_lists(plan: &Plan, batch: &mut Batch) -> Result<()> {
     if !plan.has_revocation_lists {
         return Ok(());
     }
 
     let revoked = kept_in(REVOKED, batch)?;
-    for (name, groups) in [(API_CRL, &[Ca::Clients, Ca::Admins][..]), (PEER_CRL, &[Ca::Nodes])] {
+    for (name, groups) in [
+        (API_CRL, &[Ca::Clients, Ca::Admins][..]),
+        (PEER_CRL, &[Ca::Nodes]),
+    ] {
         let file = format!("ca/{name}");
         let mut lists = String::new();
         let mut lacks_a_key = false;
 
-        let all_files =
-            groups.iter().flat_map(|ca| [[ca.cert_file(), ca.key_file()], ca.next_files(), ca.previous_files()]);
+        let all_files = groups.iter().flat_map(|ca| {
+            [
+                [ca.cert_file(), ca.key_file()],
+                ca.next_files(),
+                ca.previous_files(),
+            ]
+        });
         for [cert_file, key_file] in all_files.map(|files| files.map(|file| batch.path(&file))) {
             if cert_file.exists() && key_file.exists() {
                 lists += &sign_list(&cert_file, &key_file, &revoked)?;
@@ -89,9 +113,12 @@ pub(super) fn sign_lists(plan: &Plan, batch: &mut Batch) -> Result<()> {
             }
         }
 
-        // A CA whose key is lost keeps its last list while it is being replaced. Nodes use the newest list of each CA.
+        // A CA whose key is lost keeps its last list while it is being replaced. Nodes use the
+        // newest list of each CA.
         if lacks_a_key {
-            lists += &batch.read(&file).context("the key of a CA is missing in the folder ca")?;
+            lists += &batch
+                .read(&file)
+                .context("the key of a CA is missing in the folder ca")?;
         }
         batch.replace(&file, lists, PUBLIC);
     }
@@ -103,12 +130,17 @@ fn sign_list(cert_file: &Path, key_file: &Path, revoked: &[CertificateInfo]) -> 
     if authority.until() <= time::now_secs() {
         return Ok(String::new());
     }
-    authority.revocation_list(revoked).with_context(|| format!("{} cannot sign a revocation list", cert_file.display()))
+    authority
+        .revocation_list(revoked)
+        .with_context(|| format!("{} cannot sign a revocation list", cert_file.display()))
 }
 
 /// Puts the lists into each node's folder.
 pub(super) fn copy_lists(plan: &Plan, batch: &mut Batch) -> Result<()> {
-    for name in [API_CRL, PEER_CRL].into_iter().filter(|_| plan.has_revocation_lists) {
+    for name in [API_CRL, PEER_CRL]
+        .into_iter()
+        .filter(|_| plan.has_revocation_lists)
+    {
         let lists = batch.read(&format!("ca/{name}"))?;
         for node in &plan.nodes {
             batch.replace(&format!("{}/tls/{name}", node.name()), &lists, PUBLIC);

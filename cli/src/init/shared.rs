@@ -14,7 +14,8 @@ use std::path::Path;
 pub(super) const SETTINGS_FILE: &str = "shared.yaml";
 pub(super) const FOLDER: &str = "shared";
 
-/// The balancer, the profiles and the certificates are derived from the same values, and would no longer fit.
+/// The balancer, the profiles and the certificates are derived from the same values, and would no
+/// longer fit.
 const DERIVED_SETTINGS: [&str; 11] = [
     "node.id",
     "node.name",
@@ -40,17 +41,26 @@ pub(super) fn read_settings(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
         )));
     }
 
-    let text = if file.exists() { batch::read(&file).map_err(usage)?.to_string() } else { String::new() };
-    let shared = parse(&text).map_err(|error| usage(format!("{}:{}: {}", file.display(), error.line, error.what)))?;
+    let text = if file.exists() {
+        batch::read(&file).map_err(usage)?.to_string()
+    } else {
+        String::new()
+    };
+    let shared = parse(&text)
+        .map_err(|error| usage(format!("{}:{}: {}", file.display(), error.line, error.what)))?;
 
     let settings = config::settings_in(&file, shared.clone());
-    if let Some(key) = DERIVED_SETTINGS.into_iter().find(|key| settings.is_set(key)) {
+    if let Some(key) = DERIVED_SETTINGS
+        .into_iter()
+        .find(|key| settings.is_set(key))
+    {
         let what = "`consigner init` chooses it, so it cannot be set here".to_owned();
         return Err(usage(Problem::new(settings.origin(key), key, what)));
     }
 
     for node in &plan.nodes {
-        // What is missing without the file too, such as Vault's token, comes from the node's environment.
+        // What is missing without the file too, such as Vault's token, comes from the node's
+        // environment.
         let mut own = Tree::parse(&texts::config(plan, node))?;
         forget_lines(&mut own);
         let known = problems(&file, own.clone());
@@ -58,7 +68,11 @@ pub(super) fn read_settings(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
         let mut merged = own;
         merged.merge(shared.clone());
         let mut added = problems(&file, merged);
-        added.retain(|problem| !known.iter().any(|known| (&known.key, &known.what) == (&problem.key, &problem.what)));
+        added.retain(|problem| {
+            !known
+                .iter()
+                .any(|known| (&known.key, &known.what) == (&problem.key, &problem.what))
+        });
         if !added.is_empty() {
             return Err(usage(ConfigError(added)));
         }
@@ -74,10 +88,12 @@ fn parse(text: &str) -> std::result::Result<Tree, YamlError> {
     Ok(tree)
 }
 
-/// A heading whose lines are commented out must not delete an allowlist or a CA. Only a sealer or the keyholder's address
-/// can be taken away so.
+/// A heading whose lines are commented out must not delete an allowlist or a CA. Only a sealer or
+/// the keyholder's address can be taken away so.
 fn drop_empty_values(tree: &mut Tree, path: &str) {
-    let Value::Map(entries) = &mut tree.value else { return };
+    let Value::Map(entries) = &mut tree.value else {
+        return;
+    };
 
     let may_be_removed = matches!(path, "keys.sealer." | "keys.keyholder.");
     entries.retain(|(_, entry)| entry.value != Value::Null || may_be_removed);
@@ -90,17 +106,24 @@ fn drop_empty_values(tree: &mut Tree, path: &str) {
 fn forget_lines(tree: &mut Tree) {
     tree.line = 0;
     if let Value::Map(entries) = &mut tree.value {
-        entries.iter_mut().for_each(|(_, entry)| forget_lines(entry));
+        entries
+            .iter_mut()
+            .for_each(|(_, entry)| forget_lines(entry));
     }
 }
 
 pub(super) fn settings(plan: &Plan) -> Result<Settings> {
-    Ok(config::settings_in(Path::new(SETTINGS_FILE), parse(&plan.shared_settings)?))
+    Ok(config::settings_in(
+        Path::new(SETTINGS_FILE),
+        parse(&plan.shared_settings)?,
+    ))
 }
 
 /// Whether the nodes leave it to the policy who may sign.
 pub(super) fn admits_by_policy(plan: &Plan) -> bool {
-    plan.has_policy || settings(plan).is_ok_and(|settings| settings.texts("api.clients") == [ClientPolicy::BY_POLICY])
+    plan.has_policy
+        || settings(plan)
+            .is_ok_and(|settings| settings.texts("api.clients") == [ClientPolicy::BY_POLICY])
 }
 
 /// Whether the shared settings override one of these.
@@ -112,12 +135,23 @@ pub(super) fn sets_any(plan: &Plan, keys: &[&str]) -> Result<bool> {
 /// The files that the shared settings name as master keys.
 pub(super) fn master_key_files(plan: &Plan) -> Result<Vec<String>> {
     let settings = settings(plan)?;
-    let keys = ["key-file", "previous-key-files", "passphrase-file", "previous-passphrase-files"];
-    Ok(keys.iter().flat_map(|key| settings.texts(&format!("keys.sealer.local.{key}"))).collect())
+    let keys = [
+        "key-file",
+        "previous-key-files",
+        "passphrase-file",
+        "previous-passphrase-files",
+    ];
+    Ok(keys
+        .iter()
+        .flat_map(|key| settings.texts(&format!("keys.sealer.local.{key}")))
+        .collect())
 }
 
 fn problems(file: &Path, document: Tree) -> Vec<Problem> {
-    config::resolve(&config::settings_in(file, document)).err().map(|error| error.0).unwrap_or_default()
+    config::resolve(&config::settings_in(file, document))
+        .err()
+        .map(|error| error.0)
+        .unwrap_or_default()
 }
 
 /// A node's configuration with the shared settings.
@@ -130,22 +164,36 @@ pub(super) fn config(plan: &Plan, node: &Node) -> Result<String> {
 
     let mut merged = Tree::parse(&own)?;
     merged.merge(shared);
-    let head = format!("# Node {}, as `consigner init` derived it. Change {SETTINGS_FILE}, not this file.\n", node.id);
+    let head = format!(
+        "# Node {}, as `consigner init` derived it. Change {SETTINGS_FILE}, not this file.\n",
+        node.id
+    );
     Ok(head + &serde_saphyr::to_string(&merged)?)
 }
 
-/// The files of `shared/`, by their paths in the directory. Hidden ones belong to editors and version control.
+/// The files of `shared/`, by their paths in the directory. Hidden ones belong to editors and
+/// version control.
 pub(super) fn files(dir: &Path) -> Result<Vec<String>> {
     let folder = dir.join(FOLDER);
     if !folder.exists() {
         return Ok(Vec::new());
     }
 
-    let names = batch::list(&folder)?.into_iter().filter(|name| !name.starts_with('.'));
+    let names = batch::list(&folder)?
+        .into_iter()
+        .filter(|name| !name.starts_with('.'));
     let file = |name: String| {
         let path = folder.join(&name);
-        let cure = || format!("{} is no file: put the nodes' files directly into {}", path.display(), folder.display());
-        path.is_file().then(|| format!("{FOLDER}/{name}")).with_context(cure)
+        let cure = || {
+            format!(
+                "{} is no file: put the nodes' files directly into {}",
+                path.display(),
+                folder.display()
+            )
+        };
+        path.is_file()
+            .then(|| format!("{FOLDER}/{name}"))
+            .with_context(cure)
     };
     names.map(file).collect()
 }

@@ -19,26 +19,50 @@ pub(super) struct Steps<'a> {
 /// Prints a sentence and its commands.
 fn step(sentence: &str, commands: impl IntoIterator<Item = String>) {
     output::line(&format!("\n{sentence}"));
-    commands.into_iter().for_each(|command| output::line(&format!("  {command}")));
+    commands
+        .into_iter()
+        .for_each(|command| output::line(&format!("  {command}")));
 }
 
 impl Steps<'_> {
     /// `until` is when the certificates end, if they are issued.
     pub fn contents(&self, until: Option<String>) {
         let plan = self.plan;
-        let row = |path: &str, what: &str| vec![self.dir.join(path).display().to_string(), what.to_owned()];
-        let nodes =
-            plan.nodes.iter().map(|node| row(&node.name(), &format!("/etc/consigner of {}", node.host.authority())));
-        let clients =
-            plan.active_clients().map(|name| row(&format!("clients/{name}"), "a validator client's certificate"));
+        let row = |path: &str, what: &str| {
+            vec![self.dir.join(path).display().to_string(), what.to_owned()]
+        };
+        let nodes = plan.nodes.iter().map(|node| {
+            row(
+                &node.name(),
+                &format!("/etc/consigner of {}", node.host.authority()),
+            )
+        });
+        let clients = plan.active_clients().map(|name| {
+            row(
+                &format!("clients/{name}"),
+                "a validator client's certificate",
+            )
+        });
         let mut rows: Vec<_> = nodes.chain(clients).collect();
-        rows.push(row("admin", "the administrator's profile; identity.p12 is for a browser"));
+        rows.push(row(
+            "admin",
+            "the administrator's profile; identity.p12 is for a browser",
+        ));
         rows.push(row("haproxy", "/etc/haproxy of the balancer"));
         rows.push(row(SETTINGS_FILE, "your own settings for all nodes"));
-        rows.extend((!plan.is_trial()).then(|| row(HAND_OUT_SCRIPT, "copies later changes to the hosts")));
-        rows.extend(until.as_ref().map(|_| row("ca", "the CAs' keys; they belong on no node")));
+        rows.extend(
+            (!plan.is_trial()).then(|| row(HAND_OUT_SCRIPT, "copies later changes to the hosts")),
+        );
+        rows.extend(
+            until
+                .as_ref()
+                .map(|_| row("ca", "the CAs' keys; they belong on no node")),
+        );
         if matches!(plan.sealer, Sealer::Local) {
-            rows.push(row(SEALING_KEY, "back it up: without it no validator key and no backup opens"));
+            rows.push(row(
+                SEALING_KEY,
+                "back it up: without it no validator key and no backup opens",
+            ));
         }
         output::print_table(&["WRITTEN", "FOR"], rows);
         output::line("\nKeep the directory secret, and offline once the cluster runs.");
@@ -47,24 +71,40 @@ impl Steps<'_> {
                 "Validator clients may sign duties, but no exits or deposits (admin/policy.yaml, --no-policy).",
             );
         }
-        output::line(&format!("Nodes take connections only from {} (--allow).", plan.allow.join(", ")));
-        if !uses_ipv6(plan) && plan.nodes.iter().any(|node| node.host.own_address().is_none()) {
+        output::line(&format!(
+            "Nodes take connections only from {} (--allow).",
+            plan.allow.join(", ")
+        ));
+        if !uses_ipv6(plan)
+            && plan
+                .nodes
+                .iter()
+                .any(|node| node.host.own_address().is_none())
+        {
             output::line(
                 "They listen on IPv4 only. For hosts without it, give --allow an IPv6 network, such as fc00::/7.",
             );
         }
         if let Some(until) = until {
-            output::line(&format!("Certificates end at {until}; `{}` renews them.", self.renew_command()));
+            output::line(&format!(
+                "Certificates end at {until}; `{}` renews them.",
+                self.renew_command()
+            ));
         }
         if plan.is_trial() {
-            output::complain("warning: nodes that share a machine fail together, so this cluster is only a trial");
+            output::complain(
+                "warning: nodes that share a machine fail together, so this cluster is only a trial",
+            );
         }
     }
 
     pub fn have_signed(&self, holders: &[Holder]) {
         let requests = holders.iter().map(|holder| {
             let request = self.path(&holder.request_file());
-            format!("{request}, by the CA in {}", self.path(&holder.issuer.cert_file()))
+            format!(
+                "{request}, by the CA in {}",
+                self.path(&holder.issuer.cert_file())
+            )
         });
         step(
             "Have each request signed with its names and extensions, and save NAME.pem (leaf first, then intermediate \
@@ -75,32 +115,56 @@ impl Steps<'_> {
     }
 
     pub fn collect_command(&self) -> String {
-        format!("consigner init collect --dir {}", word(&self.dir.to_string_lossy()))
+        format!(
+            "consigner init collect --dir {}",
+            word(&self.dir.to_string_lossy())
+        )
     }
 
     pub fn start(&self) {
         let plan = self.plan;
-        if matches!(plan.sealer, Sealer::VaultTransit { has_token: false, .. }) {
-            step("On each host, put VAULT_TOKEN=.. into /etc/consigner/environment, mode 0600.", []);
+        if matches!(
+            plan.sealer,
+            Sealer::VaultTransit {
+                has_token: false,
+                ..
+            }
+        ) {
+            step(
+                "On each host, put VAULT_TOKEN=.. into /etc/consigner/environment, mode 0600.",
+                [],
+            );
         }
         let founders = plan.nodes.iter().filter(|node| !node.joins);
-        step("With Consigner installed on each host, start the nodes:", founders.flat_map(|node| self.install(node)));
+        step(
+            "With Consigner installed on each host, start the nodes:",
+            founders.flat_map(|node| self.install(node)),
+        );
         let profile = self.profile();
         step(
             "Form the cluster, and import keys:",
             [
                 format!("consigner cluster init {profile} --wait 2m"),
-                format!("consigner keys import {profile} --from validator_keys --password-file password.txt"),
+                format!(
+                    "consigner keys import {profile} --from validator_keys --password-file password.txt"
+                ),
             ],
         );
-        self.start_balancer("Start HAProxy, which loses its former haproxy.cfg", "restart");
+        self.start_balancer(
+            "Start HAProxy, which loses its former haproxy.cfg",
+            "restart",
+        );
         let url = plan.balancer.url();
         let check = plan.active_clients().next().map(|name| {
-            let [ca, cert, key] = ["ca", "cert", "key"].map(|file| self.path(&format!("clients/{name}/{file}.pem")));
+            let [ca, cert, key] =
+                ["ca", "cert", "key"].map(|file| self.path(&format!("clients/{name}/{file}.pem")));
             let list = word(&format!("{url}/api/v1/eth2/publicKeys"));
             format!("curl --cacert {ca} --cert {cert} --key {key} {list}")
         });
-        step(&format!("Validator clients call {url}, as this does:"), check);
+        step(
+            &format!("Validator clients call {url}, as this does:"),
+            check,
+        );
     }
 
     /// How the new files of these holders reach a cluster that runs.
@@ -121,23 +185,46 @@ impl Steps<'_> {
         }
 
         if is_affected(Ca::Clients) {
-            step(&format!("Give each validator client its folder in {} again.", self.path("clients")), []);
+            step(
+                &format!(
+                    "Give each validator client its folder in {} again.",
+                    self.path("clients")
+                ),
+                [],
+            );
         }
         if is_affected(Ca::Admins) {
-            let folders: Vec<String> =
-                self.plan.active_admins().map(|name| self.path(&self.plan.admin_folder(name))).collect();
-            step(&format!("Replace the copies of {}, in browsers too.", folders.join(", ")), []);
+            let folders: Vec<String> = self
+                .plan
+                .active_admins()
+                .map(|name| self.path(&self.plan.admin_folder(name)))
+                .collect();
+            step(
+                &format!(
+                    "Replace the copies of {}, in browsers too.",
+                    folders.join(", ")
+                ),
+                [],
+            );
         }
     }
 
     fn offer_script(&self, flags: &str) {
         if !self.plan.is_trial() {
-            step("This script runs those commands:", [format!("sh {}{flags}", self.path(HAND_OUT_SCRIPT))]);
+            step(
+                "This script runs those commands:",
+                [format!("sh {}{flags}", self.path(HAND_OUT_SCRIPT))],
+            );
         }
     }
 
     pub fn tls_commands(&self) -> Vec<String> {
-        self.plan.nodes.iter().filter(|node| !node.runs_in_folder).map(|node| self.copy_tls(node)).collect()
+        self.plan
+            .nodes
+            .iter()
+            .filter(|node| !node.runs_in_folder)
+            .map(|node| self.copy_tls(node))
+            .collect()
     }
 
     pub fn balancer_tls_commands(&self) -> Vec<String> {
@@ -163,21 +250,35 @@ impl Steps<'_> {
         );
     }
 
-    /// Overwrites the files in place, so that they keep the owner and mode that `install.sh` gave them.
+    /// Overwrites the files in place, so that they keep the owner and mode that `install.sh` gave
+    /// them.
     fn copy_tls(&self, node: &Node) -> String {
         let files = format!("{}/*", self.path(&format!("{}/tls", node.name())));
         if node.host.is_loopback() {
             return format!("sudo cp {files} /etc/consigner/tls/");
         }
-        format!("scp {files} {}", word(&format!("root@{}:/etc/consigner/tls/", node.host.bracketed())))
+        format!(
+            "scp {files} {}",
+            word(&format!(
+                "root@{}:/etc/consigner/tls/",
+                node.host.bracketed()
+            ))
+        )
     }
 
     pub fn added_ca(&self, ca: Ca) {
-        output::line(&format!("The folders now trust both the old and the new {}' CA.", ca.name()));
+        output::line(&format!(
+            "The folders now trust both the old and the new {}' CA.",
+            ca.name()
+        ));
         self.hand_out_trust(ca);
         step(
             "Go on only once all of these have the new files, or they will refuse the new certificates:",
-            [format!("{} --switch-ca {}", self.renew_command(), ca.name())],
+            [format!(
+                "{} --switch-ca {}",
+                self.renew_command(),
+                ca.name()
+            )],
         );
     }
 
@@ -189,7 +290,10 @@ impl Steps<'_> {
     }
 
     pub fn dropped_ca(&self, ca: Ca) {
-        output::line(&format!("The folders now trust only the current {}' CA.", ca.name()));
+        output::line(&format!(
+            "The folders now trust only the current {}' CA.",
+            ca.name()
+        ));
         self.hand_out_trust(ca);
     }
 
@@ -200,7 +304,10 @@ impl Steps<'_> {
     }
 
     fn renew_command(&self) -> String {
-        format!("consigner init renew --dir {}", word(&self.dir.to_string_lossy()))
+        format!(
+            "consigner init renew --dir {}",
+            word(&self.dir.to_string_lossy())
+        )
     }
 
     pub fn admit_client(&self, name: &str) {
@@ -208,15 +315,26 @@ impl Steps<'_> {
     }
 
     pub fn admit_admin(&self, name: &str) {
-        self.admit(name, &self.plan.admin_folder(name), self.plan.role_of_admin(name), "api.admins");
+        self.admit(
+            name,
+            &self.plan.admin_folder(name),
+            self.plan.role_of_admin(name),
+            "api.admins",
+        );
     }
 
     fn admit(&self, name: &str, folder: &str, role: &str, setting: &str) {
         output::line(&format!("Wrote {}.", self.path(folder)));
 
         if shared::admits_by_policy(self.plan) {
-            let command = format!("consigner policy apply {} --grant {name}={role}", self.profile());
-            return step("If the cluster is formed already, give it this role or another one:", [command]);
+            let command = format!(
+                "consigner policy apply {} --grant {name}={role}",
+                self.profile()
+            );
+            return step(
+                "If the cluster is formed already, give it this role or another one:",
+                [command],
+            );
         }
         step(
             &format!(
@@ -238,12 +356,19 @@ impl Steps<'_> {
         if let Some(address) = outside {
             let others = self.plan.nodes.iter().filter(|other| other.id != node.id);
             step(
-                &format!("The other nodes do not admit {address} yet. Give them their new files, one by one:"),
+                &format!(
+                    "The other nodes do not admit {address} yet. Give them their new files, one by one:"
+                ),
                 others.flat_map(|other| self.restart(other)),
             );
         }
         if let Some(old) = replaces {
-            step(&format!("Stop node {old} for good. On its machine, move /etc/consigner and the data away."), []);
+            step(
+                &format!(
+                    "Stop node {old} for good. On its machine, move /etc/consigner and the data away."
+                ),
+                [],
+            );
         }
         step(
             "With Consigner installed on its host, start the node and let it join:",
@@ -256,27 +381,53 @@ impl Steps<'_> {
         let Node { id, host, .. } = node;
         let profile = self.profile();
         let token = self.path(&format!("{}/join-token", node.name()));
-        let change = replaces.map_or_else(|| format!("add --id {id}"), |old| format!("replace --id {old} --with {id}"));
+        let change = replaces.map_or_else(
+            || format!("add --id {id}"),
+            |old| format!("replace --id {old} --with {id}"),
+        );
 
-        let mut commands = vec![format!("consigner cluster join-token {profile} --id {id} --to {token}")];
+        let mut commands = vec![format!(
+            "consigner cluster join-token {profile} --id {id} --to {token}"
+        )];
         commands.extend(self.install(node));
-        commands
-            .push(format!("consigner cluster {change} {profile} --peer-addr {} --wait 2m", word(&host.peer_addr())));
+        commands.push(format!(
+            "consigner cluster {change} {profile} --peer-addr {} --wait 2m",
+            word(&host.peer_addr())
+        ));
         commands
     }
 
     pub fn remove(&self, ids: &[u64]) {
         self.start_balancer("Take the nodes out of HAProxy", "reload");
-        let commands = ids.iter().map(|id| format!("consigner cluster remove {} --id {id}", self.profile()));
+        let commands = ids
+            .iter()
+            .map(|id| format!("consigner cluster remove {} --id {id}", self.profile()));
         step("Then remove them from the cluster:", commands);
 
-        let folders: Vec<String> = ids.iter().map(|id| self.path(&format!("node{id}"))).collect();
-        step(&format!("Stop them, erase their disks, and delete {}, which hold their keys.", folders.join(", ")), []);
+        let folders: Vec<String> = ids
+            .iter()
+            .map(|id| self.path(&format!("node{id}")))
+            .collect();
+        step(
+            &format!(
+                "Stop them, erase their disks, and delete {}, which hold their keys.",
+                folders.join(", ")
+            ),
+            [],
+        );
     }
 
     pub fn withdraw(&self, names: &[String]) {
-        let commands = names.iter().map(|name| format!("consigner policy apply {} --withdraw {name}", self.profile()));
-        step("If the cluster has a policy, this shuts them out at once:", commands);
+        let commands = names.iter().map(|name| {
+            format!(
+                "consigner policy apply {} --withdraw {name}",
+                self.profile()
+            )
+        });
+        step(
+            "If the cluster has a policy, this shuts them out at once:",
+            commands,
+        );
     }
 
     pub fn restart_nodes(&self) {
@@ -290,7 +441,12 @@ impl Steps<'_> {
     }
 
     pub fn restart_commands(&self) -> Vec<String> {
-        self.plan.nodes.iter().flat_map(|node| self.restart(node)).chain([self.wait_for_members()]).collect()
+        self.plan
+            .nodes
+            .iter()
+            .flat_map(|node| self.restart(node))
+            .chain([self.wait_for_members()])
+            .collect()
     }
 
     /// Restarts a node with its new files, once the others can do without it.
@@ -310,8 +466,14 @@ impl Steps<'_> {
     }
 
     pub fn restore(&self, old_dir: &Path) {
-        let Some((first, others)) = self.plan.nodes.split_first() else { return };
-        output::line(&format!("Wrote {}, for the new cluster {}.", self.dir.display(), self.plan.cluster_id));
+        let Some((first, others)) = self.plan.nodes.split_first() else {
+            return;
+        };
+        output::line(&format!(
+            "Wrote {}, for the new cluster {}.",
+            self.dir.display(),
+            self.plan.cluster_id
+        ));
 
         step(
             "Stop every old node for good: two clusters with the same keys get them slashed. On a host that is used again,\n\
@@ -327,17 +489,30 @@ impl Steps<'_> {
         step("Wait until it is ready:", [self.wait_for_members()]);
         self.start_balancer("Tell HAProxy", "restart");
         if !others.is_empty() {
-            step("Let the other nodes join:", others.iter().flat_map(|node| self.join_commands(node, None)));
+            step(
+                "Let the other nodes join:",
+                others
+                    .iter()
+                    .flat_map(|node| self.join_commands(node, None)),
+            );
         }
-        step(&format!("Restart the sidecars, take a new backup, and delete {}.", old_dir.display()), []);
+        step(
+            &format!(
+                "Restart the sidecars, take a new backup, and delete {}.",
+                old_dir.display()
+            ),
+            [],
+        );
     }
 
     fn restore_commands(&self, node: &Node) -> Vec<String> {
         let sources = "--backup BACKUP --passphrase-file PASSPHRASE --resume-at-epoch now";
         if node.runs_in_folder || node.host.is_loopback() {
             let sudo = if node.runs_in_folder { "" } else { "sudo " };
-            let restore =
-                format!("{sudo}consigner cluster restore --config {} {sources}", self.path(&config_file(node)));
+            let restore = format!(
+                "{sudo}consigner cluster restore --config {} {sources}",
+                self.path(&config_file(node))
+            );
             return [vec![restore], self.install(node)].concat();
         }
 
@@ -349,7 +524,10 @@ impl Steps<'_> {
                 self.path(&name),
                 word(&format!("root@{}:", node.host.bracketed()))
             ),
-            format!("ssh -t root@{host} consigner cluster restore --config {} {sources}", config_file(node)),
+            format!(
+                "ssh -t root@{host} consigner cluster restore --config {} {sources}",
+                config_file(node)
+            ),
             format!("ssh root@{host} 'rm PASSPHRASE && sh {name}/install.sh'"),
         ]
     }
@@ -357,7 +535,10 @@ impl Steps<'_> {
     fn install(&self, node: &Node) -> Vec<String> {
         if node.runs_in_folder {
             let log = self.path(&format!("{}/log", node.name()));
-            return vec![format!("consigner run --config {} 2>>{log} &", self.path(&config_file(node)))];
+            return vec![format!(
+                "consigner run --config {} 2>>{log} &",
+                self.path(&config_file(node))
+            )];
         }
         self.run_installer(node, "")
     }
@@ -365,10 +546,17 @@ impl Steps<'_> {
     fn run_installer(&self, node: &Node, flags: &str) -> Vec<String> {
         let name = node.name();
         if node.host.is_loopback() {
-            return vec![format!("sudo sh {}{flags}", self.path(&format!("{name}/install.sh")))];
+            return vec![format!(
+                "sudo sh {}{flags}",
+                self.path(&format!("{name}/install.sh"))
+            )];
         }
         vec![
-            format!("scp -r {} {}", self.path(&name), word(&format!("root@{}:", node.host.bracketed()))),
+            format!(
+                "scp -r {} {}",
+                self.path(&name),
+                word(&format!("root@{}:", node.host.bracketed()))
+            ),
             format!("ssh root@{} sh {name}/install.sh{flags}", node.host.name),
         ]
     }
@@ -379,9 +567,15 @@ impl Steps<'_> {
 
     fn update_balancer(&self, sentence: &str, commands: Vec<String>) {
         if self.plan.nodes.iter().all(|node| node.runs_in_folder) {
-            step("Start HAProxy, or end it and start it again:", [format!("haproxy -f {} &", self.path(HAPROXY_FILE))]);
+            step(
+                "Start HAProxy, or end it and start it again:",
+                [format!("haproxy -f {} &", self.path(HAPROXY_FILE))],
+            );
         } else if self.plan.balancer.is_loopback() {
-            step(&format!("{sentence} (on each validator client's machine):"), commands);
+            step(
+                &format!("{sentence} (on each validator client's machine):"),
+                commands,
+            );
         } else {
             step(&format!("{sentence}:"), commands);
         }
@@ -391,15 +585,24 @@ impl Steps<'_> {
         let balancer = &self.plan.balancer;
         let folder = self.path(folder);
         if balancer.is_loopback() {
-            return vec![format!("sudo cp -r {folder} {target}"), format!("sudo systemctl {verb} haproxy")];
+            return vec![
+                format!("sudo cp -r {folder} {target}"),
+                format!("sudo systemctl {verb} haproxy"),
+            ];
         }
 
         let target = word(&format!("root@{}:{target}", balancer.bracketed()));
-        vec![format!("scp -r {folder} {target}"), format!("ssh root@{} systemctl {verb} haproxy", balancer.name)]
+        vec![
+            format!("scp -r {folder} {target}"),
+            format!("ssh root@{} systemctl {verb} haproxy", balancer.name),
+        ]
     }
 
     fn profile(&self) -> String {
-        format!("--profile {}", self.path(&profile_file(self.plan, self.plan.first_admin())))
+        format!(
+            "--profile {}",
+            self.path(&profile_file(self.plan, self.plan.first_admin()))
+        )
     }
 
     fn path(&self, file: &str) -> String {

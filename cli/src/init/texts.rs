@@ -1,4 +1,5 @@
-//! The text files that follow from a plan: each node's configuration, the balancer's file, profiles and the first policy.
+//! The text files that follow from a plan: each node's configuration, the balancer's file, profiles
+//! and the first policy.
 
 use super::holder::{API_CRL, PEER_CRL, api_name};
 use super::plan::{Node, Plan, SEALING_KEY, Sealer, VAULT_CA, VAULT_TOKEN};
@@ -31,23 +32,43 @@ pub(super) fn config_file(node: &Node) -> String {
 pub(super) fn config(plan: &Plan, node: &Node) -> String {
     let Node { id, host, .. } = node;
     let name = node.name();
-    let listen = |above: u16| SocketAddr::new(listen_address(plan, node), host.port().saturating_add(above));
-    let optional =
-        |key: &str, value: Option<String>| value.map(|value| format!("\n{key}: {value}")).unwrap_or_default();
+    let listen = |above: u16| {
+        SocketAddr::new(
+            listen_address(plan, node),
+            host.port().saturating_add(above),
+        )
+    };
+    let optional = |key: &str, value: Option<String>| {
+        value
+            .map(|value| format!("\n{key}: {value}"))
+            .unwrap_or_default()
+    };
     let data_dir = if node.runs_in_folder {
         "data  # nodes on one machine; under systemd it must be /var/lib/consigner"
     } else {
         "/var/lib/consigner  # on a local disk; never copy or restore it"
     };
-    let crl = |file: &str| if plan.has_revocation_lists { format!(", crl: [tls/{file}]") } else { String::new() };
+    let crl = |file: &str| {
+        if plan.has_revocation_lists {
+            format!(", crl: [tls/{file}]")
+        } else {
+            String::new()
+        }
+    };
     let (clients, admins) = if plan.has_policy {
         (
-            format!("{}  # the cluster's policy says who may sign", list(&[ClientPolicy::BY_POLICY])),
+            format!(
+                "{}  # the cluster's policy says who may sign",
+                list(&[ClientPolicy::BY_POLICY])
+            ),
             vec![plan.first_admin()],
         )
     } else {
         (
-            format!("{}  # the common names that may sign", list(&Vec::from_iter(plan.active_clients()))),
+            format!(
+                "{}  # the common names that may sign",
+                list(&Vec::from_iter(plan.active_clients()))
+            ),
             plan.active_admins().collect(),
         )
     };
@@ -101,9 +122,14 @@ keys:
     )
 }
 
-/// A name may stand for any address of the machine. A socket for IPv6 fails where that is off, so it needs a reason.
+/// A name may stand for any address of the machine. A socket for IPv6 fails where that is off, so
+/// it needs a reason.
 fn listen_address(plan: &Plan, node: &Node) -> IpAddr {
-    let any = if uses_ipv6(plan) { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() };
+    let any = if uses_ipv6(plan) {
+        Ipv6Addr::UNSPECIFIED.into()
+    } else {
+        Ipv4Addr::UNSPECIFIED.into()
+    };
     node.host.own_address().unwrap_or(any)
 }
 
@@ -115,11 +141,18 @@ fn metrics(plan: &Plan, node: &Node, listen: SocketAddr) -> String {
     let hosts = list(&[&node.host.name]);
     if !plan.metrics_from.is_empty() {
         let from = list(&plan.metrics_from);
-        return format!("{{listen: {}, host-allowlist: {hosts}, ip-allowlist: {from}}}  # plain HTTP", quoted(listen));
+        return format!(
+            "{{listen: {}, host-allowlist: {hosts}, ip-allowlist: {from}}}  # plain HTTP",
+            quoted(listen)
+        );
     }
     let remark = "# plain HTTP, for Prometheus on this machine";
     if node.host.is_loopback() && listen.ip() != Ipv4Addr::LOCALHOST {
-        return format!("{{listen: {}, host-allowlist: {}}}  {remark}", quoted(listen), list(&[listen.ip()]));
+        return format!(
+            "{{listen: {}, host-allowlist: {}}}  {remark}",
+            quoted(listen),
+            list(&[listen.ip()])
+        );
     }
     format!("{{listen: \"127.0.0.1:{}\"}}  {remark}", listen.port())
 }
@@ -127,20 +160,40 @@ fn metrics(plan: &Plan, node: &Node, listen: SocketAddr) -> String {
 fn sealer(plan: &Plan) -> String {
     match &plan.sealer {
         Sealer::Local => match plan.master_keys.as_slice() {
-            [] => format!("{{local: {{key-file: {SEALING_KEY}}}}}  # systemd's credential of this name, else the file"),
+            [] => format!(
+                "{{local: {{key-file: {SEALING_KEY}}}}}  # systemd's credential of this name, else the file"
+            ),
             [only] => format!("{{local: {{key-file: {only}}}}}"),
             [current, previous @ ..] => {
-                format!("{{local: {{key-file: {current}, previous-key-files: {}}}}}", list(previous))
+                format!(
+                    "{{local: {{key-file: {current}, previous-key-files: {}}}}}",
+                    list(previous)
+                )
             }
         },
         Sealer::AwsKms { key_id, region } => {
-            format!("{{use: aws-kms, aws-kms: {{key-id: {}, region: {}}}}}", quoted(key_id), quoted(region))
+            format!(
+                "{{use: aws-kms, aws-kms: {{key-id: {}, region: {}}}}}",
+                quoted(key_id),
+                quoted(region)
+            )
         }
-        Sealer::VaultTransit { address, key, has_token, has_ca } => {
-            let mut settings = vec![format!("address: {}", quoted(address)), format!("key: {}", quoted(key))];
+        Sealer::VaultTransit {
+            address,
+            key,
+            has_token,
+            has_ca,
+        } => {
+            let mut settings = vec![
+                format!("address: {}", quoted(address)),
+                format!("key: {}", quoted(key)),
+            ];
             settings.extend(has_token.then(|| format!("token-file: {VAULT_TOKEN}")));
             settings.extend(has_ca.then(|| format!("ca: {VAULT_CA}")));
-            format!("{{use: vault-transit, vault-transit: {{{}}}}}", settings.join(", "))
+            format!(
+                "{{use: vault-transit, vault-transit: {{{}}}}}",
+                settings.join(", ")
+            )
         }
     }
 }
@@ -152,11 +205,21 @@ pub(super) fn profile_file(plan: &Plan, admin: &str) -> String {
 pub(super) fn profile(plan: &Plan, admin: &str) -> String {
     let endpoints: Vec<String> = plan.nodes.iter().map(|node| node.host.url()).collect();
     let members = plan.nodes.iter().map(|node| {
-        let member = format!("{},{},{},{}", node.id, node.name(), node.host.peer_addr(), node.host.url());
+        let member = format!(
+            "{},{},{},{}",
+            node.id,
+            node.name(),
+            node.host.peer_addr(),
+            node.host.url()
+        );
         format!("  - {}\n", quoted(member))
     });
     let has_policy = plan.has_policy && admin == plan.admin;
-    let policy = if has_policy { "policy: policy.yaml  # for `consigner cluster init`\n" } else { "" };
+    let policy = if has_policy {
+        "policy: policy.yaml  # for `consigner cluster init`\n"
+    } else {
+        ""
+    };
 
     format!(
         "# For --profile or CONSIGNER_PROFILE. Copied to ~/.config/consigner, this folder is the default.\n\
@@ -169,12 +232,21 @@ pub(super) fn profile(plan: &Plan, admin: &str) -> String {
 /// Gives validator clients their duties, and nobody the messages that cannot be undone.
 pub(super) fn policy(plan: &Plan) -> String {
     let clients = plan.active_clients().map(|name| (name, "validator"));
-    let admins = plan.active_admins().map(|name| (name, plan.role_of_admin(name)));
+    let admins = plan
+        .active_admins()
+        .map(|name| (name, plan.role_of_admin(name)));
     let entries = clients.chain(admins).map(|(name, role)| {
-        format!("  - {{name: {0}, certificate: {{common-name: {0}}}, roles: [{role}]}}\n", quoted(name))
+        format!(
+            "  - {{name: {0}, certificate: {{common-name: {0}}}, roles: [{role}]}}\n",
+            quoted(name)
+        )
     });
 
-    format!("{}{}", include_str!("policy.yaml"), String::from_iter(entries))
+    format!(
+        "{}{}",
+        include_str!("policy.yaml"),
+        String::from_iter(entries)
+    )
 }
 
 /// The example with this cluster's addresses.
@@ -187,7 +259,10 @@ pub(super) fn haproxy(plan: &Plan, dir: &Path) -> String {
     };
     let is_trial = plan.nodes.iter().all(|node| node.runs_in_folder);
     let certificates = if is_trial {
-        let dir = dir.canonicalize().or_else(|_| std::path::absolute(dir)).unwrap_or_else(|_| dir.to_owned());
+        let dir = dir
+            .canonicalize()
+            .or_else(|_| std::path::absolute(dir))
+            .unwrap_or_else(|_| dir.to_owned());
         word(&dir.join("haproxy/consigner").to_string_lossy())
     } else {
         HAPROXY_CERTIFICATES.to_owned()
@@ -196,7 +271,9 @@ pub(super) fn haproxy(plan: &Plan, dir: &Path) -> String {
         // systemd starts it as root.
         ["global"] if !is_trial => Some("global\n    user haproxy\n    group haproxy".to_owned()),
         ["bind", ..] => Some(format!("    bind {bind}")),
-        ["source", ..] => plan.proxy_from.map(|address| format!("    source {}", SocketAddr::new(address, 0))),
+        ["source", ..] => plan
+            .proxy_from
+            .map(|address| format!("    source {}", SocketAddr::new(address, 0))),
         ["#", ..] if line.contains("api.balancers") => plan.proxy_from.map(|_| line.to_owned()),
         ["http-check", "send", ..] => Some(
             line.replace("/ready", &format!("/ready?cluster={}", plan.cluster_id))
@@ -209,9 +286,20 @@ pub(super) fn haproxy(plan: &Plan, dir: &Path) -> String {
         _ => Some(line.replace(HAPROXY_CERTIFICATES, &certificates)),
     };
     let head = "# Layer-4 HAProxy for a Consigner cluster: routes to any ready node, and passes TLS through untouched.";
-    let body = HAPROXY_EXAMPLE.lines().skip_while(|line| line.starts_with('#')).filter_map(adapted);
-    let resolvers = plan.nodes.iter().any(|node| node.host.address().is_none()).then(|| HAPROXY_RESOLVERS.to_owned());
-    let lines = [head.to_owned()].into_iter().chain(body).chain(plan.nodes.iter().map(server)).chain(resolvers);
+    let body = HAPROXY_EXAMPLE
+        .lines()
+        .skip_while(|line| line.starts_with('#'))
+        .filter_map(adapted);
+    let resolvers = plan
+        .nodes
+        .iter()
+        .any(|node| node.host.address().is_none())
+        .then(|| HAPROXY_RESOLVERS.to_owned());
+    let lines = [head.to_owned()]
+        .into_iter()
+        .chain(body)
+        .chain(plan.nodes.iter().map(server))
+        .chain(resolvers);
     lines.map(|line| line + "\n").collect()
 }
 
@@ -229,7 +317,11 @@ fn server(node: &Node) -> String {
         }
         None => {
             let name = node.name();
-            let target = format!("{} verifyhost {host} check-sni {host}", host.authority(), host = host.name);
+            let target = format!(
+                "{} verifyhost {host} check-sni {host}",
+                host.authority(),
+                host = host.name
+            );
 
             // With `none`, a name that does not resolve does not keep the balancer from starting.
             format!(
@@ -242,7 +334,10 @@ fn server(node: &Node) -> String {
 
 /// One word for a shell or for HAProxy.
 pub(super) fn word(text: &str) -> String {
-    if text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-:@".contains(c)) {
+    if text
+        .chars()
+        .all(|c| c.is_ascii_alphanumeric() || "/._-:@".contains(c))
+    {
         return text.to_owned();
     }
     format!("'{}'", text.replace('\'', r"'\''"))
@@ -254,5 +349,12 @@ fn quoted(value: impl ToString) -> String {
 }
 
 fn list(items: &[impl ToString]) -> String {
-    format!("[{}]", items.iter().map(|item| quoted(item.to_string())).collect::<Vec<_>>().join(", "))
+    format!(
+        "[{}]",
+        items
+            .iter()
+            .map(|item| quoted(item.to_string()))
+            .collect::<Vec<_>>()
+            .join(", ")
+    )
 }

@@ -1,4 +1,5 @@
-//! `consigner init update`: derives the folders anew, after a change of the shared settings or without some holders.
+//! `consigner init update`: derives the folders anew, after a change of the shared settings or
+//! without some holders.
 
 use super::batch::Batch;
 use super::holder::Holder;
@@ -30,9 +31,14 @@ pub(super) struct UpdateArgs {
     /// Clients and administrators to take out of all files and renewals for good, comma-separated
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     retire: Vec<String>,
-    /// Revoke the certificates of these names, comma-separated: all of one that is retired or removed, else those of its
-    /// former keys. A node must have left the cluster first
-    #[arg(long, value_name = "NAME", value_delimiter = ',', conflicts_with = "remove")]
+    /// Revoke the certificates of these names, comma-separated: all of one that is retired or
+    /// removed, else those of its former keys. A node must have left the cluster first
+    #[arg(
+        long,
+        value_name = "NAME",
+        value_delimiter = ',',
+        conflicts_with = "remove"
+    )]
     revoke: Vec<String>,
     /// Make a new master key for the nodes; they keep the old one until --drop-old-master-keys
     #[arg(long)]
@@ -54,7 +60,11 @@ pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
     if shared::admits_by_policy(&plan) && !shared::admits_by_policy(&old) {
         lockout::check_policy_exists(&plan, dir).await?;
     }
-    if args.revoke.iter().any(|name| *name == plan.admin || plan.further_admins.contains(name)) {
+    if args
+        .revoke
+        .iter()
+        .any(|name| *name == plan.admin || plan.further_admins.contains(name))
+    {
         lockout::check_an_operator_remains(&plan, dir).await?;
     }
 
@@ -103,8 +113,9 @@ fn print_next_steps(args: &UpdateArgs, old: &Plan, steps: &Steps<'_>) {
         steps.remove(&args.remove);
     }
 
-    let takes_out_only = !(args.remove.is_empty() && args.retire.is_empty() && args.revoke.is_empty())
-        && (args.retire.is_empty() || shared::admits_by_policy(plan));
+    let takes_out_only =
+        !(args.remove.is_empty() && args.retire.is_empty() && args.revoke.is_empty())
+            && (args.retire.is_empty() || shared::admits_by_policy(plan));
 
     if has_new_settings(old, plan) || !takes_out_only {
         steps.restart_nodes();
@@ -116,7 +127,12 @@ fn print_next_steps(args: &UpdateArgs, old: &Plan, steps: &Steps<'_>) {
     }
 }
 
-fn revoke_names(plan: &mut Plan, names: &[String], dir: &Path, batch: &mut Batch) -> CommandResult<()> {
+fn revoke_names(
+    plan: &mut Plan,
+    names: &[String],
+    dir: &Path,
+    batch: &mut Batch,
+) -> CommandResult<()> {
     if plan.days.is_none() || shared::sets_any(plan, &["api.tls.crl", "peer.tls.crl"])? {
         return Err(usage(format!(
             "--revoke: this cluster's revocation lists come from your own CA. Put them into {}, and name them in \
@@ -135,17 +151,27 @@ fn revoke_names(plan: &mut Plan, names: &[String], dir: &Path, batch: &mut Batch
 }
 
 fn retire_names(plan: &mut Plan, names: &[String]) -> CommandResult<()> {
-    if let Some(unknown) = names.iter().find(|name| !plan.names().any(|known| known == *name)) {
+    if let Some(unknown) = names
+        .iter()
+        .find(|name| !plan.names().any(|known| known == *name))
+    {
         let known: Vec<&str> = plan.names().map(String::as_str).collect();
-        return Err(usage(format!("--retire {unknown}: there is no such name, only {}", known.join(", "))));
+        return Err(usage(format!(
+            "--retire {unknown}: there is no such name, only {}",
+            known.join(", ")
+        )));
     }
 
     plan.retired.extend(names.iter().cloned());
     if plan.active_operators().next().is_none() {
-        return Err(usage("--retire would leave no administrator: add another first, with `consigner init admin`"));
+        return Err(usage(
+            "--retire would leave no administrator: add another first, with `consigner init admin`",
+        ));
     }
     if plan.active_clients().next().is_none() && !shared::admits_by_policy(plan) {
-        return Err(usage("--retire would leave api.clients empty: add another first, with `consigner init client`"));
+        return Err(usage(
+            "--retire would leave api.clients empty: add another first, with `consigner init client`",
+        ));
     }
     Ok(())
 }
@@ -154,12 +180,16 @@ fn retire_names(plan: &mut Plan, names: &[String]) -> CommandResult<()> {
 fn remove_nodes(plan: &mut Plan, ids: &[u64]) -> CommandResult<()> {
     let last_id = plan.last_id();
     if let Some(unknown) = ids.iter().find(|id| !(1..=last_id).contains(*id)) {
-        return Err(usage(format!("--remove {unknown}: no node has had this id; the highest is {last_id}")));
+        return Err(usage(format!(
+            "--remove {unknown}: no node has had this id; the highest is {last_id}"
+        )));
     }
 
     plan.nodes.retain(|Node { id, .. }| !ids.contains(id));
     if plan.nodes.is_empty() {
-        return Err(usage("--remove would leave no node: add the new ones first, with `consigner init node`"));
+        return Err(usage(
+            "--remove would leave no node: add the new ones first, with `consigner init node`",
+        ));
     }
 
     plan.last_removed_id = ids.iter().copied().fold(plan.last_removed_id, u64::max);

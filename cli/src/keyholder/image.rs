@@ -7,7 +7,9 @@ use consigner_base::error::{Context as _, Result};
 use consigner_base::{bail, pem, time};
 use consigner_keyholder::Settings;
 use consigner_keyholder::attestation::measure_role;
-use consigner_keyholder::image::{AMAZON_ROOTS, Contents, Measurements, Part, Signer, measure_signer, to_pem};
+use consigner_keyholder::image::{
+    AMAZON_ROOTS, Contents, Measurements, Part, Signer, measure_signer, to_pem,
+};
 use consigner_keys::MasterKey;
 use consigner_keys::remote::KeyArn;
 use consigner_net::tls::CertificateInfo;
@@ -41,7 +43,8 @@ pub(super) struct ImageArgs {
     /// The IAM role of the hosts: gives PCR3, and the enclave serves under no other
     #[arg(long, value_name = "ARN", value_parser = role_arn)]
     host_role: Option<String>,
-    /// Certificate of the signer: gives PCR8, and the enclave hands its keys to other images of this signer
+    /// Certificate of the signer: gives PCR8, and the enclave hands its keys to other images of
+    /// this signer
     #[arg(long, value_name = "FILE")]
     signing_certificate: Option<PathBuf>,
     /// Its P-384 key; without it the image is not signed, but has the same PCR0
@@ -58,7 +61,8 @@ pub(super) struct ImageArgs {
     json: bool,
 }
 
-/// An expired certificate shows only when an enclave restarts, and a new one changes PCR0, PCR8 and the KMS policy.
+/// An expired certificate shows only when an enclave restarts, and a new one changes PCR0, PCR8 and
+/// the KMS policy.
 const CERTIFICATE_YEARS_MIN: i64 = 2;
 
 const EXAMPLES: &str = "Examples:
@@ -69,12 +73,26 @@ Exit codes: 0 done, 1 the image could not be written, 2 usage or an unusable fil
 
 pub(super) fn main(args: &ImageArgs) -> CommandResult {
     check_replaceable(&args.out).map_err(usage)?;
-    let signer = args.signing_certificate.as_deref().zip(args.signing_key.as_deref()).map(read_signer);
+    let signer = args
+        .signing_certificate
+        .as_deref()
+        .zip(args.signing_key.as_deref())
+        .map(read_signer);
     let (signer, expires) = signer.transpose().map_err(usage)?.unzip();
-    let (image, Measurements { pcr0, pcr1, pcr2, pcr8 }) =
-        contents(args).and_then(|contents| contents.pack(signer.as_ref())).map_err(usage)?;
+    let (
+        image,
+        Measurements {
+            pcr0,
+            pcr1,
+            pcr2,
+            pcr8,
+        },
+    ) = contents(args)
+        .and_then(|contents| contents.pack(signer.as_ref()))
+        .map_err(usage)?;
     let out = args.out.display();
-    write_file_durably(&RealDisk, &args.out, &image).map_err(|error| failed(format!("cannot write {out}: {error}")))?;
+    write_file_durably(&RealDisk, &args.out, &image)
+        .map_err(|error| failed(format!("cannot write {out}: {error}")))?;
 
     let [pcr0, pcr1, pcr2] = [pcr0, pcr1, pcr2].map(hex::encode);
     let pcr3 = args.host_role.as_deref().map(measure_role).map(hex::encode);
@@ -85,7 +103,9 @@ pub(super) fn main(args: &ImageArgs) -> CommandResult {
         }));
         return Ok(Exit::Done);
     }
-    output::line(&format!("wrote {out}\nPCR0 {pcr0}\nPCR1 {pcr1}\nPCR2 {pcr2}"));
+    output::line(&format!(
+        "wrote {out}\nPCR0 {pcr0}\nPCR1 {pcr1}\nPCR2 {pcr2}"
+    ));
     output::line(&match pcr3 {
         Some(pcr3) => format!("PCR3 {pcr3}"),
         None => {
@@ -93,7 +113,9 @@ pub(super) fn main(args: &ImageArgs) -> CommandResult {
         }
     });
     output::line(&match pcr8.zip(expires) {
-        Some((pcr8, expires)) => format!("PCR8 {pcr8}\nthe image starts until {expires}, when its certificate expires"),
+        Some((pcr8, expires)) => {
+            format!("PCR8 {pcr8}\nthe image starts until {expires}, when its certificate expires")
+        }
         None => "PCR8 none: the image is not signed".to_owned(),
     });
     Ok(Exit::Done)
@@ -105,7 +127,11 @@ fn contents(args: &ImageArgs) -> Result<Contents> {
     Ok(Contents {
         program,
         kernel: Part::read(&args.kernel)?,
-        modules: args.module.iter().map(|path| Part::read(path)).collect::<Result<_>>()?,
+        modules: args
+            .module
+            .iter()
+            .map(|path| Part::read(path))
+            .collect::<Result<_>>()?,
         settings: serde_json::to_vec(&settings(args)?)?,
     })
 }
@@ -114,8 +140,8 @@ fn contents(args: &ImageArgs) -> Result<Contents> {
 fn read_signer((certificate, key): (&Path, &Path)) -> Result<(Signer, String)> {
     let signer = Signer::read(certificate, key)?;
     let path = certificate.display();
-    let info =
-        CertificateInfo::parse(signer.certificate()).with_context(|| format!("{path} is damaged: make it anew"))?;
+    let info = CertificateInfo::parse(signer.certificate())
+        .with_context(|| format!("{path} is damaged: make it anew"))?;
     let [from, until] = [info.not_before, info.not_after].map(time::format_secs);
 
     let now = time::now_secs().cast_signed();
@@ -132,27 +158,56 @@ fn read_signer((certificate, key): (&Path, &Path)) -> Result<(Signer, String)> {
 
 /// A slip of the hand must not cost a key file.
 fn check_replaceable(out: &Path) -> Result<()> {
-    let Ok(metadata) = std::fs::metadata(out) else { return Ok(()) };
+    let Ok(metadata) = std::fs::metadata(out) else {
+        return Ok(());
+    };
     let mut start = Vec::new();
-    let read =
-        metadata.is_file() && std::fs::File::open(out).and_then(|file| file.take(4).read_to_end(&mut start)).is_ok();
+    let read = metadata.is_file()
+        && std::fs::File::open(out)
+            .and_then(|file| file.take(4).read_to_end(&mut start))
+            .is_ok();
     if !read || !matches!(start.as_slice(), b"" | b".eif") {
-        bail!("{} exists and is no image, so it is kept: name another file in --out", out.display());
+        bail!(
+            "{} exists and is no image, so it is kept: name another file in --out",
+            out.display()
+        );
     }
     Ok(())
 }
 
 fn settings(args: &ImageArgs) -> Result<Settings> {
-    let key_file_digest = args.key_file.as_deref().map(MasterKey::from_key_file).transpose()?.map(|key| key.digest());
+    let key_file_digest = args
+        .key_file
+        .as_deref()
+        .map(MasterKey::from_key_file)
+        .transpose()?
+        .map(|key| key.digest());
     let kms_ca = args.kms_ca.as_deref().map(pem::certificates).transpose()?;
-    let kms_ca = kms_ca.map_or_else(|| AMAZON_ROOTS.to_owned(), |all| all.iter().map(|der| to_pem(der)).collect());
-    let root_ca = args.root_ca.as_deref().map(|path| match pem::certificates(path)?.as_slice() {
-        [root] => Ok(to_pem(root)),
-        all => bail!("{} holds {} certificates: name a file with only the root", path.display(), all.len()),
-    });
-    let signers = args.signing_certificate.as_deref().map(pem::certificates).transpose()?.unwrap_or_default();
+    let kms_ca = kms_ca.map_or_else(
+        || AMAZON_ROOTS.to_owned(),
+        |all| all.iter().map(|der| to_pem(der)).collect(),
+    );
+    let root_ca = args
+        .root_ca
+        .as_deref()
+        .map(|path| match pem::certificates(path)?.as_slice() {
+            [root] => Ok(to_pem(root)),
+            all => bail!(
+                "{} holds {} certificates: name a file with only the root",
+                path.display(),
+                all.len()
+            ),
+        });
+    let signers = args
+        .signing_certificate
+        .as_deref()
+        .map(pem::certificates)
+        .transpose()?
+        .unwrap_or_default();
     Ok(Settings {
-        signer: signers.first().map(|certificate| hex::encode(measure_signer(certificate))),
+        signer: signers
+            .first()
+            .map(|certificate| hex::encode(measure_signer(certificate))),
         key_file_digest,
         host_role: args.host_role.clone(),
         kms_key: args.kms_key.clone(),
@@ -163,12 +218,18 @@ fn settings(args: &ImageArgs) -> Result<Settings> {
 
 /// KMS names a key by its ARN in every answer, and an alias can be moved to another key.
 fn key_arn(text: &str) -> std::result::Result<String, &'static str> {
-    let is_word =
-        |word: &str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+    let is_word = |word: &str| {
+        !word.is_empty()
+            && word
+                .bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+    };
     match text.split([':', '/']).collect::<Vec<_>>()[..] {
         ["arn", partition, "kms", region, account, "key", id]
             if [partition, region, account, id].into_iter().all(is_word)
-                && KeyArn::parse(text).and_then(|arn| arn.server_name()).is_some() =>
+                && KeyArn::parse(text)
+                    .and_then(|arn| arn.server_name())
+                    .is_some() =>
         {
             Ok(text.to_owned())
         }
@@ -180,13 +241,21 @@ fn key_arn(text: &str) -> std::result::Result<String, &'static str> {
 
 /// Nitro measures the role's own ARN, not that of its instance profile or of a session.
 fn role_arn(text: &str) -> std::result::Result<String, &'static str> {
-    let is_role = |resource: &str| resource.strip_prefix("role/").is_some_and(|name| !name.is_empty());
+    let is_role = |resource: &str| {
+        resource
+            .strip_prefix("role/")
+            .is_some_and(|name| !name.is_empty())
+    };
     match text.splitn(6, ':').collect::<Vec<_>>()[..] {
         ["arn", _, "iam", "", account, resource]
-            if account.len() == 12 && is_role(resource) && text.bytes().all(|byte| byte.is_ascii_graphic()) =>
+            if account.len() == 12
+                && is_role(resource)
+                && text.bytes().all(|byte| byte.is_ascii_graphic()) =>
         {
             Ok(text.to_owned())
         }
-        _ => Err("not the ARN of a role, arn:aws:iam::ACCOUNT:role/NAME; `aws iam get-role` gives it for a name"),
+        _ => Err(
+            "not the ARN of a role, arn:aws:iam::ACCOUNT:role/NAME; `aws iam get-role` gives it for a name",
+        ),
     }
 }

@@ -19,7 +19,8 @@ pub(super) struct RunArgs {
     /// File with its own record of what it has signed; created if it is missing
     #[arg(long, value_name = "FILE")]
     watermarks: PathBuf,
-    /// Key file of the local sealer, so that the node needs none; keys are then sealed under no other master key
+    /// Key file of the local sealer, so that the node needs none; keys are then sealed under no
+    /// other master key
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
     /// Security module that attests it: /dev/nsm, or the socket of a test device
@@ -37,7 +38,9 @@ pub(super) fn main(args: &RunArgs) -> CommandResult {
 
 #[cfg(not(target_os = "linux"))]
 pub(super) fn main(_args: &RunArgs) -> CommandResult {
-    Err(crate::exit::usage("a keyholder needs Linux for its sandbox; run it on the Linux host of its node"))
+    Err(crate::exit::usage(
+        "a keyholder needs Linux for its sandbox; run it on the Linux host of its node",
+    ))
 }
 
 #[cfg(target_os = "linux")]
@@ -54,18 +57,38 @@ mod linux {
     pub(super) fn serve(args: &RunArgs) -> CommandResult {
         // Before the key file is read; the sandbox insists on it.
         let _hardening = consigner_keys::harden_process();
-        let mut settings = args.settings.as_deref().map(read_settings).transpose()?.unwrap_or_default();
-        let master_key = scrubbed(|| args.key_file.as_deref().map(MasterKey::from_key_file).transpose())?;
-        settings.key_file_digest = scrubbed(|| master_key.as_ref().map(MasterKey::digest)).or(settings.key_file_digest);
+        let mut settings = args
+            .settings
+            .as_deref()
+            .map(read_settings)
+            .transpose()?
+            .unwrap_or_default();
+        let master_key = scrubbed(|| {
+            args.key_file
+                .as_deref()
+                .map(MasterKey::from_key_file)
+                .transpose()
+        })?;
+        settings.key_file_digest =
+            scrubbed(|| master_key.as_ref().map(MasterKey::digest)).or(settings.key_file_digest);
         let watermarks = Watermarks::open(&args.watermarks)?;
-        let nsm = args.nsm.as_deref().map(|path| Nsm::open(path).with_context(|| named("--nsm", path))).transpose()?;
+        let nsm = args
+            .nsm
+            .as_deref()
+            .map(|path| Nsm::open(path).with_context(|| named("--nsm", path)))
+            .transpose()?;
         let socket = match &args.listen {
             Some(path) => socket::listen(path).with_context(|| named("--listen", path))?,
-            None => {
-                socket::standard_input().ok_or_else(|| usage("standard input is no socket; name one with --listen"))?
-            }
+            None => socket::standard_input()
+                .ok_or_else(|| usage("standard input is no socket; name one with --listen"))?,
         };
-        consigner_keyholder::serve(Parts { socket, settings, master_key, watermarks, nsm })?;
+        consigner_keyholder::serve(Parts {
+            socket,
+            settings,
+            master_key,
+            watermarks,
+            nsm,
+        })?;
         Ok(Exit::Done)
     }
 

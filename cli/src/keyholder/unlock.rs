@@ -1,4 +1,5 @@
-//! `consigner keyholder unlock`: gives each keyholder the key file of the local sealer, which no node gets to see.
+//! `consigner keyholder unlock`: gives each keyholder the key file of the local sealer, which no
+//! node gets to see.
 
 use crate::access::AccessArgs;
 use crate::enclave::{Accepted, Doubt, EnclaveArgs, Encryption, Trust};
@@ -70,18 +71,31 @@ pub(super) async fn main(args: UnlockArgs) -> CommandResult {
     crate::keys::harden();
     let trust = args.enclave.trust(&args.access)?;
     let client = args.access.admin()?;
-    let key =
-        MasterKey::from_key_file(&args.key_file).map_err(|why| usage(format!("--key-file: {}", one_line(&why))))?;
-    let unlocker = Unlocker { key, trust, takes_process: args.unattested };
-    let visits = keyholder::visit_all(&client, async |node, shown| unlocker.unlock(node, shown).await).await;
-    let line = |Visit { node, url, outcome }| Line { node, url, ..Result::unwrap_or_else(outcome, error) };
+    let key = MasterKey::from_key_file(&args.key_file)
+        .map_err(|why| usage(format!("--key-file: {}", one_line(&why))))?;
+    let unlocker = Unlocker {
+        key,
+        trust,
+        takes_process: args.unattested,
+    };
+    let visits = keyholder::visit_all(&client, async |node, shown| {
+        unlocker.unlock(node, shown).await
+    })
+    .await;
+    let line = |Visit { node, url, outcome }| Line {
+        node,
+        url,
+        ..Result::unwrap_or_else(outcome, error)
+    };
     let lines: Vec<Line> = visits.into_iter().map(line).collect();
     if !args.access.printed_json(&json!({ "data": lines })) {
         lines.iter().for_each(Line::print);
     }
     let count = |status| lines.iter().filter(|line| line.status == status).count();
     match count(Status::Unlocked) + count(Status::Error) {
-        0 => Err(failed("no node has a keyholder; set keys.keyholder.address")),
+        0 => Err(failed(
+            "no node has a keyholder; set keys.keyholder.address",
+        )),
         total => Ok(Exit::from_failures(count(Status::Error), total)),
     }
 }
@@ -113,7 +127,10 @@ impl Unlocker {
 
     /// Fails with what may pass.
     async fn attempt(&self, node: &ClusterClient, shown: &Shown) -> Result<Line, String> {
-        let before = shown.report.as_ref().and_then(|report| report.status.as_ref());
+        let before = shown
+            .report
+            .as_ref()
+            .and_then(|report| report.status.as_ref());
         let accepted = match self.trust.judge(shown) {
             Ok(accepted) => accepted,
             Err(Doubt::NoKeyholder) => Accepted::Node,
@@ -121,7 +138,11 @@ impl Unlocker {
             Err(doubt) => return Ok(error(format!("nothing was sent: {doubt}"))),
         };
         let Some(&recipient) = accepted.recipient() else {
-            return Ok(Line { status: Status::Skipped, message: "it has no keyholder".to_owned(), ..Line::default() });
+            return Ok(Line {
+                status: Status::Skipped,
+                message: "it has no keyholder".to_owned(),
+                ..Line::default()
+            });
         };
         if matches!(accepted, Accepted::Process(_))
             && let Some(why) = self.objection_to_process(before)
@@ -129,9 +150,22 @@ impl Unlocker {
             return Ok(error(format!("nothing was sent: {why}")));
         }
         let parcel = Parcel::of_master_key(&self.key, &recipient).map_err(|why| why.to_string())?;
-        match keyholder::unlock(node, &Unlock { recipient, parcel: parcel.into() }).await {
+        match keyholder::unlock(
+            node,
+            &Unlock {
+                recipient,
+                parcel: parcel.into(),
+            },
+        )
+        .await
+        {
             Ok(status) => Ok(self.outcome(accepted.encryption(), &status)),
-            Err(why @ CallError::Status { status: StatusCode::MISDIRECTED_REQUEST, .. }) => Err(one_line(&why)),
+            Err(
+                why @ CallError::Status {
+                    status: StatusCode::MISDIRECTED_REQUEST,
+                    ..
+                },
+            ) => Err(one_line(&why)),
             Err(why) if why.may_pass() => Err(one_line(&why)),
             Err(why) => Ok(error(one_line(&why))),
         }
@@ -143,7 +177,11 @@ impl Unlocker {
             return Some(why.to_owned());
         }
         // A process makes the first key that it gets its own, and seals new keys under it.
-        let KeyholderStatus { own_master_key, needed_master_keys: needed, .. } = status?;
+        let KeyholderStatus {
+            own_master_key,
+            needed_master_keys: needed,
+            ..
+        } = status?;
         let fingerprint = self.fingerprint();
         (own_master_key.is_none() && !needed.is_empty() && !needed.contains(&fingerprint)).then(|| {
             format!(
@@ -159,11 +197,17 @@ impl Unlocker {
         let is_own = status.own_master_key.as_ref() == Some(&fingerprint);
         let is_needed = status.needed_master_keys.contains(&fingerprint);
         let keys_open = status.closed_keys == 0;
-        let form = if encryption == Encryption::Attested { "attested enclave" } else { "not attested" };
+        let form = if encryption == Encryption::Attested {
+            "attested enclave"
+        } else {
+            "not attested"
+        };
         let key = match (is_own, is_needed) {
             (true, _) => "is its own",
             (false, true) => "is not its own, so it only opens keys",
-            (false, false) => "is not the one that it was started or built with, and opens nothing; check --key-file",
+            (false, false) => {
+                "is not the one that it was started or built with, and opens nothing; check --key-file"
+            }
         };
         let keys = match &status.why_closed {
             Some(why) => format!("{} keys are open; {why}", status.keys),
@@ -171,7 +215,11 @@ impl Unlocker {
             None => format!("all {} keys are open", status.keys),
         };
         Line {
-            status: if (is_own || is_needed) && keys_open { Status::Unlocked } else { Status::Error },
+            status: if (is_own || is_needed) && keys_open {
+                Status::Unlocked
+            } else {
+                Status::Error
+            },
             encryption: Some(encryption),
             own_master_key: Some(is_own),
             keys_open: Some(keys_open),
@@ -187,7 +235,10 @@ impl Unlocker {
 }
 
 fn error(message: String) -> Line {
-    Line { message, ..Line::default() }
+    Line {
+        message,
+        ..Line::default()
+    }
 }
 
 impl Line {
@@ -198,6 +249,10 @@ impl Line {
             Status::Error => "error",
         };
         let url = output::cell(self.url.as_ref());
-        output::line(&format!("{status:<8}  node {}  {url}: {}", output::cell(self.node), self.message));
+        output::line(&format!(
+            "{status:<8}  node {}  {url}: {}",
+            output::cell(self.node),
+            self.message
+        ));
     }
 }

@@ -23,7 +23,11 @@ pub(super) struct DeleteArgs {
     #[command(flatten)]
     keys: NamedKeys,
     /// New file for the keys' signing history (EIP-3076); the next signer must import it
-    #[arg(long, value_name = "FILE", required_unless_present = "without_slashing_protection")]
+    #[arg(
+        long,
+        value_name = "FILE",
+        required_unless_present = "without_slashing_protection"
+    )]
     slashing_protection_out: Option<PathBuf>,
     /// Do not write that file; a second delete returns the same history again
     #[arg(long, conflicts_with = "slashing_protection_out")]
@@ -39,16 +43,28 @@ Exit codes: 0 every key is gone, 1 nothing was done, 2 usage, 3 some keys failed
 
 pub(super) async fn main(args: &DeleteArgs) -> CommandResult {
     let public_keys = args.keys.all().map_err(usage)?;
-    if let Some(file) = args.slashing_protection_out.as_deref().filter(|file| file.exists()) {
-        return Err(usage(format!("{} exists; a history is never overwritten", file.display())));
+    if let Some(file) = args
+        .slashing_protection_out
+        .as_deref()
+        .filter(|file| file.exists())
+    {
+        return Err(usage(format!(
+            "{} exists; a history is never overwritten",
+            file.display()
+        )));
     }
     let client = args.access.admin()?;
     let deletion = keys::delete(&client, &public_keys).await?;
     // Written before any output, so that every key reported as deleted has its history on disk.
     if let Some(file) = &args.slashing_protection_out {
-        files::create(file, deletion.slashing_protection.as_bytes(), files::PUBLIC).with_context(|| {
-            format!("the keys are deleted, but {} cannot be written; repeat the command", file.display())
-        })?;
+        files::create(file, deletion.slashing_protection.as_bytes(), files::PUBLIC).with_context(
+            || {
+                format!(
+                    "the keys are deleted, but {} cannot be written; repeat the command",
+                    file.display()
+                )
+            },
+        )?;
     }
     print(args, &public_keys, &deletion);
     if args.slashing_protection_out.is_some() {
@@ -61,11 +77,19 @@ fn print(args: &DeleteArgs, public_keys: &[PublicKey], deletion: &Deletion) {
     let keys = public_keys.iter().zip(&deletion.data);
     let entry = |(key, done): (_, &KeyStatus)| json!({"pubkey": key, "status": done.status, "message": done.message});
     let data: Vec<_> = keys.clone().map(entry).collect();
-    if args.access.printed_json(&json!({"data": data, "slashing_protection": args.slashing_protection_out})) {
+    if args
+        .access
+        .printed_json(&json!({"data": data, "slashing_protection": args.slashing_protection_out}))
+    {
         return;
     }
-    let rows =
-        keys.map(|(key, done)| vec![key.to_string(), done.status.clone(), done.message.clone().unwrap_or_default()]);
+    let rows = keys.map(|(key, done)| {
+        vec![
+            key.to_string(),
+            done.status.clone(),
+            done.message.clone().unwrap_or_default(),
+        ]
+    });
     output::print_table(&["VALIDATOR", "STATUS", "MESSAGE"], rows);
     if let Some(file) = &args.slashing_protection_out {
         output::line(&format!("{}: what they have signed", file.display()));
@@ -74,7 +98,10 @@ fn print(args: &DeleteArgs, public_keys: &[PublicKey], deletion: &Deletion) {
 
 /// A key that was deleted earlier counts as success; an unknown key is probably a typo.
 fn exit_code(deletion: &Deletion) -> Exit {
-    let failed = deletion.data.iter().filter(|done| !matches!(done.status.as_str(), "deleted" | "not_active"));
+    let failed = deletion
+        .data
+        .iter()
+        .filter(|done| !matches!(done.status.as_str(), "deleted" | "not_active"));
     Exit::from_failures(failed.count(), deletion.data.len())
 }
 
@@ -84,10 +111,17 @@ mod tests {
 
     #[test]
     fn exit_codes_tell_all_some_and_none() {
-        let status = |status: &&str| KeyStatus { pubkey: None, status: (*status).into(), message: None };
+        let status = |status: &&str| KeyStatus {
+            pubkey: None,
+            status: (*status).into(),
+            message: None,
+        };
         let judged = |statuses: &[&str]| {
             let data = statuses.iter().map(status).collect();
-            exit_code(&Deletion { data, slashing_protection: String::new() })
+            exit_code(&Deletion {
+                data,
+                slashing_protection: String::new(),
+            })
         };
         assert_eq!(judged(&["deleted", "not_active"]), Exit::Done);
         assert_eq!(judged(&["deleted", "not_found"]), Exit::Partly);

@@ -12,12 +12,22 @@ use consigner_base::time::now_ms;
 /// Reads the value of `--idle`.
 pub(super) fn idle_for(text: &str) -> Result<IdleFor, String> {
     let now = now_ms();
-    let idle_for = match text.strip_suffix("epochs").or_else(|| text.strip_suffix("epoch")) {
-        Some(count) => count.trim().parse().ok().filter(|count| *count > 0).map(IdleFor::Epochs),
+    let idle_for = match text
+        .strip_suffix("epochs")
+        .or_else(|| text.strip_suffix("epoch"))
+    {
+        Some(count) => count
+            .trim()
+            .parse()
+            .ok()
+            .filter(|count| *count > 0)
+            .map(IdleFor::Epochs),
         None => {
             // Rounded: `time_or_age` reads the clock a little later.
-            let seconds =
-                time_or_age(text).ok().and_then(|then| now.checked_sub(then)).map(|ago_ms| (ago_ms + 500) / 1000);
+            let seconds = time_or_age(text)
+                .ok()
+                .and_then(|then| now.checked_sub(then))
+                .map(|ago_ms| (ago_ms + 500) / 1000);
             seconds.filter(|seconds| *seconds > 0).map(IdleFor::Seconds)
         }
     };
@@ -26,7 +36,11 @@ pub(super) fn idle_for(text: &str) -> Result<IdleFor, String> {
     })
 }
 
-pub(super) async fn main(access: &AccessArgs, client: &ClusterClient, idle_for: IdleFor) -> CommandResult {
+pub(super) async fn main(
+    access: &AccessArgs,
+    client: &ClusterClient,
+    idle_for: IdleFor,
+) -> CommandResult {
     let report = keys::idle(client, idle_for).await?;
     if !access.printed_json(&report) {
         print(&report);
@@ -35,9 +49,19 @@ pub(super) async fn main(access: &AccessArgs, client: &ClusterClient, idle_for: 
 }
 
 fn print(report: &IdleReport) {
-    let IdleReport { epoch, has_clock, idle_epochs, keys, data, waiting } = report;
+    let IdleReport {
+        epoch,
+        has_clock,
+        idle_epochs,
+        keys,
+        data,
+        waiting,
+    } = report;
     if !data.is_empty() {
-        output::print_table(&["VALIDATOR", "LAST EPOCH", "DATE", "NOTE"], data.iter().map(row));
+        output::print_table(
+            &["VALIDATOR", "LAST EPOCH", "DATE", "NOTE"],
+            data.iter().map(row),
+        );
     }
     output::line(&format!(
         "{} of {keys} validators are idle (no attestation in the last {idle_epochs} epochs); it is epoch {epoch}",
@@ -58,14 +82,24 @@ fn print(report: &IdleReport) {
 }
 
 fn row(validator: &IdleValidator) -> Vec<String> {
-    let IdleValidator { pubkey, reason, last_epoch, last_time } = validator;
+    let IdleValidator {
+        pubkey,
+        reason,
+        last_epoch,
+        last_time,
+    } = validator;
     let note = match reason {
         IdleReason::Stopped => "stopped",
         IdleReason::Never => "never attested",
         IdleReason::Imported => "imported or raised; none here since",
         IdleReason::Ahead => "in the future; cannot attest until then",
     };
-    vec![pubkey.to_string(), output::cell(*last_epoch), output::cell(last_time.as_ref()), note.to_owned()]
+    vec![
+        pubkey.to_string(),
+        output::cell(*last_epoch),
+        output::cell(last_time.as_ref()),
+        note.to_owned(),
+    ]
 }
 
 #[cfg(test)]
@@ -75,8 +109,14 @@ mod tests {
     #[test]
     fn idle_takes_a_time_a_number_of_epochs_or_a_past_date() {
         assert_eq!(idle_for("10epochs"), Ok(IdleFor::Epochs(10)));
-        assert!(matches!(idle_for("2h"), Ok(IdleFor::Seconds(7_100..=7_200))));
-        assert!(matches!(idle_for("2020-12-01"), Ok(IdleFor::Seconds(100_000_000..))));
+        assert!(matches!(
+            idle_for("2h"),
+            Ok(IdleFor::Seconds(7_100..=7_200))
+        ));
+        assert!(matches!(
+            idle_for("2020-12-01"),
+            Ok(IdleFor::Seconds(100_000_000..))
+        ));
         for text in ["", "3", "0s", "0epochs", "1w", "9999-01-01"] {
             assert!(idle_for(text).is_err(), "{text}");
         }

@@ -19,7 +19,8 @@ use std::collections::BTreeMap;
 pub(super) struct ListArgs {
     #[command(flatten)]
     access: AccessArgs,
-    /// Only validators without an attestation for this long (2h, 7d, 10epochs) or since a date [default: 3epochs]
+    /// Only validators without an attestation for this long (2h, 7d, 10epochs) or since a date
+    /// [default: 3epochs]
     #[arg(long, value_name = "TIME", num_args = 0..=1, default_missing_value = "3epochs", value_parser = idle::idle_for)]
     idle: Option<IdleFor>,
 }
@@ -64,7 +65,11 @@ pub(super) async fn main(args: &ListArgs) -> CommandResult {
     if !args.access.printed_json(&listing) {
         print(&listing);
     }
-    let failed = listing.endpoints.iter().filter(|endpoint| endpoint.error.is_some()).count();
+    let failed = listing
+        .endpoints
+        .iter()
+        .filter(|endpoint| endpoint.error.is_some())
+        .count();
     Ok(Exit::from_failures(failed, listing.endpoints.len()))
 }
 
@@ -73,29 +78,63 @@ async fn listing(client: &ClusterClient) -> Listing {
     let mut merged = BTreeMap::new();
     for (url, answer) in client.ask_each(keys::list).await {
         let error = answer.as_ref().err().map(|error| one_line(error));
-        endpoints.push(Endpoint { url: url.clone(), keys: answer.as_ref().ok().map(Vec::len), error });
-        for KeyEntry { pubkey, data_key, sealer, open } in answer.unwrap_or_default() {
-            let listed = merged.entry(pubkey).or_insert(ListedKey { pubkey, data_key, sealer, open_on: Vec::new() });
+        endpoints.push(Endpoint {
+            url: url.clone(),
+            keys: answer.as_ref().ok().map(Vec::len),
+            error,
+        });
+        for KeyEntry {
+            pubkey,
+            data_key,
+            sealer,
+            open,
+        } in answer.unwrap_or_default()
+        {
+            let listed = merged.entry(pubkey).or_insert(ListedKey {
+                pubkey,
+                data_key,
+                sealer,
+                open_on: Vec::new(),
+            });
             if open {
                 listed.open_on.push(url.clone());
             }
         }
     }
-    Listing { data: merged.into_values().collect(), endpoints }
+    Listing {
+        data: merged.into_values().collect(),
+        endpoints,
+    }
 }
 
 fn print(listing: &Listing) {
     let asked = listing.endpoints.len();
-    let errors: Vec<&String> = listing.endpoints.iter().filter_map(|endpoint| endpoint.error.as_ref()).collect();
+    let errors: Vec<&String> = listing
+        .endpoints
+        .iter()
+        .filter_map(|endpoint| endpoint.error.as_ref())
+        .collect();
     if errors.len() == asked {
         output::complain("no node lists its keys");
         return errors.into_iter().for_each(|error| output::complain(error));
     }
     let row = |key: &ListedKey| {
-        let open_on = if key.open_on.len() == asked { "all".to_owned() } else { key.open_on.join(" ") };
-        vec![key.pubkey.to_string(), key.data_key.clone(), key.sealer.clone().unwrap_or_default(), open_on]
+        let open_on = if key.open_on.len() == asked {
+            "all".to_owned()
+        } else {
+            key.open_on.join(" ")
+        };
+        vec![
+            key.pubkey.to_string(),
+            key.data_key.clone(),
+            key.sealer.clone().unwrap_or_default(),
+            open_on,
+        ]
     };
-    output::print_table(&["VALIDATOR", "DATA KEY", "SEALER", "OPEN ON"], listing.data.iter().map(row));
+    output::print_table(
+        &["VALIDATOR", "DATA KEY", "SEALER", "OPEN ON"],
+        listing.data.iter().map(row),
+    );
     output::line(&format!("{} keys", listing.data.len()));
     for Endpoint { url, error, .. } in &listing.endpoints {
         if let Some(error) = error {

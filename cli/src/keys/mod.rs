@@ -36,7 +36,8 @@ enum KeysCommand {
     Generate(Box<generate::GenerateArgs>),
     /// Import keys from keystores, Web3Signer configuration, AWS, Azure, GCP or Vault
     Import(Box<import::ImportArgs>),
-    /// List the cluster's keys and the nodes that have unsealed them, or the keys that have not attested lately
+    /// List the cluster's keys and the nodes that have unsealed them, or the keys that have not
+    /// attested lately
     List(list::ListArgs),
     /// Delete keys on all nodes and write their signing history
     Delete(delete::DeleteArgs),

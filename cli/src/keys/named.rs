@@ -29,7 +29,11 @@ impl NamedKeys {
         }
         let mut seen = HashSet::new();
         found.retain(|public_key| seen.insert(*public_key));
-        if found.is_empty() { Err("no public key given".to_owned()) } else { Ok(found) }
+        if found.is_empty() {
+            Err("no public key given".to_owned())
+        } else {
+            Ok(found)
+        }
     }
 }
 
@@ -42,7 +46,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("list");
         let key = PublicKey([7; 48]);
-        let named = NamedKeys { pubkey: vec![key], public_keys: vec![key], from_file: Some(file.clone()) };
+        let named = NamedKeys {
+            pubkey: vec![key],
+            public_keys: vec![key],
+            from_file: Some(file.clone()),
+        };
         std::fs::write(&file, format!("# leaving\n\n{key}  # first\n")).unwrap();
         assert_eq!(named.all(), Ok(vec![key]), "once");
         std::fs::write(&file, format!("{key}\n0x12\n")).unwrap();

@@ -1,7 +1,8 @@
-//! `consigner keys rewrap`: moves all keys under one data key of the chosen sealer, while the cluster keeps signing.
+//! `consigner keys rewrap`: moves all keys under one data key of the chosen sealer, while the
+//! cluster keeps signing.
 //!
-//! Every step is one replicated command, so the rewrap may be stopped and repeated at any point. The nodes do the
-//! sealing; no secret reaches this process.
+//! Every step is one replicated command, so the rewrap may be stopped and repeated at any point.
+//! The nodes do the sealing; no secret reaches this process.
 
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit};
@@ -44,13 +45,15 @@ Signing goes on meanwhile. No key moves before all members have the same master 
 At the end, each member erases the old data keys from its disk. The command may be stopped and repeated. Exit codes: 0 all
 keys lie under the new data key, 1 nothing was moved, 2 usage, 3 some keys are left, or a member failed to erase.";
 
-/// Keys per step: about 250 bytes each, so that one step is half of what one entry of the log may hold.
+/// Keys per step: about 250 bytes each, so that one step is half of what one entry of the log may
+/// hold.
 const STEP: usize = 500;
 
 /// The most data keys that one API call removes.
 const REMOVED_MAX: usize = 16;
 
-/// The most rounds. Each moves the keys that were imported under an old data key during the round before.
+/// The most rounds. Each moves the keys that were imported under an old data key during the round
+/// before.
 const ROUNDS_MAX: u32 = 10;
 
 /// How often members that are not ready are asked again.
@@ -84,14 +87,23 @@ pub(super) async fn main(args: &RewrapArgs) -> CommandResult {
     if let Err(error) = ended {
         output::complain(&error.to_string());
         let has_all_keys = !report.data_key.is_empty() && report.remaining == Some(0);
-        return Ok(if report.moved > 0 || has_all_keys { Exit::Partly } else { Exit::Failed });
+        return Ok(if report.moved > 0 || has_all_keys {
+            Exit::Partly
+        } else {
+            Exit::Failed
+        });
     }
     Ok(Exit::Done)
 }
 
-async fn rewrap(args: &RewrapArgs, client: &ClusterClient, report: &mut RewrapReport) -> Result<()> {
+async fn rewrap(
+    args: &RewrapArgs,
+    client: &ClusterClient,
+    report: &mut RewrapReport,
+) -> Result<()> {
     let timeout = args.patience;
-    // A member that is down might not open the new data key, and nobody would notice before its next start.
+    // A member that is down might not open the new data key, and nobody would notice before its
+    // next start.
     let views = wait_for_members(client, timeout, |views| {
         report.remaining = Some(keys_outside(&views[0].1, ""));
         report.sealer = wanted_sealer(args.to.as_deref(), views)?;
@@ -102,29 +114,45 @@ async fn rewrap(args: &RewrapArgs, client: &ClusterClient, report: &mut RewrapRe
         Ok(failing)
     })
     .await?;
-    let before: Vec<String> = views[0].1.data.iter().map(|data_key| data_key.id.clone()).collect();
-    let reusable = (!args.force_new_data_key).then(|| reusable(&report.sealer, &views)).flatten();
+    let before: Vec<String> = views[0]
+        .1
+        .data
+        .iter()
+        .map(|data_key| data_key.id.clone())
+        .collect();
+    let reusable = (!args.force_new_data_key)
+        .then(|| reusable(&report.sealer, &views))
+        .flatten();
     let id = match reusable {
         Some(id) => id,
         None => retry_and_explain(timeout, || keys::new_data_key(client, &report.sealer)).await?,
     };
     report.remaining = Some(keys_outside(&views[0].1, &id));
-    let opened =
-        wait_for_members(client, timeout, |views| agree(&report.sealer, views).map(|()| not_open(&id, views))).await;
+    let opened = wait_for_members(client, timeout, |views| {
+        agree(&report.sealer, views).map(|()| not_open(&id, views))
+    })
+    .await;
     if opened.is_err() && !before.contains(&id) {
-        // Some member could never open the new data key. If removing it fails, the next rewrap removes it.
+        // Some member could never open the new data key. If removing it fails, the next rewrap
+        // removes it.
         let _best_effort = keys::remove_data_keys(client, std::slice::from_ref(&id)).await;
     }
     let mut view = opened?.swap_remove(0).1;
     report.data_key = id;
-    report.master = sealer_of(&view, &report.sealer).map(|sealer| sealer.master.clone()).unwrap_or_default();
+    report.master = sealer_of(&view, &report.sealer)
+        .map(|sealer| sealer.master.clone())
+        .unwrap_or_default();
     for _ in 0..ROUNDS_MAX {
         move_all(client, report, timeout).await?;
         remove_others(client, &view, report, timeout).await?;
         // An import may have used an old data key meanwhile, or made another one.
         view = retry(timeout, CallError::may_pass, || keys::data_keys(client)).await?;
         report.remaining = Some(keys_outside(&view, &report.data_key));
-        if view.data.iter().all(|data_key| data_key.id == report.data_key) {
+        if view
+            .data
+            .iter()
+            .all(|data_key| data_key.id == report.data_key)
+        {
             return erase_on_members(client, report, timeout).await;
         }
     }
@@ -135,7 +163,11 @@ type View = (u64, DataKeys);
 
 /// Counts the keys under other data keys.
 fn keys_outside(view: &DataKeys, id: &str) -> u64 {
-    view.data.iter().filter(|data_key| data_key.id != id).map(|data_key| data_key.keys).sum()
+    view.data
+        .iter()
+        .filter(|data_key| data_key.id != id)
+        .map(|data_key| data_key.keys)
+        .sum()
 }
 
 async fn remove_others(
@@ -144,25 +176,48 @@ async fn remove_others(
     report: &mut RewrapReport,
     timeout: Duration,
 ) -> Result<()> {
-    let others: Vec<String> =
-        view.data.iter().map(|data_key| data_key.id.clone()).filter(|id| *id != report.data_key).collect();
-    report.removed.retain(|removed| !others.contains(&removed.id));
+    let others: Vec<String> = view
+        .data
+        .iter()
+        .map(|data_key| data_key.id.clone())
+        .filter(|id| *id != report.data_key)
+        .collect();
+    report
+        .removed
+        .retain(|removed| !others.contains(&removed.id));
     for others in others.chunks(REMOVED_MAX) {
-        report.removed.extend(retry(timeout, CallError::may_pass, || keys::remove_data_keys(client, others)).await?);
+        report.removed.extend(
+            retry(timeout, CallError::may_pass, || {
+                keys::remove_data_keys(client, others)
+            })
+            .await?,
+        );
     }
     Ok(())
 }
 
-/// Has each member erase the removed data keys from its files, one at a time, so that the others keep signing.
+/// Has each member erase the removed data keys from its files, one at a time, so that the others
+/// keep signing.
 ///
-/// This does not depend on what this run removed: an earlier run may have been stopped, or used an earlier release.
-async fn erase_on_members(client: &ClusterClient, report: &mut RewrapReport, timeout: Duration) -> Result<()> {
+/// This does not depend on what this run removed: an earlier run may have been stopped, or used an
+/// earlier release.
+async fn erase_on_members(
+    client: &ClusterClient,
+    report: &mut RewrapReport,
+    timeout: Duration,
+) -> Result<()> {
     let mut visited = BTreeSet::new();
     let mut failures = Vec::new();
     loop {
-        // Listed anew each time: a node that joins meanwhile may get the old log from one that has not erased it yet.
+        // Listed anew each time: a node that joins meanwhile may get the old log from one that has
+        // not erased it yet.
         let members = retry(timeout, CallError::may_pass, || members::find(client)).await?;
-        let Some((node, url)) = members.into_iter().find(|(node, _)| !visited.contains(node)) else { break };
+        let Some((node, url)) = members
+            .into_iter()
+            .find(|(node, _)| !visited.contains(node))
+        else {
+            break;
+        };
         visited.insert(node);
 
         let member = match url {
@@ -211,7 +266,9 @@ async fn retry_and_explain<T, F: Future<Output = std::result::Result<T, CallErro
 fn not_open(id: &str, views: &[View]) -> Vec<String> {
     let line = |(node, view): &View| {
         let why = match view.data.iter().find(|data_key| data_key.id == id) {
-            Some(DataKeyEntry { error: Some(why), .. }) => why,
+            Some(DataKeyEntry {
+                error: Some(why), ..
+            }) => why,
             Some(entry) if entry.open => return None,
             Some(_) => "it is being opened",
             None => "it has not arrived",
@@ -228,7 +285,11 @@ async fn member_views(client: &ClusterClient) -> (Vec<View>, Vec<String>) {
         Err(error) => return (Vec::new(), vec![one_line(&error)]),
     };
     let asked = members.into_iter().map(async |(node, url)| {
-        let view = async { keys::data_keys(&client.only(&url?)).await.map_err(|error| one_line(&error)) };
+        let view = async {
+            keys::data_keys(&client.only(&url?))
+                .await
+                .map_err(|error| one_line(&error))
+        };
         (node, view.await)
     });
     let mut views = Vec::new();
@@ -242,7 +303,8 @@ async fn member_views(client: &ClusterClient) -> (Vec<View>, Vec<String>) {
     (views, missing)
 }
 
-/// Polls until every member answers and `find_missing` returns nothing. It is called with at least one view.
+/// Polls until every member answers and `find_missing` returns nothing. It is called with at least
+/// one view.
 async fn wait_for_members(
     client: &ClusterClient,
     timeout: Duration,
@@ -300,23 +362,36 @@ fn sealer_of<'a>(view: &'a DataKeys, kind: &str) -> Option<&'a SealerEntry> {
     view.sealers.iter().find(|sealer| sealer.kind == kind)
 }
 
-/// A line for each member whose sealer fails: a data key that it reports as current may be under a replaced master key.
+/// A line for each member whose sealer fails: a data key that it reports as current may be under a
+/// replaced master key.
 fn failing(kind: &str, views: &[View]) -> Vec<String> {
     let line = |(node, view): &View| {
-        Some(format!("node {node} cannot use sealer {kind}: {}", sealer_of(view, kind)?.error.as_ref()?))
+        Some(format!(
+            "node {node} cannot use sealer {kind}: {}",
+            sealer_of(view, kind)?.error.as_ref()?
+        ))
     };
     views.iter().filter_map(line).collect()
 }
 
-/// Fails if the members disagree on whether a data key is under the current master key. Comparing the names of master
-/// keys would not work: one key has several names, and earlier versions report nothing else.
+/// Fails if the members disagree on whether a data key is under the current master key. Comparing
+/// the names of master keys would not work: one key has several names, and earlier versions report
+/// nothing else.
 fn agree(kind: &str, views: &[View]) -> Result<()> {
-    let entries = || views.iter().flat_map(|(_, view)| &view.data).filter(|entry| entry.sealer == kind);
-    if !entries().any(|one| entries().any(|other| one.id == other.id && one.current != other.current)) {
+    let entries = || {
+        views
+            .iter()
+            .flat_map(|(_, view)| &view.data)
+            .filter(|entry| entry.sealer == kind)
+    };
+    if !entries()
+        .any(|one| entries().any(|other| one.id == other.id && one.current != other.current))
+    {
         return Ok(());
     }
-    let each =
-        views.iter().filter_map(|(node, view)| Some(format!("node {node} has {}", sealer_of(view, kind)?.master)));
+    let each = views.iter().filter_map(|(node, view)| {
+        Some(format!("node {node} has {}", sealer_of(view, kind)?.master))
+    });
     bail!(
         "the members disagree on the master key of sealer {kind}: {}; no key was moved: give all the same \
          keys.sealer.{kind}, restart those that change unless a sealer fails there, and repeat the command",
@@ -324,23 +399,36 @@ fn agree(kind: &str, views: &[View]) -> Result<()> {
     )
 }
 
-/// Of the data keys that every node finds under the current master key, the one that most keys use already.
+/// Of the data keys that every node finds under the current master key, the one that most keys use
+/// already.
 fn reusable(sealer: &str, views: &[View]) -> Option<String> {
-    let current = |id: &str, view: &DataKeys| view.data.iter().any(|entry| entry.id == id && entry.current);
+    let current = |id: &str, view: &DataKeys| {
+        view.data
+            .iter()
+            .any(|entry| entry.id == id && entry.current)
+    };
     let (_, first) = &views[0];
     let candidates = first.data.iter().filter(|entry| entry.sealer == sealer);
-    let everywhere = candidates.filter(|entry| views.iter().all(|(_, view)| current(&entry.id, view)));
-    everywhere.max_by_key(|entry| entry.keys).map(|entry| entry.id.clone())
+    let everywhere =
+        candidates.filter(|entry| views.iter().all(|(_, view)| current(&entry.id, view)));
+    everywhere
+        .max_by_key(|entry| entry.keys)
+        .map(|entry| entry.id.clone())
 }
 
 /// Moves the keys through each member in turn; a member moves those whose data key it has open.
-async fn move_all(client: &ClusterClient, report: &mut RewrapReport, timeout: Duration) -> Result<()> {
+async fn move_all(
+    client: &ClusterClient,
+    report: &mut RewrapReport,
+    timeout: Duration,
+) -> Result<()> {
     let mut progress: Option<Progress> = None;
     let mut reasons = Vec::new();
     let members = retry(timeout, CallError::may_pass, || members::find(client)).await?;
     for (node, url) in members {
         let why = match url {
-            Ok(url) => match move_through(&client.only(&url), report, &mut progress, timeout).await {
+            Ok(url) => match move_through(&client.only(&url), report, &mut progress, timeout).await
+            {
                 // Any remaining keys were imported meanwhile, and are left to the next round.
                 Ok(skipped) if skipped.is_empty() => return Ok(()),
                 Ok(skipped) => skipped.join("; "),
@@ -350,7 +438,10 @@ async fn move_all(client: &ClusterClient, report: &mut RewrapReport, timeout: Du
         };
         reasons.push(format!("node {node}: {why}"));
     }
-    bail!("no member can move the remaining keys: {}", reasons.join("; "))
+    bail!(
+        "no member can move the remaining keys: {}",
+        reasons.join("; ")
+    )
 }
 
 /// Moves keys through one member until it moves no more. Returns why it skipped the rest.
@@ -362,11 +453,16 @@ async fn move_through(
 ) -> Result<Vec<String>> {
     let id = report.data_key.clone();
     loop {
-        let step = retry(timeout.min(RETRY_TIMEOUT), CallError::may_pass, || keys::rewrap(member, &id, STEP)).await?;
+        let step = retry(timeout.min(RETRY_TIMEOUT), CallError::may_pass, || {
+            keys::rewrap(member, &id, STEP)
+        })
+        .await?;
         report.moved += step.moved as u64;
         report.remaining = Some(step.remaining as u64);
         let total = report.moved + step.remaining as u64;
-        progress.get_or_insert_with(|| Progress::new("moved", "keys", total)).reached(report.moved);
+        progress
+            .get_or_insert_with(|| Progress::new("moved", "keys", total))
+            .reached(report.moved);
         if step.remaining == 0 || step.moved == 0 {
             return Ok(Vec::from_iter(step.why));
         }
@@ -374,9 +470,21 @@ async fn move_through(
 }
 
 fn print(report: &RewrapReport) {
-    let RewrapReport { data_key, sealer, master, moved, remaining, removed, erased_on } = report;
-    let left = remaining.map(|remaining| format!(", {remaining} left")).unwrap_or_default();
-    output::line(&format!("{moved} keys moved under data key {data_key} of sealer {sealer}{left}"));
+    let RewrapReport {
+        data_key,
+        sealer,
+        master,
+        moved,
+        remaining,
+        removed,
+        erased_on,
+    } = report;
+    let left = remaining
+        .map(|remaining| format!(", {remaining} left"))
+        .unwrap_or_default();
+    output::line(&format!(
+        "{moved} keys moved under data key {data_key} of sealer {sealer}{left}"
+    ));
     output::line(&format!("master key: {master}"));
     for RemovedDataKey { id, status, .. } in removed {
         output::line(&format!("data key {id}: {status}"));
@@ -392,7 +500,11 @@ mod tests {
     use super::*;
 
     fn view(node: u64, in_use: &str, data_keys: &[(&str, &str, bool, u64)]) -> View {
-        let sealer = |kind: &&str| SealerEntry { kind: (*kind).into(), master: "m".into(), error: None };
+        let sealer = |kind: &&str| SealerEntry {
+            kind: (*kind).into(),
+            master: "m".into(),
+            error: None,
+        };
         let data_key = |(id, sealer, current, keys): &(&str, &str, bool, u64)| DataKeyEntry {
             id: (*id).into(),
             sealer: (*sealer).into(),
@@ -403,7 +515,14 @@ mod tests {
             error: None,
         };
         let sealers = ["local", in_use].iter().map(sealer).collect();
-        (node, DataKeys { in_use: in_use.into(), sealers, data: data_keys.iter().map(data_key).collect() })
+        (
+            node,
+            DataKeys {
+                in_use: in_use.into(),
+                sealers,
+                data: data_keys.iter().map(data_key).collect(),
+            },
+        )
     }
 
     #[test]
@@ -412,32 +531,67 @@ mod tests {
         assert_eq!(wanted_sealer(None, &alike).unwrap(), "aws-kms");
         assert_eq!(wanted_sealer(Some("local"), &alike).unwrap(), "local");
         let different = [view(1, "aws-kms", &[]), view(2, "local", &[])];
-        assert!(wanted_sealer(None, &different).unwrap_err().to_string().contains("node 2"));
-        let missing = wanted_sealer(Some("aws-kms"), &different).unwrap_err().to_string();
-        assert!(missing.contains("node 2 has no sealer of kind aws-kms"), "{missing}");
+        assert!(
+            wanted_sealer(None, &different)
+                .unwrap_err()
+                .to_string()
+                .contains("node 2")
+        );
+        let missing = wanted_sealer(Some("aws-kms"), &different)
+            .unwrap_err()
+            .to_string();
+        assert!(
+            missing.contains("node 2 has no sealer of kind aws-kms"),
+            "{missing}"
+        );
         let mut silent = alike;
         silent[1].1.sealers[1].error = Some("throttled".into());
-        assert_eq!(failing("aws-kms", &silent), ["node 2 cannot use sealer aws-kms: throttled"]);
-        assert!(failing("local", &silent).is_empty(), "the others do not matter");
+        assert_eq!(
+            failing("aws-kms", &silent),
+            ["node 2 cannot use sealer aws-kms: throttled"]
+        );
+        assert!(
+            failing("local", &silent).is_empty(),
+            "the others do not matter"
+        );
     }
 
     #[test]
     fn members_with_another_master_key_are_named() {
-        let mut views =
-            [view(1, "aws-kms", &[("a", "aws-kms", false, 9)]), view(2, "aws-kms", &[("a", "aws-kms", true, 9)])];
+        let mut views = [
+            view(1, "aws-kms", &[("a", "aws-kms", false, 9)]),
+            view(2, "aws-kms", &[("a", "aws-kms", true, 9)]),
+        ];
         views[0].1.sealers[1].master = "new".into();
         let refusal = agree("aws-kms", &views).unwrap_err().to_string();
-        assert!(refusal.contains("node 1 has new, node 2 has m"), "{refusal}");
-        assert!(agree("local", &views).is_ok(), "the sealer that is left does not matter");
+        assert!(
+            refusal.contains("node 1 has new, node 2 has m"),
+            "{refusal}"
+        );
+        assert!(
+            agree("local", &views).is_ok(),
+            "the sealer that is left does not matter"
+        );
         views[1].1.data[0].current = false;
-        assert!(agree("aws-kms", &views).is_ok(), "one key may have two names");
+        assert!(
+            agree("aws-kms", &views).is_ok(),
+            "one key may have two names"
+        );
     }
 
     #[test]
     fn only_a_data_key_that_is_current_everywhere_is_used_again() {
-        let keys = [("a", "local", true, 1), ("b", "local", true, 5), ("c", "aws-kms", true, 9)];
+        let keys = [
+            ("a", "local", true, 1),
+            ("b", "local", true, 5),
+            ("c", "aws-kms", true, 9),
+        ];
         let views = [view(1, "local", &keys), view(2, "local", &keys)];
-        assert_eq!(reusable("local", &views).as_deref(), Some("b"), "most keys lie there already");
+        assert_eq!(
+            reusable("local", &views).as_deref(),
+            Some("b"),
+            "most keys lie there already"
+        );
         let rotated = [("a", "local", true, 1), ("b", "local", false, 5)];
         let views = [view(1, "local", &keys), view(2, "local", &rotated)];
         assert_eq!(reusable("local", &views).as_deref(), Some("a"));

@@ -30,7 +30,8 @@ pub(super) struct ApplyArgs {
     /// Only show what would change
     #[arg(long)]
     dry_run: bool,
-    /// Apply only if the policy is still at this version (default: the version that the changes are shown against)
+    /// Apply only if the policy is still at this version (default: the version that the changes are
+    /// shown against)
     #[arg(long, value_name = "VERSION")]
     replaces: Option<u64>,
 }
@@ -50,36 +51,68 @@ pub(super) async fn main(args: &ApplyArgs) -> CommandResult {
     let document = args.file.as_deref().map(read).transpose().map_err(usage)?;
     let client = args.access.admin()?;
     let (dry_run, known_warnings) = match document {
-        Some((policy, _)) => (ApplyPolicy { policy, dry_run: true, replaces: None }, Vec::new()),
+        Some((policy, _)) => (
+            ApplyPolicy {
+                policy,
+                dry_run: true,
+                replaces: None,
+            },
+            Vec::new(),
+        ),
         None => edited(&client, &args.edits).await?,
     };
 
-    // Both requests go to one node: after a lost answer, a retry on another would mistake this change for somebody
-    // else's.
+    // Both requests go to one node: after a lost answer, a retry on another would mistake this
+    // change for somebody else's.
     let (node, planned) = client
-        .first_to_answer(async |node| node.post_within(path::POLICY_APPLY, &dry_run, QUICK_TIMEOUT).await)
+        .first_to_answer(async |node| {
+            node.post_within(path::POLICY_APPLY, &dry_run, QUICK_TIMEOUT)
+                .await
+        })
         .await?;
     if !args.access.json {
         print_changes(&planned, &known_warnings);
     }
-    let PolicyApplied { version, changes, warnings } = if args.dry_run {
+    let PolicyApplied {
+        version,
+        changes,
+        warnings,
+    } = if args.dry_run {
         planned
     } else {
         // The version guarantees that the changes shown are the changes made.
         let replaces = Some(args.replaces.unwrap_or(planned.version));
-        node.post(path::POLICY_APPLY, &ApplyPolicy { dry_run: false, replaces, ..dry_run }).await?
+        node.post(
+            path::POLICY_APPLY,
+            &ApplyPolicy {
+                dry_run: false,
+                replaces,
+                ..dry_run
+            },
+        )
+        .await?
     };
     let report = json!({"version": version, "dry_run": args.dry_run, "changes": changes, "warnings": warnings});
     if !args.access.printed_json(&report) {
-        let note = if args.dry_run { "nothing was applied; " } else { "" };
+        let note = if args.dry_run {
+            "nothing was applied; "
+        } else {
+            ""
+        };
         output::line(&format!("{note}the policy is at version {version}"));
     }
     Ok(Exit::Done)
 }
 
-/// A dry run of the cluster's own policy with these edits, and the warnings that the policy earned without them.
-async fn edited(client: &ClusterClient, edits: &Edits) -> CommandResult<(ApplyPolicy, Vec<String>)> {
-    let CurrentPolicy { version, policy, .. } = client.get(path::POLICY).await?;
+/// A dry run of the cluster's own policy with these edits, and the warnings that the policy earned
+/// without them.
+async fn edited(
+    client: &ClusterClient,
+    edits: &Edits,
+) -> CommandResult<(ApplyPolicy, Vec<String>)> {
+    let CurrentPolicy {
+        version, policy, ..
+    } = client.get(path::POLICY).await?;
     let document = policy.ok_or_else(|| {
         failed("the cluster has no policy to change: apply a document first (docs/concepts/access.md#policy)")
     })?;
@@ -91,22 +124,41 @@ async fn edited(client: &ClusterClient, edits: &Edits) -> CommandResult<(ApplyPo
     edits.apply_to(&mut policy).map_err(failed)?;
 
     // With the version that was read, a simultaneous change is refused instead of undone.
-    Ok((ApplyPolicy { policy: policy.to_yaml(), dry_run: true, replaces: Some(version) }, known_warnings))
+    Ok((
+        ApplyPolicy {
+            policy: policy.to_yaml(),
+            dry_run: true,
+            replaces: Some(version),
+        },
+        known_warnings,
+    ))
 }
 
 /// Reads and parses the document locally, so that an error names the file's line and column.
 pub fn read(file: &Path) -> Result<(String, Policy), String> {
-    let name = if file == Path::new("-") { "standard input".to_owned() } else { file.display().to_string() };
+    let name = if file == Path::new("-") {
+        "standard input".to_owned()
+    } else {
+        file.display().to_string()
+    };
     // UTF-16 takes twice the room.
     let bytes_max = 2 * POLICY_TEXT_BYTES_MAX as u64;
-    let read = if file == Path::new("-") { read_stream(io::stdin(), bytes_max) } else { read_file(file, bytes_max) };
+    let read = if file == Path::new("-") {
+        read_stream(io::stdin(), bytes_max)
+    } else {
+        read_file(file, bytes_max)
+    };
     let bytes = read.map_err(|error| format!("{name} cannot be read: {error}"))?;
     let text = text::decode(&bytes).map_err(|error| format!("{name}: {error}"))?;
     match Policy::parse(&text) {
         Ok(policy) => Ok((text.to_string(), policy)),
-        Err(error) => {
-            Err(format!("{name}:{}:{}: {}{}", error.line, error.column, error.what, no_break_space_hint(&text)))
-        }
+        Err(error) => Err(format!(
+            "{name}:{}:{}: {}{}",
+            error.line,
+            error.column,
+            error.what,
+            no_break_space_hint(&text)
+        )),
     }
 }
 
@@ -118,7 +170,11 @@ fn print_changes(applied: &PolicyApplied, known_warnings: &[String]) {
     if applied.changes.is_empty() {
         output::line("no change");
     }
-    for warning in applied.warnings.iter().filter(|warning| !known_warnings.contains(warning)) {
+    for warning in applied
+        .warnings
+        .iter()
+        .filter(|warning| !known_warnings.contains(warning))
+    {
         output::complain(&format!("warning: {warning}"));
     }
 }

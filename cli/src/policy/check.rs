@@ -23,17 +23,19 @@ pub(super) struct CheckArgs {
     /// The operator's certificate, PEM
     #[arg(long, value_name = "FILE")]
     cert: Option<PathBuf>,
-    /// YAML file with endpoint, ca, cert and key, as for every other command; their CONSIGNER_* variables count, too
+    /// YAML file with endpoint, ca, cert and key, as for every other command; their CONSIGNER_*
+    /// variables count, too
     #[arg(long, value_name = "FILE|NAME")]
     profile: Option<PathBuf>,
-    /// Directory of `consigner init` or `consigner dev`, instead of --endpoint, --ca, --cert and the operator's --key
+    /// Directory of `consigner init` or `consigner dev`, instead of --endpoint, --ca, --cert and
+    /// the operator's --key
     #[arg(long, value_name = "DIR", conflicts_with_all = ["endpoint", "ca", "cert"])]
     dir: Option<PathBuf>,
     /// Print JSON for scripts
     #[arg(long)]
     json: bool,
-    /// The caller's credential: cn:NAME, dns:NAME, uri:URI, fingerprint:SHA-256 of its certificate, token:ID, or
-    /// jwt:CLAIM=VALUE (jwt:issuer=.., jwt:subject=..); may be repeated
+    /// The caller's credential: cn:NAME, dns:NAME, uri:URI, fingerprint:SHA-256 of its certificate,
+    /// token:ID, or jwt:CLAIM=VALUE (jwt:issuer=.., jwt:subject=..); may be repeated
     #[arg(long = "as", value_name = "IDENTITY", required = true, value_parser = credential)]
     credentials: Vec<String>,
     /// The validator to check the operation for
@@ -78,23 +80,37 @@ fn credential(text: &str) -> Result<String, String> {
 pub(super) async fn main(args: CheckArgs) -> CommandResult {
     let (access, public_key) = args.keys().map_err(usage)?;
     let key = public_key.map(|key| key.to_string());
-    let request = CheckPolicy { r#as: args.credentials, key, operation: args.operation.name().to_owned() };
-    let checked = access.admin()?.post_within(path::POLICY_CHECK, &request, QUICK_TIMEOUT).await?;
+    let request = CheckPolicy {
+        r#as: args.credentials,
+        key,
+        operation: args.operation.name().to_owned(),
+    };
+    let checked = access
+        .admin()?
+        .post_within(path::POLICY_CHECK, &request, QUICK_TIMEOUT)
+        .await?;
     if !access.printed_json(&checked) {
         output::line(&sentence(&checked));
     }
-    Ok(if checked.allowed { Exit::Done } else { Exit::Failed })
+    Ok(if checked.allowed {
+        Exit::Done
+    } else {
+        Exit::Failed
+    })
 }
 
 impl CheckArgs {
     /// Splits `--key` into the operator's key file and the validator's public key.
     fn keys(&self) -> Result<(AccessArgs, Option<PublicKey>), &'static str> {
         let public_key = |text: &String| text.parse::<PublicKey>().ok();
-        let (validators, files): (Vec<_>, Vec<_>) = self.key.iter().partition(|text| public_key(text).is_some());
+        let (validators, files): (Vec<_>, Vec<_>) =
+            self.key.iter().partition(|text| public_key(text).is_some());
         if validators.len() + usize::from(self.pubkey.is_some()) > 1 || files.len() > 1 {
             return Err("name at most one validator (--pubkey) and one private key (--key)");
         }
-        if files.iter().any(|file| self.dir.is_some() || (file.starts_with("0x") && !PathBuf::from(file).exists())) {
+        if files.iter().any(|file| {
+            self.dir.is_some() || (file.starts_with("0x") && !PathBuf::from(file).exists())
+        }) {
             return Err("--key: not a public key (0x and 96 hexadecimal digits)");
         }
         let access = AccessArgs {
@@ -106,18 +122,33 @@ impl CheckArgs {
             dir: self.dir.clone(),
             json: self.json,
         };
-        Ok((access, self.pubkey.or_else(|| public_key(validators.first()?))))
+        Ok((
+            access,
+            self.pubkey.or_else(|| public_key(validators.first()?)),
+        ))
     }
 }
 
 fn sentence(checked: &PolicyChecked) -> String {
     match checked {
-        PolicyChecked { allowed: true, client: Some(client), role: Some(role), reason, .. } => {
-            let but = reason.as_deref().map(|but| format!(", {but}")).unwrap_or_default();
+        PolicyChecked {
+            allowed: true,
+            client: Some(client),
+            role: Some(role),
+            reason,
+            ..
+        } => {
+            let but = reason
+                .as_deref()
+                .map(|but| format!(", {but}"))
+                .unwrap_or_default();
             format!("allowed: client {client} has it through role {role}{but}")
         }
         PolicyChecked { allowed: true, .. } => "allowed".to_owned(),
-        PolicyChecked { reason: Some(reason), .. } => format!("denied: {reason}"),
+        PolicyChecked {
+            reason: Some(reason),
+            ..
+        } => format!("denied: {reason}"),
         PolicyChecked { .. } => "denied".to_owned(),
     }
 }
@@ -130,26 +161,48 @@ mod tests {
 
     fn parsed(line: &str) -> CheckArgs {
         let command = CheckArgs::augment_args(Command::new("check").no_binary_name(true));
-        CheckArgs::from_arg_matches(&command.try_get_matches_from(line.split_whitespace()).unwrap()).unwrap()
+        CheckArgs::from_arg_matches(
+            &command
+                .try_get_matches_from(line.split_whitespace())
+                .unwrap(),
+        )
+        .unwrap()
     }
 
     #[test]
     fn a_public_key_and_a_private_key_file_share_a_flag() {
         let validator = PublicKey([7; 48]);
         let rest = "--as cn:a --operation ATTESTATION";
-        let (access, key) = parsed(&format!("--dir d --key {validator} {rest}")).keys().unwrap();
+        let (access, key) = parsed(&format!("--dir d --key {validator} {rest}"))
+            .keys()
+            .unwrap();
         assert_eq!((access.key, key), (None, Some(validator)));
-        let line = format!("--endpoint https://a:1 --ca c --cert d --key k.pem --key {validator} {rest}");
+        let line =
+            format!("--endpoint https://a:1 --ca c --cert d --key k.pem --key {validator} {rest}");
         let (access, key) = parsed(&line).keys().unwrap();
         assert_eq!((access.key, key), (Some("k.pem".into()), Some(validator)));
-        assert!(parsed(&format!("--dir d --key 0x1234 {rest}")).keys().is_err());
-        assert!(parsed(&format!("--dir d --key {validator} --key {validator} {rest}")).keys().is_err());
+        assert!(
+            parsed(&format!("--dir d --key 0x1234 {rest}"))
+                .keys()
+                .is_err()
+        );
+        assert!(
+            parsed(&format!(
+                "--dir d --key {validator} --key {validator} {rest}"
+            ))
+            .keys()
+            .is_err()
+        );
         assert_eq!(parsed(&format!("--dir d {rest}")).keys().unwrap().1, None);
     }
 
     #[test]
     fn a_decision_is_one_sentence() {
-        let denied = PolicyChecked { allowed: false, reason: Some("no".to_owned()), ..PolicyChecked::default() };
+        let denied = PolicyChecked {
+            allowed: false,
+            reason: Some("no".to_owned()),
+            ..PolicyChecked::default()
+        };
         assert_eq!(sentence(&denied), "denied: no");
         let allowed = PolicyChecked {
             allowed: true,
@@ -158,17 +211,35 @@ mod tests {
             rate: None,
             reason: None,
         };
-        assert_eq!(sentence(&allowed), "allowed: client vc has it through role r");
-        assert!(operation("attestation").unwrap_err().contains("ATTESTATION"));
+        assert_eq!(
+            sentence(&allowed),
+            "allowed: client vc has it through role r"
+        );
+        assert!(
+            operation("attestation")
+                .unwrap_err()
+                .contains("ATTESTATION")
+        );
     }
 
     #[test]
     fn an_unknown_credential_is_a_usage_error() {
-        for text in ["cn:vc 1", "uri:spiffe://a/b", "fingerprint:AB:CD", "token:0123", "jwt:issuer=https://a"] {
+        for text in [
+            "cn:vc 1",
+            "uri:spiffe://a/b",
+            "fingerprint:AB:CD",
+            "token:0123",
+            "jwt:issuer=https://a",
+        ] {
             assert_eq!(credential(text).as_deref(), Ok(text));
         }
         for text in ["vc-1", "", "cn:", "CN:vc-1", "ip:127.0.0.1", ":x"] {
-            assert!(credential(text).unwrap_err().contains("expected one of cn:NAME"), "{text}");
+            assert!(
+                credential(text)
+                    .unwrap_err()
+                    .contains("expected one of cn:NAME"),
+                "{text}"
+            );
         }
     }
 }

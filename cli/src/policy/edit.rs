@@ -7,7 +7,8 @@ use consigner_rules::policy::{CertificateMatch, PolicyClient};
 /// Changes to the policy that the cluster has.
 #[derive(Debug, Args)]
 pub(super) struct Edits {
-    /// Instead of a document: give this role to the client of this name, or else to the certificate with this common name
+    /// Instead of a document: give this role to the client of this name, or else to the certificate
+    /// with this common name
     #[arg(long, value_name = "NAME=ROLE", value_parser = parse_grant, group = "change")]
     grant: Vec<(String, String)>,
     /// Instead of a document: remove the client with this name or common name from the policy
@@ -17,7 +18,9 @@ pub(super) struct Edits {
 
 fn parse_grant(text: &str) -> Result<(String, String), &'static str> {
     match text.split_once('=') {
-        Some((name, role)) if !name.is_empty() && !role.is_empty() => Ok((name.to_owned(), role.to_owned())),
+        Some((name, role)) if !name.is_empty() && !role.is_empty() => {
+            Ok((name.to_owned(), role.to_owned()))
+        }
         _ => Err("write NAME=ROLE, such as teku=validator"),
     }
 }
@@ -37,14 +40,24 @@ impl Edits {
 
 fn withdraw(policy: &mut Policy, name: &str) -> Result<(), String> {
     let is_meant = |client: &PolicyClient| {
-        let common_name = client.certificate.as_ref().and_then(|certificate| certificate.common_name.as_deref());
+        let common_name = client
+            .certificate
+            .as_ref()
+            .and_then(|certificate| certificate.common_name.as_deref());
         client.name == name || common_name == Some(name)
     };
 
     // A misspelled name must not pass for a client that is shut out.
     if !policy.clients.iter().any(is_meant) {
-        let names: Vec<&str> = policy.clients.iter().map(|client| client.name.as_str()).collect();
-        return Err(format!("--withdraw {name}: the policy has no such client; it has {}", names.join(", ")));
+        let names: Vec<&str> = policy
+            .clients
+            .iter()
+            .map(|client| client.name.as_str())
+            .collect();
+        return Err(format!(
+            "--withdraw {name}: the policy has no such client; it has {}",
+            names.join(", ")
+        ));
     }
 
     policy.clients.retain(|client| !is_meant(client));
@@ -54,7 +67,10 @@ fn withdraw(policy: &mut Policy, name: &str) -> Result<(), String> {
 fn grant(policy: &mut Policy, name: &str, role: &str) -> Result<(), String> {
     if !policy.roles.contains_key(role) {
         let roles: Vec<&str> = policy.roles.keys().map(String::as_str).collect();
-        return Err(format!("--grant {name}={role}: the policy has no such role; it has {}", roles.join(", ")));
+        return Err(format!(
+            "--grant {name}={role}: the policy has no such role; it has {}",
+            roles.join(", ")
+        ));
     }
 
     if let Some(client) = policy.clients.iter_mut().find(|client| client.name == name) {
@@ -64,7 +80,10 @@ fn grant(policy: &mut Policy, name: &str, role: &str) -> Result<(), String> {
 
     policy.clients.push(PolicyClient {
         name: name.to_owned(),
-        certificate: Some(CertificateMatch { common_name: Some(name.to_owned()), ..CertificateMatch::default() }),
+        certificate: Some(CertificateMatch {
+            common_name: Some(name.to_owned()),
+            ..CertificateMatch::default()
+        }),
         jwt: None,
         roles: [role.to_owned()].into(),
         rate: None,
@@ -78,7 +97,10 @@ mod tests {
 
     fn policy(clients: &str) -> Policy {
         let roles = "{validator: {keys: all, operations: [duties]}, exits: {keys: all, operations: [VOLUNTARY_EXIT]}}";
-        Policy::parse(&format!("version: 1\nroles: {roles}\nclients: [{clients}]\n")).unwrap()
+        Policy::parse(&format!(
+            "version: 1\nroles: {roles}\nclients: [{clients}]\n"
+        ))
+        .unwrap()
     }
 
     #[test]
@@ -111,9 +133,18 @@ mod tests {
 
     #[test]
     fn a_misspelled_name_is_refused_with_the_known_ones() {
-        let mut edited = policy("{name: teku, certificate: {common-name: teku}, roles: [validator]}");
+        let mut edited =
+            policy("{name: teku, certificate: {common-name: teku}, roles: [validator]}");
 
-        assert!(withdraw(&mut edited, "Teku").unwrap_err().ends_with("it has teku"));
-        assert!(grant(&mut edited, "teku", "exit").unwrap_err().ends_with("it has exits, validator"));
+        assert!(
+            withdraw(&mut edited, "Teku")
+                .unwrap_err()
+                .ends_with("it has teku")
+        );
+        assert!(
+            grant(&mut edited, "teku", "exit")
+                .unwrap_err()
+                .ends_with("it has exits, validator")
+        );
     }
 }

@@ -28,7 +28,10 @@ impl FirstPolicy {
 
     /// Applies the policy, unless the cluster has one. A cluster that is in use keeps its rights.
     pub async fn apply(&self, client: &ClusterClient, is_in_use: bool) -> CommandResult<()> {
-        let applied = client::retry(WAIT, CallError::may_pass, || self.try_to_apply(client, is_in_use)).await;
+        let applied = client::retry(WAIT, CallError::may_pass, || {
+            self.try_to_apply(client, is_in_use)
+        })
+        .await;
 
         applied.map_err(|error| {
             failed(format!(
@@ -41,9 +44,18 @@ impl FirstPolicy {
 
     async fn try_to_apply(&self, client: &ClusterClient, is_in_use: bool) -> Result<(), CallError> {
         let version = match client.get(path::POLICY).await {
-            Ok(CurrentPolicy { policy: None, version, .. }) => version,
-            // Without a policy an administrator may do everything, so a refusal also means that there is one.
-            Ok(_) | Err(CallError::Status { status: StatusCode::FORBIDDEN, .. }) => return Ok(()),
+            Ok(CurrentPolicy {
+                policy: None,
+                version,
+                ..
+            }) => version,
+            // Without a policy an administrator may do everything, so a refusal also means that
+            // there is one.
+            Ok(_)
+            | Err(CallError::Status {
+                status: StatusCode::FORBIDDEN,
+                ..
+            }) => return Ok(()),
             Err(error) => return Err(error),
         };
 
@@ -56,11 +68,20 @@ impl FirstPolicy {
             return Ok(());
         }
 
-        let request = ApplyPolicy { policy: self.document.clone(), dry_run: false, replaces: Some(version) };
+        let request = ApplyPolicy {
+            policy: self.document.clone(),
+            dry_run: false,
+            replaces: Some(version),
+        };
         match client.post(path::POLICY_APPLY, &request).await {
             Ok(PolicyApplied { .. }) => Ok(()),
             // Another run of the command may have been faster.
-            Err(error @ CallError::Status { status: StatusCode::CONFLICT, .. }) => {
+            Err(
+                error @ CallError::Status {
+                    status: StatusCode::CONFLICT,
+                    ..
+                },
+            ) => {
                 let current: CurrentPolicy = client.get(path::POLICY).await?;
                 current.policy.map(drop).ok_or(error)
             }

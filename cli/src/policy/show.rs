@@ -29,11 +29,22 @@ pub(super) async fn main(args: &ShowArgs) -> CommandResult {
 }
 
 /// The first line is a comment, so that the output is a document that can be applied again.
-fn print(CurrentPolicy { version, since, policy }: &CurrentPolicy) {
+fn print(
+    CurrentPolicy {
+        version,
+        since,
+        policy,
+    }: &CurrentPolicy,
+) {
     match policy {
         Some(text) => {
-            let since = since.filter(|since| since != version).map(|since| format!(", this document since {since}"));
-            output::line(&format!("# policy version {version}{}", since.unwrap_or_default()));
+            let since = since
+                .filter(|since| since != version)
+                .map(|since| format!(", this document since {since}"));
+            output::line(&format!(
+                "# policy version {version}{}",
+                since.unwrap_or_default()
+            ));
             output::line(text.trim_end());
         }
         None => output::line(&format!(

@@ -1,4 +1,5 @@
-//! `consigner policy token`: bearer tokens, used instead of a client certificate or in addition to one.
+//! `consigner policy token`: bearer tokens, used instead of a client certificate or in addition to
+//! one.
 
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit, usage};
@@ -6,7 +7,9 @@ use crate::output;
 use crate::progress::human;
 use clap::{Args, Subcommand};
 use consigner_api::TOKEN_LIFE_MAX;
-use consigner_api::wire::{CreateToken, CurrentPolicy, Data, NewToken, RevokeToken, TokenEntry, TokenRevoked, path};
+use consigner_api::wire::{
+    CreateToken, CurrentPolicy, Data, NewToken, RevokeToken, TokenEntry, TokenRevoked, path,
+};
 use consigner_base::error::{Context as _, one_line};
 use consigner_base::time::{format_ms, now_ms};
 use consigner_node::files;
@@ -47,7 +50,12 @@ struct CreateArgs {
     #[arg(long, value_name = "NAME")]
     name: String,
     /// A role of the policy; comma-separated, or repeat the flag
-    #[arg(long = "role", value_name = "ROLE", required = true, value_delimiter = ',')]
+    #[arg(
+        long = "role",
+        value_name = "ROLE",
+        required = true,
+        value_delimiter = ','
+    )]
     roles: Vec<String>,
     /// When it expires: 12h or 30d from now, or a date such as 2027-01-31 (default: never)
     #[arg(long, alias = "expires-in", value_name = "TIME", value_parser = expiry)]
@@ -93,7 +101,11 @@ When the command returns, no node accepts them any more. It is safe to repeat. E
 
 fn expiry(text: &str) -> Result<Duration, String> {
     let expiry = crate::durations::lifetime(text)?;
-    if expiry > TOKEN_LIFE_MAX { Err("a token lives up to ten years".to_owned()) } else { Ok(expiry) }
+    if expiry > TOKEN_LIFE_MAX {
+        Err("a token lives up to ten years".to_owned())
+    } else {
+        Ok(expiry)
+    }
 }
 
 pub(super) async fn main(args: TokenArgs) -> CommandResult {
@@ -106,24 +118,41 @@ pub(super) async fn main(args: TokenArgs) -> CommandResult {
 
 async fn create(args: &CreateArgs) -> CommandResult {
     if let Some(file) = args.out.as_deref().filter(|file| file.exists()) {
-        return Err(usage(format!("{} exists; a token is never overwritten", file.display())));
+        return Err(usage(format!(
+            "{} exists; a token is never overwritten",
+            file.display()
+        )));
     }
     let client = args.access.admin()?;
     // One node alone: after a lost answer, a second one would create a second token.
-    let (node, _) = client.first_to_answer(async |node| node.get::<CurrentPolicy>(path::POLICY).await).await?;
+    let (node, _) = client
+        .first_to_answer(async |node| node.get::<CurrentPolicy>(path::POLICY).await)
+        .await?;
     let request = CreateToken {
         name: args.name.clone(),
         roles: args.roles.iter().cloned().collect(),
         expires_in_s: args.expires.map(|expires| expires.as_secs()),
     };
-    let NewToken { id, token, expires_ms } = node.post(path::TOKENS, &request).await?;
+    let NewToken {
+        id,
+        token,
+        expires_ms,
+    } = node.post(path::TOKENS, &request).await?;
     if let Some(file) = &args.out {
-        files::create(file, format!("{}\n", token.0).as_bytes(), files::SECRET)
-            .with_context(|| format!("revoke token {id} and make another: {} cannot be written", file.display()))?;
+        files::create(file, format!("{}\n", token.0).as_bytes(), files::SECRET).with_context(
+            || {
+                format!(
+                    "revoke token {id} and make another: {} cannot be written",
+                    file.display()
+                )
+            },
+        )?;
     }
     if args.access.json {
         let token = args.out.is_none().then_some(token);
-        output::json(&json!({"id": id, "token": token, "expires_ms": expires_ms, "file": args.out}));
+        output::json(
+            &json!({"id": id, "token": token, "expires_ms": expires_ms, "file": args.out}),
+        );
     } else if let Some(file) = &args.out {
         output::line(&format!("token {id} is in {}", file.display()));
     } else {
@@ -137,7 +166,10 @@ async fn create(args: &CreateArgs) -> CommandResult {
 async fn list(args: &ListArgs) -> CommandResult {
     let tokens: Data<TokenEntry> = args.access.admin()?.get(path::TOKENS).await?;
     if !args.access.printed_json(&tokens) {
-        output::print_table(&["ID", "NAME", "ROLES", "ENDS"], tokens.data.iter().map(row));
+        output::print_table(
+            &["ID", "NAME", "ROLES", "ENDS"],
+            tokens.data.iter().map(row),
+        );
         output::line(&format!("{} tokens", tokens.data.len()));
     }
     Ok(Exit::Done)
@@ -149,14 +181,23 @@ fn row(token: &TokenEntry) -> Vec<String> {
         (Some(ends), true) => format!("expired, {}", format_ms(ends)),
         (Some(ends), false) => format!("in {}, {}", left(ends), format_ms(ends)),
     };
-    vec![token.id.clone(), token.name.clone(), token.roles.join(","), ends]
+    vec![
+        token.id.clone(),
+        token.name.clone(),
+        token.roles.join(","),
+        ends,
+    ]
 }
 
 /// The time left by this machine's clock. Whether the token has expired is decided by the node's.
 fn left(ends_ms: u64) -> String {
     let left = Duration::from_millis(ends_ms.saturating_sub(now_ms()));
     let days = left.as_secs() / (24 * 60 * 60);
-    if days > 0 { format!("{days} d") } else { human(left) }
+    if days > 0 {
+        format!("{days} d")
+    } else {
+        human(left)
+    }
 }
 
 async fn revoke(args: &RevokeArgs) -> CommandResult {
@@ -165,7 +206,10 @@ async fn revoke(args: &RevokeArgs) -> CommandResult {
     let mut rows = Vec::new();
     let mut failed = 0;
     for id in &args.ids {
-        let (id, status, message) = match client.post(path::TOKENS_REVOKE, &RevokeToken { id: id.clone() }).await {
+        let (id, status, message) = match client
+            .post(path::TOKENS_REVOKE, &RevokeToken { id: id.clone() })
+            .await
+        {
             Ok(TokenRevoked { id, status, .. }) => (id, status, None),
             Err(error) => (id.clone(), "error".to_owned(), Some(one_line(&error))),
         };
@@ -186,12 +230,28 @@ mod tests {
 
     #[test]
     fn a_token_ends_when_it_is_said() {
-        for (text, seconds) in [("90s", 90), ("30min", 1_800), ("2m", 120), ("12h", 43_200), ("30d", 2_592_000)] {
+        for (text, seconds) in [
+            ("90s", 90),
+            ("30min", 1_800),
+            ("2m", 120),
+            ("12h", 43_200),
+            ("30d", 2_592_000),
+        ] {
             assert_eq!(expiry(text).unwrap().as_secs(), seconds, "{text}");
         }
-        for text in
-            ["", "0s", "30", "d", "-1d", "1.5d", "1w", "3651d", "99999999999999999999d", "2020-01-31", "9999-01-31"]
-        {
+        for text in [
+            "",
+            "0s",
+            "30",
+            "d",
+            "-1d",
+            "1.5d",
+            "1w",
+            "3651d",
+            "99999999999999999999d",
+            "2020-01-31",
+            "9999-01-31",
+        ] {
             assert!(expiry(text).is_err(), "{text}");
         }
     }

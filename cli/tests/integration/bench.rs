@@ -15,7 +15,12 @@ use std::process::{Command, Stdio};
 /// `consigner bench` where no cluster runs.
 fn bench(empty: &Path, arguments: &[&str]) -> Command {
     let mut command = consigner();
-    command.arg("bench").args(arguments).current_dir(empty).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command
+        .arg("bench")
+        .args(arguments)
+        .current_dir(empty)
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
     command
 }
 
@@ -29,7 +34,10 @@ fn script(dir: &Path, commands: &str) -> String {
 
 /// The temporary directory, from the line that says what is started in it.
 fn scratch(progress: &str) -> String {
-    let path = progress.split_whitespace().find(|word| word.contains("/consigner-bench-")).expect(progress);
+    let path = progress
+        .split_whitespace()
+        .find(|word| word.contains("/consigner-bench-"))
+        .expect(progress);
     path.rsplit_once('/').unwrap().0.to_owned()
 }
 
@@ -50,9 +58,21 @@ fn assert_nothing_is_left(dir: &str) {
 #[ignore = "needs Postgres; heavy load"]
 fn one_command_compares_with_postgres_and_leaves_nothing() {
     let empty = tempfile::tempdir().unwrap();
-    let arguments = ["--compare-postgres", "--validators", "128", "--slots", "2", "--kills", "0", "--json"];
+    let arguments = [
+        "--compare-postgres",
+        "--validators",
+        "128",
+        "--slots",
+        "2",
+        "--kills",
+        "0",
+        "--json",
+    ];
     // Settings for the user's own databases must not reach these.
-    let ended = bench(empty.path(), &arguments).env("PGSSLMODE", "require").output().unwrap();
+    let ended = bench(empty.path(), &arguments)
+        .env("PGSSLMODE", "require")
+        .output()
+        .unwrap();
     let progress = String::from_utf8(ended.stderr).unwrap();
     if progress.contains("needs initdb") || progress.contains("built without Postgres") {
         assert_eq!(ended.status.code(), Some(1));
@@ -60,20 +80,50 @@ fn one_command_compares_with_postgres_and_leaves_nothing() {
     }
     let report: Value = serde_json::from_slice(&ended.stdout).expect(&progress);
     let columns = report["comparison"]["columns"].as_array().unwrap();
-    assert_eq!(report["duties"]["attestation"], columns[0]["attestation"], "the fields of the plain benchmark stay");
-    let names: Vec<&str> = columns.iter().map(|column| column["name"].as_str().unwrap()).collect();
-    assert_eq!(names, ["one_head", "distinct_roots", "batches", "postgres", "postgres_standby"]);
+    assert_eq!(
+        report["duties"]["attestation"], columns[0]["attestation"],
+        "the fields of the plain benchmark stay"
+    );
+    let names: Vec<&str> = columns
+        .iter()
+        .map(|column| column["name"].as_str().unwrap())
+        .collect();
+    assert_eq!(
+        names,
+        [
+            "one_head",
+            "distinct_roots",
+            "batches",
+            "postgres",
+            "postgres_standby"
+        ]
+    );
     for column in columns {
-        // Three nodes on a busy machine may lose their leader for a moment, and the benchmark repeats nothing.
+        // Three nodes on a busy machine may lose their leader for a moment, and the benchmark
+        // repeats nothing.
         let count = |field: &str| column["attestation"][field].as_u64().unwrap();
         assert_eq!(count("count") + count("errors"), 8, "{column}");
-        let is_late = |error: &str| ["503 ", "no answer within"].iter().any(|words| error.contains(words));
-        assert!(column["first_error"].as_str().is_none_or(is_late), "{column}");
-        assert!(count("count") == 0 || column["attestation_ratio"].as_f64().unwrap() > 0.0, "{column}");
+        let is_late = |error: &str| {
+            ["503 ", "no answer within"]
+                .iter()
+                .any(|words| error.contains(words))
+        };
+        assert!(
+            column["first_error"].as_str().is_none_or(is_late),
+            "{column}"
+        );
+        assert!(
+            count("count") == 0 || column["attestation_ratio"].as_f64().unwrap() > 0.0,
+            "{column}"
+        );
     }
     assert_eq!(columns[4]["attestation"]["count"], 8);
     let failed = columns.iter().any(|column| column["errors"] != 0);
-    assert_eq!(ended.status.code(), Some(if failed { 3 } else { 0 }), "{progress}");
+    assert_eq!(
+        ended.status.code(),
+        Some(if failed { 3 } else { 0 }),
+        "{progress}"
+    );
     assert_nothing_is_left(&scratch(&progress));
     assert_eq!(std::fs::read_dir(empty.path()).unwrap().count(), 0);
 }
@@ -83,20 +133,46 @@ fn one_command_compares_with_postgres_and_leaves_nothing() {
 fn a_real_slot_is_counted_once_for_a_cluster_with_the_time_between_its_duties() {
     let dir = tempfile::tempdir().unwrap();
     let port = reserve_nodes(1).to_string();
-    let mut dev = start_dev(dir.path(), &["--base-port", &port, "--nodes", "1", "--validators", "32"]);
+    let mut dev = start_dev(
+        dir.path(),
+        &["--base-port", &port, "--nodes", "1", "--validators", "32"],
+    );
     dev.until_ready();
 
-    let bench = ["bench", "--dir", dir.path().to_str().unwrap(), "--slots", "1", "--real-slots", "1", "--json"];
+    let bench = [
+        "bench",
+        "--dir",
+        dir.path().to_str().unwrap(),
+        "--slots",
+        "1",
+        "--real-slots",
+        "1",
+        "--json",
+    ];
     let (code, json, progress) = output(&bench);
 
     assert_eq!(code, 0, "{json}{progress}");
     let report: Value = serde_json::from_str(&json).unwrap();
-    let [first, others @ ..] = report["comparison"]["columns"].as_array().unwrap().as_slice() else { panic!("{json}") };
+    let [first, others @ ..] = report["comparison"]["columns"]
+        .as_array()
+        .unwrap()
+        .as_slice()
+    else {
+        panic!("{json}")
+    };
     for figure in ["idle_ratio", "with_duties_ratio"] {
         assert!(first["real_slot"][figure].as_f64() > Some(0.0), "{first}");
     }
-    assert_eq!(first["attestation"]["count"], 1, "the figures of the bursts do not include the real slot");
-    assert!(others.iter().all(|column| column.get("real_slot").is_none()), "{json}");
+    assert_eq!(
+        first["attestation"]["count"], 1,
+        "the figures of the bursts do not include the real slot"
+    );
+    assert!(
+        others
+            .iter()
+            .all(|column| column.get("real_slot").is_none()),
+        "{json}"
+    );
 }
 
 #[test]
@@ -104,10 +180,19 @@ fn a_real_slot_is_counted_once_for_a_cluster_with_the_time_between_its_duties() 
 fn a_running_cluster_is_measured_alone_and_beside_another_program() {
     let dir = tempfile::tempdir().unwrap();
     let port = reserve_nodes(1).to_string();
-    let mut dev = start_dev(dir.path(), &["--base-port", &port, "--nodes", "1", "--validators", "96"]);
+    let mut dev = start_dev(
+        dir.path(),
+        &["--base-port", &port, "--nodes", "1", "--validators", "96"],
+    );
     dev.until_ready();
     let before = deployment(dir.path());
-    let bench = ["bench", "--dir", dir.path().to_str().unwrap(), "--slots", "2"];
+    let bench = [
+        "bench",
+        "--dir",
+        dir.path().to_str().unwrap(),
+        "--slots",
+        "2",
+    ];
 
     let (code, json, complaints) = output(&[&bench[..], &["--batch", "2", "--json"]].concat());
     assert_eq!(code, 0, "{json}{complaints}");
@@ -117,18 +202,34 @@ fn a_running_cluster_is_measured_alone_and_beside_another_program() {
 
     let overlay = dir.path().join("overlay.yaml");
     std::fs::write(&overlay, with_test_defaults("")).unwrap();
-    let patient = script(dir.path(), &format!("exec '{}' \"$@\" --config-overlay '{}'", binary(), overlay.display()));
+    let patient = script(
+        dir.path(),
+        &format!(
+            "exec '{}' \"$@\" --config-overlay '{}'",
+            binary(),
+            overlay.display()
+        ),
+    );
     let (code, table, progress) = output(&[&bench[..], &["--against", &patient]].concat());
     assert_eq!(code, 0, "{table}{progress}");
-    assert!(table.starts_with("96 validators, 2 slots, 1 nodes"), "{table}");
-    assert!(table.contains("| `other` |\n|---|") && table.contains("of its attestation p99"), "{table}");
+    assert!(
+        table.starts_with("96 validators, 2 slots, 1 nodes"),
+        "{table}"
+    );
+    assert!(
+        table.contains("| `other` |\n|---|") && table.contains("of its attestation p99"),
+        "{table}"
+    );
     assert_nothing_is_left(&scratch(&progress));
     assert_eq!(deployment(dir.path()), before, "no node was killed");
 
     let other = script(dir.path(), "echo no such command\nexit 2");
     let (code, _, progress) = output(&[&bench[..], &["--against", &other]].concat());
     assert_eq!(code, 1);
-    assert!(progress.contains("ended with exit status: 2: no such command"), "{progress}");
+    assert!(
+        progress.contains("ended with exit status: 2: no such command"),
+        "{progress}"
+    );
     assert_nothing_is_left(&scratch(&progress));
 }
 
@@ -137,7 +238,14 @@ fn a_running_cluster_is_measured_alone_and_beside_another_program() {
 fn a_keyholder_is_counted_and_compared_whichever_form_runs() {
     let dir = tempfile::tempdir().unwrap();
     let port = reserve_nodes(1).to_string();
-    let bench = ["bench", "--dir", dir.path().to_str().unwrap(), "--slots", "2", "--compare-keyholder"];
+    let bench = [
+        "bench",
+        "--dir",
+        dir.path().to_str().unwrap(),
+        "--slots",
+        "2",
+        "--compare-keyholder",
+    ];
     let cluster = ["--base-port", &port, "--nodes", "1", "--validators", "32"];
 
     let mut dev = start_dev(dir.path(), &cluster);
@@ -145,16 +253,36 @@ fn a_keyholder_is_counted_and_compared_whichever_form_runs() {
     let (code, json, progress) = output(&[&bench[..], &["--json"]].concat());
     assert_eq!(code, 0, "{json}{progress}");
     let comparison = &serde_json::from_str::<Value>(&json).unwrap()["comparison"];
-    for (number, name) in ["one_head", "distinct_roots", "batches"].into_iter().enumerate() {
+    for (number, name) in ["one_head", "distinct_roots", "batches"]
+        .into_iter()
+        .enumerate()
+    {
         let [without, with] = [0, 1].map(|side| &comparison["columns"][2 * number + side]);
-        assert_eq!([&without["name"], &with["name"]], [name, &format!("{name}_keyholder")]);
-        assert_eq!([&without["attestation"]["count"], &with["attestation"]["count"]], [2, 2]);
+        assert_eq!(
+            [&without["name"], &with["name"]],
+            [name, &format!("{name}_keyholder")]
+        );
+        assert_eq!(
+            [
+                &without["attestation"]["count"],
+                &with["attestation"]["count"]
+            ],
+            [2, 2]
+        );
         let cpu = |column: &Value| column["cpu_us_per_attestation"].as_f64().unwrap();
         let in_keyholder = with["keyholder_cpu_us_per_attestation"].as_f64().unwrap();
         assert!(0.0 < in_keyholder && in_keyholder < cpu(with), "{with}");
-        assert!(without.get("keyholder_cpu_us_per_attestation").is_none(), "{without}");
-        let added = comparison["keyholder"][number]["added_cpu_us"].as_f64().unwrap();
-        assert!((cpu(without) + added - cpu(with)).abs() < 0.01, "{comparison}");
+        assert!(
+            without.get("keyholder_cpu_us_per_attestation").is_none(),
+            "{without}"
+        );
+        let added = comparison["keyholder"][number]["added_cpu_us"]
+            .as_f64()
+            .unwrap();
+        assert!(
+            (cpu(without) + added - cpu(with)).abs() < 0.01,
+            "{comparison}"
+        );
     }
     assert_nothing_is_left(&scratch(&progress));
     dev.signal(Signal::TERM);
@@ -164,9 +292,11 @@ fn a_keyholder_is_counted_and_compared_whichever_form_runs() {
     dev.until_ready();
     let (code, table, progress) = output(&bench);
     assert_eq!(code, 0, "{table}{progress}");
-    for expected in
-        ["| one head | one head, no keyholder |", "| of it in keyholders, µs |", "With a keyholder (batches"]
-    {
+    for expected in [
+        "| one head | one head, no keyholder |",
+        "| of it in keyholders, µs |",
+        "With a keyholder (batches",
+    ] {
         assert!(table.contains(expected), "{table}");
     }
 }
@@ -176,15 +306,37 @@ fn no_server_outlives_a_comparison_that_is_interrupted_or_killed() {
     for signal in [Signal::INT, Signal::KILL] {
         let dir = tempfile::tempdir().unwrap();
         let log = dir.path().join("progress");
-        let mut command = bench(dir.path(), &["--against", binary(), "--validators", "4", "--slots", "1000000"]);
-        let mut running = command.stderr(std::fs::File::create(&log).unwrap()).spawn().map(Process).unwrap();
-        let line = || std::fs::read_to_string(&log).ok().filter(|progress| progress.ends_with('\n'));
+        let mut command = bench(
+            dir.path(),
+            &[
+                "--against",
+                binary(),
+                "--validators",
+                "4",
+                "--slots",
+                "1000000",
+            ],
+        );
+        let mut running = command
+            .stderr(std::fs::File::create(&log).unwrap())
+            .spawn()
+            .map(Process)
+            .unwrap();
+        let line = || {
+            std::fs::read_to_string(&log)
+                .ok()
+                .filter(|progress| progress.ends_with('\n'))
+        };
         let scratch = scratch(&eventually("the first line", line));
-        eventually("the nodes", || (processes_in(&scratch).len() > 3).then_some(()));
+        eventually("the nodes", || {
+            (processes_in(&scratch).len() > 3).then_some(())
+        });
         kill_process(Pid::from_child(&running), signal).unwrap();
         let status = running.wait().unwrap();
         if signal == Signal::KILL {
-            eventually("the end of the servers", || processes_in(&scratch).is_empty().then_some(()));
+            eventually("the end of the servers", || {
+                processes_in(&scratch).is_empty().then_some(())
+            });
             std::fs::remove_dir_all(&scratch).unwrap();
         } else {
             assert_eq!(status.code(), Some(1));

@@ -1,4 +1,5 @@
-//! `consigner connect` as a validator client sees it: the real binary in front of a real cluster that loses nodes.
+//! `consigner connect` as a validator client sees it: the real binary in front of a real cluster
+//! that loses nodes.
 
 use crate::common::{STOP, attestation, consigner, deployment, mainnet, output, start_dev};
 use bytes::Bytes;
@@ -42,7 +43,15 @@ struct Sidecar {
 
 impl Sidecar {
     fn start(dir: &Path) -> Self {
-        Self::with(DEADLINE, &["--dir", dir.to_str().unwrap(), "--keymanager-listen", "127.0.0.1:0"])
+        Self::with(
+            DEADLINE,
+            &[
+                "--dir",
+                dir.to_str().unwrap(),
+                "--keymanager-listen",
+                "127.0.0.1:0",
+            ],
+        )
     }
 
     fn with(deadline: Duration, nodes: &[&str]) -> Self {
@@ -51,22 +60,42 @@ impl Sidecar {
 
     fn spawn(mut command: Command, deadline: Duration, nodes: &[&str]) -> Self {
         let deadline = format!("{}s", deadline.as_secs());
-        command.args(["connect", "--deadline", &deadline]).args(nodes);
+        command
+            .args(["connect", "--deadline", &deadline])
+            .args(nodes);
         if !nodes.contains(&"--listen") {
             command.args(["--listen", "127.0.0.1:0"]);
         }
         let mut child = command.stdout(Stdio::piped()).spawn().map(Process).unwrap();
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
         let line = lines.next().unwrap().unwrap();
-        let url = line.strip_prefix("connect: listening on ").and_then(|rest| rest.split_once(", "));
-        let url = url.unwrap_or_else(|| panic!("it printed {line:?}")).0.to_owned();
-        let announced = nodes.contains(&"--keymanager-listen").then(|| lines.next().unwrap().unwrap());
-        let key_manager = announced.map(|line| line.strip_prefix("connect: key manager on ").unwrap().to_owned());
-        Self { child, url, key_manager }
+        let url = line
+            .strip_prefix("connect: listening on ")
+            .and_then(|rest| rest.split_once(", "));
+        let url = url
+            .unwrap_or_else(|| panic!("it printed {line:?}"))
+            .0
+            .to_owned();
+        let announced = nodes
+            .contains(&"--keymanager-listen")
+            .then(|| lines.next().unwrap().unwrap());
+        let key_manager = announced.map(|line| {
+            line.strip_prefix("connect: key manager on ")
+                .unwrap()
+                .to_owned()
+        });
+        Self {
+            child,
+            url,
+            key_manager,
+        }
     }
 
     fn ended(&mut self) -> Option<i32> {
-        self.child.try_wait().unwrap().map(|status| status.code().unwrap_or(-1))
+        self.child
+            .try_wait()
+            .unwrap()
+            .map(|status| status.code().unwrap_or(-1))
     }
 }
 
@@ -80,23 +109,47 @@ struct Client {
 
 impl Client {
     fn new(cluster: &Deployment, url: &str) -> Self {
-        let (cert, key, ca) = (cluster.client_cert.clone(), cluster.client_key.clone(), cluster.ca.clone());
+        let (cert, key, ca) = (
+            cluster.client_cert.clone(),
+            cluster.client_key.clone(),
+            cluster.ca.clone(),
+        );
         let tls = client_config(&consigner_net::ClientTls { cert, key, ca }, ALPN_API).unwrap();
         // The certificate is never presented: the URL is http.
-        Self { http: HttpsClient::new(tls, 4), url: url.to_owned(), chain: mainnet() }
+        Self {
+            http: HttpsClient::new(tls, 4),
+            url: url.to_owned(),
+            chain: mainnet(),
+        }
     }
 
     async fn post(&self, duty: &Duty) -> (StatusCode, String) {
         let url = format!("{}/api/v1/eth2/sign/{}", self.url, duty.public_key);
         let headers = [(CONTENT_TYPE, HeaderValue::from_static("application/json"))];
-        let sent = self.http.request(Method::POST, &url, &headers, duty.body.clone(), CLIENT_DEADLINE).await;
+        let sent = self
+            .http
+            .request(
+                Method::POST,
+                &url,
+                &headers,
+                duty.body.clone(),
+                CLIENT_DEADLINE,
+            )
+            .await;
         let answer = sent.unwrap();
-        (answer.status, String::from_utf8(answer.body.to_vec()).unwrap())
+        (
+            answer.status,
+            String::from_utf8(answer.body.to_vec()).unwrap(),
+        )
     }
 
     async fn get(&self, path: &str) -> (StatusCode, Bytes) {
         let url = format!("{}{path}", self.url);
-        let answer = self.http.request(Method::GET, &url, &[], Bytes::new(), CLIENT_DEADLINE).await.unwrap();
+        let answer = self
+            .http
+            .request(Method::GET, &url, &[], Bytes::new(), CLIENT_DEADLINE)
+            .await
+            .unwrap();
         (answer.status, answer.body)
     }
 
@@ -104,8 +157,16 @@ impl Client {
     async fn manage(&self, method: Method, body: &Value) -> (StatusCode, Value) {
         let url = format!("{}/eth/v1/keystores", self.url);
         let headers = [(AUTHORIZATION, HeaderValue::from_static("Bearer NIL"))];
-        let body = if body.is_null() { String::new() } else { body.to_string() };
-        let answer = self.http.request(method, &url, &headers, body.into(), CLIENT_DEADLINE).await.unwrap();
+        let body = if body.is_null() {
+            String::new()
+        } else {
+            body.to_string()
+        };
+        let answer = self
+            .http
+            .request(method, &url, &headers, body.into(), CLIENT_DEADLINE)
+            .await
+            .unwrap();
         (answer.status, serde_json::from_slice(&answer.body).unwrap())
     }
 
@@ -129,19 +190,28 @@ struct Load {
 
 impl Load {
     fn start(client: Client, key: PublicKey, first_step: u64) -> Self {
-        let (done, signed, longest_ms) = <(Arc<AtomicBool>, Arc<AtomicU64>, Arc<AtomicU64>)>::default();
+        let (done, signed, longest_ms) =
+            <(Arc<AtomicBool>, Arc<AtomicU64>, Arc<AtomicU64>)>::default();
         let (stop, count, longest) = (done.clone(), signed.clone(), longest_ms.clone());
         let task = tokio::spawn(async move {
             let mut step = first_step;
             while !stop.load(Ordering::Relaxed) {
                 let begun = Instant::now();
                 client.sign(key, step).await;
-                longest.fetch_max(u64::try_from(begun.elapsed().as_millis()).unwrap(), Ordering::Relaxed);
+                longest.fetch_max(
+                    u64::try_from(begun.elapsed().as_millis()).unwrap(),
+                    Ordering::Relaxed,
+                );
                 count.fetch_add(1, Ordering::Relaxed);
                 step += 1;
             }
         });
-        Self { done, signed, longest_ms, task }
+        Self {
+            done,
+            signed,
+            longest_ms,
+            task,
+        }
     }
 
     /// Waits for this many more signatures.
@@ -157,12 +227,18 @@ impl Load {
     async fn end(self) -> (u64, u64) {
         self.done.store(true, Ordering::Relaxed);
         self.task.await.unwrap();
-        (self.signed.load(Ordering::Relaxed), self.longest_ms.load(Ordering::Relaxed))
+        (
+            self.signed.load(Ordering::Relaxed),
+            self.longest_ms.load(Ordering::Relaxed),
+        )
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[expect(clippy::print_stderr, reason = "the longest wait is worth reading, and no test may depend on it")]
+#[expect(
+    clippy::print_stderr,
+    reason = "the longest wait is worth reading, and no test may depend on it"
+)]
 #[ignore = "slow"]
 async fn a_plain_client_loses_no_request_while_nodes_die_and_freeze() {
     let dir = tempfile::tempdir().unwrap();
@@ -176,7 +252,10 @@ async fn a_plain_client_loses_no_request_while_nodes_die_and_freeze() {
     let keys = public_keys(&admin).await.unwrap();
     surface(&client, &keys).await;
     let manager = Client::new(&cluster, sidecar.key_manager.as_ref().unwrap());
-    assert_eq!(manager.get("/api/v1/eth2/publicKeys").await.0, StatusCode::NOT_FOUND);
+    assert_eq!(
+        manager.get("/api/v1/eth2/publicKeys").await.0,
+        StatusCode::NOT_FOUND
+    );
 
     let load = Load::start(client.clone(), keys[1], 0);
     load.goes_on(20).await;
@@ -188,19 +267,32 @@ async fn a_plain_client_loses_no_request_while_nodes_die_and_freeze() {
     let (signed, longest) = load.end().await;
     eprintln!("leader killed: {signed} signed, none lost, the longest wait {longest} ms");
 
-    // A frozen leader keeps its sockets open; a frozen follower may be the one that the sidecar asks.
+    // A frozen leader keeps its sockets open; a frozen follower may be the one that the sidecar
+    // asks.
     let cluster = deployment(dir.path());
     for role in ["leader", "follower"] {
         let leader = faults::leader(&admin).await.unwrap();
-        let frozen = if role == "leader" { leader } else { leader % 3 + 1 };
+        let frozen = if role == "leader" {
+            leader
+        } else {
+            leader % 3 + 1
+        };
         let pid = cluster.node(frozen).unwrap().pid;
-        let (key, steps) = if role == "leader" { (keys[2], 0) } else { (keys[3], 0) };
+        let (key, steps) = if role == "leader" {
+            (keys[2], 0)
+        } else {
+            (keys[3], 0)
+        };
         let load = Load::start(client.clone(), key, steps);
         load.goes_on(20).await;
         signal_pid(pid, Signal::STOP);
         load.goes_on(50).await;
         let (status, listed) = manager.manage(Method::GET, &Value::Null).await;
-        assert_eq!((status, listed["data"].as_array().map(Vec::len)), (StatusCode::OK, Some(keys.len())), "{listed}");
+        assert_eq!(
+            (status, listed["data"].as_array().map(Vec::len)),
+            (StatusCode::OK, Some(keys.len())),
+            "{listed}"
+        );
         signal_pid(pid, Signal::CONT);
         load.goes_on(20).await;
         let (signed, longest) = load.end().await;
@@ -213,29 +305,57 @@ async fn a_plain_client_loses_no_request_while_nodes_die_and_freeze() {
     assert_eq!(eventually("the end of the sidecar", || sidecar.ended()), 0);
 }
 
-/// `cluster init` was run twice: both clusters hold the keys, and neither knows what the other signed.
+/// `cluster init` was run twice: both clusters hold the keys, and neither knows what the other
+/// signed.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn of_two_clusters_behind_one_sidecar_only_one_signs() {
     let (ours, theirs) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let start = |dir: &Path, nodes: &str| {
         let port = reserve_nodes(3).to_string();
-        let mut dev = start_dev(dir, &["--nodes", nodes, "--base-port", &port, "--validators", "1"]);
+        let mut dev = start_dev(
+            dir,
+            &["--nodes", nodes, "--base-port", &port, "--validators", "1"],
+        );
         dev.until_ready();
         (dev, deployment(dir))
     };
     let (mut dev, our_cluster) = start(ours.path(), "3");
     // One CA has issued the certificates of all.
     std::fs::create_dir(theirs.path().join("certs")).unwrap();
-    for file in ["ca.pem", "ca-key.pem", "client.pem", "client-key.pem", "admin.pem", "admin-key.pem"] {
-        std::fs::copy(ours.path().join("certs").join(file), theirs.path().join("certs").join(file)).unwrap();
+    for file in [
+        "ca.pem",
+        "ca-key.pem",
+        "client.pem",
+        "client-key.pem",
+        "admin.pem",
+        "admin-key.pem",
+    ] {
+        std::fs::copy(
+            ours.path().join("certs").join(file),
+            theirs.path().join("certs").join(file),
+        )
+        .unwrap();
     }
     let (_dev, their_cluster) = start(theirs.path(), "1");
     let nodes = their_cluster.nodes.iter().chain(&our_cluster.nodes);
-    let endpoints = nodes.map(|node| node.api_url.as_str()).collect::<Vec<_>>().join(",");
-    let certs = |name: &str| ours.path().join("certs").join(name).to_str().unwrap().to_owned();
+    let endpoints = nodes
+        .map(|node| node.api_url.as_str())
+        .collect::<Vec<_>>()
+        .join(",");
+    let certs = |name: &str| {
+        ours.path()
+            .join("certs")
+            .join(name)
+            .to_str()
+            .unwrap()
+            .to_owned()
+    };
     let access = |name: &str| {
-        let (cert, key) = (certs(&format!("{name}.pem")), certs(&format!("{name}-key.pem")));
+        let (cert, key) = (
+            certs(&format!("{name}.pem")),
+            certs(&format!("{name}-key.pem")),
+        );
         [
             "--endpoint".to_owned(),
             endpoints.clone(),
@@ -248,20 +368,30 @@ async fn of_two_clusters_behind_one_sidecar_only_one_signs() {
         ]
     };
     let admin = access("admin");
-    let status: Vec<&str> = ["cluster", "status"].into_iter().chain(admin.iter().map(String::as_str)).collect();
+    let status: Vec<&str> = ["cluster", "status"]
+        .into_iter()
+        .chain(admin.iter().map(String::as_str))
+        .collect();
     let (code, text) = eventually("an instance of every cluster", || {
         let (code, text, _) = output(&status);
         (text.matches(", instance 0x").count() == 4).then_some((code, text))
     });
-    assert!(code == 3 && text.contains("DIFFERENT CLUSTERS"), "{code}: {text}");
+    assert!(
+        code == 3 && text.contains("DIFFERENT CLUSTERS"),
+        "{code}: {text}"
+    );
 
     let client = access("client");
-    let sidecar = Sidecar::with(Duration::from_secs(5), &client.iter().map(String::as_str).collect::<Vec<_>>());
+    let sidecar = Sidecar::with(
+        Duration::from_secs(5),
+        &client.iter().map(String::as_str).collect::<Vec<_>>(),
+    );
     let client = Client::new(&our_cluster, &sidecar.url);
     let key = public_keys(&our_cluster.admin().unwrap()).await.unwrap()[0];
     client.sign(key, 0).await;
     let rival = attestation(&client.chain, key, 0, 2);
-    // Long enough for the sidecar to poll every endpoint again, including the other cluster's leader.
+    // Long enough for the sidecar to poll every endpoint again, including the other cluster's
+    // leader.
     let until = Instant::now() + Duration::from_secs(5);
     while Instant::now() < until {
         assert_eq!(client.post(&rival).await.0, StatusCode::PRECONDITION_FAILED);
@@ -273,8 +403,8 @@ async fn of_two_clusters_behind_one_sidecar_only_one_signs() {
     assert_eq!(status, StatusCode::SERVICE_UNAVAILABLE, "{body}");
 }
 
-/// As SSV's signer works: one base URL for everything. The node has a listener for the key manager, which takes a token
-/// and one call a second.
+/// As SSV's signer works: one base URL for everything. The node has a listener for the key manager,
+/// which takes a token and one call a second.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_plain_tool_imports_signs_and_deletes_on_one_address() {
     let dir = tempfile::tempdir().unwrap();
@@ -292,7 +422,16 @@ async fn a_plain_tool_imports_signs_and_deletes_on_one_address() {
     std::fs::write(&overlay, format!("keymanager: {settings}\n")).unwrap();
     let port = port.to_string();
     let overlay = overlay.to_str().unwrap();
-    let flags = ["--nodes", "1", "--base-port", &port, "--validators", "1", "--config-overlay", overlay];
+    let flags = [
+        "--nodes",
+        "1",
+        "--base-port",
+        &port,
+        "--validators",
+        "1",
+        "--config-overlay",
+        overlay,
+    ];
     let mut dev = start_dev(dir.path(), &flags);
     dev.until_ready();
     let own = format!("https://{own}");
@@ -309,41 +448,93 @@ async fn a_plain_tool_imports_signs_and_deletes_on_one_address() {
 
     let secret = interop_secret(7);
     let key = secret.public_key();
-    let keystore = Keystore::encrypt(&secret, &Password::new("secret"), "", Kdf::Pbkdf2 { c: 2 }).unwrap().to_json();
+    let keystore = Keystore::encrypt(&secret, &Password::new("secret"), "", Kdf::Pbkdf2 { c: 2 })
+        .unwrap()
+        .to_json();
     let import = json!({"keystores": [keystore], "passwords": ["secret"]});
     let (status, told) = client.manage(Method::POST, &import).await;
-    assert_eq!((status, &told["data"][0]["status"]), (StatusCode::OK, &json!("imported")), "{told}");
-    assert_eq!(client.manage(Method::GET, &Value::Null).await.1["data"].as_array().map(Vec::len), Some(2));
+    assert_eq!(
+        (status, &told["data"][0]["status"]),
+        (StatusCode::OK, &json!("imported")),
+        "{told}"
+    );
+    assert_eq!(
+        client.manage(Method::GET, &Value::Null).await.1["data"]
+            .as_array()
+            .map(Vec::len),
+        Some(2)
+    );
     client.sign(key, 0).await;
 
     let mut histories = Vec::new();
     for expected in ["deleted", "not_active"] {
-        let (status, told) = client.manage(Method::DELETE, &json!({"pubkeys": [key]})).await;
-        assert_eq!((status, &told["data"][0]["status"]), (StatusCode::OK, &json!(expected)), "{told}");
-        histories.push(serde_json::from_str::<Value>(told["slashing_protection"].as_str().unwrap()).unwrap());
+        let (status, told) = client
+            .manage(Method::DELETE, &json!({"pubkeys": [key]}))
+            .await;
+        assert_eq!(
+            (status, &told["data"][0]["status"]),
+            (StatusCode::OK, &json!(expected)),
+            "{told}"
+        );
+        histories.push(
+            serde_json::from_str::<Value>(told["slashing_protection"].as_str().unwrap()).unwrap(),
+        );
     }
-    assert_eq!(histories[0]["data"][0]["signed_attestations"].as_array().map(Vec::len), Some(1), "{histories:?}");
+    assert_eq!(
+        histories[0]["data"][0]["signed_attestations"]
+            .as_array()
+            .map(Vec::len),
+        Some(1),
+        "{histories:?}"
+    );
     assert_eq!(histories[0], histories[1]);
-    assert_eq!(client.post(&attestation(&client.chain, key, 1, 1)).await.0, StatusCode::NOT_FOUND);
-    let (status, told) = client.manage(Method::DELETE, &json!({"pubkeys": ["0x12"]})).await;
-    assert_eq!((status, &told["code"]), (StatusCode::BAD_REQUEST, &json!(400)), "{told}");
+    assert_eq!(
+        client.post(&attestation(&client.chain, key, 1, 1)).await.0,
+        StatusCode::NOT_FOUND
+    );
+    let (status, told) = client
+        .manage(Method::DELETE, &json!({"pubkeys": ["0x12"]}))
+        .await;
+    assert_eq!(
+        (status, &told["code"]),
+        (StatusCode::BAD_REQUEST, &json!(400)),
+        "{told}"
+    );
 }
 
 /// Checks which requests the sidecar passes on to a real node, and which it refuses.
 async fn surface(client: &Client, keys: &[PublicKey]) {
-    assert_eq!(client.get("/upcheck").await, (StatusCode::OK, Bytes::from("OK")));
+    assert_eq!(
+        client.get("/upcheck").await,
+        (StatusCode::OK, Bytes::from("OK"))
+    );
     let (status, body) = client.get("/healthcheck").await;
-    assert!(status == StatusCode::OK && body.starts_with(b"{"), "{body:?}");
+    assert!(
+        status == StatusCode::OK && body.starts_with(b"{"),
+        "{body:?}"
+    );
     let (status, body) = client.get("//api/v1/eth2/publicKeys").await;
     let listed: Vec<PublicKey> = serde_json::from_slice(&body).unwrap();
     assert_eq!((status, listed.len()), (StatusCode::OK, keys.len()));
-    for path in ["/admin/v1/cluster/status", "/admin/v1/keys", "/eth/v1/keystores", "/leader"] {
+    for path in [
+        "/admin/v1/cluster/status",
+        "/admin/v1/keys",
+        "/eth/v1/keystores",
+        "/leader",
+    ] {
         assert_eq!(client.get(path).await.0, StatusCode::NOT_FOUND, "{path}");
     }
     client.sign(keys[0], 0).await;
     let conflict = attestation(&client.chain, keys[0], 0, 2);
-    assert_eq!(client.post(&conflict).await.0, StatusCode::PRECONDITION_FAILED, "a verdict is passed on");
-    let unknown = Duty { public_key: PublicKey([7; 48]), body: conflict.body };
+    assert_eq!(
+        client.post(&conflict).await.0,
+        StatusCode::PRECONDITION_FAILED,
+        "a verdict is passed on"
+    );
+    let unknown = Duty {
+        public_key: PublicKey([7; 48]),
+        body: conflict.body,
+    };
     assert_eq!(client.post(&unknown).await.0, StatusCode::NOT_FOUND);
 }
 
@@ -354,11 +545,36 @@ fn what_makes_no_sense_is_said_with_exit_code_2() {
     let cases: &[(&[&str], &str)] = &[
         (&[], "say which cluster"),
         (&["--endpoint", "https://127.0.0.1:1"], "--ca"),
-        (&["--listen", "0.0.0.0:9900"], "can be reached from other machines"),
-        (&["--metrics-listen", "0.0.0.0:9901"], "can be reached from other machines"),
-        (&["--keymanager-listen", "127.0.0.1:0"], "needs a credential of its own"),
-        (&["--keymanager-listen", "0.0.0.0:9900", "--keymanager-token-file", "token"], "imports and deletes keys"),
-        (&["--keymanager-listen", "127.0.0.1:0", "--keymanager-cert", "admin.pem"], "--keymanager-key"),
+        (
+            &["--listen", "0.0.0.0:9900"],
+            "can be reached from other machines",
+        ),
+        (
+            &["--metrics-listen", "0.0.0.0:9901"],
+            "can be reached from other machines",
+        ),
+        (
+            &["--keymanager-listen", "127.0.0.1:0"],
+            "needs a credential of its own",
+        ),
+        (
+            &[
+                "--keymanager-listen",
+                "0.0.0.0:9900",
+                "--keymanager-token-file",
+                "token",
+            ],
+            "imports and deletes keys",
+        ),
+        (
+            &[
+                "--keymanager-listen",
+                "127.0.0.1:0",
+                "--keymanager-cert",
+                "admin.pem",
+            ],
+            "--keymanager-key",
+        ),
         (&["--keymanager-token-file", "token"], "--keymanager-listen"),
         (&["--listen", "9900"], "neither IP:PORT nor unix:PATH"),
         (&["--try-timeout", "3s"], "--try-timeout must be shorter"),
@@ -383,23 +599,52 @@ fn what_makes_no_sense_is_said_with_exit_code_2() {
 async fn an_administrators_certificate_is_used_only_if_a_flag_names_it() {
     let dir = tempfile::tempdir().unwrap();
     let port = reserve_nodes(1).to_string();
-    let mut dev = start_dev(dir.path(), &["--nodes", "1", "--base-port", &port, "--validators", "1"]);
+    let mut dev = start_dev(
+        dir.path(),
+        &["--nodes", "1", "--base-port", &port, "--validators", "1"],
+    );
     dev.until_ready();
     let cluster = deployment(dir.path());
 
     let flag = ["--cert", cluster.admin_cert.to_str().unwrap()];
     for (cert, key, flags, expected) in [
-        (&cluster.client_cert, &cluster.client_key, &[][..], StatusCode::OK),
-        (&cluster.admin_cert, &cluster.admin_key, &[], StatusCode::FORBIDDEN),
-        (&cluster.admin_cert, &cluster.admin_key, &flag, StatusCode::OK),
+        (
+            &cluster.client_cert,
+            &cluster.client_key,
+            &[][..],
+            StatusCode::OK,
+        ),
+        (
+            &cluster.admin_cert,
+            &cluster.admin_key,
+            &[],
+            StatusCode::FORBIDDEN,
+        ),
+        (
+            &cluster.admin_cert,
+            &cluster.admin_key,
+            &flag,
+            StatusCode::OK,
+        ),
     ] {
         let mut command = consigner();
         command.env("CONSIGNER_ENDPOINT", cluster.endpoints().join(","));
-        command.envs([("CONSIGNER_CA", &cluster.ca), ("CONSIGNER_CERT", cert), ("CONSIGNER_KEY", key)]);
+        command.envs([
+            ("CONSIGNER_CA", &cluster.ca),
+            ("CONSIGNER_CERT", cert),
+            ("CONSIGNER_KEY", key),
+        ]);
         let sidecar = Sidecar::spawn(command, DEADLINE, flags);
 
         let client = Client::new(&cluster, &sidecar.url);
-        let (status, body) = client.post(&attestation(&client.chain, interop_secret(0).public_key(), 1, 1)).await;
+        let (status, body) = client
+            .post(&attestation(
+                &client.chain,
+                interop_secret(0).public_key(),
+                1,
+                1,
+            ))
+            .await;
         assert_eq!(status, expected, "{cert:?} with {flags:?}: {body}");
     }
 }

@@ -24,17 +24,28 @@ async fn a_cluster_starts_signs_survives_a_kill_stops_and_resumes() {
     let port = reserve_nodes(3).to_string();
     let mut dev = start_dev(dir.path(), &["--base-port", &port, "--validators", "3"]);
     dev.until_ready();
-    assert_eq!(dev.printed.iter().filter(|line| line.starts_with("ready")).count(), 1);
+    assert_eq!(
+        dev.printed
+            .iter()
+            .filter(|line| line.starts_with("ready"))
+            .count(),
+        1
+    );
 
     let chain = mainnet();
     let signer = deployment(dir.path()).signer(2).unwrap().following(true);
     let keys = public_keys(&signer).await.unwrap();
     assert_eq!(keys.len(), 3);
     let duty = attestation(&chain, keys[0], 0, 1);
-    let Signed::Signature(signature) = patiently(&signer, &duty).await else { panic!("not signed") };
+    let Signed::Signature(signature) = patiently(&signer, &duty).await else {
+        panic!("not signed")
+    };
     assert!(chain.verify(&duty, &signature).unwrap());
     let conflict = attestation(&chain, keys[0], 0, 2);
-    assert!(matches!(patiently(&signer, &conflict).await, Signed::Refused(_)));
+    assert!(matches!(
+        patiently(&signer, &conflict).await,
+        Signed::Refused(_)
+    ));
 
     let mut step = 0;
     let begun = Instant::now();
@@ -43,14 +54,22 @@ async fn a_cluster_starts_signs_survives_a_kill_stops_and_resumes() {
         attestation(&chain, keys[1], step, 1)
     });
     let kill = kill.await.unwrap();
-    faults::until_back(dir.path(), kill.leader, kill.pid).await.unwrap();
-    assert!(begun.elapsed() >= Duration::from_millis(1_900), "started again at once, not after about 2 s");
+    faults::until_back(dir.path(), kill.leader, kill.pid)
+        .await
+        .unwrap();
+    assert!(
+        begun.elapsed() >= Duration::from_millis(1_900),
+        "started again at once, not after about 2 s"
+    );
     commands_answer(dir.path());
 
     let before = pids(dir.path());
     dev.signal(Signal::TERM);
     assert_eq!(dev.ended(STOP).code(), Some(0), "{:#?}", dev.printed);
-    assert!(before.iter().all(|pid| !alive(*pid)), "a node outlived its supervisor");
+    assert!(
+        before.iter().all(|pid| !alive(*pid)),
+        "a node outlived its supervisor"
+    );
     drop(dev);
 
     // The second start finds the same cluster, adds keys, and still knows what was signed.
@@ -58,9 +77,19 @@ async fn a_cluster_starts_signs_survives_a_kill_stops_and_resumes() {
     dev.until_ready();
     let signer = deployment(dir.path()).signer(2).unwrap().following(true);
     assert_eq!(public_keys(&signer).await.unwrap().len(), 5);
-    assert!(matches!(patiently(&signer, &conflict).await, Signed::Refused(_)));
-    assert_eq!(patiently(&signer, &duty).await, Signed::Signature(signature), "the newest root repeats");
-    assert_eq!(std::fs::read_to_string(dir.path().join("foreign.txt")).unwrap(), "kept");
+    assert!(matches!(
+        patiently(&signer, &conflict).await,
+        Signed::Refused(_)
+    ));
+    assert_eq!(
+        patiently(&signer, &duty).await,
+        Signed::Signature(signature),
+        "the newest root repeats"
+    );
+    assert_eq!(
+        std::fs::read_to_string(dir.path().join("foreign.txt")).unwrap(),
+        "kept"
+    );
 
     // The nodes stop even when their supervisor is killed.
     let children = pids(dir.path());
@@ -74,7 +103,8 @@ fn commands_answer(dir: &Path) {
     // On a loaded machine a slow node is left out of the status, or suspects its leader.
     eventually("a status of all nodes", || {
         let (code, stdout, _) = output(&["cluster", "status", "--dir", text]);
-        (code == 0 && stdout.contains("leader") && stdout.matches("follower").count() == 2).then_some(())
+        (code == 0 && stdout.contains("leader") && stdout.matches("follower").count() == 2)
+            .then_some(())
     });
     eventually("the same as JSON", || {
         let (code, stdout, _) = output(&["cluster", "status", "--dir", text, "--json"]);
@@ -101,7 +131,14 @@ fn commands_answer(dir: &Path) {
         ),
     )
     .unwrap();
-    let (code, _, stderr) = output(&["history", "import", "--dir", text, "--from", wrong.to_str().unwrap()]);
+    let (code, _, stderr) = output(&[
+        "history",
+        "import",
+        "--dir",
+        text,
+        "--from",
+        wrong.to_str().unwrap(),
+    ]);
     assert_eq!(code, 1, "another chain's history: {stderr}");
     assert!(stderr.contains("genesis"), "{stderr}");
     let (code, ..) = output(&["history", "import", "--dir", text, "--from", "/nonexistent"]);
@@ -114,15 +151,29 @@ fn the_tour_holds_on_one_directory_with_keyholders_and_then_without() {
     let port = reserve_nodes(3).to_string();
     let raw_keys = dir.path().join("raw-keys");
     std::fs::write(&raw_keys, format!("# one key\n0x{}01\n", "00".repeat(31))).unwrap();
-    let arguments = ["--base-port", &port, "--validators", "0", "--raw-keys", raw_keys.to_str().unwrap(), "--tour"];
+    let arguments = [
+        "--base-port",
+        &port,
+        "--validators",
+        "0",
+        "--raw-keys",
+        raw_keys.to_str().unwrap(),
+        "--tour",
+    ];
     for (flags, promises) in [(&["--keyholder"][..], 12), (&[], 11)] {
         let mut dev = start_dev(dir.path(), &[&arguments, flags].concat());
         let status = dev.ended(START);
         let printed = dev.printed.join("\n");
         assert_eq!(status.code(), Some(0), "{printed}");
-        assert!(printed.contains(&format!("all {promises} promises held")), "{printed}");
+        assert!(
+            printed.contains(&format!("all {promises} promises held")),
+            "{printed}"
+        );
         // The public key of the secret 1 is the generator of G1.
-        assert!(printed.contains("0x97f1d3a73197d7942695638c4fa9ac0fc3688c4f9774b905a14e3a3f171bac58"), "{printed}");
+        assert!(
+            printed.contains("0x97f1d3a73197d7942695638c4fa9ac0fc3688c4f9774b905a14e3a3f171bac58"),
+            "{printed}"
+        );
     }
 }
 
@@ -130,7 +181,10 @@ fn the_tour_holds_on_one_directory_with_keyholders_and_then_without() {
 fn a_cluster_of_one_takes_the_tour_too() {
     let dir = tempfile::tempdir().unwrap();
     let port = reserve_nodes(1).to_string();
-    let mut dev = start_dev(dir.path(), &["--nodes", "1", "--base-port", &port, "--tour"]);
+    let mut dev = start_dev(
+        dir.path(),
+        &["--nodes", "1", "--base-port", &port, "--tour"],
+    );
     let status = dev.ended(START);
     assert_eq!(status.code(), Some(0), "{:#?}", dev.printed);
 }
@@ -140,9 +194,16 @@ fn a_port_that_is_taken_is_said_and_dev_still_stops() {
     let dir = tempfile::tempdir().unwrap();
     let port = reserve_nodes(1);
     let _taken = std::net::TcpListener::bind(("127.0.0.1", port)).unwrap();
-    let mut dev = start_dev(dir.path(), &["--nodes", "1", "--base-port", &port.to_string()]);
+    let mut dev = start_dev(
+        dir.path(),
+        &["--nodes", "1", "--base-port", &port.to_string()],
+    );
     let log = dir.path().join("node1/log");
-    eventually("the complaint", || std::fs::read_to_string(&log).ok().filter(|log| log.contains("cannot listen on")));
+    eventually("the complaint", || {
+        std::fs::read_to_string(&log)
+            .ok()
+            .filter(|log| log.contains("cannot listen on"))
+    });
     dev.signal(Signal::INT);
     assert_eq!(dev.ended(STOP).code(), Some(0));
 }
@@ -153,10 +214,18 @@ fn an_overlay_that_no_node_would_take_is_said_at_once() {
     let overlay = dir.path().join("overlay.yaml");
     std::fs::write(&overlay, "api: {lissten: 127.0.0.1:1}\n").unwrap();
     let work = dir.path().join("dev");
-    let (code, stdout, stderr) =
-        output(&["dev", "--dir", work.to_str().unwrap(), "--config-overlay", overlay.to_str().unwrap()]);
+    let (code, stdout, stderr) = output(&[
+        "dev",
+        "--dir",
+        work.to_str().unwrap(),
+        "--config-overlay",
+        overlay.to_str().unwrap(),
+    ]);
     assert_eq!(code, 2, "{stdout}{stderr}");
-    assert!(stderr.contains("unknown key; did you mean \"api.listen\"?"), "{stderr}");
+    assert!(
+        stderr.contains("unknown key; did you mean \"api.listen\"?"),
+        "{stderr}"
+    );
 }
 
 /// A crash between the call and the write loses the note that the cluster is initialised.
@@ -171,19 +240,33 @@ fn a_start_that_died_before_it_noted_the_initialisation_is_resumed() {
         assert_eq!(dev.ended(STOP).code(), Some(0), "{:#?}", dev.printed);
         let plan = std::fs::read_to_string(dir.path().join("dev.json")).unwrap();
         assert!(plan.contains("\"initialised\": true"), "{plan}");
-        std::fs::write(dir.path().join("dev.json"), plan.replace("\"initialised\": true", "\"initialised\": false"))
-            .unwrap();
+        std::fs::write(
+            dir.path().join("dev.json"),
+            plan.replace("\"initialised\": true", "\"initialised\": false"),
+        )
+        .unwrap();
     }
 }
 
 #[test]
 #[ignore = "needs curl"]
 fn the_request_in_the_readme_is_signed_and_its_rival_refused() {
-    let readme = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../README.md")).unwrap();
-    let script = readme.split_once("<!-- readme: sign -->\n```sh\n").unwrap().1.split_once("```").unwrap().0;
+    let readme =
+        std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../README.md"))
+            .unwrap();
+    let script = readme
+        .split_once("<!-- readme: sign -->\n```sh\n")
+        .unwrap()
+        .1
+        .split_once("```")
+        .unwrap()
+        .0;
     let dir = tempfile::tempdir().unwrap();
     let port = reserve_nodes(3);
-    let mut dev = start_dev(&dir.path().join("consigner-dev"), &["--base-port", &port.to_string()]);
+    let mut dev = start_dev(
+        &dir.path().join("consigner-dev"),
+        &["--base-port", &port.to_string()],
+    );
     dev.until_ready();
     need::program("curl");
     let script = script.replace("127.0.0.1:9010", &format!("127.0.0.1:{}", port + 10));
@@ -191,8 +274,14 @@ fn the_request_in_the_readme_is_signed_and_its_rival_refused() {
         // A busy machine may answer 503 first.
         eventually(expected, || {
             let mut shell = command("/bin/sh");
-            let output = shell.args(["-c", script]).current_dir(&dir).output().unwrap();
-            String::from_utf8_lossy(&output.stdout).contains(expected).then_some(())
+            let output = shell
+                .args(["-c", script])
+                .current_dir(&dir)
+                .output()
+                .unwrap();
+            String::from_utf8_lossy(&output.stdout)
+                .contains(expected)
+                .then_some(())
         });
     };
     answers(&script, r#"{"signature":"0xb91dcfc0"#);

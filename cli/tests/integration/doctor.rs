@@ -41,12 +41,18 @@ impl Place {
 /// Runs the command; returns its exit code and JSON report.
 fn doctor(arguments: &[&str]) -> (i32, Value) {
     let (code, stdout, stderr) = output(&[&["doctor", "--json"], arguments].concat());
-    let report = serde_json::from_str(&stdout).unwrap_or_else(|error| panic!("{error}: {stdout} {stderr}"));
+    let report =
+        serde_json::from_str(&stdout).unwrap_or_else(|error| panic!("{error}: {stdout} {stderr}"));
     (code, report)
 }
 
 fn findings<'r>(report: &'r Value, id: &str) -> Vec<&'r Value> {
-    report["findings"].as_array().unwrap().iter().filter(|finding| finding["id"] == id).collect()
+    report["findings"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter(|finding| finding["id"] == id)
+        .collect()
 }
 
 /// The only finding of a check.
@@ -61,7 +67,9 @@ fn failed(report: &Value) -> Vec<&str> {
     let all = report["findings"].as_array().unwrap().iter();
     // The test machine's clock may be unsynchronised.
     let failed = all.filter(|finding| finding["status"] == "FAIL" && finding["id"] != "host.clock");
-    let mut failed: Vec<&str> = failed.map(|finding| finding["id"].as_str().unwrap()).collect();
+    let mut failed: Vec<&str> = failed
+        .map(|finding| finding["id"].as_str().unwrap())
+        .collect();
     failed.dedup();
     failed
 }
@@ -94,11 +102,17 @@ const SECRET: &str = "25295f0d1d592a90b333e26e85149708208e9f8e8bc18f6c77bd62f8ad
 
 fn bad() -> (Place, PathBuf) {
     let place = Place::new();
-    CertificateDir::new(place.path("certs")).ensure(["node1", "node2"].into_iter()).unwrap();
+    CertificateDir::new(place.path("certs"))
+        .ensure(["node1", "node2"].into_iter())
+        .unwrap();
     place.directory("data", 0o777);
     place.write("data/sealing.key", &"3f".repeat(32), 0o644);
     place.write("raw-keys", SECRET, 0o644);
-    place.write("key-config/1.yaml", &format!("type: file-raw\nprivateKey: \"0x{SECRET}\"\n"), 0o644);
+    place.write(
+        "key-config/1.yaml",
+        &format!("type: file-raw\nprivateKey: \"0x{SECRET}\"\n"),
+        0o644,
+    );
     let config = place.write("consigner.yaml", BAD, 0o666);
     (place, config)
 }
@@ -106,11 +120,17 @@ fn bad() -> (Place, PathBuf) {
 /// Every FAIL expected for the configuration, with a part of its reason.
 const DESERVED: &[(&str, &str)] = &[
     ("keys.at-rest", "sealing.key lies in the data directory"),
-    ("keys.credentials", "1 key configuration document(s) with a private key in the clear"),
+    (
+        "keys.credentials",
+        "1 key configuration document(s) with a private key in the clear",
+    ),
     ("keys.development", "validator keys in the clear"),
     ("tls.files", "does not match the certificate"),
     ("tls.names", "signer.example"),
-    ("tls.names", "node.name is node1, but the common name of peer.tls.cert is node2"),
+    (
+        "tls.names",
+        "node.name is node1, but the common name of peer.tls.cert is node2",
+    ),
     ("access.bind", "api listens on every address (0.0.0.0:9000)"),
     ("access.bind", "metrics listens on every address"),
     ("access.hosts", "api serves any Host"),
@@ -144,29 +164,50 @@ fn a_bad_configuration_fails_at_every_point_that_it_deserves() {
     let mut deserved: Vec<&str> = DESERVED.iter().map(|(id, _)| *id).collect();
     deserved.dedup();
     assert_eq!(failed(&report), deserved, "no more and no less");
-    for id in ["tls.mutual", "tls.versions", "tls.separate-cas", "tls.revocation", "access.admin-ca", "keys.sealer"] {
+    for id in [
+        "tls.mutual",
+        "tls.versions",
+        "tls.separate-cas",
+        "tls.revocation",
+        "access.admin-ca",
+        "keys.sealer",
+    ] {
         assert_eq!(finding(&report, id)["status"], "WARN", "{id}");
     }
-    assert!(!report.to_string().contains(SECRET), "what is secret is not repeated");
+    assert!(
+        !report.to_string().contains(SECRET),
+        "what is secret is not repeated"
+    );
 
     let (code, text, _) = output(&["doctor", "--config", &config]);
     assert_eq!(code, 1);
-    assert!(text.contains("FAIL  Host allowlist (access.hosts) [node1]") && text.contains("fix: "), "{text}");
+    assert!(
+        text.contains("FAIL  Host allowlist (access.hosts) [node1]") && text.contains("fix: "),
+        "{text}"
+    );
     assert!(!text.contains('\u{1b}'), "no colour but on a terminal");
 }
 
 #[test]
 fn what_cannot_be_examined_is_a_matter_of_usage() {
     let place = Place::new();
-    let broken = place.write("broken.yaml", "a: [", 0o600).display().to_string();
+    let broken = place
+        .write("broken.yaml", "a: [", 0o600)
+        .display()
+        .to_string();
     let gone = place.path("gone.yaml").display().to_string();
-    for arguments in [vec!["doctor"], vec!["doctor", "--config", &gone], vec!["doctor", "--config", &broken]] {
+    for arguments in [
+        vec!["doctor"],
+        vec!["doctor", "--config", &gone],
+        vec!["doctor", "--config", &broken],
+    ] {
         let (code, _, stderr) = output(&arguments);
         assert!(code == 2 && !stderr.is_empty(), "{arguments:?}: {stderr}");
     }
 }
 
-/// A CA of a short life and a certificate of a shorter one, as an operator's own PKI would make them.
+/// A CA of a short life and a certificate of a shorter one, as an operator's own PKI would make
+/// them.
 fn authority(place: &Place, name: &str) -> Authority {
     let authority = Authority::new_with(name, None, |params| valid_for(params, 3650));
     place.write(&format!("{name}.pem"), authority.pem(), 0o644);
@@ -174,7 +215,9 @@ fn authority(place: &Place, name: &str) -> Authority {
 }
 
 fn leaf(place: &Place, authority: &Authority, file: &str, name: &str, host: &str) {
-    let leaf = authority.issue_with(&Subject::named(name).dns(host), |params| valid_for(params, 90));
+    let leaf = authority.issue_with(&Subject::named(name).dns(host), |params| {
+        valid_for(params, 90)
+    });
     place.write(&format!("{file}.pem"), &leaf.cert, 0o644);
     place.write(&format!("{file}-key.pem"), &leaf.key, 0o600);
 }
@@ -207,11 +250,15 @@ limits: {identity: {per-second: 500}}
 #[test]
 fn a_careful_configuration_has_no_fail() {
     let place = Place::new();
-    let [clients, _admins, peers] = ["clients", "admins", "peers"].map(|name| authority(&place, name));
+    let [clients, _admins, peers] =
+        ["clients", "admins", "peers"].map(|name| authority(&place, name));
     leaf(&place, &clients, "api", "node1.example", "node1.example");
     leaf(&place, &peers, "peer", "node1", "node1.example");
     place.directory("data", 0o700);
-    let config = place.write("consigner.yaml", CAREFUL, 0o640).display().to_string();
+    let config = place
+        .write("consigner.yaml", CAREFUL, 0o640)
+        .display()
+        .to_string();
     let (_, report) = doctor(&["--config", &config]);
     assert_eq!(failed(&report), [] as [&str; 0], "{report:#}");
     let good = [
@@ -239,17 +286,35 @@ fn a_careful_configuration_has_no_fail() {
         "files.owners",
     ];
     for id in good {
-        assert_eq!(finding(&report, id)["status"], "PASS", "{}", finding(&report, id));
+        assert_eq!(
+            finding(&report, id)["status"],
+            "PASS",
+            "{}",
+            finding(&report, id)
+        );
     }
     if cfg!(feature = "aws") {
         assert_eq!(finding(&report, "keys.sealer")["status"], "PASS");
     }
     // Checks that one file cannot answer are reported as such.
-    for id in ["access.policy", "cluster.size", "cluster.lease", "tls.archive", "keys.enclave"] {
+    for id in [
+        "access.policy",
+        "cluster.size",
+        "cluster.lease",
+        "tls.archive",
+        "keys.enclave",
+    ] {
         let finding = finding(&report, id);
-        assert!(finding["status"] == "SKIP" && !finding["reason"].as_str().unwrap().is_empty(), "{finding}");
+        assert!(
+            finding["status"] == "SKIP" && !finding["reason"].as_str().unwrap().is_empty(),
+            "{finding}"
+        );
     }
-    assert_eq!(doctor(&["--config", &config, "--strict"]).0, 1, "revocation lists are missing: a warning");
+    assert_eq!(
+        doctor(&["--config", &config, "--strict"]).0,
+        1,
+        "revocation lists are missing: a warning"
+    );
 }
 
 #[test]
@@ -269,21 +334,40 @@ fn a_running_cluster_is_examined_from_inside_and_outside() {
         assert!(failed.iter().all(|id| may_pass(id)), "{report:#}");
         failed.is_empty().then_some(report)
     });
-    for id in
-        ["cluster.reached", "cluster.size", "cluster.ready", "cluster.versions", "cluster.lease", "cluster.clocks"]
-    {
-        assert_eq!(finding(&report, id)["status"], "PASS", "{}", finding(&report, id));
+    for id in [
+        "cluster.reached",
+        "cluster.size",
+        "cluster.ready",
+        "cluster.versions",
+        "cluster.lease",
+        "cluster.clocks",
+    ] {
+        assert_eq!(
+            finding(&report, id)["status"],
+            "PASS",
+            "{}",
+            finding(&report, id)
+        );
     }
     for node in ["node1", "node2", "node3"] {
         let of = |id: &str, said: &str| {
             let all = findings(&report, id);
-            let found = all
-                .iter()
-                .find(|finding| finding["scope"] == node && finding["reason"].as_str().unwrap().contains(said));
-            found.unwrap_or_else(|| panic!("{id} of {node}: {all:?}"))["status"].as_str().unwrap().to_owned()
+            let found = all.iter().find(|finding| {
+                finding["scope"] == node && finding["reason"].as_str().unwrap().contains(said)
+            });
+            found.unwrap_or_else(|| panic!("{id} of {node}: {all:?}"))["status"]
+                .as_str()
+                .unwrap()
+                .to_owned()
         };
-        assert_eq!(of("tls.mutual", "a handshake without a certificate is refused"), "PASS");
-        assert_eq!(of("tls.versions", "1.0, 1.1 and weak suites are refused"), "PASS");
+        assert_eq!(
+            of("tls.mutual", "a handshake without a certificate is refused"),
+            "PASS"
+        );
+        assert_eq!(
+            of("tls.versions", "1.0, 1.1 and weak suites are refused"),
+            "PASS"
+        );
         assert_eq!(of("tls.plain-http", "api listener"), "PASS");
         assert_eq!(of("tls.plain-http", "peer listener"), "PASS");
         assert_eq!(of("host.memory-lock", "KiB are locked"), "PASS");
@@ -291,18 +375,37 @@ fn a_running_cluster_is_examined_from_inside_and_outside() {
         assert_eq!(of("keys.development", "interop keys"), "WARN");
         assert_eq!(of("access.audit-verified", "lines hold"), "PASS");
     }
-    assert_eq!(finding(&report, "access.policy")["status"], "WARN", "no policy is applied");
+    assert_eq!(
+        finding(&report, "access.policy")["status"],
+        "WARN",
+        "no policy is applied"
+    );
     let rotation = findings(&report, "keys.rotation");
     assert!(
-        rotation.iter().any(|finding| finding["scope"] == "cluster" && finding["status"] == "PASS"),
+        rotation
+            .iter()
+            .any(|finding| finding["scope"] == "cluster" && finding["status"] == "PASS"),
         "{rotation:?}"
     );
 
     let deployment = deployment(work.path());
     let path = |path: &Path| path.display().to_string();
-    let (ca, cert, key) = (path(&deployment.ca), path(&deployment.admin_cert), path(&deployment.admin_key));
+    let (ca, cert, key) = (
+        path(&deployment.ca),
+        path(&deployment.admin_cert),
+        path(&deployment.admin_key),
+    );
     let endpoint = deployment.nodes[1].api_url.clone();
-    let through = ["--endpoint", &endpoint, "--ca", &ca, "--cert", &cert, "--key", &key];
+    let through = [
+        "--endpoint",
+        &endpoint,
+        "--ca",
+        &ca,
+        "--cert",
+        &cert,
+        "--key",
+        &key,
+    ];
     let report = eventually("all members found through one", || {
         let (_, report) = doctor(&through);
         (finding(&report, "cluster.size")["status"] == "PASS").then_some(report)
@@ -316,5 +419,10 @@ fn a_running_cluster_is_examined_from_inside_and_outside() {
     });
     consigner_devnet::dev::signal_pid(deployment.nodes[0].pid, rustix::process::Signal::CONT);
     assert_eq!(seen.0, 1);
-    assert_eq!(finding(&seen.1, "cluster.size")["status"], "WARN", "{}", seen.1);
+    assert_eq!(
+        finding(&seen.1, "cluster.size")["status"],
+        "WARN",
+        "{}",
+        seen.1
+    );
 }

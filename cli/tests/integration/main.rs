@@ -1,5 +1,10 @@
 //! The program as users run it.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "tests"
+)]
 
 #[cfg(feature = "postgres")]
 #[path = "../../../storage/tests/support/archive_db.rs"]

@@ -1,9 +1,16 @@
-//! Compatibility with earlier releases: their directories open intact, their commands and configurations are accepted,
-//! and their metrics still exist.
+//! Compatibility with earlier releases: their directories open intact, their commands and
+//! configurations are accepted, and their metrics still exist.
 //!
-//! The fixtures are in `cli/tests/released`. For each release: `COMMIT.tar.xz`, a cluster of `consigner dev` with an
-//! `expected.json` of its answers, and `COMMIT.commands`, `COMMIT.example.yaml` and `COMMIT.metrics`.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, reason = "tests")]
+//! The fixtures are in `cli/tests/released`. For each release: `COMMIT.tar.xz`, a cluster of
+//! `consigner dev` with an `expected.json` of its answers, and `COMMIT.commands`,
+//! `COMMIT.example.yaml` and `COMMIT.metrics`.
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::print_stdout,
+    reason = "tests"
+)]
 
 use crate::common;
 use crate::common::{START, STOP, deployment, output, patiently, start_dev};
@@ -44,8 +51,16 @@ async fn the_directory_of_this_version_opens_whole() {
 
     if let Some(archive) = std::env::var_os("CONSIGNER_RELEASE_TO") {
         let mut tar = need::command("tar");
-        tar.args(["--exclude=node?/log", "--exclude=certs", "-C"]).arg(home.path()).arg("-cJf");
-        assert!(tar.arg(archive).arg("consigner").status().unwrap().success());
+        tar.args(["--exclude=node?/log", "--exclude=certs", "-C"])
+            .arg(home.path())
+            .arg("-cJf");
+        assert!(
+            tar.arg(archive)
+                .arg("consigner")
+                .status()
+                .unwrap()
+                .success()
+        );
     }
 
     opens_whole(&dir, "").await;
@@ -67,7 +82,12 @@ async fn the_directories_of_all_releases_open_whole() {
 async fn archive_opens_whole(commit: &str, metrics: &str) {
     println!("the directory of {commit}");
     let home = tempfile::tempdir().unwrap();
-    let unpacked = need::command("tar").arg("-xJf").arg(fixture(commit, ".tar.xz")).arg("-C").arg(home.path()).status();
+    let unpacked = need::command("tar")
+        .arg("-xJf")
+        .arg(fixture(commit, ".tar.xz"))
+        .arg("-C")
+        .arg(home.path())
+        .status();
     assert!(unpacked.unwrap().success());
     let dir = home.path().join("consigner");
 
@@ -79,7 +99,8 @@ async fn archive_opens_whole(commit: &str, metrics: &str) {
 
 /// `metrics` lists, one in a line, those that the nodes must show.
 async fn opens_whole(dir: &Path, metrics: &str) {
-    let expected: Value = serde_json::from_slice(&std::fs::read(dir.join("expected.json")).unwrap()).unwrap();
+    let expected: Value =
+        serde_json::from_slice(&std::fs::read(dir.join("expected.json")).unwrap()).unwrap();
     files_are_read(dir);
     let mut dev = start_dev(dir, &[]);
     dev.until_ready();
@@ -99,7 +120,11 @@ fn files_are_read(dir: &Path) {
     let (backup, pass) = (text("backup.consigner"), text("backup.pass"));
     commands[0].extend([backup.as_str(), "--passphrase-file", &pass]);
     let nodes = [text("node1/data"), text("node2/data"), text("node3/data")];
-    commands.extend(nodes.iter().map(|data| vec!["audit", "verify", "--data-dir", data]));
+    commands.extend(
+        nodes
+            .iter()
+            .map(|data| vec!["audit", "verify", "--data-dir", data]),
+    );
     for command in commands {
         let (code, stdout, stderr) = output(&command);
         assert_eq!(code, 0, "{command:?}: {stdout}{stderr}");
@@ -109,63 +134,119 @@ fn files_are_read(dir: &Path) {
 async fn keys_and_histories(cluster: &Deployment, expected: &Value) {
     let (signer, admin) = (cluster.signer(1).unwrap(), cluster.admin().unwrap());
     let keys: BTreeSet<PublicKey> = serde_json::from_value(expected["keys"].clone()).unwrap();
-    assert_eq!(public_keys(&signer).await.unwrap().into_iter().collect::<BTreeSet<_>>(), keys);
+    assert_eq!(
+        public_keys(&signer)
+            .await
+            .unwrap()
+            .into_iter()
+            .collect::<BTreeSet<_>>(),
+        keys
+    );
     let exported: Value = serde_json::from_slice(&admin::export(&admin).await.unwrap()).unwrap();
     assert_eq!(by_key(&exported), by_key(&expected["history"]));
 
-    let signed = ["votes", "blocks"].iter().flat_map(|kind| expected[kind].as_array().unwrap());
+    let signed = ["votes", "blocks"]
+        .iter()
+        .flat_map(|kind| expected[kind].as_array().unwrap());
     let histories = by_key(&expected["history"]);
     for entry in signed {
         let public_key: PublicKey = serde_json::from_value(entry[0].clone()).unwrap();
-        let duty = |body: &Value| Duty { public_key, body: Bytes::from(body.to_string()) };
+        let duty = |body: &Value| Duty {
+            public_key,
+            body: Bytes::from(body.to_string()),
+        };
         let mut rival = entry[1].clone();
-        let head = ["/attestation/beacon_block_root", "/beacon_block/block_header/body_root"];
-        let head = head.into_iter().find(|path| rival.pointer(path).is_some()).unwrap();
+        let head = [
+            "/attestation/beacon_block_root",
+            "/beacon_block/block_header/body_root",
+        ];
+        let head = head
+            .into_iter()
+            .find(|path| rival.pointer(path).is_some())
+            .unwrap();
         *rival.pointer_mut(head).unwrap() = Value::String(format!("0x{}", "77".repeat(32)));
         let again = patiently(&signer, &duty(&entry[1])).await;
         let rival = patiently(&signer, &duty(&rival)).await;
         if !keys.contains(&public_key) {
-            let is_gone = |answer: &Signed| matches!(answer, Signed::Other(http::StatusCode::NOT_FOUND, _));
-            assert!(is_gone(&again) && is_gone(&rival), "{public_key} was deleted: {again:?}, {rival:?}");
+            let is_gone =
+                |answer: &Signed| matches!(answer, Signed::Other(http::StatusCode::NOT_FOUND, _));
+            assert!(
+                is_gone(&again) && is_gone(&rival),
+                "{public_key} was deleted: {again:?}, {rival:?}"
+            );
             continue;
         }
-        assert!(matches!(rival, Signed::Refused(_)), "{public_key}: {rival:?}");
+        assert!(
+            matches!(rival, Signed::Refused(_)),
+            "{public_key}: {rival:?}"
+        );
         // A later history that was imported has no signing roots.
-        if histories[entry[0].as_str().unwrap()].to_string().contains("signing_root") {
-            let Signed::Signature(signature) = again else { panic!("{public_key}: {again:?}") };
+        if histories[entry[0].as_str().unwrap()]
+            .to_string()
+            .contains("signing_root")
+        {
+            let Signed::Signature(signature) = again else {
+                panic!("{public_key}: {again:?}")
+            };
             assert_eq!(signature.to_string(), entry[2].as_str().unwrap());
         } else {
-            assert!(matches!(again, Signed::Refused(_)), "{public_key}: {again:?}");
+            assert!(
+                matches!(again, Signed::Refused(_)),
+                "{public_key}: {again:?}"
+            );
         }
     }
     for key in keys {
-        let next = patiently(&signer, &common::attestation(&common::mainnet(), key, 50_000, 1)).await;
+        let next = patiently(
+            &signer,
+            &common::attestation(&common::mainnet(), key, 50_000, 1),
+        )
+        .await;
         assert!(matches!(next, Signed::Signature(_)), "{key}: {next:?}");
     }
 }
 
 fn by_key(interchange: &Value) -> BTreeMap<String, Value> {
     let data = interchange["data"].as_array().unwrap().iter();
-    data.map(|history| (history["pubkey"].as_str().unwrap().to_owned(), history.clone())).collect()
+    data.map(|history| {
+        (
+            history["pubkey"].as_str().unwrap().to_owned(),
+            history.clone(),
+        )
+    })
+    .collect()
 }
 
 /// The policy that was applied is the one in the file.
 fn policy_holds(dir: &Path) {
     let dir_text = dir.display().to_string();
     let file = dir.join("policy.yaml").display().to_string();
-    let (code, stdout, stderr) = output(&["policy", "apply", &file, "--dir", &dir_text, "--dry-run"]);
+    let (code, stdout, stderr) =
+        output(&["policy", "apply", &file, "--dir", &dir_text, "--dry-run"]);
     assert_eq!(code, 0, "{stdout}{stderr}");
     assert!(stdout.contains("no change"), "{stdout}");
 }
 
 async fn metrics_are_shown(cluster: &Deployment, list: &str) {
-    let identity =
-        ClientTls { cert: cluster.client_cert.clone(), key: cluster.client_key.clone(), ca: cluster.ca.clone() };
+    let identity = ClientTls {
+        cert: cluster.client_cert.clone(),
+        key: cluster.client_key.clone(),
+        ca: cluster.ca.clone(),
+    };
     let client = HttpsClient::new(client_config(&identity, ALPN_API).unwrap(), 1);
     until("every metric of that release", async || {
         let mut shown = BTreeSet::new();
         for node in &cluster.nodes {
-            let answer = client.request(http::Method::GET, &node.metrics_url, &[], Bytes::new(), START).await.unwrap();
+            let answer = client
+                .request(
+                    http::Method::GET,
+                    &node.metrics_url,
+                    &[],
+                    Bytes::new(),
+                    START,
+                )
+                .await
+                .unwrap();
             let text = String::from_utf8(answer.body.to_vec()).unwrap();
             let types = text.lines().filter_map(|line| line.strip_prefix("# TYPE "));
             shown.extend(types.map(str::to_owned));
@@ -189,12 +270,20 @@ fn commands_and_flags_of_an_earlier_release_are_still_taken() {
                 arguments.push("--help");
                 let (code, stdout, stderr) = output(&arguments);
                 assert_eq!(code, 0, "{command}: {stderr}");
-                stdout.split([' ', '\n', '[', ']', ',', '=']).map(str::to_owned).collect()
+                stdout
+                    .split([' ', '\n', '[', ']', ',', '='])
+                    .map(str::to_owned)
+                    .collect()
             });
             let help: &BTreeSet<String> = help;
             !flag.is_empty() && !help.contains(&format!("--{flag}"))
         });
-        assert_eq!(missing.collect::<Vec<_>>(), Vec::<&str>::new(), "{}", list.display());
+        assert_eq!(
+            missing.collect::<Vec<_>>(),
+            Vec::<&str>::new(),
+            "{}",
+            list.display()
+        );
     }
 }
 
@@ -202,8 +291,16 @@ fn commands_and_flags_of_an_earlier_release_are_still_taken() {
 #[test]
 fn the_configuration_of_an_earlier_release_is_still_read() {
     for example in released(".example.yaml") {
-        let (_, _, stderr) = output(&["config", "check", "--config", &example.display().to_string()]);
-        let other: Vec<&str> = stderr.lines().filter(|line| !line.contains("cannot be read")).collect();
+        let (_, _, stderr) = output(&[
+            "config",
+            "check",
+            "--config",
+            &example.display().to_string(),
+        ]);
+        let other: Vec<&str> = stderr
+            .lines()
+            .filter(|line| !line.contains("cannot be read"))
+            .collect();
         assert_eq!(other, Vec::<&str>::new(), "{}", example.display());
     }
 }
@@ -212,7 +309,17 @@ fn the_configuration_of_an_earlier_release_is_still_read() {
 async fn write(dir: &Path) {
     let text = |name: &str| dir.join(name).display().to_string();
     let base_port = reserve_nodes(3).to_string();
-    let mut dev = start_dev(dir, &["--nodes", "3", "--validators", "8", "--base-port", &base_port]);
+    let mut dev = start_dev(
+        dir,
+        &[
+            "--nodes",
+            "3",
+            "--validators",
+            "8",
+            "--base-port",
+            &base_port,
+        ],
+    );
     dev.until_ready();
     let cluster = deployment(dir);
     let chain = common::mainnet();
@@ -221,10 +328,19 @@ async fn write(dir: &Path) {
     let (mut votes, mut blocks) = (Vec::new(), Vec::new());
     for (step, key) in (1..).zip(&keys) {
         let vote = common::attestation(&chain, *key, step, 1);
-        let block = Duty { public_key: *key, body: chain.block(chain.first_slot(chain.newest_fork_epoch()) + step, 1) };
+        let block = Duty {
+            public_key: *key,
+            body: chain.block(chain.first_slot(chain.newest_fork_epoch()) + step, 1),
+        };
         for (duty, signed) in [(vote, &mut votes), (block, &mut blocks)] {
-            let Signed::Signature(signature) = patiently(&signer, &duty).await else { panic!("not signed") };
-            signed.push((*key, serde_json::from_slice::<Value>(&duty.body).unwrap(), signature.to_string()));
+            let Signed::Signature(signature) = patiently(&signer, &duty).await else {
+                panic!("not signed")
+            };
+            signed.push((
+                *key,
+                serde_json::from_slice::<Value>(&duty.body).unwrap(),
+                signature.to_string(),
+            ));
         }
     }
     let deleted = keys.pop().unwrap();
@@ -237,9 +353,22 @@ async fn write(dir: &Path) {
     std::fs::set_permissions(&pass, std::fs::Permissions::from_mode(0o600)).unwrap();
     std::fs::write(text("policy.yaml"), POLICY).unwrap();
     for command in [
-        &["keys", "delete", &gone, "--slashing-protection-out", &history][..],
+        &[
+            "keys",
+            "delete",
+            &gone,
+            "--slashing-protection-out",
+            &history,
+        ][..],
         &["policy", "apply", &text("policy.yaml")],
-        &["cluster", "backup", "--to", &backup, "--passphrase-file", &pass],
+        &[
+            "cluster",
+            "backup",
+            "--to",
+            &backup,
+            "--passphrase-file",
+            &pass,
+        ],
     ] {
         let (code, stdout, stderr) = output(&[command, &["--dir", &dir_text]].concat());
         assert_eq!(code, 0, "{command:?}: {stdout}{stderr}");

@@ -35,7 +35,9 @@ keys: {sealer: {local: {key-file: sealing.key}}}
 fn a_bad_configuration_stops_the_start_with_every_problem() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("consigner.yaml");
-    let text = CONFIG.replace("id: 1,", "id: one,").replace("listen: 127.0.0.1:9001", "lisen: 127.0.0.1:9001");
+    let text = CONFIG
+        .replace("id: 1,", "id: one,")
+        .replace("listen: 127.0.0.1:9001", "lisen: 127.0.0.1:9001");
     std::fs::write(&file, text).unwrap();
     for command in [&["run"][..], &["config", "check"]] {
         let mut arguments = command.to_vec();
@@ -44,10 +46,16 @@ fn a_bad_configuration_stops_the_start_with_every_problem() {
         assert_eq!((code, stdout.as_str()), (2, ""), "{stderr}");
         let line = |number: usize| format!("{}:{number}: ", file.display());
         assert!(
-            stderr.contains(&format!("{}peer.lisen: unknown key; did you mean \"peer.listen\"?", line(7))),
+            stderr.contains(&format!(
+                "{}peer.lisen: unknown key; did you mean \"peer.listen\"?",
+                line(7)
+            )),
             "{stderr}"
         );
-        assert!(stderr.contains(&format!("{}node.id: \"one\" does not fit", line(1))), "{stderr}");
+        assert!(
+            stderr.contains(&format!("{}node.id: \"one\" does not fit", line(1))),
+            "{stderr}"
+        );
         assert!(stderr.contains("peer.listen: missing"), "{stderr}");
     }
 }
@@ -59,7 +67,10 @@ fn files_that_are_not_there_stop_the_start() {
     std::fs::write(&file, CONFIG).unwrap();
     let (code, _, stderr) = output(&["run", "--config", file.to_str().unwrap(), "--dry-run"]);
     assert_eq!(code, 2);
-    assert!(stderr.contains("api.tls.cert: ") && stderr.contains("a.pem cannot be read"), "{stderr}");
+    assert!(
+        stderr.contains("api.tls.cert: ") && stderr.contains("a.pem cannot be read"),
+        "{stderr}"
+    );
 }
 
 #[test]
@@ -68,9 +79,16 @@ fn the_environment_overrides_the_file() {
     let file = dir.path().join("consigner.yaml");
     std::fs::write(&file, CONFIG).unwrap();
     let mut command = consigner();
-    command.args(["config", "check", "--config"]).arg(&file).env("CONSIGNER_LOG_LEVEL", "loud");
+    command
+        .args(["config", "check", "--config"])
+        .arg(&file)
+        .env("CONSIGNER_LOG_LEVEL", "loud");
     let stderr = String::from_utf8(command.output().unwrap().stderr).unwrap();
-    assert!(stderr.contains("environment variable CONSIGNER_LOG_LEVEL: log.level: \"loud\" does not fit"), "{stderr}");
+    assert!(
+        stderr
+            .contains("environment variable CONSIGNER_LOG_LEVEL: log.level: \"loud\" does not fit"),
+        "{stderr}"
+    );
 }
 
 /// Prepares the files of a one-node cluster with `dev`, then stops it.
@@ -89,7 +107,14 @@ async fn a_node_runs_by_itself_tells_metrics_logs_json_and_stops_on_sigterm() {
     let config = dir.path().join("node1/config.yaml");
     let log = dir.path().join("json-log");
     let mut node = consigner()
-        .args(["run", "--log-format", "json", "--logging", "DEBUG", "--config"])
+        .args([
+            "run",
+            "--log-format",
+            "json",
+            "--logging",
+            "DEBUG",
+            "--config",
+        ])
         .arg(&config)
         .stderr(std::fs::File::create(&log).unwrap())
         .spawn()
@@ -99,10 +124,18 @@ async fn a_node_runs_by_itself_tells_metrics_logs_json_and_stops_on_sigterm() {
     let signer = deployment.signer(1).unwrap();
     let deadline = Deadline::default();
     while signer.probe("/ready", Duration::from_secs(2)).await != Some(StatusCode::OK) {
-        deadline.pause(format!("not ready: {}", std::fs::read_to_string(&log).unwrap())).await;
+        deadline
+            .pause(format!(
+                "not ready: {}",
+                std::fs::read_to_string(&log).unwrap()
+            ))
+            .await;
     }
     let pid_file = dir.path().join("node1/pid");
-    assert_eq!(std::fs::read_to_string(&pid_file).unwrap().trim(), node.id().to_string());
+    assert_eq!(
+        std::fs::read_to_string(&pid_file).unwrap().trim(),
+        node.id().to_string()
+    );
     metrics_answer(&deployment).await;
 
     consigner_devnet::dev::signal_pid(node.id(), rustix::process::Signal::TERM);
@@ -112,8 +145,12 @@ async fn a_node_runs_by_itself_tells_metrics_logs_json_and_stops_on_sigterm() {
     let lines = std::fs::read_to_string(&log).unwrap();
     assert!(lines.contains("\"node stopped\""), "{lines}");
     for line in lines.lines() {
-        let value: serde_json::Value = serde_json::from_str(line).unwrap_or_else(|error| panic!("{error}: {line}"));
-        assert!(value["level"].is_string() && value["timestamp"].is_string(), "{line}");
+        let value: serde_json::Value =
+            serde_json::from_str(line).unwrap_or_else(|error| panic!("{error}: {line}"));
+        assert!(
+            value["level"].is_string() && value["timestamp"].is_string(),
+            "{line}"
+        );
     }
 }
 
@@ -122,7 +159,10 @@ async fn a_node_runs_by_itself_tells_metrics_logs_json_and_stops_on_sigterm() {
 async fn a_node_whose_log_cannot_be_written_serves_and_stops_in_order() {
     let dir = tempfile::tempdir().unwrap();
     cluster_of_one(dir.path());
-    let full = std::fs::File::options().write(true).open("/dev/full").unwrap();
+    let full = std::fs::File::options()
+        .write(true)
+        .open("/dev/full")
+        .unwrap();
     let mut node = consigner()
         .args(["run", "--config"])
         .arg(dir.path().join("node1/config.yaml"))
@@ -139,14 +179,24 @@ async fn a_node_whose_log_cannot_be_written_serves_and_stops_in_order() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     // Each of these writes a WARN in the accept loop.
-    let api: std::net::SocketAddr = deployment.nodes[0].api_url.trim_start_matches("https://").parse().unwrap();
+    let api: std::net::SocketAddr = deployment.nodes[0]
+        .api_url
+        .trim_start_matches("https://")
+        .parse()
+        .unwrap();
     for _ in 0..20 {
         use std::io::Write as _;
-        std::net::TcpStream::connect(api).unwrap().write_all(b"GET / HTTP/1.1\r\n\r\n").unwrap();
+        std::net::TcpStream::connect(api)
+            .unwrap()
+            .write_all(b"GET / HTTP/1.1\r\n\r\n")
+            .unwrap();
     }
     let until = Instant::now() + common::START;
     while signer.probe("/ready", Duration::from_secs(5)).await != Some(StatusCode::OK) {
-        assert!(node.try_wait().unwrap().is_none() && Instant::now() < until, "the node does not go on");
+        assert!(
+            node.try_wait().unwrap().is_none() && Instant::now() < until,
+            "the node does not go on"
+        );
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     consigner_devnet::dev::signal_pid(node.id(), rustix::process::Signal::TERM);
@@ -164,7 +214,15 @@ fn client_tls(deployment: &consigner_devnet::deployment::Deployment) -> consigne
 /// The metrics of the first node.
 async fn scrape(deployment: &consigner_devnet::deployment::Deployment) -> String {
     let client = HttpsClient::new(client_config(&client_tls(deployment), ALPN_API).unwrap(), 1);
-    let answer = client.request(Method::GET, &deployment.nodes[0].metrics_url, &[], Bytes::new(), common::START).await;
+    let answer = client
+        .request(
+            Method::GET,
+            &deployment.nodes[0].metrics_url,
+            &[],
+            Bytes::new(),
+            common::START,
+        )
+        .await;
     String::from_utf8(answer.unwrap().body.to_vec()).unwrap()
 }
 
@@ -172,18 +230,32 @@ async fn metrics_answer(deployment: &consigner_devnet::deployment::Deployment) {
     let client = HttpsClient::new(client_config(&client_tls(deployment), ALPN_API).unwrap(), 1);
     let url = deployment.nodes[0].metrics_url.clone();
     let get = async |headers: &[(http::HeaderName, http::HeaderValue)]| {
-        client.request(Method::GET, &url, headers, Bytes::new(), common::START).await.unwrap()
+        client
+            .request(Method::GET, &url, headers, Bytes::new(), common::START)
+            .await
+            .unwrap()
     };
     let answer = get(&[]).await;
     assert_eq!(answer.status, StatusCode::OK);
     let text = String::from_utf8(answer.body.to_vec()).unwrap();
-    for name in ["signing_signers_loaded_count 4", "consigner_door_connections_total{door=\"api\"}", "# HELP "] {
+    for name in [
+        "signing_signers_loaded_count 4",
+        "consigner_door_connections_total{door=\"api\"}",
+        "# HELP ",
+    ] {
         assert!(text.contains(name), "{name} is not in\n{text}");
     }
-    let foreign = get(&[(http::header::HOST, http::HeaderValue::from_static("evil.example"))]).await;
+    let foreign = get(&[(
+        http::header::HOST,
+        http::HeaderValue::from_static("evil.example"),
+    )])
+    .await;
     assert_eq!(foreign.status, StatusCode::FORBIDDEN);
     let said: serde_json::Value = serde_json::from_slice(&foreign.body).unwrap();
-    assert_eq!((said["code"].as_u64(), said["message"].as_str()), (Some(403), Some("Host not authorized.")));
+    assert_eq!(
+        (said["code"].as_u64(), said["message"].as_str()),
+        (Some(403), Some("Host not authorized."))
+    );
 }
 
 #[test]
@@ -193,20 +265,40 @@ fn a_port_that_is_taken_ends_the_start_with_the_reason() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let port = taken.local_addr().unwrap().port().to_string();
     let config = dir.path().join("node1/config.yaml");
-    let (code, _, stderr) = output(&["run", "--config", config.to_str().unwrap(), "--http-listen-port", &port]);
+    let (code, _, stderr) = output(&[
+        "run",
+        "--config",
+        config.to_str().unwrap(),
+        "--http-listen-port",
+        &port,
+    ]);
     assert_eq!(code, 1, "{stderr}");
-    assert!(stderr.contains(&format!("the api listener cannot listen on 127.0.0.1:{port}")), "{stderr}");
+    assert!(
+        stderr.contains(&format!(
+            "the api listener cannot listen on 127.0.0.1:{port}"
+        )),
+        "{stderr}"
+    );
 }
 
 #[test]
 #[ignore = "needs coreutils and grep"]
 fn the_soft_limit_of_open_files_is_raised_to_the_hard_one() {
-    // The program waits for its configuration in the pipe, which opens for writing only once it has come that far.
+    // The program waits for its configuration in the pipe, which opens for writing only once it has
+    // come that far.
     let script = "mkfifo config; ulimit -Sn 256; ulimit -Hn 512; \"$0\" config check --config config & \
                   timeout 60 sh -c \"exec 3>config; grep 'open files' /proc/$!/limits\"; wait";
     let dir = tempfile::tempdir().unwrap();
     let mut shell = command("/bin/sh");
-    let output = shell.args(["-c", script, binary()]).current_dir(&dir).output().unwrap();
-    let words: Vec<&str> = std::str::from_utf8(&output.stdout).unwrap().split_whitespace().take(5).collect();
+    let output = shell
+        .args(["-c", script, binary()])
+        .current_dir(&dir)
+        .output()
+        .unwrap();
+    let words: Vec<&str> = std::str::from_utf8(&output.stdout)
+        .unwrap()
+        .split_whitespace()
+        .take(5)
+        .collect();
     assert_eq!(words, ["Max", "open", "files", "512", "512"], "{output:?}");
 }

@@ -1,9 +1,18 @@
-//! Sealers exchanged on a running cluster, against a real KMS API (moto) and a real Vault API (OpenBao): not one signature
-//! fails while keys move from a local key file to KMS, to Vault and back, and while Vault is away.
+//! Sealers exchanged on a running cluster, against a real KMS API (moto) and a real Vault API
+//! (OpenBao): not one signature fails while keys move from a local key file to KMS, to Vault and
+//! back, and while Vault is away.
 #![cfg(all(feature = "aws", feature = "vault"))]
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stderr, reason = "tests")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::print_stderr,
+    reason = "tests"
+)]
 
-use crate::common::{START, STOP, attestation, deployment, mainnet, output, start_dev, start_dev_with};
+use crate::common::{
+    START, STOP, attestation, deployment, mainnet, output, start_dev, start_dev_with,
+};
 use consigner_api::client::ClusterClient;
 use consigner_devnet::dev::signal_pid;
 use consigner_devnet::faults;
@@ -27,14 +36,16 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 /// moto requires credentials but does not check them.
-const AWS: [(&str, &str); 3] =
-    [("AWS_ACCESS_KEY_ID", "node"), ("AWS_SECRET_ACCESS_KEY", "node"), ("AWS_EC2_METADATA_DISABLED", "true")];
+const AWS: [(&str, &str); 3] = [
+    ("AWS_ACCESS_KEY_ID", "node"),
+    ("AWS_SECRET_ACCESS_KEY", "node"),
+    ("AWS_EC2_METADATA_DISABLED", "true"),
+];
 
 /// The ARN of a new KMS key.
 fn new_kms_key(kms: &Server) -> String {
     let mut stream = TcpStream::connect(("127.0.0.1", kms.port)).unwrap();
-    let authorization =
-        "AWS4-HMAC-SHA256 Credential=a/20260101/us-east-1/kms/aws4_request, SignedHeaders=host, Signature=00";
+    let authorization = "AWS4-HMAC-SHA256 Credential=a/20260101/us-east-1/kms/aws4_request, SignedHeaders=host, Signature=00";
     let request = format!(
         "POST / HTTP/1.1\r\nHost: 127.0.0.1:{}\r\nContent-Type: application/x-amz-json-1.1\r\nConnection: close\r\n\
          X-Amz-Target: TrentService.CreateKey\r\nAuthorization: {authorization}\r\nContent-Length: 2\r\n\r\n{{}}",
@@ -43,15 +54,27 @@ fn new_kms_key(kms: &Server) -> String {
     stream.write_all(request.as_bytes()).unwrap();
     let mut answer = String::new();
     stream.read_to_string(&mut answer).unwrap();
-    let body = &answer[answer.find('{').unwrap_or_else(|| panic!("{answer}"))..=answer.rfind('}').unwrap()];
+    let body = &answer
+        [answer.find('{').unwrap_or_else(|| panic!("{answer}"))..=answer.rfind('}').unwrap()];
     let value: serde_json::Value = serde_json::from_str(body).unwrap();
-    value["KeyMetadata"]["Arn"].as_str().unwrap_or_else(|| panic!("{answer}")).to_owned()
+    value["KeyMetadata"]["Arn"]
+        .as_str()
+        .unwrap_or_else(|| panic!("{answer}"))
+        .to_owned()
 }
 
 fn bao(program: &Path, vault: &Server, arguments: &[&str]) -> bool {
     let mut command = command(program);
-    command.args(arguments).env("BAO_ADDR", vault.url()).env("BAO_TOKEN", "root");
-    command.stdout(Stdio::null()).stderr(Stdio::null()).status().unwrap().success()
+    command
+        .args(arguments)
+        .env("BAO_ADDR", vault.url())
+        .env("BAO_TOKEN", "root");
+    command
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .status()
+        .unwrap()
+        .success()
 }
 
 /// Signs all the time through some nodes; every request must be answered with a signature.
@@ -62,8 +85,16 @@ struct Load {
 }
 
 impl Load {
-    fn start(nodes: Vec<ClusterClient>, keys: &[PublicKey], chain: &Chain, first_step: u64) -> Self {
-        let (stop, signed) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+    fn start(
+        nodes: Vec<ClusterClient>,
+        keys: &[PublicKey],
+        chain: &Chain,
+        first_step: u64,
+    ) -> Self {
+        let (stop, signed) = (
+            Arc::new(AtomicBool::new(false)),
+            Arc::new(AtomicU64::new(0)),
+        );
         let tasks = keys.iter().enumerate().map(|(place, key)| {
             let (stop, signed, chain, key) = (stop.clone(), signed.clone(), chain.clone(), *key);
             let node = nodes[place % nodes.len()].clone();
@@ -72,13 +103,21 @@ impl Load {
                 while !stop.load(Ordering::Relaxed) {
                     step += 1;
                     let answer = sign(&node, &attestation(&chain, key, step, 1)).await;
-                    assert!(matches!(answer, Ok(Signed::Signature(_))), "through {:?}: {answer:?}", node.endpoints());
+                    assert!(
+                        matches!(answer, Ok(Signed::Signature(_))),
+                        "through {:?}: {answer:?}",
+                        node.endpoints()
+                    );
                     signed.fetch_add(1, Ordering::Relaxed);
                 }
             })
         });
         let tasks = tasks.collect();
-        Self { stop, signed, tasks }
+        Self {
+            stop,
+            signed,
+            tasks,
+        }
     }
 
     /// Waits for this many more signatures.
@@ -86,7 +125,10 @@ impl Load {
         let goal = self.signed.load(Ordering::Relaxed) + count;
         let until = Instant::now() + START;
         while self.signed.load(Ordering::Relaxed) < goal {
-            assert!(Instant::now() < until && self.tasks.iter().all(|task| !task.is_finished()), "signing stopped");
+            assert!(
+                Instant::now() < until && self.tasks.iter().all(|task| !task.is_finished()),
+                "signing stopped"
+            );
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
@@ -106,8 +148,13 @@ fn rewrap(dir: &Path, to: &str, keys: usize) {
     let (code, stdout, stderr) = output(&["keys", "rewrap", "--dir", dir, "--to", to, "--json"]);
     assert_eq!(code, 0, "to {to}: {stdout}{stderr}");
     let report: serde_json::Value = serde_json::from_str(&stdout).unwrap();
-    assert_eq!((report["moved"].as_u64(), report["remaining"].as_u64()), (Some(keys as u64), Some(0)), "{report}");
-    let open_everywhere = |entry: &serde_json::Value| entry["open_on"].as_array().unwrap().len() == 3;
+    assert_eq!(
+        (report["moved"].as_u64(), report["remaining"].as_u64()),
+        (Some(keys as u64), Some(0)),
+        "{report}"
+    );
+    let open_everywhere =
+        |entry: &serde_json::Value| entry["open_on"].as_array().unwrap().len() == 3;
     // A slow node is left out of the list.
     eventually("every key open on every node", || {
         let (code, stdout, _) = output(&["keys", "list", "--dir", dir, "--json"]);
@@ -120,7 +167,15 @@ fn rewrap(dir: &Path, to: &str, keys: usize) {
 }
 
 async fn ready(node: &ClusterClient) -> Result<(), String> {
-    let answer = node.call(Method::GET, "/ready", &[], bytes::Bytes::new(), Duration::from_secs(5)).await;
+    let answer = node
+        .call(
+            Method::GET,
+            "/ready",
+            &[],
+            bytes::Bytes::new(),
+            Duration::from_secs(5),
+        )
+        .await;
     match answer {
         Ok(answer) if answer.response.status == StatusCode::OK => Ok(()),
         Ok(answer) => Err(answer.message()),
@@ -147,19 +202,37 @@ async fn keys_move_between_all_sealers_while_they_sign_and_a_sealer_may_be_away(
     let home = tempfile::tempdir().unwrap();
     let kms = Server::moto();
     let vault = Server::bao(reserve_nodes(1), &[]);
-    eventually("an open vault", || bao(&bao_program, &vault, &["status"]).then_some(()));
+    eventually("an open vault", || {
+        bao(&bao_program, &vault, &["status"]).then_some(())
+    });
     assert!(bao(&bao_program, &vault, &["secrets", "enable", "transit"]));
-    assert!(bao(&bao_program, &vault, &["write", "-f", "transit/keys/signer"]));
+    assert!(bao(
+        &bao_program,
+        &vault,
+        &["write", "-f", "transit/keys/signer"]
+    ));
     let overlay = overlay(home.path(), &new_kms_key(&kms), &kms, &vault);
     let port = reserve_nodes(3).to_string();
-    let arguments = ["--validators", "4", "--config-overlay", overlay.to_str().unwrap()];
-    let first: Vec<&str> = ["--base-port", &port].into_iter().chain(arguments).collect();
+    let arguments = [
+        "--validators",
+        "4",
+        "--config-overlay",
+        overlay.to_str().unwrap(),
+    ];
+    let first: Vec<&str> = ["--base-port", &port]
+        .into_iter()
+        .chain(arguments)
+        .collect();
     let mut dev = start_dev_with(work.path(), &first, &AWS);
     dev.until_ready();
     let (chain, dir) = (mainnet(), work.path());
     let nodes = || -> Vec<ClusterClient> {
         let signer = deployment(dir).signer(4).unwrap().following(true);
-        signer.endpoints().iter().map(|url| signer.only(url)).collect()
+        signer
+            .endpoints()
+            .iter()
+            .map(|url| signer.only(url))
+            .collect()
     };
     let keys = public_keys(&nodes()[0]).await.unwrap();
 
@@ -176,9 +249,19 @@ async fn keys_move_between_all_sealers_while_they_sign_and_a_sealer_may_be_away(
     let mut dev = start_dev_with(dir, &arguments, &AWS);
     dev.until_ready();
 
-    let leader = faults::leader(&deployment(dir).admin().unwrap()).await.unwrap();
-    let follower = deployment(dir).nodes.iter().find(|node| node.id != leader).unwrap().clone();
-    let others = nodes().into_iter().filter(|node| !node.endpoints().contains(&follower.api_url)).collect();
+    let leader = faults::leader(&deployment(dir).admin().unwrap())
+        .await
+        .unwrap();
+    let follower = deployment(dir)
+        .nodes
+        .iter()
+        .find(|node| node.id != leader)
+        .unwrap()
+        .clone();
+    let others = nodes()
+        .into_iter()
+        .filter(|node| !node.endpoints().contains(&follower.api_url))
+        .collect();
     let load = Load::start(others, &keys, &chain, signed);
     rewrap(dir, "vault-transit", keys.len());
     load.more(20).await;
@@ -187,7 +270,11 @@ async fn keys_move_between_all_sealers_while_they_sign_and_a_sealer_may_be_away(
     load.more(20).await;
     signal_pid(follower.pid, Signal::KILL);
     let node = deployment(dir).signer(1).unwrap().only(&follower.api_url);
-    until_ready_is(&node, |now| now.as_ref().is_err_and(|why| why.contains("of sealer vault-transit: "))).await;
+    until_ready_is(&node, |now| {
+        now.as_ref()
+            .is_err_and(|why| why.contains("of sealer vault-transit: "))
+    })
+    .await;
     load.more(20).await;
     vault.signal(Signal::CONT);
     until_ready_is(&node, Result::is_ok).await;
@@ -201,7 +288,12 @@ async fn keys_move_between_all_sealers_while_they_sign_and_a_sealer_may_be_away(
 fn overlay(home: &Path, kms_key: &str, kms: &Server, vault: &Server) -> PathBuf {
     use std::os::unix::fs::OpenOptionsExt as _;
     let token = home.join("token");
-    let mut file = std::fs::OpenOptions::new().create_new(true).write(true).mode(0o600).open(&token).unwrap();
+    let mut file = std::fs::OpenOptions::new()
+        .create_new(true)
+        .write(true)
+        .mode(0o600)
+        .open(&token)
+        .unwrap();
     file.write_all(b"root\n").unwrap();
     let text = format!(
         "keys:\n  sealer:\n    aws-kms: {{key-id: \"{kms_key}\", region: us-east-1, endpoint: \"{}\"}}\n    \
@@ -224,7 +316,15 @@ struct Rotation {
 impl Rotation {
     fn start() -> Self {
         let work = tempfile::tempdir().unwrap();
-        let mut dev = start_dev(work.path(), &["--base-port", &reserve_nodes(3).to_string(), "--validators", "2"]);
+        let mut dev = start_dev(
+            work.path(),
+            &[
+                "--base-port",
+                &reserve_nodes(3).to_string(),
+                "--validators",
+                "2",
+            ],
+        );
         dev.until_ready();
         std::fs::copy(work.path().join("sealing.key"), work.path().join("old.key")).unwrap();
         consigner_keys::LocalSealer::create_key_file(&work.path().join("new.key")).unwrap();
@@ -233,23 +333,35 @@ impl Rotation {
 
     /// Exit code and everything printed.
     fn run(&self, arguments: &[&str]) -> (i32, String) {
-        let (code, stdout, stderr) = output(&[arguments, &["--dir", self.work.path().to_str().unwrap()]].concat());
+        let (code, stdout, stderr) =
+            output(&[arguments, &["--dir", self.work.path().to_str().unwrap()]].concat());
         (code, stdout + &stderr)
     }
 
-    /// Restarts a node with these keys of `keys.sealer.local`, and waits until `/ready` says what it should.
+    /// Restarts a node with these keys of `keys.sealer.local`, and waits until `/ready` says what
+    /// it should.
     async fn restart(&self, id: usize, local: &str, is_ready: bool) {
         let dir = self.work.path();
         let file = dir.join(format!("node{id}/config.yaml"));
-        let mut config: serde_json::Value = serde_saphyr::from_str(&std::fs::read_to_string(&file).unwrap()).unwrap();
+        let mut config: serde_json::Value =
+            serde_saphyr::from_str(&std::fs::read_to_string(&file).unwrap()).unwrap();
         config["keys"]["sealer"]["local"] = serde_saphyr::from_str(local).unwrap();
         std::fs::write(&file, config.to_string()).unwrap();
         let before = deployment(dir).nodes[id - 1].clone();
         signal_pid(before.pid, Signal::TERM);
-        eventually("the restart", || (deployment(dir).nodes[id - 1].pid != before.pid).then_some(()));
+        eventually("the restart", || {
+            (deployment(dir).nodes[id - 1].pid != before.pid).then_some(())
+        });
         let node = deployment(dir).signer(1).unwrap().only(&before.api_url);
         let is_closed = |why: &String| why.contains("fingerprint");
-        until_ready_is(&node, |now| if is_ready { now.is_ok() } else { now.as_ref().is_err_and(is_closed) }).await;
+        until_ready_is(&node, |now| {
+            if is_ready {
+                now.is_ok()
+            } else {
+                now.as_ref().is_err_and(is_closed)
+            }
+        })
+        .await;
     }
 
     /// Imports one new key through node 1.
@@ -257,16 +369,30 @@ impl Rotation {
         let dir = self.work.path().join(format!("import{number}"));
         let secret = consigner_keys::development::interop_secret(1_000 + number);
         std::fs::create_dir_all(&dir).unwrap();
-        std::fs::write(dir.join("key.yaml"), format!("type: file-raw\nprivateKey: \"{}\"\n", *secret.expose_hex()))
-            .unwrap();
-        self.run(&["keys", "import", "--web3signer-config", dir.to_str().unwrap()])
+        std::fs::write(
+            dir.join("key.yaml"),
+            format!("type: file-raw\nprivateKey: \"{}\"\n", *secret.expose_hex()),
+        )
+        .unwrap();
+        self.run(&[
+            "keys",
+            "import",
+            "--web3signer-config",
+            dir.to_str().unwrap(),
+        ])
     }
 
     fn until_open_everywhere(&self, keys: u64) {
         eventually("every key open on every node", || {
-            let status: serde_json::Value = serde_json::from_str(&self.run(&["cluster", "status", "--json"]).1).ok()?;
-            let has_all = |node: &serde_json::Value| node["status"]["description"]["keys_open"] == keys;
-            status["nodes"].as_array()?.iter().all(has_all).then_some(())
+            let status: serde_json::Value =
+                serde_json::from_str(&self.run(&["cluster", "status", "--json"]).1).ok()?;
+            let has_all =
+                |node: &serde_json::Value| node["status"]["description"]["keys_open"] == keys;
+            status["nodes"]
+                .as_array()?
+                .iter()
+                .all(has_all)
+                .then_some(())
         });
     }
 
@@ -276,10 +402,18 @@ impl Rotation {
     }
 
     fn metrics(&self, id: usize) -> String {
-        let url = deployment(self.work.path()).nodes[id - 1].metrics_url.clone();
-        let address = url.trim_start_matches("http://").trim_end_matches("/metrics");
+        let url = deployment(self.work.path()).nodes[id - 1]
+            .metrics_url
+            .clone();
+        let address = url
+            .trim_start_matches("http://")
+            .trim_end_matches("/metrics");
         let mut stream = TcpStream::connect(address).unwrap();
-        write!(stream, "GET /metrics HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n").unwrap();
+        write!(
+            stream,
+            "GET /metrics HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n"
+        )
+        .unwrap();
         std::io::read_to_string(stream).unwrap()
     }
 }
@@ -291,14 +425,23 @@ const BOTH: &str = "{key-file: ../new.key, previous-key-files: [../old.key]}";
 async fn no_mistake_in_a_change_of_the_master_key_closes_a_key_in_silence() {
     let cluster = Rotation::start();
     let metrics = cluster.metrics(2);
-    assert!(metrics.contains("consigner_sealer_up{sealer=\"local\"} 1") && metrics.contains("consigner_keys_closed 0"));
+    assert!(
+        metrics.contains("consigner_sealer_up{sealer=\"local\"} 1")
+            && metrics.contains("consigner_keys_closed 0")
+    );
 
     // Node 1 has the new master key, and the line for the old one was forgotten.
     cluster.restart(1, "{key-file: ../new.key}", false).await;
     let metrics = cluster.metrics(1);
-    assert!(metrics.contains("consigner_sealer_up{sealer=\"local\"} 0") && metrics.contains("consigner_keys_closed 2"));
+    assert!(
+        metrics.contains("consigner_sealer_up{sealer=\"local\"} 0")
+            && metrics.contains("consigner_keys_closed 2")
+    );
     let (code, said) = cluster.import(0);
-    assert!(code == 1 && said.contains("node 1 cannot open data key"), "{code}: {said}");
+    assert!(
+        code == 1 && said.contains("node 1 cannot open data key"),
+        "{code}: {said}"
+    );
     assert_eq!(cluster.run(&["cluster", "status"]).0, 3);
 
     // With that line, imports go under the old master key, and nothing moves.
@@ -307,13 +450,16 @@ async fn no_mistake_in_a_change_of_the_master_key_closes_a_key_in_silence() {
     assert!(code == 0 && said.contains("1 imported"), "{code}: {said}");
     cluster.until_open_everywhere(3);
     let (code, said) = cluster.run(&["keys", "rewrap"]);
-    assert!(code == 1 && said.contains("disagree on the master key") && !said.contains("0 left"), "{code}: {said}");
+    assert!(
+        code == 1 && said.contains("disagree on the master key") && !said.contains("0 left"),
+        "{code}: {said}"
+    );
     for command in [&["cluster", "status"][..], &["doctor"]] {
         cluster.until_said(command, "disagree on the master key: node 1 has local ");
     }
 
-    // Once all nodes have it, a new key goes under it. A node without the old one is not ready while most keys are
-    // sealed.
+    // Once all nodes have it, a new key goes under it. A node without the old one is not ready
+    // while most keys are sealed.
     cluster.restart(2, BOTH, true).await;
     cluster.restart(3, BOTH, true).await;
     cluster.until_open_everywhere(3);
@@ -325,20 +471,40 @@ async fn no_mistake_in_a_change_of_the_master_key_closes_a_key_in_silence() {
     cluster.until_open_everywhere(6);
     cluster.restart(1, "{key-file: ../new.key}", true).await;
     let said = cluster.run(&["cluster", "status"]).1;
-    assert!(said.contains("node 1: 3 of 6 keys are closed") && !said.contains("disagree"), "{said}");
+    assert!(
+        said.contains("node 1: 3 of 6 keys are closed") && !said.contains("disagree"),
+        "{said}"
+    );
     let first = deployment(cluster.work.path()).nodes[0].api_url.clone();
-    let first = deployment(cluster.work.path()).signer(1).unwrap().only(&first);
+    let first = deployment(cluster.work.path())
+        .signer(1)
+        .unwrap()
+        .only(&first);
     assert_eq!(public_keys(&first).await.unwrap().len(), 6);
 
-    // The old master key is lost. The others have its data key open, so the keys are saved through them.
+    // The old master key is lost. The others have its data key open, so the keys are saved through
+    // them.
     std::fs::remove_file(cluster.work.path().join("old.key")).unwrap();
     let (code, said) = cluster.run(&["keys", "rewrap"]);
-    assert!(code == 0 && said.contains("3 keys moved") && said.contains("0 left"), "{code}: {said}");
+    assert!(
+        code == 0 && said.contains("3 keys moved") && said.contains("0 left"),
+        "{code}: {said}"
+    );
     cluster.until_open_everywhere(6);
-    assert!(cluster.metrics(2).contains("consigner_sealer_up{sealer=\"local\"} 0"), "it would not start");
-    cluster.until_said(&["doctor"], "node 2, sealer local: cannot read the key file");
+    assert!(
+        cluster
+            .metrics(2)
+            .contains("consigner_sealer_up{sealer=\"local\"} 0"),
+        "it would not start"
+    );
+    cluster.until_said(
+        &["doctor"],
+        "node 2, sealer local: cannot read the key file",
+    );
     let log = eventually("a line about it", || {
-        std::fs::read_to_string(cluster.work.path().join("node2/log")).ok().filter(|log| log.contains("a sealer fails"))
+        std::fs::read_to_string(cluster.work.path().join("node2/log"))
+            .ok()
+            .filter(|log| log.contains("a sealer fails"))
     });
     assert_eq!(log.matches("a sealer fails").count(), 1, "{log}");
 }

@@ -1,4 +1,5 @@
-//! The shape of the source: no circles of files that import each other, and no crate that holds most of the code.
+//! The shape of the source: no circles of files that import each other, and no crate that holds
+//! most of the code.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -19,7 +20,9 @@ fn sources() -> BTreeMap<Module, String> {
 }
 
 fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> {
-    std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path())
+    std::fs::read_dir(dir)
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
 }
 
 fn stem(path: &Path) -> String {
@@ -34,8 +37,13 @@ fn collect(dir: &Path, parent: &[String], sources: &mut BTreeMap<Module, String>
             collect(&path, &module, sources);
         } else if path.extension().is_some_and(|extension| extension == "rs") {
             let text = std::fs::read_to_string(&path).unwrap();
-            let lines = text.lines().take_while(|line| *line != "mod tests {").map(str::trim);
-            let code: Vec<&str> = lines.filter(|line| !line.is_empty() && !line.starts_with("//")).collect();
+            let lines = text
+                .lines()
+                .take_while(|line| *line != "mod tests {")
+                .map(str::trim);
+            let code: Vec<&str> = lines
+                .filter(|line| !line.is_empty() && !line.starts_with("//"))
+                .collect();
             sources.insert(module, code.join("\n"));
         }
     }
@@ -45,8 +53,10 @@ fn collect(dir: &Path, parent: &[String], sources: &mut BTreeMap<Module, String>
 fn paths(code: &str) -> Vec<String> {
     let mut paths = Vec::new();
     let mut prefixes: Vec<String> = Vec::new();
-    for piece in code.split_inclusive(|c: char| !c.is_ascii_alphanumeric() && c != '_' && c != ':') {
-        let word = piece.trim_end_matches(|c: char| !c.is_ascii_alphanumeric() && c != '_' && c != ':');
+    for piece in code.split_inclusive(|c: char| !c.is_ascii_alphanumeric() && c != '_' && c != ':')
+    {
+        let word =
+            piece.trim_end_matches(|c: char| !c.is_ascii_alphanumeric() && c != '_' && c != ':');
         let path = format!("{}{word}", prefixes.last().map_or("", String::as_str));
         if piece.ends_with("::{") {
             prefixes.push(path);
@@ -79,11 +89,18 @@ fn imports(module: &Module, sources: &BTreeMap<Module, String>) -> BTreeSet<Modu
         }
         found
     };
-    paths(&sources[module]).into_iter().map(resolve).filter(|other| !module.starts_with(other)).collect()
+    paths(&sources[module])
+        .into_iter()
+        .map(resolve)
+        .filter(|other| !module.starts_with(other))
+        .collect()
 }
 
 fn circles(sources: &BTreeMap<Module, String>) -> BTreeSet<Vec<String>> {
-    let edges: BTreeMap<_, _> = sources.keys().map(|module| (module, imports(module, sources))).collect();
+    let edges: BTreeMap<_, _> = sources
+        .keys()
+        .map(|module| (module, imports(module, sources)))
+        .collect();
     let reachable = |from: &Module| {
         let mut seen = BTreeSet::new();
         let mut next: Vec<&Module> = edges[from].iter().collect();
@@ -94,11 +111,22 @@ fn circles(sources: &BTreeMap<Module, String>) -> BTreeSet<Vec<String>> {
         }
         seen
     };
-    let reach: BTreeMap<_, _> = sources.keys().map(|module| (module, reachable(module))).collect();
+    let reach: BTreeMap<_, _> = sources
+        .keys()
+        .map(|module| (module, reachable(module)))
+        .collect();
     let circle = |module: &Module| -> Vec<String> {
-        reach[module].iter().filter(|other| reach[**other].contains(module)).map(|other| other.join("::")).collect()
+        reach[module]
+            .iter()
+            .filter(|other| reach[**other].contains(module))
+            .map(|other| other.join("::"))
+            .collect()
     };
-    sources.keys().map(circle).filter(|members| !members.is_empty()).collect()
+    sources
+        .keys()
+        .map(circle)
+        .filter(|members| !members.is_empty())
+        .collect()
 }
 
 #[test]
@@ -109,24 +137,41 @@ fn a_circle_is_found_through_every_form_of_import() {
         ("c::b", "fn f() { crate::d::g() }"),
         ("c::d", "use crate::a::First;"),
     ];
-    let sources = files.map(|(path, code)| (path.split("::").map(str::to_owned).collect(), code.to_owned())).into();
-    assert_eq!(Vec::from_iter(circles(&sources)), [["c::a", "c::b", "c::d"]]);
+    let sources = files
+        .map(|(path, code)| {
+            (
+                path.split("::").map(str::to_owned).collect(),
+                code.to_owned(),
+            )
+        })
+        .into();
+    assert_eq!(
+        Vec::from_iter(circles(&sources)),
+        [["c::a", "c::b", "c::d"]]
+    );
 }
 
 #[test]
 fn files_do_not_import_each_other() {
     let circles = circles(&sources());
-    assert!(circles.len() <= CIRCLES_MAX, "move what they share to a file of its own: {circles:#?}");
+    assert!(
+        circles.len() <= CIRCLES_MAX,
+        "move what they share to a file of its own: {circles:#?}"
+    );
 }
 
 #[test]
 fn no_crate_holds_more_than_a_fifth_of_the_code() {
     let mut lines: BTreeMap<String, usize> = BTreeMap::new();
-    for (module, code) in
-        sources().iter().filter(|(module, _)| !["chaos-tests", "testkit"].contains(&module[0].as_str()))
+    for (module, code) in sources()
+        .iter()
+        .filter(|(module, _)| !["chaos-tests", "testkit"].contains(&module[0].as_str()))
     {
         *lines.entry(module[0].clone()).or_default() += code.lines().count();
     }
     let total: usize = lines.values().sum();
-    assert!(lines.values().all(|count| count * 5 <= total), "of {total} lines: {lines:?}");
+    assert!(
+        lines.values().all(|count| count * 5 <= total),
+        "of {total} lines: {lines:?}"
+    );
 }

@@ -14,8 +14,14 @@ struct Case {
 impl Case {
     fn new(nodes: usize, retry: RetryPolicy) -> Self {
         let start = Instant::now();
-        let (try_timeout, deadline) = (Duration::from_millis(TRY), start + Duration::from_millis(DEADLINE));
-        Self { plan: Plan::new((0..nodes).collect(), retry, try_timeout, start, deadline), start }
+        let (try_timeout, deadline) = (
+            Duration::from_millis(TRY),
+            start + Duration::from_millis(DEADLINE),
+        );
+        Self {
+            plan: Plan::new((0..nodes).collect(), retry, try_timeout, start, deadline),
+            start,
+        }
     }
 
     fn at(&self, ms: u64) -> Instant {
@@ -24,7 +30,11 @@ impl Case {
 
     fn tries(&mut self, ms: u64, node: usize, hedge: bool) {
         let now = self.at(ms);
-        assert_eq!(self.plan.next(now), NextStep::Try { node, hedge }, "at {ms} ms");
+        assert_eq!(
+            self.plan.next(now),
+            NextStep::Try { node, hedge },
+            "at {ms} ms"
+        );
     }
 
     fn waits(&mut self, ms: u64, until: u64) {
@@ -118,7 +128,10 @@ fn a_redirect_to_the_trouble_itself_is_not_followed() {
     assert!(!case.redirects(TRY + 4, 2, 1), "1 was asked in this round");
     case.waits(TRY + 4, TRY + 54);
     case.tries(TRY + 54, 1, true);
-    assert!(case.redirects(TRY + 56, 1, 2), "in a new round it may have come to lead");
+    assert!(
+        case.redirects(TRY + 56, 1, 2),
+        "in a new round it may have come to lead"
+    );
     case.tries(TRY + 56, 2, true);
 }
 

@@ -10,7 +10,8 @@ impl CertificateDir {
         let ca = Authority::new("test ca");
         ca.write(dir, "ca");
         for name in ["node1", "client", "admin"] {
-            ca.issue(&Subject::node(&format!("dev-{name}"))).write(dir, name);
+            ca.issue(&Subject::node(&format!("dev-{name}")))
+                .write(dir, name);
         }
         Self(dir.to_owned())
     }

@@ -5,7 +5,9 @@ use crate::{ConnectOptions, Listen, Sidecar};
 use bytes::Bytes;
 use consigner_net::tls::{ALPN_API, client_config};
 use consigner_net::wire::INSTANCE_HEADER;
-use consigner_net::{ClientTls, HostAllowlist, HttpsClient, Peer, ReloadableTls, Response, ServerTls};
+use consigner_net::{
+    ClientTls, HostAllowlist, HttpsClient, Peer, ReloadableTls, Response, ServerTls,
+};
 use consigner_net::{HttpListener, ListenerLimits, ListenerOptions};
 use consigner_testkit::process::raise_open_file_limit;
 use http::header::{CONTENT_TYPE, LOCATION};
@@ -36,7 +38,8 @@ pub enum Manner {
     RedirectTo(String),
     /// Takes the request and never answers; everything else it answers.
     Frozen,
-    /// As a balancer one of whose machines is frozen: connections that were used before lead to that one.
+    /// As a balancer one of whose machines is frozen: connections that were used before lead to
+    /// that one.
     FrozenBehind,
     /// Takes the request and breaks the connection.
     Dies,
@@ -83,7 +86,10 @@ impl FakeNode {
             name: "fake".to_owned(),
             addr: "127.0.0.1:0".parse().unwrap(),
             tls: Some(ReloadableTls::load(tls, ALPN_API).unwrap()),
-            limits: ListenerLimits { drain_timeout: Duration::ZERO, ..ListenerLimits::default() },
+            limits: ListenerLimits {
+                drain_timeout: Duration::ZERO,
+                ..ListenerLimits::default()
+            },
         });
         let listener = listener.await.unwrap();
         let node = Self {
@@ -102,7 +108,9 @@ impl FakeNode {
             async move {
                 let mut answer = node.answer(request).await;
                 let instance = *node.instance.lock().unwrap();
-                answer.headers_mut().extend(instance.map(|id| (INSTANCE_HEADER, HeaderValue::from_static(id))));
+                answer
+                    .headers_mut()
+                    .extend(instance.map(|id| (INSTANCE_HEADER, HeaderValue::from_static(id))));
                 Ok::<_, Infallible>(answer)
             }
         });
@@ -116,14 +124,21 @@ impl FakeNode {
         match path.as_str() {
             "/upcheck" | "/ready" => return response(200, "text/plain", "OK"),
             "/leader" => {
-                let status = if self.leads.load(Ordering::Relaxed) { 200 } else { 503 };
+                let status = if self.leads.load(Ordering::Relaxed) {
+                    200
+                } else {
+                    503
+                };
                 return response(status, "application/json", "{}");
             }
             _ => {}
         }
         let peer = head.extensions.get::<Peer>().unwrap();
         let from = peer.addr;
-        let caller = peer.certificate.as_ref().and_then(|certificate| certificate.common_name.clone());
+        let caller = peer
+            .certificate
+            .as_ref()
+            .and_then(|certificate| certificate.common_name.clone());
         let body = body.collect().await.unwrap().to_bytes();
         self.seen.lock().unwrap().push(Seen {
             method: head.method,
@@ -140,7 +155,9 @@ impl FakeNode {
         }
         let location = match manner {
             Manner::FrozenBehind if is_known => std::future::pending().await,
-            Manner::FrozenBehind => return response(200, "application/json", r#"{"signature":"0x01"}"#),
+            Manner::FrozenBehind => {
+                return response(200, "application/json", r#"{"signature":"0x01"}"#);
+            }
             Manner::Answer(status, kind, body) => return response(status, kind, body),
             Manner::Frozen => std::future::pending().await,
             Manner::Dies => {
@@ -155,7 +172,9 @@ impl FakeNode {
             Manner::RedirectTo(url) => url,
         };
         let mut response = response(307, "text/plain", "");
-        response.headers_mut().insert(LOCATION, location.parse().unwrap());
+        response
+            .headers_mut()
+            .insert(LOCATION, location.parse().unwrap());
         response
     }
 
@@ -187,7 +206,11 @@ impl FakeNode {
 }
 
 fn response(status: u16, kind: &'static str, body: &'static str) -> http::Response<Full<Bytes>> {
-    http::Response::builder().status(status).header(CONTENT_TYPE, kind).body(Full::from(body)).unwrap()
+    http::Response::builder()
+        .status(status)
+        .header(CONTENT_TYPE, kind)
+        .body(Full::from(body))
+        .unwrap()
 }
 
 /// Certificates and a client.
@@ -210,7 +233,8 @@ impl World {
         tls(&self.certs)
     }
 
-    /// Timeouts that no loaded machine reaches, so that no second attempt changes which node sees a request.
+    /// Timeouts that no loaded machine reaches, so that no second attempt changes which node sees a
+    /// request.
     pub fn options(&self, endpoints: &[&str]) -> ConnectOptions {
         ConnectOptions {
             may_be_admin: true,
@@ -230,13 +254,20 @@ impl World {
 
     /// For tests that wait until the sidecar gives up.
     pub fn impatient_options(&self, endpoints: &[&str], deadline: Duration) -> ConnectOptions {
-        ConnectOptions { deadline, try_timeout: deadline / 2, ..self.options(endpoints) }
+        ConnectOptions {
+            deadline,
+            try_timeout: deadline / 2,
+            ..self.options(endpoints)
+        }
     }
 
     /// For tests with a node that does not answer.
     pub async fn hedging_sidecar(&self, nodes: &[&FakeNode]) -> Sidecar {
         let urls: Vec<&str> = nodes.iter().map(|node| node.url.as_str()).collect();
-        let options = ConnectOptions { try_timeout: Duration::from_secs(1), ..self.options(&urls) };
+        let options = ConnectOptions {
+            try_timeout: Duration::from_secs(1),
+            ..self.options(&urls)
+        };
         Sidecar::start(options).await.unwrap()
     }
 
@@ -253,20 +284,37 @@ impl World {
         headers: &[(&str, &str)],
         body: impl Into<Bytes>,
     ) -> Response {
-        let headers: Vec<(HeaderName, HeaderValue)> =
-            headers.iter().map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap())).collect();
+        let headers: Vec<(HeaderName, HeaderValue)> = headers
+            .iter()
+            .map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()))
+            .collect();
         let url = format!("{}{path}", sidecar.listen);
-        self.client.request(method, &url, &headers, body.into(), PATIENCE).await.unwrap()
+        self.client
+            .request(method, &url, &headers, body.into(), PATIENCE)
+            .await
+            .unwrap()
     }
 
     pub async fn sign(&self, sidecar: &Sidecar) -> Response {
-        self.send(sidecar, Method::POST, SIGN, &[("content-type", "application/json")], "{}").await
+        self.send(
+            sidecar,
+            Method::POST,
+            SIGN,
+            &[("content-type", "application/json")],
+            "{}",
+        )
+        .await
     }
 
     /// A request to sign on a task of its own.
     pub fn send_later(&self, sidecar: &Sidecar) -> tokio::task::JoinHandle<Response> {
         let (client, url) = (self.client.clone(), format!("{}{SIGN}", sidecar.listen));
-        tokio::spawn(async move { client.request(Method::POST, &url, &[], Bytes::from("{}"), PATIENCE).await.unwrap() })
+        tokio::spawn(async move {
+            client
+                .request(Method::POST, &url, &[], Bytes::from("{}"), PATIENCE)
+                .await
+                .unwrap()
+        })
     }
 
     /// The text at a URL.
@@ -276,7 +324,11 @@ impl World {
 
     /// The text of the answer to a request without a body.
     pub async fn call(&self, method: Method, url: &str) -> String {
-        let answer = self.client.request(method, url, &[], Bytes::new(), PATIENCE).await.unwrap();
+        let answer = self
+            .client
+            .request(method, url, &[], Bytes::new(), PATIENCE)
+            .await
+            .unwrap();
         String::from_utf8(answer.body.to_vec()).unwrap()
     }
 
@@ -286,12 +338,19 @@ impl World {
 }
 
 fn tls(certs: &CertificateDir) -> ClientTls {
-    ClientTls { cert: certs.cert("client"), key: certs.key("client"), ca: certs.cert("ca") }
+    ClientTls {
+        cert: certs.cert("client"),
+        key: certs.key("client"),
+        ca: certs.cert("ca"),
+    }
 }
 
 pub fn error_of(response: &Response) -> String {
     let body: serde_json::Value = serde_json::from_slice(&response.body).unwrap();
-    assert_eq!((body["code"].as_u64(), &body["message"]), (Some(response.status.as_u16().into()), &body["error"]));
+    assert_eq!(
+        (body["code"].as_u64(), &body["message"]),
+        (Some(response.status.as_u16().into()), &body["error"])
+    );
     body["error"].as_str().unwrap().to_owned()
 }
 

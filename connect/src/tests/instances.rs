@@ -25,17 +25,27 @@ async fn sidecar(world: &World, nodes: &[&FakeNode]) -> Sidecar {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_of_another_cluster_is_never_asked() {
     let world = World::new();
-    let (stranger, first, second) = (node(&world, THEIRS).await, node(&world, OURS).await, node(&world, OURS).await);
+    let (stranger, first, second) = (
+        node(&world, THEIRS).await,
+        node(&world, OURS).await,
+        node(&world, OURS).await,
+    );
     stranger.lead();
     let sidecar = sidecar(&world, &[&stranger, &first, &second]).await;
     assert!(is_signed(&world.sign(&sidecar).await));
     assert_eq!(first.count() + second.count(), 1);
     let asked = [first.seen(), second.seen()].concat().remove(0);
-    assert_eq!(asked.headers[INSTANCE_HEADER], OURS, "a node that changed sides refuses");
+    assert_eq!(
+        asked.headers[INSTANCE_HEADER], OURS,
+        "a node that changed sides refuses"
+    );
     // Not even when no other node can sign, nor after the next probes find it leading.
     first.behave(NOT_NOW);
     second.behave(NOT_NOW);
-    assert_eq!(world.sign(&sidecar).await.status, StatusCode::SERVICE_UNAVAILABLE);
+    assert_eq!(
+        world.sign(&sidecar).await.status,
+        StatusCode::SERVICE_UNAVAILABLE
+    );
     assert_eq!(stranger.count(), 0);
 }
 
@@ -46,7 +56,11 @@ async fn among_equals_nobody_is_asked() {
     let sidecar = sidecar(&world, &[&one, &other]).await;
     let answer = world.sign(&sidecar).await;
     assert_eq!(answer.status, StatusCode::SERVICE_UNAVAILABLE);
-    assert!(error_of(&answer).contains("do not name the cluster"), "{}", error_of(&answer));
+    assert!(
+        error_of(&answer).contains("do not name the cluster"),
+        "{}",
+        error_of(&answer)
+    );
     assert_eq!((one.count(), other.count()), (0, 0));
 }
 
@@ -58,14 +72,20 @@ async fn a_signature_of_a_node_that_changed_sides_does_not_get_out() {
     let sidecar = sidecar(&world, &[&node]).await;
     assert!(is_signed(&world.sign(&sidecar).await));
     node.join(THEIRS);
-    assert_eq!(world.sign(&sidecar).await.status, StatusCode::SERVICE_UNAVAILABLE);
+    assert_eq!(
+        world.sign(&sidecar).await.status,
+        StatusCode::SERVICE_UNAVAILABLE
+    );
 }
 
 /// A rolling upgrade ends: the cluster gets its instance while the sidecar runs.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_that_gets_its_instance_is_served_on() {
     let world = World::new();
-    let (first, second) = (FakeNode::start(&world, SIGNED).await, FakeNode::start(&world, SIGNED).await);
+    let (first, second) = (
+        FakeNode::start(&world, SIGNED).await,
+        FakeNode::start(&world, SIGNED).await,
+    );
     let sidecar = world.sidecar(&[&first, &second]).await;
     assert!(is_signed(&world.sign(&sidecar).await));
     assert!(!first.seen()[0].headers.contains_key(INSTANCE_HEADER));
@@ -75,10 +95,13 @@ async fn a_cluster_that_gets_its_instance_is_served_on() {
         assert!(is_signed(&world.sign(&sidecar).await));
     }
 
-    // Either node may have been the first to name the instance, and is then the one that is asked. Only the request
-    // that brought the news can lack the header.
+    // Either node may have been the first to name the instance, and is then the one that is asked.
+    // Only the request that brought the news can lack the header.
     let requests = [first.seen(), second.seen()].concat();
-    let named: Vec<_> = requests.iter().filter_map(|request| request.headers.get(INSTANCE_HEADER)).collect();
+    let named: Vec<_> = requests
+        .iter()
+        .filter_map(|request| request.headers.get(INSTANCE_HEADER))
+        .collect();
     assert_eq!(requests.len(), 4);
     assert!(named == [OURS; 2] || named == [OURS; 3], "{named:?}");
 }

@@ -25,13 +25,22 @@ async fn sidecar(world: &World, signing: &FakeNode, managing: &[&str]) -> Sideca
     let token = world.dir.path().join("token");
     std::fs::write(&token, TOKEN).unwrap();
     let identity = Some((world.certs.cert("admin"), world.certs.key("admin")));
-    let credential = CredentialFiles { ca: world.certs.cert("ca"), identity, token: Some(token), read_token };
+    let credential = CredentialFiles {
+        ca: world.certs.cert("ca"),
+        identity,
+        token: Some(token),
+        read_token,
+    };
     let endpoints: Vec<String> = managing.iter().map(|url| (*url).to_owned()).collect();
 
     let address = ([127, 0, 0, 1], reserve_port()).into();
     let mut options = world.options(&[&signing.url]);
     options.listen = Listen::Tcp(address);
-    options.key_manager = Some(KeyManagerOptions { listen: Listen::Tcp(address), endpoints, credential });
+    options.key_manager = Some(KeyManagerOptions {
+        listen: Listen::Tcp(address),
+        endpoints,
+        credential,
+    });
     Sidecar::start(options).await.unwrap()
 }
 
@@ -42,45 +51,90 @@ async fn on_one_address_each_side_shows_its_own_credential() {
     let sidecar = sidecar(&world, &node, &[&node.url]).await;
     let nil = [("authorization", "Bearer NIL")];
     let large = vec![b' '; 25 << 20];
-    assert_eq!(world.send(&sidecar, Method::POST, KEYSTORES, &nil, large.clone()).await.status, StatusCode::OK);
+    assert_eq!(
+        world
+            .send(&sidecar, Method::POST, KEYSTORES, &nil, large.clone())
+            .await
+            .status,
+        StatusCode::OK
+    );
     assert!(is_signed(&world.sign(&sidecar).await));
     let seen = node.seen();
-    assert_eq!((seen[0].caller.as_deref(), seen[0].body.len()), (Some("dev-admin"), large.len()));
-    assert_eq!(seen[0].headers.get_all("authorization").iter().collect::<Vec<_>>(), [&format!("Bearer {TOKEN}")]);
-    assert_eq!((seen[1].caller.as_deref(), seen[1].headers.get("authorization")), (Some("dev-client"), None));
+    assert_eq!(
+        (seen[0].caller.as_deref(), seen[0].body.len()),
+        (Some("dev-admin"), large.len())
+    );
+    assert_eq!(
+        seen[0]
+            .headers
+            .get_all("authorization")
+            .iter()
+            .collect::<Vec<_>>(),
+        [&format!("Bearer {TOKEN}")]
+    );
+    assert_eq!(
+        (
+            seen[1].caller.as_deref(),
+            seen[1].headers.get("authorization")
+        ),
+        (Some("dev-client"), None)
+    );
 
     for header in [("origin", "https://evil.example"), ("host", "evil.example")] {
-        let answer = world.send(&sidecar, Method::DELETE, KEYSTORES, &[header], "").await;
-        assert_eq!(answer.status, StatusCode::FORBIDDEN, "{}", error_of(&answer));
+        let answer = world
+            .send(&sidecar, Method::DELETE, KEYSTORES, &[header], "")
+            .await;
+        assert_eq!(
+            answer.status,
+            StatusCode::FORBIDDEN,
+            "{}",
+            error_of(&answer)
+        );
     }
 
     let fresh = TOKEN.replace('0', "f");
     std::fs::write(world.dir.path().join("token"), &fresh).unwrap();
     until("the new token, without a signal", async || {
         world.get(&sidecar, KEYSTORES).await;
-        node.seen()
-            .iter()
-            .any(|seen| seen.headers.get("authorization").is_some_and(|sent| *sent == format!("Bearer {fresh}")))
+        node.seen().iter().any(|seen| {
+            seen.headers
+                .get("authorization")
+                .is_some_and(|sent| *sent == format!("Bearer {fresh}"))
+        })
     })
     .await;
     std::fs::write(world.dir.path().join("token"), "").unwrap();
     sidecar.reload().await.unwrap_err();
     world.get(&sidecar, KEYSTORES).await;
-    assert_eq!(node.seen().last().unwrap().headers["authorization"], format!("Bearer {fresh}"));
+    assert_eq!(
+        node.seen().last().unwrap().headers["authorization"],
+        format!("Bearer {fresh}")
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_change_is_sent_once_and_the_callers_repetition_goes_elsewhere() {
-    for (manner, said) in [(Manner::Dies, "may or may not have been carried out"), (NOT_NOW, "no leader")] {
+    for (manner, said) in [
+        (Manner::Dies, "may or may not have been carried out"),
+        (NOT_NOW, "no leader"),
+    ] {
         let world = World::new();
         let first = FakeNode::start(&world, manner).await;
         let second = FakeNode::start(&world, DONE).await;
         let sidecar = sidecar(&world, &second, &[&first.url, &second.url]).await;
-        let answer = world.send(&sidecar, Method::DELETE, KEYSTORES, &[], "{}").await;
+        let answer = world
+            .send(&sidecar, Method::DELETE, KEYSTORES, &[], "{}")
+            .await;
         assert_eq!(answer.status, StatusCode::SERVICE_UNAVAILABLE);
         assert!(error_of(&answer).contains(said), "{}", error_of(&answer));
         assert_eq!((first.count(), second.count()), (1, 0));
-        assert_eq!(world.send(&sidecar, Method::DELETE, KEYSTORES, &[], "{}").await.status, StatusCode::OK);
+        assert_eq!(
+            world
+                .send(&sidecar, Method::DELETE, KEYSTORES, &[], "{}")
+                .await
+                .status,
+            StatusCode::OK
+        );
         assert_eq!((first.count(), second.count()), (1, 1));
     }
 }
@@ -94,9 +148,18 @@ async fn keys_go_past_a_node_that_is_gone_and_never_to_another_cluster() {
     theirs.join("0x0b0b0b0b0b0b0b0b0b0b0b0b0b0b0b0b");
     let gone = super::routing::nobody();
     let sidecar = sidecar(&world, &ours, &[&gone, &theirs.url, &ours.url]).await;
-    assert_eq!(world.send(&sidecar, Method::POST, KEYSTORES, &[], "{}").await.status, StatusCode::OK);
+    assert_eq!(
+        world
+            .send(&sidecar, Method::POST, KEYSTORES, &[], "{}")
+            .await
+            .status,
+        StatusCode::OK
+    );
     assert_eq!((ours.count(), theirs.count()), (1, 0));
-    assert_eq!(ours.seen()[0].headers["x-consigner-instance"], "0x0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a");
+    assert_eq!(
+        ours.seen()[0].headers["x-consigner-instance"],
+        "0x0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a0a"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -106,11 +169,23 @@ async fn a_stop_waits_for_the_answer_of_a_deletion() {
     let node = FakeNode::start(&world, Manner::Held(go.clone())).await;
     let mut options = world.impatient_options(&[&node.url], Duration::from_millis(200));
     let identity = Some((world.certs.cert("admin"), world.certs.key("admin")));
-    let credential = CredentialFiles { ca: world.certs.cert("ca"), identity, token: None, read_token };
+    let credential = CredentialFiles {
+        ca: world.certs.cert("ca"),
+        identity,
+        token: None,
+        read_token,
+    };
     let endpoints = vec![node.url.clone()];
-    options.key_manager = Some(KeyManagerOptions { listen: options.listen.clone(), endpoints, credential });
+    options.key_manager = Some(KeyManagerOptions {
+        listen: options.listen.clone(),
+        endpoints,
+        credential,
+    });
     let sidecar = Sidecar::start(options).await.unwrap();
-    let url = format!("{}{KEYSTORES}", sidecar.key_manager_listen.as_ref().unwrap());
+    let url = format!(
+        "{}{KEYSTORES}",
+        sidecar.key_manager_listen.as_ref().unwrap()
+    );
     let stop = async {
         node.asked().await;
         let stopping = tokio::spawn(sidecar.stop());
@@ -119,5 +194,8 @@ async fn a_stop_waits_for_the_answer_of_a_deletion() {
         go.notify_one();
         stopping.await.unwrap();
     };
-    assert_eq!(tokio::join!(world.call(Method::DELETE, &url), stop).0, "signed");
+    assert_eq!(
+        tokio::join!(world.call(Method::DELETE, &url), stop).0,
+        "signed"
+    );
 }

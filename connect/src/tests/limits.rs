@@ -24,14 +24,24 @@ async fn other_machines_stay_out_unless_said_otherwise() {
     options.metrics = Some("[::]:0".parse().unwrap());
     options.allow_non_loopback = false;
     let refused = Sidecar::start(options).await.err().unwrap();
-    assert!(is_usage(&refused, "other machines"), "the metrics, too: {refused}");
+    assert!(
+        is_usage(&refused, "other machines"),
+        "the metrics, too: {refused}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn senseless_options_are_usage_errors() {
     let world = World::new();
-    for endpoints in [&[][..], &["http://127.0.0.1:1"], &["https://127.0.0.1:1/base"]] {
-        let error = Sidecar::start(world.options(endpoints)).await.err().unwrap();
+    for endpoints in [
+        &[][..],
+        &["http://127.0.0.1:1"],
+        &["https://127.0.0.1:1/base"],
+    ] {
+        let error = Sidecar::start(world.options(endpoints))
+            .await
+            .err()
+            .unwrap();
         assert!(is_usage(&error, "is not https://HOST"), "{error}");
     }
     let mut options = world.options(&["https://127.0.0.1:1"]);
@@ -41,7 +51,10 @@ async fn senseless_options_are_usage_errors() {
     let mut options = world.options(&["https://127.0.0.1:1"]);
     options.tls.key = world.dir.path().join("nothing.pem");
     let error = Sidecar::start(options).await.err().unwrap();
-    assert!(matches!(error, ConnectError::Failed(_)) && error.to_string().contains("client certificate"));
+    assert!(
+        matches!(error, ConnectError::Failed(_))
+            && error.to_string().contains("client certificate")
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -50,11 +63,22 @@ async fn a_body_longer_than_a_node_takes_is_refused_here() {
     let node = FakeNode::start(&world, SIGNED).await;
     let sidecar = world.sidecar(&[&node]).await;
     let largest = vec![b' '; 24 << 20];
-    let answer = world.send(&sidecar, Method::POST, super::harness::SIGN, &[], largest.clone()).await;
+    let answer = world
+        .send(
+            &sidecar,
+            Method::POST,
+            super::harness::SIGN,
+            &[],
+            largest.clone(),
+        )
+        .await;
     assert!(is_signed(&answer));
     assert_eq!(node.seen()[0].body.len(), largest.len());
     // By its announced length, before its bytes.
-    let mut head = format!("POST {} HTTP/1.1\r\nHost: localhost\r\n", super::harness::SIGN);
+    let mut head = format!(
+        "POST {} HTTP/1.1\r\nHost: localhost\r\n",
+        super::harness::SIGN
+    );
     head.push_str(&format!("Content-Length: {}\r\n\r\n", largest.len() + 1));
     let answer = raw(&sidecar, head.as_bytes()).await;
     assert!(answer.starts_with("HTTP/1.1 413 "), "{answer}");
@@ -64,11 +88,16 @@ async fn a_body_longer_than_a_node_takes_is_refused_here() {
 /// The beginning of the answer to these bytes.
 async fn raw(sidecar: &Sidecar, bytes: &[u8]) -> String {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-    let Listen::Tcp(addr) = sidecar.listen else { panic!("not TCP") };
+    let Listen::Tcp(addr) = sidecar.listen else {
+        panic!("not TCP")
+    };
     let mut stream = tokio::net::TcpStream::connect(addr).await.unwrap();
     stream.write_all(bytes).await.unwrap();
     let mut answer = vec![0; 4096];
-    let read = tokio::time::timeout(PATIENCE, stream.read(&mut answer)).await.unwrap().unwrap();
+    let read = tokio::time::timeout(PATIENCE, stream.read(&mut answer))
+        .await
+        .unwrap()
+        .unwrap();
     String::from_utf8(answer[..read].to_vec()).unwrap()
 }
 
@@ -78,7 +107,9 @@ async fn a_stop_waits_for_requests_under_way() {
     let go = Arc::new(Notify::new());
     let node = FakeNode::start(&world, Manner::Held(go.clone())).await;
     let sidecar = world.sidecar(&[&node]).await;
-    let Listen::Tcp(addr) = sidecar.listen else { panic!("not TCP") };
+    let Listen::Tcp(addr) = sidecar.listen else {
+        panic!("not TCP")
+    };
     let client = world.send_later(&sidecar);
     node.asked().await;
     let stopping = tokio::spawn(sidecar.stop());
@@ -89,7 +120,10 @@ async fn a_stop_waits_for_requests_under_way() {
     go.notify_waiters();
     go.notify_one();
     assert_eq!(client.await.unwrap().status, StatusCode::OK);
-    tokio::time::timeout(PATIENCE, stopping).await.unwrap().unwrap();
+    tokio::time::timeout(PATIENCE, stopping)
+        .await
+        .unwrap()
+        .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -118,7 +152,9 @@ async fn metrics_tell_of_requests_and_nodes() {
     options.metrics = Some("127.0.0.1:0".parse().unwrap());
     let sidecar = Sidecar::start(options).await.unwrap();
     assert!(is_signed(&world.sign(&sidecar).await));
-    let text = world.absolute(&format!("http://{}/metrics", sidecar.metrics.unwrap())).await;
+    let text = world
+        .absolute(&format!("http://{}/metrics", sidecar.metrics.unwrap()))
+        .await;
     let server = node.url.strip_prefix("https://").unwrap();
     for line in [
         r#"consigner_connect_requests_total{outcome="answered"} "#.to_owned(),

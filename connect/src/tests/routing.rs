@@ -1,6 +1,8 @@
 //! Which node's response the client gets.
 
-use super::harness::{FakeNode, Manner, NOT_NOW, PATIENCE, SIGN, SIGNED, World, error_of, is_signed};
+use super::harness::{
+    FakeNode, Manner, NOT_NOW, PATIENCE, SIGN, SIGNED, World, error_of, is_signed,
+};
 use crate::Sidecar;
 use consigner_testkit::ports::reserve_port;
 use http::header::{ALLOW, CONTENT_TYPE, RETRY_AFTER};
@@ -28,19 +30,39 @@ async fn what_passes_arrives_as_the_cluster_expects_it() {
         ("connection", "keep-alive"),
         ("host", "localhost:9900"),
     ];
-    let answer = world.send(&sidecar, Method::POST, "//api/v1//eth2/sign/0xab?x=1", &headers, "{\"a\":1}").await;
+    let answer = world
+        .send(
+            &sidecar,
+            Method::POST,
+            "//api/v1//eth2/sign/0xab?x=1",
+            &headers,
+            "{\"a\":1}",
+        )
+        .await;
     assert!(is_signed(&answer));
     assert_eq!(answer.headers[CONTENT_TYPE], "application/json");
     let seen = node.seen().remove(0);
     assert_eq!(
         (seen.method, seen.path.as_str(), &seen.body[..]),
-        (Method::POST, "/api/v1/eth2/sign/0xab?x=1", &b"{\"a\":1}"[..])
+        (
+            Method::POST,
+            "/api/v1/eth2/sign/0xab?x=1",
+            &b"{\"a\":1}"[..]
+        )
     );
-    let text = |name: &str| seen.headers.get(name).map(|value| value.to_str().unwrap().to_owned());
+    let text = |name: &str| {
+        seen.headers
+            .get(name)
+            .map(|value| value.to_str().unwrap().to_owned())
+    };
     assert_eq!(text("accept").as_deref(), Some("application/json"));
     assert_eq!(text("content-type").as_deref(), Some("application/json"));
     assert_eq!(text("host").as_deref(), node.url.strip_prefix("https://"));
-    assert!(text("user-agent").unwrap().starts_with("consigner-connect/"));
+    assert!(
+        text("user-agent")
+            .unwrap()
+            .starts_with("consigner-connect/")
+    );
     assert_eq!(text("traceparent").as_deref(), Some("00-1-2-01"));
     assert_eq!(text("tracestate").as_deref(), Some("a=1"));
     assert_eq!((text("authorization"), text("cookie")), (None, None));
@@ -48,18 +70,31 @@ async fn what_passes_arrives_as_the_cluster_expects_it() {
     let answer = world.get(&sidecar, "/api/v1/eth2/publicKeys").await;
     assert_eq!(answer.status, StatusCode::OK);
     let seen = node.seen().remove(1);
-    assert_eq!((seen.method, seen.headers.get("accept")), (Method::GET, None), "no Accept means text from a signer");
+    assert_eq!(
+        (seen.method, seen.headers.get("accept")),
+        (Method::GET, None),
+        "no Accept means text from a signer"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn verdicts_pass_unchanged_and_are_asked_for_once() {
     let world = World::new();
-    let (first, second) = (FakeNode::start(&world, SIGNED).await, FakeNode::start(&world, SIGNED).await);
+    let (first, second) = (
+        FakeNode::start(&world, SIGNED).await,
+        FakeNode::start(&world, SIGNED).await,
+    );
     let sidecar = world.sidecar(&[&first, &second]).await;
-    for (round, status) in [200, 400, 401, 403, 404, 412, 413, 429].into_iter().enumerate() {
+    for (round, status) in [200, 400, 401, 403, 404, 412, 413, 429]
+        .into_iter()
+        .enumerate()
+    {
         first.behave(Manner::Answer(status, "text/weird", "verdict"));
         let answer = world.sign(&sidecar).await;
-        assert_eq!((answer.status.as_u16(), &answer.body[..]), (status, &b"verdict"[..]));
+        assert_eq!(
+            (answer.status.as_u16(), &answer.body[..]),
+            (status, &b"verdict"[..])
+        );
         assert_eq!(answer.headers[CONTENT_TYPE], "text/weird");
         assert_eq!((first.count(), second.count()), (round + 1, 0), "{status}");
     }
@@ -71,7 +106,11 @@ async fn a_batch_passes_a_node_of_an_earlier_release() {
     let earlier = FakeNode::start(&world, Manner::Answer(404, "text/plain", "no such path")).await;
     let upgraded = FakeNode::start(&world, SIGNED).await;
     let sidecar = world.sidecar(&[&earlier, &upgraded]).await;
-    assert!(is_signed(&world.send(&sidecar, Method::POST, "/api/v1/eth2/sign", &[], "{}").await));
+    assert!(is_signed(
+        &world
+            .send(&sidecar, Method::POST, "/api/v1/eth2/sign", &[], "{}")
+            .await
+    ));
     assert_eq!((earlier.count(), upgraded.count()), (1, 1));
 }
 
@@ -111,8 +150,15 @@ async fn a_redirect_leaves_the_endpoints_only_where_that_is_allowed() {
     let mut options = world.impatient_options(&[&follower.url], Duration::from_secs(2));
     let sidecar = Sidecar::start(options.clone()).await.unwrap();
     let answer = world.sign(&sidecar).await;
-    assert_eq!((answer.status, stranger.count()), (StatusCode::SERVICE_UNAVAILABLE, 0));
-    assert!(error_of(&answer).contains("which is not an --endpoint"), "{}", error_of(&answer));
+    assert_eq!(
+        (answer.status, stranger.count()),
+        (StatusCode::SERVICE_UNAVAILABLE, 0)
+    );
+    assert!(
+        error_of(&answer).contains("which is not an --endpoint"),
+        "{}",
+        error_of(&answer)
+    );
 
     options.follow_any = true;
     let sidecar = Sidecar::start(options).await.unwrap();
@@ -130,7 +176,10 @@ async fn a_redirect_to_another_path_or_without_tls_is_not_followed() {
         format!("{}/admin/v1/keys", other.url),
         SIGN.to_owned(),
         format!("{}{SIGN}", other.url.replace("https", "http")),
-        format!("https://user:pass@{}{SIGN}", other.url.trim_start_matches("https://")),
+        format!(
+            "https://user:pass@{}{SIGN}",
+            other.url.trim_start_matches("https://")
+        ),
     ] {
         follower.behave(Manner::RedirectTo(location.clone()));
         let before = other.count();
@@ -151,7 +200,11 @@ async fn behind_a_silent_node_another_one_is_asked() {
     assert!(is_signed(&world.sign(&sidecar).await));
     assert_eq!((frozen.count(), well.count()), (1, 1));
     assert!(is_signed(&world.sign(&sidecar).await));
-    assert_eq!((frozen.count(), well.count()), (1, 2), "the silent one is asked last from now on");
+    assert_eq!(
+        (frozen.count(), well.count()),
+        (1, 2),
+        "the silent one is asked last from now on"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -166,7 +219,10 @@ async fn the_first_answer_wins_even_if_it_is_the_slow_ones() {
         go.notify_one();
     };
     let (answer, ()) = tokio::join!(world.sign(&sidecar), release);
-    assert_eq!((answer.status, &answer.body[..]), (StatusCode::OK, &b"signed"[..]));
+    assert_eq!(
+        (answer.status, &answer.body[..]),
+        (StatusCode::OK, &b"signed"[..])
+    );
 }
 
 /// In an election: a follower that still points at the frozen leader, and one that will lead.
@@ -191,7 +247,9 @@ async fn nodes_that_are_gone_are_passed_over_and_said_when_all_are() {
     let world = World::new();
     let well = FakeNode::start(&world, SIGNED).await;
     let gone = nobody();
-    let sidecar = Sidecar::start(world.options(&[&gone, &well.url])).await.unwrap();
+    let sidecar = Sidecar::start(world.options(&[&gone, &well.url]))
+        .await
+        .unwrap();
     assert!(is_signed(&world.sign(&sidecar).await));
 
     let options = world.impatient_options(&[&gone], Duration::from_millis(300));
@@ -201,7 +259,10 @@ async fn nodes_that_are_gone_are_passed_over_and_said_when_all_are() {
     assert_eq!(answer.headers[CONTENT_TYPE], "application/json");
     assert_eq!(answer.headers[RETRY_AFTER], "1");
     let error = error_of(&answer);
-    assert!(error.contains("no node answered within 300ms") && error.contains(&gone), "{error}");
+    assert!(
+        error.contains("no node answered within 300ms") && error.contains(&gone),
+        "{error}"
+    );
     let answer = world.get(&sidecar, "/upcheck").await;
     assert_eq!(answer.status, StatusCode::SERVICE_UNAVAILABLE);
 }
@@ -209,12 +270,21 @@ async fn nodes_that_are_gone_are_passed_over_and_said_when_all_are() {
 #[tokio::test(flavor = "multi_thread")]
 async fn when_no_node_can_the_last_ones_own_words_are_passed_on() {
     let world = World::new();
-    let (first, second) = (FakeNode::start(&world, NOT_NOW).await, FakeNode::start(&world, NOT_NOW).await);
+    let (first, second) = (
+        FakeNode::start(&world, NOT_NOW).await,
+        FakeNode::start(&world, NOT_NOW).await,
+    );
     let options = world.impatient_options(&[&first.url, &second.url], Duration::from_secs(2));
     let sidecar = Sidecar::start(options).await.unwrap();
     let answer = world.sign(&sidecar).await;
-    assert_eq!((answer.status, error_of(&answer).as_str()), (StatusCode::SERVICE_UNAVAILABLE, "no leader"));
-    assert!(first.count() > 1 && second.count() > 1, "asked again until the deadline");
+    assert_eq!(
+        (answer.status, error_of(&answer).as_str()),
+        (StatusCode::SERVICE_UNAVAILABLE, "no leader")
+    );
+    assert!(
+        first.count() > 1 && second.count() > 1,
+        "asked again until the deadline"
+    );
 
     // A health check goes to each node once and is not retried.
     let (before, begun) = (first.count() + second.count(), std::time::Instant::now());
@@ -232,17 +302,44 @@ async fn what_administers_never_reaches_a_node() {
     let world = World::new();
     let node = FakeNode::start(&world, SIGNED).await;
     let sidecar = world.sidecar(&[&node]).await;
-    for path in ["/admin/v1/keys", "/eth/v1/keystores", "/eth/v1/remotekeys", "/leader", "/ready", "/metrics", "/"] {
-        assert_eq!(world.get(&sidecar, path).await.status, StatusCode::NOT_FOUND, "{path}");
+    for path in [
+        "/admin/v1/keys",
+        "/eth/v1/keystores",
+        "/eth/v1/remotekeys",
+        "/leader",
+        "/ready",
+        "/metrics",
+        "/",
+    ] {
+        assert_eq!(
+            world.get(&sidecar, path).await.status,
+            StatusCode::NOT_FOUND,
+            "{path}"
+        );
     }
     let answer = world.send(&sidecar, Method::POST, "/reload", &[], "").await;
     assert_eq!(answer.status, StatusCode::METHOD_NOT_ALLOWED);
     assert_eq!(answer.headers[ALLOW], "GET, HEAD");
     let page = [("origin", "https://evil.example")];
-    assert_eq!(world.send(&sidecar, Method::POST, SIGN, &page, "{}").await.status, StatusCode::FORBIDDEN);
+    assert_eq!(
+        world
+            .send(&sidecar, Method::POST, SIGN, &page, "{}")
+            .await
+            .status,
+        StatusCode::FORBIDDEN
+    );
     let rebound = [("host", "evil.example:9900")];
-    assert_eq!(world.send(&sidecar, Method::POST, SIGN, &rebound, "{}").await.status, StatusCode::FORBIDDEN);
+    assert_eq!(
+        world
+            .send(&sidecar, Method::POST, SIGN, &rebound, "{}")
+            .await
+            .status,
+        StatusCode::FORBIDDEN
+    );
     assert_eq!(node.count(), 0);
     let answer = world.get(&sidecar, "/upcheck").await;
-    assert_eq!((answer.status, &answer.body[..]), (StatusCode::OK, &b"OK"[..]));
+    assert_eq!(
+        (answer.status, &answer.body[..]),
+        (StatusCode::OK, &b"OK"[..])
+    );
 }

@@ -11,12 +11,17 @@ async fn ask(path: &Path, request: String) -> String {
     let mut stream = UnixStream::connect(path).await.unwrap();
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut answer = Vec::new();
-    tokio::time::timeout(PATIENCE, stream.read_to_end(&mut answer)).await.unwrap().unwrap();
+    tokio::time::timeout(PATIENCE, stream.read_to_end(&mut answer))
+        .await
+        .unwrap()
+        .unwrap();
     String::from_utf8(answer).unwrap()
 }
 
 fn post(path: &str) -> String {
-    format!("POST {path} HTTP/1.1\r\nHost: anything\r\nContent-Length: 2\r\nConnection: close\r\n\r\n{{}}")
+    format!(
+        "POST {path} HTTP/1.1\r\nHost: anything\r\nContent-Length: 2\r\nConnection: close\r\n\r\n{{}}"
+    )
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -30,15 +35,26 @@ async fn a_socket_file_serves_its_owner_and_goes_with_the_sidecar() {
     drop(std::os::unix::net::UnixListener::bind(&path).unwrap());
 
     let sidecar = Sidecar::start(options.clone()).await.unwrap();
-    assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+    assert_eq!(
+        std::fs::metadata(&path).unwrap().permissions().mode() & 0o777,
+        0o600
+    );
     let answer = ask(&path, post(SIGN)).await;
-    assert!(answer.starts_with("HTTP/1.1 200 OK") && answer.ends_with(r#"{"signature":"0x01"}"#), "{answer}");
-    assert!(ask(&path, post("/admin/v1/keys")).await.starts_with("HTTP/1.1 404 "));
+    assert!(
+        answer.starts_with("HTTP/1.1 200 OK") && answer.ends_with(r#"{"signature":"0x01"}"#),
+        "{answer}"
+    );
+    assert!(
+        ask(&path, post("/admin/v1/keys"))
+            .await
+            .starts_with("HTTP/1.1 404 ")
+    );
     assert_eq!(node.count(), 1);
 
     let second = Sidecar::start(options.clone()).await.err().unwrap();
     assert!(
-        matches!(second, ConnectError::Failed(_)) && second.to_string().contains("cannot listen on unix:"),
+        matches!(second, ConnectError::Failed(_))
+            && second.to_string().contains("cannot listen on unix:"),
         "{second}"
     );
     sidecar.stop().await;

@@ -17,19 +17,21 @@ const IDLE: f64 = 0.2;
 /// Ends the wait for servers that are never idle.
 const SETTLE_STEPS_MAX: usize = 10;
 
-/// How the names of sled's threads begin. They write on a timer, long after the burst that caused it.
+/// How the names of sled's threads begin. They write on a timer, long after the burst that caused
+/// it.
 const FLUSHERS: [&str; 2] = ["sled-io", "log flusher"];
 
 /// Plain signatures timed after each slot; their overall median is the baseline.
 const BASELINES_PER_SLOT: u8 = 16;
 
-/// The fields `utime`, `stime`, `cutime` and `cstime` of `stat`, counted from the one after the name.
+/// The fields `utime`, `stime`, `cutime` and `cstime` of `stat`, counted from the one after the
+/// name.
 const TIME_FIELDS: std::ops::Range<usize> = 11..15;
 
 /// Counts the CPU time of a process.
 ///
-/// `schedstat` has nanoseconds, but only for threads that live. `stat` includes those that exited, but in clock ticks.
-/// So the first is counted, and raised to what the second proves.
+/// `schedstat` has nanoseconds, but only for threads that live. `stat` includes those that exited,
+/// but in clock ticks. So the first is counted, and raised to what the second proves.
 #[derive(Debug)]
 pub struct Meter {
     pid: u32,
@@ -49,7 +51,14 @@ impl Meter {
         let (at_least, threads) = read(pid, with_children)?;
         // Each field is rounded down.
         let before = at_least + ticks(TIME_FIELDS.len() as u64);
-        Ok(Self { pid, with_children, threads, before, counted: Duration::ZERO, flushing: Duration::ZERO })
+        Ok(Self {
+            pid,
+            with_children,
+            threads,
+            before,
+            counted: Duration::ZERO,
+            flushing: Duration::ZERO,
+        })
     }
 
     /// CPU time since the previous call, without that of flushing. Fails if the process is gone.
@@ -64,7 +73,11 @@ impl Meter {
                 flushing += grown;
             }
         }
-        let used = seen.max(at_least.saturating_sub(self.before).saturating_sub(self.counted));
+        let used = seen.max(
+            at_least
+                .saturating_sub(self.before)
+                .saturating_sub(self.counted),
+        );
         self.counted += used;
         self.flushing += flushing;
         self.threads = threads;
@@ -78,7 +91,8 @@ impl Meter {
     }
 
     fn is_flusher(&self, tid: u32) -> bool {
-        let name = std::fs::read_to_string(format!("/proc/{}/task/{tid}/comm", self.pid)).unwrap_or_default();
+        let name = std::fs::read_to_string(format!("/proc/{}/task/{tid}/comm", self.pid))
+            .unwrap_or_default();
         FLUSHERS.iter().any(|flusher| name.starts_with(flusher))
     }
 }
@@ -97,15 +111,17 @@ fn read(pid: u32, with_children: bool) -> Result<(Duration, BTreeMap<u32, Durati
     Ok((at_least, all))
 }
 
-/// Waits until the servers have done what a burst left behind, such as applying it on followers, and returns the CPU
-/// time of each since its previous lap.
+/// Waits until the servers have done what a burst left behind, such as applying it on followers,
+/// and returns the CPU time of each since its previous lap.
 pub async fn settle(meters: &mut [Meter]) -> Result<Vec<Duration>> {
     let mut used = laps(meters)?;
     for _ in 0..SETTLE_STEPS_MAX {
         let begun = Instant::now();
         tokio::time::sleep(SETTLE_STEP).await;
         let step = laps(meters)?;
-        used.iter_mut().zip(&step).for_each(|(sum, more)| *sum += *more);
+        used.iter_mut()
+            .zip(&step)
+            .for_each(|(sum, more)| *sum += *more);
         if step.iter().sum::<Duration>() < begun.elapsed().mul_f64(IDLE) {
             break;
         }
@@ -140,20 +156,37 @@ impl CoreTime {
     }
 
     fn of(stat: &str) -> Self {
-        let mut fields = stat.split_ascii_whitespace().skip(1).map(|field| field.parse().unwrap_or(0));
-        let [user, nice, system, _idle, _waiting, interrupts, soft_interrupts, stolen]: [u64; 8] =
-            std::array::from_fn(|_| fields.next().unwrap_or(0));
-        Self { used: user + nice + system + interrupts + soft_interrupts, stolen }
+        let mut fields = stat
+            .split_ascii_whitespace()
+            .skip(1)
+            .map(|field| field.parse().unwrap_or(0));
+        let [
+            user,
+            nice,
+            system,
+            _idle,
+            _waiting,
+            interrupts,
+            soft_interrupts,
+            stolen,
+        ]: [u64; 8] = std::array::from_fn(|_| fields.next().unwrap_or(0));
+        Self {
+            used: user + nice + system + interrupts + soft_interrupts,
+            stolen,
+        }
     }
 
     /// Of the time that was wanted since `before`, the share that was stolen.
     pub fn steal_percent(self, before: Self) -> u64 {
         let stolen = self.stolen.saturating_sub(before.stolen);
-        (stolen * 100).checked_div(stolen + self.used.saturating_sub(before.used)).unwrap_or(0)
+        (stolen * 100)
+            .checked_div(stolen + self.used.saturating_sub(before.used))
+            .unwrap_or(0)
     }
 }
 
-/// CPU microseconds of some plain BLS signatures, each of another root. Time without a core does not count.
+/// CPU microseconds of some plain BLS signatures, each of another root. Time without a core does
+/// not count.
 pub fn plain_signatures(slot: u64) -> Vec<f64> {
     let reference = ReferenceSigner::new();
     let now = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default();
@@ -171,9 +204,14 @@ pub fn plain_signatures(slot: u64) -> Vec<f64> {
 fn threads(pid: u32) -> BTreeMap<u32, Duration> {
     let used = |tid: u32| {
         let text = std::fs::read_to_string(format!("/proc/{pid}/task/{tid}/schedstat")).ok()?;
-        Some((tid, Duration::from_nanos(text.split_ascii_whitespace().next()?.parse().ok()?)))
+        Some((
+            tid,
+            Duration::from_nanos(text.split_ascii_whitespace().next()?.parse().ok()?),
+        ))
     };
-    numbered(&format!("/proc/{pid}/task")).filter_map(used).collect()
+    numbered(&format!("/proc/{pid}/task"))
+        .filter_map(used)
+        .collect()
 }
 
 /// `USER_HZ` is 100 on every architecture that Rust supports.
@@ -188,7 +226,10 @@ mod tests {
     #[test]
     fn steal_is_a_share_of_the_time_that_was_wanted() {
         let before = CoreTime::of("cpu  10 0 10 500 7 0 0 100 0 0\ncpu0 1 2 3");
-        assert_eq!(CoreTime::of("cpu  50 5 20 900 90 2 3 120 0 0\n").steal_percent(before), 25);
+        assert_eq!(
+            CoreTime::of("cpu  50 5 20 900 90 2 3 120 0 0\n").steal_percent(before),
+            25
+        );
         assert_eq!(CoreTime::of("").steal_percent(CoreTime::of("")), 0);
     }
 }

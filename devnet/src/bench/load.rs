@@ -1,6 +1,7 @@
 //! Sends concurrent requests to all nodes over keep-alive connections, and times each.
 //!
-//! The load shares its cores with the nodes. So requests are built before a burst, and answers are decoded after it.
+//! The load shares its cores with the nodes. So requests are built before a burst, and answers are
+//! decoded after it.
 
 use crate::deployment::Deployment;
 use crate::signing::{Chain, Duty, SIGN_DEADLINE, Signed, json_headers};
@@ -41,7 +42,13 @@ pub struct Tally {
 
 impl Default for Tally {
     fn default() -> Self {
-        Self { latency: empty_histogram(), signed: 0, errors: 0, first_error: None, elapsed: Duration::ZERO }
+        Self {
+            latency: empty_histogram(),
+            signed: 0,
+            errors: 0,
+            first_error: None,
+            elapsed: Duration::ZERO,
+        }
     }
 }
 
@@ -65,7 +72,9 @@ impl Tally {
 
     /// Counts one signature, or why there is none.
     pub fn count<T>(&mut self, took: Duration, answer: Result<T, String>) {
-        let microseconds = u64::try_from(took.as_micros()).unwrap_or(LATENCY_MAX_US).clamp(1, LATENCY_MAX_US);
+        let microseconds = u64::try_from(took.as_micros())
+            .unwrap_or(LATENCY_MAX_US)
+            .clamp(1, LATENCY_MAX_US);
         self.latency.saturating_record(microseconds);
         match answer {
             Ok(_) => self.signed += 1,
@@ -100,12 +109,19 @@ impl Load {
         let tls = client_config(&deployment.signer_tls(), ALPN_API)?;
         // Redirects bring the requests of all nodes to the leader.
         let http = HttpsClient::new(tls, per_node * deployment.nodes.len()).follow_redirects(true);
-        Ok(Self { http, endpoints: deployment.endpoints().into(), per_node })
+        Ok(Self {
+            http,
+            endpoints: deployment.endpoints().into(),
+            per_node,
+        })
     }
 
     /// The same load for each node alone.
     pub fn each_node(&self) -> impl Iterator<Item = Self> {
-        self.endpoints.iter().map(|endpoint| Self { endpoints: [endpoint.clone()].into(), ..self.clone() })
+        self.endpoints.iter().map(|endpoint| Self {
+            endpoints: [endpoint.clone()].into(),
+            ..self.clone()
+        })
     }
 
     /// Concurrent requests on all nodes together.
@@ -115,7 +131,9 @@ impl Load {
 
     /// Sends a request for each duty, and verifies the first signature.
     pub async fn burst(&self, chain: &Chain, duties: &[Duty]) -> Burst {
-        let (answers, mut burst) = self.send(duties.iter().map(|duty| (duty.path(), duty.body.clone()))).await;
+        let (answers, mut burst) = self
+            .send(duties.iter().map(|duty| (duty.path(), duty.body.clone())))
+            .await;
         for Timed { took, answer, .. } in answers {
             burst.count(took, answer.and_then(|answer| signature(&answer)));
         }
@@ -123,26 +141,51 @@ impl Load {
         burst
     }
 
-    /// Asks for one message from all keys, `size` keys to a request, and verifies the first signature. Each signature
-    /// has the latency of its request.
-    pub async fn batches(&self, chain: &Chain, keys: &[PublicKey], body: &Bytes, size: usize) -> Burst {
+    /// Asks for one message from all keys, `size` keys to a request, and verifies the first
+    /// signature. Each signature has the latency of its request.
+    pub async fn batches(
+        &self,
+        chain: &Chain,
+        keys: &[PublicKey],
+        body: &Bytes,
+        size: usize,
+    ) -> Burst {
         let message = String::from_utf8_lossy(body);
-        let request = |keys| format!(r#"{{"identifiers":{},"signing_request":{message}}}"#, json!(keys));
-        let (answers, mut burst) =
-            self.send(keys.chunks(size).map(|keys| (BATCH_PATH.into(), request(keys).into()))).await;
+        let request = |keys| {
+            format!(
+                r#"{{"identifiers":{},"signing_request":{message}}}"#,
+                json!(keys)
+            )
+        };
+        let (answers, mut burst) = self
+            .send(
+                keys.chunks(size)
+                    .map(|keys| (BATCH_PATH.into(), request(keys).into())),
+            )
+            .await;
         for (Timed { took, answer, .. }, keys) in answers.into_iter().zip(keys.chunks(size)) {
             let results = answer.and_then(|answer| signatures(answer, keys));
             for result in results.unwrap_or_else(|error| vec![Err(error); keys.len()]) {
                 burst.count(took, result);
             }
         }
-        let duties: Vec<Duty> = keys.iter().map(|key| Duty { public_key: *key, body: body.clone() }).collect();
+        let duties: Vec<Duty> = keys
+            .iter()
+            .map(|key| Duty {
+                public_key: *key,
+                body: body.clone(),
+            })
+            .collect();
         burst.check_first(chain, &duties);
         burst
     }
 
-    /// Posts each body to its path. Returns the answers in order, and a burst that has only its duration yet.
-    async fn send(&self, requests: impl Iterator<Item = (String, Bytes)>) -> (Vec<Timed<Reply>>, Burst) {
+    /// Posts each body to its path. Returns the answers in order, and a burst that has only its
+    /// duration yet.
+    async fn send(
+        &self,
+        requests: impl Iterator<Item = (String, Bytes)>,
+    ) -> (Vec<Timed<Reply>>, Burst) {
         let requests: Vec<(String, Bytes)> = requests.collect();
         let count = requests.len();
         let load = self.clone();
@@ -153,15 +196,29 @@ impl Load {
             post(load.http.clone(), url, body.clone())
         };
         let (answers, elapsed) = concurrently(self.in_flight(), count, post).await;
-        (answers, Burst { tally: Tally { elapsed, ..Tally::default() }, signatures: Vec::new() })
+        (
+            answers,
+            Burst {
+                tally: Tally {
+                    elapsed,
+                    ..Tally::default()
+                },
+                signatures: Vec::new(),
+            },
+        )
     }
 }
 
 type Reply = Result<Answer, String>;
 
 async fn post(http: HttpsClient, url: String, body: Bytes) -> Reply {
-    let response = http.request(Method::POST, &url, &json_headers(), body, SIGN_DEADLINE).await;
-    Ok(Answer { response: response.map_err(|error| one_line(&error))?, url })
+    let response = http
+        .request(Method::POST, &url, &json_headers(), body, SIGN_DEADLINE)
+        .await;
+    Ok(Answer {
+        response: response.map_err(|error| one_line(&error))?,
+        url,
+    })
 }
 
 fn signature(answer: &Answer) -> Result<Signature, String> {
@@ -187,13 +244,21 @@ struct KeyError {
     message: String,
 }
 
-fn signatures(answer: Answer, keys: &[PublicKey]) -> Result<Vec<Result<Signature, String>>, String> {
-    let results: Vec<KeyResult> = answer.ok().and_then(|answer| answer.json()).map_err(|error| one_line(&error))?;
+fn signatures(
+    answer: Answer,
+    keys: &[PublicKey],
+) -> Result<Vec<Result<Signature, String>>, String> {
+    let results: Vec<KeyResult> = answer
+        .ok()
+        .and_then(|answer| answer.json())
+        .map_err(|error| one_line(&error))?;
     if !results.iter().map(|result| &result.identifier).eq(keys) {
         return Err("the results of a batch are not those of its keys".to_owned());
     }
     let signed =
-        |KeyResult { signature, error, .. }| signature.ok_or_else(|| format!("{} {}", error.code, error.message));
+        |KeyResult {
+             signature, error, ..
+         }| signature.ok_or_else(|| format!("{} {}", error.code, error.message));
     Ok(results.into_iter().map(signed).collect())
 }
 
@@ -205,12 +270,17 @@ impl Burst {
 
     /// Verifies one signature per burst, since timing wrong signatures would be meaningless.
     fn check_first(&mut self, chain: &Chain, duties: &[Duty]) {
-        let first = duties.iter().zip(&self.signatures).find_map(|(duty, signature)| Some((duty, (*signature)?)));
+        let first = duties
+            .iter()
+            .zip(&self.signatures)
+            .find_map(|(duty, signature)| Some((duty, (*signature)?)));
         if let Some((duty, signature)) = first
             && !chain.verify(duty, &signature).unwrap_or(false)
         {
             self.tally.errors += 1;
-            self.tally.first_error.get_or_insert("a signature does not verify".to_owned());
+            self.tally
+                .first_error
+                .get_or_insert("a signature does not verify".to_owned());
         }
     }
 }
@@ -225,8 +295,8 @@ pub struct Timed<T> {
     pub answer: T,
 }
 
-/// Calls `run(worker, job)` for each job, with each worker taking the next job as soon as it is free. Returns the
-/// answers in the order of the jobs, and the time until the last.
+/// Calls `run(worker, job)` for each job, with each worker taking the next job as soon as it is
+/// free. Returns the answers in the order of the jobs, and the time until the last.
 pub async fn concurrently<F>(
     workers: usize,
     jobs: usize,
@@ -250,11 +320,19 @@ where
                 }
                 let started = Instant::now();
                 let answer = run(worker, job).await;
-                done.push(Timed { job, took: started.elapsed(), answer });
+                done.push(Timed {
+                    job,
+                    took: started.elapsed(),
+                    answer,
+                });
             }
         }
     };
-    let done = (0..workers.min(jobs)).map(work).collect::<JoinSet<_>>().join_all().await;
+    let done = (0..workers.min(jobs))
+        .map(work)
+        .collect::<JoinSet<_>>()
+        .join_all()
+        .await;
     let elapsed = begun.elapsed();
     let mut done: Vec<_> = done.into_iter().flatten().collect();
     done.sort_by_key(|timed| timed.job);

@@ -1,11 +1,12 @@
-//! `consigner bench`: runs mainnet-shaped slots back to back against a development cluster and builds a [`Report`].
+//! `consigner bench`: runs mainnet-shaped slots back to back against a development cluster and
+//! builds a [`Report`].
 //!
 //! ```text
 //! slot:  block, randao -> attestations of 1/32 -> sync messages of 1/64 -> selection proofs -> aggregates -> baseline
 //! ```
 //!
-//! The nodes' CPU time is read from `/proc`. A plain BLS signature is timed between slots as a baseline, so that the
-//! ratio of the two is comparable across machines.
+//! The nodes' CPU time is read from `/proc`. A plain BLS signature is timed between slots as a
+//! baseline, so that the ratio of the two is comparable across machines.
 
 pub mod compare;
 mod cpu;
@@ -37,11 +38,13 @@ pub struct BenchOptions {
     pub slots: u64,
     /// Whether every attester sees a different head.
     pub distinct_roots: bool,
-    /// Keys in a request, where many sign the same message. In a comparison: in its column for batches.
+    /// Keys in a request, where many sign the same message. In a comparison: in its column for
+    /// batches.
     pub batch: Option<usize>,
     /// Concurrent requests per node.
     pub connections: usize,
-    /// How many times to kill the leader afterwards; `None`: only in a cluster that a comparison started.
+    /// How many times to kill the leader afterwards; `None`: only in a cluster that a comparison
+    /// started.
     pub kills: Option<usize>,
 }
 
@@ -65,7 +68,15 @@ pub async fn run(options: &BenchOptions) -> Result<Report> {
     let mut measured = Measured::default();
     let mut plain_us = Vec::new();
     for number in 0..options.slots {
-        cluster.play(Shape { distinct_roots: options.distinct_roots, batch: options.batch }, &mut measured).await?;
+        cluster
+            .play(
+                Shape {
+                    distinct_roots: options.distinct_roots,
+                    batch: options.batch,
+                },
+                &mut measured,
+            )
+            .await?;
         plain_us.extend(cpu::plain_signatures(number));
     }
     measured.add_flushes(&cluster.flushes().await?, 1);
@@ -73,5 +84,12 @@ pub async fn run(options: &BenchOptions) -> Result<Report> {
     let after = scrape::all(&deployment).await;
     let counters = scrape::difference(&before, &after, leader);
     let kills = Kills::of(cluster.kill_leaders(options.kills.unwrap_or(0)).await?);
-    Ok(report::put_together(options, cluster.keys().len(), &measured, &plain_us, counters, kills))
+    Ok(report::put_together(
+        options,
+        cluster.keys().len(),
+        &measured,
+        &plain_us,
+        counters,
+        kills,
+    ))
 }

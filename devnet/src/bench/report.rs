@@ -35,7 +35,8 @@ pub struct Report {
     pub node_cpu_us_per_signature: BTreeMap<u64, f64>,
     /// The sum over all nodes.
     pub cpu_us_per_signature: f64,
-    /// CPU microseconds per attestation, summed over all nodes: the bursts and the work that they leave behind.
+    /// CPU microseconds per attestation, summed over all nodes: the bursts and the work that they
+    /// leave behind.
     pub cpu_us_per_attestation: f64,
     /// The part of `cpu_us_per_signature` that keyholders used; absent without any.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -95,9 +96,17 @@ impl Kills {
     /// From the measured gaps, if there are any.
     #[must_use]
     pub fn of(gaps: Vec<Duration>) -> Option<Self> {
-        let gaps_ms: Vec<f64> = gaps.iter().map(|gap| (gap.as_secs_f64() * 1e4).round() / 10.0).collect();
+        let gaps_ms: Vec<f64> = gaps
+            .iter()
+            .map(|gap| (gap.as_secs_f64() * 1e4).round() / 10.0)
+            .collect();
         let max_ms = gaps_ms.iter().copied().fold(0.0, f64::max);
-        (!gaps.is_empty()).then(|| Self { count: gaps_ms.len(), median_ms: median(&gaps_ms), max_ms, gaps_ms })
+        (!gaps.is_empty()).then(|| Self {
+            count: gaps_ms.len(),
+            median_ms: median(&gaps_ms),
+            max_ms,
+            gaps_ms,
+        })
     }
 }
 
@@ -116,7 +125,11 @@ pub fn median(values: &[f64]) -> f64 {
 
 /// Divides, returning 0 if `count` is 0.
 fn per(total: f64, count: u64) -> f64 {
-    if count == 0 { 0.0 } else { total / count as f64 }
+    if count == 0 {
+        0.0
+    } else {
+        total / count as f64
+    }
 }
 
 pub(super) fn put_together(
@@ -127,14 +140,23 @@ pub(super) fn put_together(
     counters: Option<Counters>,
     kills: Option<Kills>,
 ) -> Report {
-    let duties: BTreeMap<&'static str, Duty> =
-        measured.tallies.iter().map(|(name, tally)| (*name, Duty::new(tally))).collect();
+    let duties: BTreeMap<&'static str, Duty> = measured
+        .tallies
+        .iter()
+        .map(|(name, tally)| (*name, Duty::new(tally)))
+        .collect();
     let count = |name: &str| duties.get(name).map_or(0, |duty| duty.count);
     let signatures = duties.values().map(|duty| duty.count).sum();
     let slashable = count("attestation") + count("block");
-    let node_cpu_us_per_signature: BTreeMap<u64, f64> =
-        measured.cpu.iter().map(|(id, used)| (*id, per(used.as_secs_f64() * 1e6, signatures))).collect();
-    let cpu_us_per_attestation = per(measured.attestation_cpu.as_secs_f64() * 1e6, count("attestation"));
+    let node_cpu_us_per_signature: BTreeMap<u64, f64> = measured
+        .cpu
+        .iter()
+        .map(|(id, used)| (*id, per(used.as_secs_f64() * 1e6, signatures)))
+        .collect();
+    let cpu_us_per_attestation = per(
+        measured.attestation_cpu.as_secs_f64() * 1e6,
+        count("attestation"),
+    );
     let plain_bls_us = median(plain_us);
     Report {
         validators,
@@ -144,17 +166,27 @@ pub(super) fn put_together(
         connections_per_node: options.connections,
         signatures,
         errors: duties.values().map(|duty| duty.errors).sum(),
-        signatures_per_second: rate(signatures, measured.tallies.values().map(|tally| tally.elapsed).sum()),
+        signatures_per_second: rate(
+            signatures,
+            measured.tallies.values().map(|tally| tally.elapsed).sum(),
+        ),
         cpu_us_per_signature: node_cpu_us_per_signature.values().sum(),
         node_cpu_us_per_signature,
         cpu_us_per_attestation,
-        keyholder_cpu_us_per_signature: measured.keyholder_cpu.map(|used| per(used.as_secs_f64() * 1e6, signatures)),
+        keyholder_cpu_us_per_signature: measured
+            .keyholder_cpu
+            .map(|used| per(used.as_secs_f64() * 1e6, signatures)),
         keyholder_cpu_us_per_attestation: measured
             .keyholder_attestation_cpu
             .map(|used| per(used.as_secs_f64() * 1e6, count("attestation"))),
         plain_bls_us,
-        attestation_ratio: if plain_bls_us > 0.0 { cpu_us_per_attestation / plain_bls_us } else { 0.0 },
-        leader_fsyncs_per_slashable_signature: counters.map(|counters| per(counters.leader_fsyncs, slashable)),
+        attestation_ratio: if plain_bls_us > 0.0 {
+            cpu_us_per_attestation / plain_bls_us
+        } else {
+            0.0
+        },
+        leader_fsyncs_per_slashable_signature: counters
+            .map(|counters| per(counters.leader_fsyncs, slashable)),
         append_rpcs_per_entry: counters
             .filter(|counters| counters.leader_entries > 0.0)
             .map(|counters| counters.append_rpcs / counters.leader_entries),
@@ -165,7 +197,11 @@ pub(super) fn put_together(
 
 fn rate(count: u64, elapsed: Duration) -> f64 {
     let seconds = elapsed.as_secs_f64();
-    if seconds > 0.0 { count as f64 / seconds } else { 0.0 }
+    if seconds > 0.0 {
+        count as f64 / seconds
+    } else {
+        0.0
+    }
 }
 
 impl Duty {
@@ -191,11 +227,28 @@ impl Report {
                 "{} validators, {} slots, {} roots, {} requests under way per node{}",
                 self.validators,
                 self.slots,
-                if self.distinct_roots { "distinct" } else { "shared" },
+                if self.distinct_roots {
+                    "distinct"
+                } else {
+                    "shared"
+                },
                 self.connections_per_node,
-                self.batch.map(|size| format!(", batches of {size}")).unwrap_or_default()
+                self.batch
+                    .map(|size| format!(", batches of {size}"))
+                    .unwrap_or_default()
             ),
-            table(&["DUTY", "SIGNED", "ERRORS", "PER SECOND", "P50 MS", "P99 MS", "MAX MS"], &self.rows()),
+            table(
+                &[
+                    "DUTY",
+                    "SIGNED",
+                    "ERRORS",
+                    "PER SECOND",
+                    "P50 MS",
+                    "P99 MS",
+                    "MAX MS",
+                ],
+                &self.rows(),
+            ),
             format!(
                 "signatures: {} ({:.0} per second), errors: {}",
                 self.signatures, self.signatures_per_second, self.errors
@@ -206,28 +259,43 @@ impl Report {
                 lines.push(format!("first error of {name}: {error}"));
             }
         }
-        let nodes: Vec<String> =
-            self.node_cpu_us_per_signature.iter().map(|(id, cpu)| format!("node {id}: {cpu:.0}")).collect();
-        lines.push(format!("CPU us per signature: {:.0} in total ({})", self.cpu_us_per_signature, nodes.join(", ")));
+        let nodes: Vec<String> = self
+            .node_cpu_us_per_signature
+            .iter()
+            .map(|(id, cpu)| format!("node {id}: {cpu:.0}"))
+            .collect();
+        lines.push(format!(
+            "CPU us per signature: {:.0} in total ({})",
+            self.cpu_us_per_signature,
+            nodes.join(", ")
+        ));
         lines.push(format!(
             "CPU us per attestation, all nodes: {:.0}; one plain BLS signature: {:.0}; ratio {:.2}",
             self.cpu_us_per_attestation, self.plain_bls_us, self.attestation_ratio
         ));
-        if let Some((signature, attestation)) =
-            self.keyholder_cpu_us_per_signature.zip(self.keyholder_cpu_us_per_attestation)
+        if let Some((signature, attestation)) = self
+            .keyholder_cpu_us_per_signature
+            .zip(self.keyholder_cpu_us_per_attestation)
         {
             lines.push(format!(
                 "of those in keyholders: {signature:.0} per signature, {attestation:.0} per attestation"
             ));
         }
         if let Some(fsyncs) = self.leader_fsyncs_per_slashable_signature {
-            lines.push(format!("leader fsyncs per slashable signature: {fsyncs:.3}"));
+            lines.push(format!(
+                "leader fsyncs per slashable signature: {fsyncs:.3}"
+            ));
         }
         if let Some(appends) = self.append_rpcs_per_entry {
             lines.push(format!("append RPCs per Raft entry: {appends:.2}"));
         }
         if let Some(kills) = &self.kills {
-            let Kills { count, median_ms, max_ms, .. } = kills;
+            let Kills {
+                count,
+                median_ms,
+                max_ms,
+                ..
+            } = kills;
             lines.push(format!(
                 "leader SIGKILL to next signature, {count} kills: median {median_ms:.0} ms, max {max_ms:.0} ms"
             ));
@@ -237,7 +305,9 @@ impl Report {
 
     fn rows(&self) -> Vec<Vec<String>> {
         let milliseconds = |us: u64| format!("{:.2}", us as f64 / 1e3);
-        let known = DUTIES.iter().filter_map(|name| Some((name, self.duties.get(name)?)));
+        let known = DUTIES
+            .iter()
+            .filter_map(|name| Some((name, self.duties.get(name)?)));
         known
             .map(|(name, duty)| {
                 vec![

@@ -31,11 +31,15 @@ pub struct Counters {
 
 /// Scrapes every node, skipping those that do not respond.
 pub async fn all(deployment: &Deployment) -> Scraped {
-    let Ok(tls) = client_config(&deployment.signer_tls(), ALPN_API) else { return Scraped::new() };
+    let Ok(tls) = client_config(&deployment.signer_tls(), ALPN_API) else {
+        return Scraped::new();
+    };
     let client = HttpsClient::new(tls, 1);
     let mut scraped = Scraped::new();
     for node in &deployment.nodes {
-        let answer = client.request(Method::GET, &node.metrics_url, &[], Bytes::new(), DEADLINE).await;
+        let answer = client
+            .request(Method::GET, &node.metrics_url, &[], Bytes::new(), DEADLINE)
+            .await;
         if let Ok(answer) = answer
             && answer.status == StatusCode::OK
         {
@@ -69,7 +73,10 @@ pub fn difference(before: &Scraped, after: &Scraped, leader: u64) -> Option<Coun
         found.then_some(total)
     };
     let with_entries = |name: &str| name.starts_with(APPENDS) && !name.contains("heartbeat");
-    let append_rpcs = after.keys().filter_map(|node| grown(*node, &with_entries)).sum();
+    let append_rpcs = after
+        .keys()
+        .filter_map(|node| grown(*node, &with_entries))
+        .sum();
     Some(Counters {
         leader_fsyncs: grown(leader, &|name| name == FSYNCS)?,
         leader_entries: grown(leader, &|name| name == ENTRIES)?,

@@ -29,8 +29,14 @@ const AGGREGATORS: usize = 16;
 const FLUSH_WAIT: Duration = Duration::from_millis(600);
 
 /// The duties, as the report names them.
-pub const DUTIES: [&str; 6] =
-    ["block", "randao", "attestation", "sync_message", "selection_proof", "aggregate_and_proof"];
+pub const DUTIES: [&str; 6] = [
+    "block",
+    "randao",
+    "attestation",
+    "sync_message",
+    "selection_proof",
+    "aggregate_and_proof",
+];
 
 /// How the validators of a slot ask.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,11 +70,13 @@ impl Measured {
         self.add("attestation", tally);
         self.attestation_cpu += cpu.iter().sum::<Duration>();
         if !tally.latency.is_empty() {
-            self.slot_p99_us.push(tally.latency.value_at_quantile(0.99) as f64);
+            self.slot_p99_us
+                .push(tally.latency.value_at_quantile(0.99) as f64);
         }
     }
 
-    /// Adds one of `parts` equal parts of [`Cluster::flushes`]. Nearly all that nodes store is attestations.
+    /// Adds one of `parts` equal parts of [`Cluster::flushes`]. Nearly all that nodes store is
+    /// attestations.
     pub fn add_flushes(&mut self, flushes: &BTreeMap<u64, Duration>, parts: u32) {
         for (id, used) in flushes {
             *self.cpu.entry(*id).or_default() += *used / parts;
@@ -81,7 +89,8 @@ impl Measured {
     }
 }
 
-/// The positions of the validators whose turn it is in a slot, if each has one turn in `parts` slots.
+/// The positions of the validators whose turn it is in a slot, if each has one turn in `parts`
+/// slots.
 pub fn share(validators: usize, slot_number: u64, parts: u64) -> impl Iterator<Item = usize> {
     (0..validators).filter(move |position| *position as u64 % parts == slot_number % parts)
 }
@@ -103,20 +112,33 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Prepares the load without signing anything. `validators`: `None` for all that the cluster holds.
+    /// Prepares the load without signing anything. `validators`: `None` for all that the cluster
+    /// holds.
     pub async fn open(dir: &Path, validators: Option<usize>, connections: usize) -> Result<Self> {
         let deployment = Deployment::read(dir)?;
         let plan = Layout::open(dir)?.read_plan()?;
-        let chain = plan.with_context(|| format!("{} was not made by `consigner dev`", dir.display()))?.chain()?;
+        let chain = plan
+            .with_context(|| format!("{} was not made by `consigner dev`", dir.display()))?
+            .chain()?;
         let mut keys = public_keys(&deployment.signer(1)?).await?;
         let asked = validators.unwrap_or(keys.len()).max(1);
         if keys.len() < asked {
-            bail!("the cluster holds only {} keys: start `consigner dev` with --validators {asked}", keys.len());
+            bail!(
+                "the cluster holds only {} keys: start `consigner dev` with --validators {asked}",
+                keys.len()
+            );
         }
         keys.truncate(asked);
-        let keyholders = deployment.nodes.iter().filter_map(|node| Some((node.id, keyholder_of(node.pid)?)));
-        let servers: Vec<(u64, u32)> =
-            deployment.nodes.iter().map(|node| (node.id, node.pid)).chain(keyholders).collect();
+        let keyholders = deployment
+            .nodes
+            .iter()
+            .filter_map(|node| Some((node.id, keyholder_of(node.pid)?)));
+        let servers: Vec<(u64, u32)> = deployment
+            .nodes
+            .iter()
+            .map(|node| (node.id, node.pid))
+            .chain(keyholders)
+            .collect();
         Ok(Self {
             dir: dir.to_owned(),
             first_epoch: first_free_epoch(&deployment.admin()?, &chain).await?,
@@ -126,7 +148,10 @@ impl Cluster {
             played: 0,
             nodes: deployment.nodes.len(),
             node_ids: servers.iter().map(|(id, _)| *id).collect(),
-            meters: servers.iter().map(|(_, pid)| Meter::start(*pid, false)).collect::<Result<_>>()?,
+            meters: servers
+                .iter()
+                .map(|(_, pid)| Meter::start(*pid, false))
+                .collect::<Result<_>>()?,
         })
     }
 
@@ -140,13 +165,17 @@ impl Cluster {
         self.meters.len() > self.nodes
     }
 
-    /// Opens all connections, and triggers the public key check that each node does once before a key's first
-    /// signature, for the attesters of so many slots.
+    /// Opens all connections, and triggers the public key check that each node does once before a
+    /// key's first signature, for the attesters of so many slots.
     pub async fn warm_up(&self, slots: u64) {
         let randao = self.chain.randao(self.slot(0));
         for node in self.load.each_node() {
             for number in 0..slots.min(SLOTS_PER_ROUND) {
-                node.burst(&self.chain, &duties(&self.share(number, SLOTS_PER_ROUND), |_| randao.clone())).await;
+                node.burst(
+                    &self.chain,
+                    &duties(&self.share(number, SLOTS_PER_ROUND), |_| randao.clone()),
+                )
+                .await;
             }
         }
     }
@@ -160,9 +189,21 @@ impl Cluster {
         laps(&mut self.meters)?;
 
         let proposer = [self.keys[usize::try_from(number).unwrap_or(0) % self.keys.len()]];
-        measured.add("randao", &self.each(&proposer, |_| self.chain.randao(slot)).await.tally);
+        measured.add(
+            "randao",
+            &self
+                .each(&proposer, |_| self.chain.randao(slot))
+                .await
+                .tally,
+        );
         if self.chain.signs_headers(slot) {
-            measured.add("block", &self.each(&proposer, |_| self.chain.block(slot, 1)).await.tally);
+            measured.add(
+                "block",
+                &self
+                    .each(&proposer, |_| self.chain.block(slot, 1))
+                    .await
+                    .tally,
+            );
         }
         self.settle(measured).await?;
 
@@ -178,17 +219,32 @@ impl Cluster {
         self.add_keyholders(&cpu, &mut measured.keyholder_attestation_cpu);
 
         let committee = self.share(number, SYNC_SHARE);
-        measured.add("sync_message", &self.all(&committee, &self.chain.sync_message(slot, 1), shape).await.tally);
-        self.aggregate(slot, &attesters[..attesters.len().min(AGGREGATORS)], shape, measured).await;
+        measured.add(
+            "sync_message",
+            &self
+                .all(&committee, &self.chain.sync_message(slot, 1), shape)
+                .await
+                .tally,
+        );
+        self.aggregate(
+            slot,
+            &attesters[..attesters.len().min(AGGREGATORS)],
+            shape,
+            measured,
+        )
+        .await;
         self.settle(measured).await?;
         Ok(())
     }
 
-    /// Waits for the next flush, and returns the CPU time of each node's flushes since the previous call.
+    /// Waits for the next flush, and returns the CPU time of each node's flushes since the previous
+    /// call.
     pub async fn flushes(&mut self) -> Result<BTreeMap<u64, Duration>> {
         tokio::time::sleep(FLUSH_WAIT).await;
         let nodes = self.node_ids.iter().zip(&mut self.meters).take(self.nodes);
-        nodes.map(|(id, meter)| Ok((*id, meter.flushing()?))).collect()
+        nodes
+            .map(|(id, meter)| Ok((*id, meter.flushing()?)))
+            .collect()
     }
 
     /// All CPU time of its nodes and keyholders so far.
@@ -207,8 +263,13 @@ impl Cluster {
                 let validator = usize::try_from(number).unwrap_or(0) % self.keys.len();
                 let target = first_epoch + number / self.keys.len() as u64;
                 number += 1;
-                let body = self.chain.attestation(&self.vote(self.chain.first_slot(target), 0));
-                Duty { public_key: self.keys[validator], body }
+                let body = self
+                    .chain
+                    .attestation(&self.vote(self.chain.first_slot(target), 0));
+                Duty {
+                    public_key: self.keys[validator],
+                    body,
+                }
             };
             let kill = faults::kill_leader(&self.dir, next).await?;
             gaps.push(kill.gap);
@@ -217,14 +278,26 @@ impl Cluster {
         Ok(gaps)
     }
 
-    async fn aggregate(&self, slot: Slot, aggregators: &[PublicKey], shape: Shape, measured: &mut Measured) {
-        let proofs = self.all(aggregators, &self.chain.selection_proof(slot), shape).await;
+    async fn aggregate(
+        &self,
+        slot: Slot,
+        aggregators: &[PublicKey],
+        shape: Shape,
+        measured: &mut Measured,
+    ) {
+        let proofs = self
+            .all(aggregators, &self.chain.selection_proof(slot), shape)
+            .await;
         measured.add("selection_proof", &proofs.tally);
         let aggregate = |position: usize| {
             let proof = proofs.signatures[position].unwrap_or(Signature([0; 96]));
-            self.chain.aggregate_and_proof(&self.vote(slot, position), position as u64, &proof)
+            self.chain
+                .aggregate_and_proof(&self.vote(slot, position), position as u64, &proof)
         };
-        measured.add("aggregate_and_proof", &self.each(aggregators, aggregate).await.tally);
+        measured.add(
+            "aggregate_and_proof",
+            &self.each(aggregators, aggregate).await.tally,
+        );
     }
 
     /// Each validator signs a message of its own.
@@ -242,26 +315,39 @@ impl Cluster {
 
     async fn settle(&mut self, measured: &mut Measured) -> Result<Vec<Duration>> {
         let used = settle(&mut self.meters).await?;
-        self.node_ids.iter().zip(&used).for_each(|(id, used)| *measured.cpu.entry(*id).or_default() += *used);
+        self.node_ids
+            .iter()
+            .zip(&used)
+            .for_each(|(id, used)| *measured.cpu.entry(*id).or_default() += *used);
         self.add_keyholders(&used, &mut measured.keyholder_cpu);
         Ok(used)
     }
 
     /// Adds the keyholders' part of what the meters have counted.
     fn add_keyholders(&self, used: &[Duration], sum: &mut Option<Duration>) {
-        used[self.nodes..].iter().for_each(|used| *sum.get_or_insert_default() += *used);
+        used[self.nodes..]
+            .iter()
+            .for_each(|used| *sum.get_or_insert_default() += *used);
     }
 
     fn share(&self, number: u64, parts: u64) -> Vec<PublicKey> {
-        share(self.keys.len(), number, parts).map(|position| self.keys[position]).collect()
+        share(self.keys.len(), number, parts)
+            .map(|position| self.keys[position])
+            .collect()
     }
 
     fn vote(&self, slot: Slot, head: usize) -> Vote {
         let target = self.chain.network().epoch_at_slot(slot);
-        Vote { slot, source: target - 1, target, head: head as u64 + 1 }
+        Vote {
+            slot,
+            source: target - 1,
+            target,
+            head: head as u64 + 1,
+        }
     }
 
-    /// Slots are numbered so that every validator attests at most once per epoch, on networks with short epochs too.
+    /// Slots are numbered so that every validator attests at most once per epoch, on networks with
+    /// short epochs too.
     fn slot(&self, number: u64) -> Slot {
         let per_epoch = self.chain.network().slots_per_epoch().min(SLOTS_PER_ROUND);
         self.chain.first_slot(self.first_epoch + number / per_epoch) + number % per_epoch
@@ -269,5 +355,11 @@ impl Cluster {
 }
 
 fn duties(keys: &[PublicKey], body: impl Fn(usize) -> Bytes) -> Vec<Duty> {
-    keys.iter().enumerate().map(|(position, key)| Duty { public_key: *key, body: body(position) }).collect()
+    keys.iter()
+        .enumerate()
+        .map(|(position, key)| Duty {
+            public_key: *key,
+            body: body(position),
+        })
+        .collect()
 }

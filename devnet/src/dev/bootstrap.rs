@@ -15,7 +15,8 @@ const EXPLAIN: Duration = Duration::from_secs(10);
 
 /// Waits until `/ready` is 200 on every node, then prints a line that starts with `ready`.
 ///
-/// Fails if initialisation is refused or a file cannot be written. Keeps waiting for unresponsive nodes.
+/// Fails if initialisation is refused or a file cannot be written. Keeps waiting for unresponsive
+/// nodes.
 pub async fn until_ready(layout: &Layout, plan: &mut Plan, supervisor: &Supervisor) -> Result<()> {
     let begun = Instant::now();
     let admin = supervisor.deployment().admin()?;
@@ -53,9 +54,16 @@ async fn initialise(plan: &Plan, admin: &ClusterClient) -> Result<()> {
         until_up(admin, endpoint).await;
     }
     let members: Vec<InitMember> = (1..=plan.nodes)
-        .map(|id| InitMember { id, name: node_name(id), peer_addr: plan.peer_addr(id), api_url: plan.api_url(id) })
+        .map(|id| InitMember {
+            id,
+            name: node_name(id),
+            peer_addr: plan.peer_addr(id),
+            api_url: plan.api_url(id),
+        })
         .collect();
-    let Some(first) = admin.endpoints().first() else { return Err(CallError::NoEndpoint.into()) };
+    let Some(first) = admin.endpoints().first() else {
+        return Err(CallError::NoEndpoint.into());
+    };
     let first = admin.only(first);
     loop {
         match admin::initialise(&first, &members).await {
@@ -63,9 +71,15 @@ async fn initialise(plan: &Plan, admin: &ClusterClient) -> Result<()> {
             // The node may have died since /upcheck; the supervisor restarts it.
             Err(CallError::Unreachable(_)) => tokio::time::sleep(POLL).await,
             // An earlier call committed, but its response or our record of it was lost.
-            Err(CallError::Status { status: StatusCode::CONFLICT, .. }) => return Ok(()),
+            Err(CallError::Status {
+                status: StatusCode::CONFLICT,
+                ..
+            }) => return Ok(()),
             // No quorum yet; the call is safe to retry.
-            Err(CallError::Status { status: StatusCode::SERVICE_UNAVAILABLE, .. }) => tokio::time::sleep(POLL).await,
+            Err(CallError::Status {
+                status: StatusCode::SERVICE_UNAVAILABLE,
+                ..
+            }) => tokio::time::sleep(POLL).await,
             Err(error) => return Err(error.into()),
         }
     }

@@ -1,7 +1,7 @@
 //! A node as a child process.
 //!
-//! Only this process holds the child's stdin pipe open. If the supervisor dies for any reason, the child reads EOF and
-//! stops (`consigner run --stop-with-stdin`).
+//! Only this process holds the child's stdin pipe open. If the supervisor dies for any reason, the
+//! child reads EOF and stops (`consigner run --stop-with-stdin`).
 
 use super::layout::Layout;
 use crate::faults::signal_pid;
@@ -29,19 +29,35 @@ pub struct NodeProcess {
 impl NodeProcess {
     /// Starts the node's process; its output goes to its log only.
     pub fn start(layout: &Layout, id: u64) -> io::Result<Self> {
-        let log = OpenOptions::new().create(true).append(true).open(layout.log(id))?;
+        let log = OpenOptions::new()
+            .create(true)
+            .append(true)
+            .open(layout.log(id))?;
         let mut command = Command::new(own_binary());
-        command.arg("run").arg("--config").arg(layout.config(id)).arg("--stop-with-stdin");
+        command
+            .arg("run")
+            .arg("--config")
+            .arg(layout.config(id))
+            .arg("--stop-with-stdin");
         // Do not inherit configuration variables that were set for some other node.
         for variable in KEYS.iter().map(Key::variable) {
             command.env_remove(variable);
         }
-        command.stdin(Stdio::piped()).stdout(log.try_clone()?).stderr(log);
+        command
+            .stdin(Stdio::piped())
+            .stdout(log.try_clone()?)
+            .stderr(log);
         // Ctrl-C in the terminal goes to the supervisor, which stops the nodes in order.
         command.process_group(0).kill_on_drop(true);
         let mut child = command.spawn()?;
-        let pid = child.id().ok_or_else(|| io::Error::other("the node ended at once"))?;
-        Ok(Self { _stdin: child.stdin.take(), child, pid })
+        let pid = child
+            .id()
+            .ok_or_else(|| io::Error::other("the node ended at once"))?;
+        Ok(Self {
+            _stdin: child.stdin.take(),
+            child,
+            pid,
+        })
     }
 
     /// Waits for the process to exit. Cancel-safe.
@@ -60,7 +76,10 @@ impl NodeProcess {
 
 /// The binary that runs; by way of `/proc` if a new build has taken its place on disk meanwhile.
 fn own_binary() -> PathBuf {
-    std::env::current_exe().ok().filter(|path| path.exists()).unwrap_or_else(|| PathBuf::from("/proc/self/exe"))
+    std::env::current_exe()
+        .ok()
+        .filter(|path| path.exists())
+        .unwrap_or_else(|| PathBuf::from("/proc/self/exe"))
 }
 
 /// The last line of a node's log, to explain why it died.
@@ -69,9 +88,14 @@ pub fn last_log_line(layout: &Layout, id: u64) -> Option<String> {
     use std::io::{Read as _, Seek as _, SeekFrom};
     let mut file = std::fs::File::open(layout.log(id)).ok()?;
     let length = file.metadata().ok()?.len();
-    file.seek(SeekFrom::Start(length.saturating_sub(LOG_TAIL_BYTES))).ok()?;
+    file.seek(SeekFrom::Start(length.saturating_sub(LOG_TAIL_BYTES)))
+        .ok()?;
     let mut tail = Vec::new();
     file.read_to_end(&mut tail).ok()?;
     let tail = String::from_utf8_lossy(&tail);
-    tail.lines().rev().map(str::trim).find(|line| !line.is_empty()).map(str::to_owned)
+    tail.lines()
+        .rev()
+        .map(str::trim)
+        .find(|line| !line.is_empty())
+        .map(str::to_owned)
 }

@@ -1,4 +1,5 @@
-//! Grows a running development cluster, and stops nodes that were removed with `consigner cluster remove --dir`.
+//! Grows a running development cluster, and stops nodes that were removed with
+//! `consigner cluster remove --dir`.
 //!
 //! New nodes join as in production, with a join token and `cluster add`.
 
@@ -33,8 +34,14 @@ const ABSENT_CHECKS: u32 = 3;
 type Called<T> = std::result::Result<T, CallError>;
 
 /// Adds the nodes that have not joined yet, one at a time.
-pub(super) async fn join_missing(layout: &Layout, plan: &mut Plan, admin: &ClusterClient) -> Result<()> {
-    let Some(joined) = plan.joined else { return Ok(()) };
+pub(super) async fn join_missing(
+    layout: &Layout,
+    plan: &mut Plan,
+    admin: &ClusterClient,
+) -> Result<()> {
+    let Some(joined) = plan.joined else {
+        return Ok(());
+    };
     for id in joined + 1..=plan.nodes {
         say(&format!("node {id} joins"));
         join(layout, plan, admin, id).await?;
@@ -50,12 +57,19 @@ async fn join(layout: &Layout, plan: &Plan, admin: &ClusterClient, id: u64) -> R
     // Ask only members; the other nodes know nothing yet.
     let mut deployment = layout.deployment(plan);
     deployment.nodes.retain(|node| node.id < id);
-    let members = if deployment.nodes.is_empty() { admin.clone() } else { deployment.admin()? };
+    let members = if deployment.nodes.is_empty() {
+        admin.clone()
+    } else {
+        deployment.admin()?
+    };
     loop {
         let tried = match leaders_view(&members).await.map(Option::unwrap_or_default) {
             Ok((voters, _)) if voters.contains(&id) => return Ok(()),
             Ok((_, learners)) if learners.contains(&id) => {
-                let promote = PromoteMembers { id: MemberIds::One(id), catch_up_s: CATCH_UP_S };
+                let promote = PromoteMembers {
+                    id: MemberIds::One(id),
+                    catch_up_s: CATCH_UP_S,
+                };
                 members.post(path::MEMBERS_PROMOTE, &promote).await
             }
             Ok(_) => add(layout, plan, &members, id).await?,
@@ -63,7 +77,9 @@ async fn join(layout: &Layout, plan: &Plan, admin: &ClusterClient, id: u64) -> R
         };
         match tried {
             Ok(made) => {
-                made.warnings.iter().for_each(|warning| say(&format!("warning: {warning}")));
+                made.warnings
+                    .iter()
+                    .for_each(|warning| say(&format!("warning: {warning}")));
                 return Ok(());
             }
             Err(error) if error.may_pass() => tokio::time::sleep(RETRY).await,
@@ -73,16 +89,34 @@ async fn join(layout: &Layout, plan: &Plan, admin: &ClusterClient, id: u64) -> R
 }
 
 /// Gives the node a join token and adds it. The inner error is the cluster's, and may pass.
-async fn add(layout: &Layout, plan: &Plan, members: &ClusterClient, id: u64) -> Result<Called<MembershipChange>> {
-    let request = CreateJoinToken { node: id, expires_in_s: TOKEN_LIFETIME_S };
+async fn add(
+    layout: &Layout,
+    plan: &Plan,
+    members: &ClusterClient,
+    id: u64,
+) -> Result<Called<MembershipChange>> {
+    let request = CreateJoinToken {
+        node: id,
+        expires_in_s: TOKEN_LIFETIME_S,
+    };
     let made: NewJoinToken = match members.post(path::JOIN_TOKENS, &request).await {
         Ok(made) => made,
         Err(error) => return Ok(Err(error)),
     };
-    files::replace(&layout.join_token(id), made.token.0.as_bytes(), files::SECRET)
-        .context("a join token cannot be written")?;
+    files::replace(
+        &layout.join_token(id),
+        made.token.0.as_bytes(),
+        files::SECRET,
+    )
+    .context("a join token cannot be written")?;
     let peer_addr = Some(plan.peer_addr(id));
-    let new = NewMember { id, peer_addr, api_url: plan.api_url(id), promote: true, catch_up_s: CATCH_UP_S };
+    let new = NewMember {
+        id,
+        peer_addr,
+        api_url: plan.api_url(id),
+        promote: true,
+        catch_up_s: CATCH_UP_S,
+    };
     Ok(members.post(path::MEMBERS_ADD, &new).await)
 }
 
@@ -90,29 +124,51 @@ async fn add(layout: &Layout, plan: &Plan, members: &ClusterClient, id: u64) -> 
 async fn leaders_view(client: &ClusterClient) -> Called<Option<(BTreeSet<u64>, BTreeSet<u64>)>> {
     let status = admin::status(client).await?;
     let leader = status.leader();
-    let view = status.nodes.into_iter().find(|node| Some(node.id) == leader).and_then(|node| node.status);
-    Ok(view.map(|view| (view.voters.into_iter().collect(), view.learners.into_iter().collect())))
+    let view = status
+        .nodes
+        .into_iter()
+        .find(|node| Some(node.id) == leader)
+        .and_then(|node| node.status);
+    Ok(view.map(|view| {
+        (
+            view.voters.into_iter().collect(),
+            view.learners.into_iter().collect(),
+        )
+    }))
 }
 
 /// Stops nodes as they are removed from the membership, for as long as the cluster runs.
-pub(super) async fn stop_removed_nodes(layout: &Layout, plan: &mut Plan, supervisor: &Supervisor) -> Result<()> {
+pub(super) async fn stop_removed_nodes(
+    layout: &Layout,
+    plan: &mut Plan,
+    supervisor: &Supervisor,
+) -> Result<()> {
     let mut known = BTreeSet::new();
     let mut missed: BTreeMap<u64, u32> = BTreeMap::new();
     loop {
         tokio::time::sleep(MEMBERSHIP_POLL).await;
         let deployment = supervisor.deployment();
-        let Ok(Some((voters, learners))) = leaders_view(&deployment.admin()?).await else { continue };
+        let Ok(Some((voters, learners))) = leaders_view(&deployment.admin()?).await else {
+            continue;
+        };
         let members: BTreeSet<u64> = voters.union(&learners).copied().collect();
         missed.retain(|node, _| !members.contains(node));
         known.extend(members.iter().copied());
-        for node in deployment.nodes.iter().map(|node| node.id).filter(|node| known.contains(node)) {
+        for node in deployment
+            .nodes
+            .iter()
+            .map(|node| node.id)
+            .filter(|node| known.contains(node))
+        {
             if members.contains(&node) {
                 continue;
             }
             let looks = missed.entry(node).or_default();
             *looks += 1;
             if *looks >= ABSENT_CHECKS {
-                say(&format!("node {node} was removed from the cluster and is stopped"));
+                say(&format!(
+                    "node {node} was removed from the cluster and is stopped"
+                ));
                 supervisor.dismiss(node);
                 plan.removed.insert(node);
                 layout.write_plan(plan)?;

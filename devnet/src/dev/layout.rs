@@ -61,7 +61,9 @@ impl Layout {
     /// Opens a directory, creating it if needed.
     pub fn open(dir: &Path) -> Result<Self> {
         let opened = std::fs::create_dir_all(dir).and_then(|()| dir.canonicalize());
-        Ok(Self { dir: opened.with_context(|| format!("directory {} cannot be used", dir.display()))? })
+        Ok(Self {
+            dir: opened.with_context(|| format!("directory {} cannot be used", dir.display()))?,
+        })
     }
 
     /// The certificates.
@@ -116,7 +118,11 @@ impl Layout {
         };
         let plan: Plan = serde_json::from_slice(&text).with_context(unreadable)?;
         if plan.format != PLAN_FORMAT {
-            bail!("{} has format {}, which this version does not read: use another --dir", path.display(), plan.format);
+            bail!(
+                "{} has format {}, which this version does not read: use another --dir",
+                path.display(),
+                plan.format
+            );
         }
         Ok(Some(plan))
     }
@@ -164,7 +170,9 @@ impl Plan {
     /// A new plan with a random cluster id.
     pub fn new(nodes: u64, base_port: u16, network: String) -> Result<Self> {
         let mut id = [0; ClusterId::LENGTH];
-        getrandom::fill(&mut id).map_err(std::io::Error::from).context("the system has no randomness")?;
+        getrandom::fill(&mut id)
+            .map_err(std::io::Error::from)
+            .context("the system has no randomness")?;
         Ok(Self {
             format: PLAN_FORMAT,
             cluster_id: ClusterId(id),
@@ -180,7 +188,10 @@ impl Plan {
 
     /// The chain that the cluster signs for.
     pub fn chain(&self) -> Result<Chain> {
-        let (network, root) = network::load(&NetworkConfig::new(self.network.clone(), self.genesis_validators_root))?;
+        let (network, root) = network::load(&NetworkConfig::new(
+            self.network.clone(),
+            self.genesis_validators_root,
+        ))?;
         Ok(Chain::new(network, root))
     }
 
@@ -210,7 +221,10 @@ impl Plan {
 
     fn addr(&self, id: u64, offset: u16) -> String {
         let node = u16::try_from(id.saturating_sub(1)).unwrap_or(u16::MAX);
-        let port = self.base_port.saturating_add(node.saturating_mul(PORTS_PER_NODE)).saturating_add(offset);
+        let port = self
+            .base_port
+            .saturating_add(node.saturating_mul(PORTS_PER_NODE))
+            .saturating_add(offset);
         format!("127.0.0.1:{port}")
     }
 

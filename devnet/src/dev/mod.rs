@@ -1,7 +1,7 @@
 //! `consigner dev`: creates, starts, supervises and stops a whole cluster on loopback.
 //!
-//! The nodes are ordinary `consigner run` child processes with ordinary configurations. Once they serve, the command
-//! prints a line that starts with `ready`.
+//! The nodes are ordinary `consigner run` child processes with ordinary configurations. Once they
+//! serve, the command prints a line that starts with `ready`.
 
 mod bootstrap;
 mod child;
@@ -91,10 +91,24 @@ pub async fn run(options: DevOptions) -> Result<(), DevError> {
     // Caught from here on, so that an early signal stops the nodes in order too.
     let mut interrupt = signal(SignalKind::interrupt()).context("SIGINT cannot be caught")?;
     let mut terminate = signal(SignalKind::terminate()).context("SIGTERM cannot be caught")?;
-    let Prepared { layout, mut plan, _lock } = prepare(&options)?;
-    say(&format!("{} nodes in {}, logs in node*/log", plan.nodes, layout.dir.display()));
+    let Prepared {
+        layout,
+        mut plan,
+        _lock,
+    } = prepare(&options)?;
+    say(&format!(
+        "{} nodes in {}, logs in node*/log",
+        plan.nodes,
+        layout.dir.display()
+    ));
     let supervisor = Supervisor::start(layout.clone(), layout.deployment(&plan))?;
-    let stopped = || if options.tour { Err(Error::new("the tour was interrupted")) } else { Ok(()) };
+    let stopped = || {
+        if options.tour {
+            Err(Error::new("the tour was interrupted"))
+        } else {
+            Ok(())
+        }
+    };
     let ended = tokio::select! {
         ended = serve(&options, &layout, &mut plan, &supervisor) => ended,
         _ = interrupt.recv() => stopped(),
@@ -105,14 +119,22 @@ pub async fn run(options: DevOptions) -> Result<(), DevError> {
     Ok(ended?)
 }
 
-async fn serve(options: &DevOptions, layout: &Layout, plan: &mut Plan, supervisor: &Supervisor) -> Result<(), Error> {
+async fn serve(
+    options: &DevOptions,
+    layout: &Layout,
+    plan: &mut Plan,
+    supervisor: &Supervisor,
+) -> Result<(), Error> {
     let ready = bootstrap::until_ready(layout, plan, supervisor);
     if !options.tour {
         ready.await?;
         return growth::stop_removed_nodes(layout, plan, supervisor).await;
     }
     let Ok(ready) = tokio::time::timeout(TOUR_READY_TIMEOUT, ready).await else {
-        bail!("the cluster was not ready within {} s", TOUR_READY_TIMEOUT.as_secs());
+        bail!(
+            "the cluster was not ready within {} s",
+            TOUR_READY_TIMEOUT.as_secs()
+        );
     };
     ready?;
     crate::tour::run(&layout.dir, plan.chain()?, &options.follower_requests).await
@@ -140,9 +162,12 @@ fn prepare(options: &DevOptions) -> Result<Prepared, DevError> {
         raw_secrets(file, LoosePermissions::Warn).map_err(usage)?;
     }
     let names: Vec<String> = (1..=plan.nodes).map(node_name).collect();
-    layout.certificates().ensure(names.iter().map(String::as_str))?;
+    layout
+        .certificates()
+        .ensure(names.iter().map(String::as_str))?;
     if !layout.sealing_key().exists() {
-        LocalSealer::create_key_file(&layout.sealing_key()).context("the sealing key file cannot be created")?;
+        LocalSealer::create_key_file(&layout.sealing_key())
+            .context("the sealing key file cannot be created")?;
     }
     for id in 1..=plan.nodes {
         node_config::write(&layout, &plan, options, &overlay, id)
@@ -150,17 +175,25 @@ fn prepare(options: &DevOptions) -> Result<Prepared, DevError> {
     }
     check_configurations(&layout, &plan)?;
     layout.write_plan(&plan)?;
-    Ok(Prepared { layout, plan, _lock: lock })
+    Ok(Prepared {
+        layout,
+        plan,
+        _lock: lock,
+    })
 }
 
-/// Validates each node's configuration, since an overlay may hold anything. A child that exits immediately would
-/// otherwise be restarted forever.
+/// Validates each node's configuration, since an overlay may hold anything. A child that exits
+/// immediately would otherwise be restarted forever.
 fn check_configurations(layout: &Layout, plan: &Plan) -> Result<(), DevError> {
     for id in 1..=plan.nodes {
         let settings = config::gather(&layout.config(id), [], &[]);
-        let Err(mut error) = preflight::check(&settings, &User::this_process()) else { continue };
+        let Err(mut error) = preflight::check(&settings, &User::this_process()) else {
+            continue;
+        };
         // The other nodes go on without one whose data is damaged.
-        error.0.retain(|problem| !(problem.is_transient && problem.key == "node.data-dir"));
+        error
+            .0
+            .retain(|problem| !(problem.is_transient && problem.key == "node.data-dir"));
         if !error.0.is_empty() {
             return Err(usage(error));
         }
@@ -170,7 +203,11 @@ fn check_configurations(layout: &Layout, plan: &Plan) -> Result<(), DevError> {
 
 fn lock(layout: &Layout) -> Result<File, Error> {
     let path = layout.lock();
-    let file = File::options().create(true).write(true).truncate(false).open(&path);
+    let file = File::options()
+        .create(true)
+        .write(true)
+        .truncate(false)
+        .open(&path);
     let file = file.with_context(|| format!("lock file {} cannot be opened", path.display()))?;
     if flock(&file, FlockOperation::NonBlockingLockExclusive).is_err() {
         bail!("another `consigner dev` runs in {}", layout.dir.display());
@@ -180,34 +217,62 @@ fn lock(layout: &Layout) -> Result<File, Error> {
 
 /// The stored plan, which the options may grow but not contradict.
 fn resume(mut plan: Plan, options: &DevOptions, layout: &Layout) -> Result<Plan, Error> {
-    if let Some(nodes) = options.nodes.filter(|nodes| plan.initialised && *nodes > plan.nodes) {
+    if let Some(nodes) = options
+        .nodes
+        .filter(|nodes| plan.initialised && *nodes > plan.nodes)
+    {
         plan.joined = Some(plan.joined.unwrap_or(plan.nodes));
         plan.nodes = nodes;
         check_size(&plan)?;
     }
     let (stored, asked) = match options {
-        DevOptions { nodes: Some(nodes), .. } if *nodes != plan.nodes => {
-            (format!("{} nodes", plan.nodes), format!("--nodes {nodes}"))
-        }
-        DevOptions { base_port: Some(port), .. } if *port != plan.base_port => {
-            (format!("base port {}", plan.base_port), format!("--base-port {port}"))
-        }
-        DevOptions { network: Some(network), .. } if *network != plan.network => {
-            (format!("network {}", plan.network), format!("--network {network}"))
-        }
-        DevOptions { genesis_validators_root: Some(root), .. } if Some(*root) != plan.genesis_validators_root => {
-            let known =
-                plan.genesis_validators_root.map_or_else(|| "of its network".to_owned(), |root| root.to_string());
-            (format!("the genesis validators root {known}"), format!("--genesis-validators-root {root}"))
+        DevOptions {
+            nodes: Some(nodes), ..
+        } if *nodes != plan.nodes => (format!("{} nodes", plan.nodes), format!("--nodes {nodes}")),
+        DevOptions {
+            base_port: Some(port),
+            ..
+        } if *port != plan.base_port => (
+            format!("base port {}", plan.base_port),
+            format!("--base-port {port}"),
+        ),
+        DevOptions {
+            network: Some(network),
+            ..
+        } if *network != plan.network => (
+            format!("network {}", plan.network),
+            format!("--network {network}"),
+        ),
+        DevOptions {
+            genesis_validators_root: Some(root),
+            ..
+        } if Some(*root) != plan.genesis_validators_root => {
+            let known = plan
+                .genesis_validators_root
+                .map_or_else(|| "of its network".to_owned(), |root| root.to_string());
+            (
+                format!("the genesis validators root {known}"),
+                format!("--genesis-validators-root {root}"),
+            )
         }
         _ => return Ok(plan),
     };
-    bail!("{} holds a cluster with {stored}, but {asked} was requested: use another --dir", layout.dir.display());
+    bail!(
+        "{} holds a cluster with {stored}, but {asked} was requested: use another --dir",
+        layout.dir.display()
+    );
 }
 
 fn new_plan(options: &DevOptions) -> Result<Plan, DevError> {
-    let network = options.network.clone().unwrap_or_else(|| "mainnet".to_owned());
-    let mut plan = Plan::new(options.nodes.unwrap_or(3), options.base_port.unwrap_or(9000), network)?;
+    let network = options
+        .network
+        .clone()
+        .unwrap_or_else(|| "mainnet".to_owned());
+    let mut plan = Plan::new(
+        options.nodes.unwrap_or(3),
+        options.base_port.unwrap_or(9000),
+        network,
+    )?;
     plan.genesis_validators_root = options.genesis_validators_root;
     check_size(&plan).map_err(usage)?;
     Ok(plan)
@@ -218,14 +283,27 @@ fn check_size(plan: &Plan) -> Result<(), Error> {
         bail!("--nodes {}: a cluster has 1, 3, 5 or 7 nodes", plan.nodes);
     }
     if !plan.ports_fit() {
-        bail!("--base-port {}: not enough ports above it for {} nodes", plan.base_port, plan.nodes);
+        bail!(
+            "--base-port {}: not enough ports above it for {} nodes",
+            plan.base_port,
+            plan.nodes
+        );
     }
     Ok(())
 }
 
 fn overlay(file: Option<&Path>) -> Result<Tree, DevError> {
-    let Some(file) = file else { return Ok(Tree::map()) };
+    let Some(file) = file else {
+        return Ok(Tree::map());
+    };
     let text = consigner_base::text::read(file, config::FILE_BYTES_MAX);
     let text = text.with_context(|| format!("overlay {} cannot be read", file.display()))?;
-    Tree::parse(&text).map_err(|error| usage(Error::new(format!("{}:{}: {}", file.display(), error.line, error.what))))
+    Tree::parse(&text).map_err(|error| {
+        usage(Error::new(format!(
+            "{}:{}: {}",
+            file.display(),
+            error.line,
+            error.what
+        )))
+    })
 }

@@ -8,16 +8,27 @@ use consigner_node::files;
 use std::path::Path;
 
 /// Header comment of the generated file.
-const HEAD: &str = "# Written by `consigner dev` at every start; change it with --config-overlay instead.\n";
+const HEAD: &str =
+    "# Written by `consigner dev` at every start; change it with --config-overlay instead.\n";
 
 /// Writes `node{i}/config.yaml`.
-pub fn write(layout: &Layout, plan: &Plan, options: &DevOptions, overlay: &Tree, id: u64) -> std::io::Result<()> {
+pub fn write(
+    layout: &Layout,
+    plan: &Plan,
+    options: &DevOptions,
+    overlay: &Tree,
+    id: u64,
+) -> std::io::Result<()> {
     let dir = layout.node(id);
     std::fs::create_dir_all(&dir)?;
     let mut tree = tree(plan, options, id);
     tree.merge(overlay.clone());
     let text = serde_saphyr::to_string(&tree).map_err(std::io::Error::other)?;
-    files::replace(&layout.config(id), format!("{HEAD}{text}").as_bytes(), files::PUBLIC)?;
+    files::replace(
+        &layout.config(id),
+        format!("{HEAD}{text}").as_bytes(),
+        files::PUBLIC,
+    )?;
     link(&dir)
 }
 

@@ -33,32 +33,50 @@ struct Shared {
 }
 
 impl Supervisor {
-    /// Starts every node of the deployment and writes `cluster.json`. Leaves nothing running on error.
+    /// Starts every node of the deployment and writes `cluster.json`. Leaves nothing running on
+    /// error.
     pub fn start(layout: Layout, mut deployment: Deployment) -> Result<Self> {
         let mut started = Vec::new();
         for node in &mut deployment.nodes {
-            let running =
-                NodeProcess::start(&layout, node.id).with_context(|| format!("node {} cannot be started", node.id))?;
+            let running = NodeProcess::start(&layout, node.id)
+                .with_context(|| format!("node {} cannot be started", node.id))?;
             node.pid = running.pid;
             started.push((node.id, running));
         }
         deployment.write(&layout.dir)?;
-        let shared = Arc::new(Shared { layout, deployment: Mutex::new(deployment) });
-        let stops: BTreeMap<_, _> = started.iter().map(|(id, _)| (*id, CancellationToken::new())).collect();
-        let keepers = started.into_iter().map(|(id, running)| keep(shared.clone(), id, running, stops[&id].clone()));
+        let shared = Arc::new(Shared {
+            layout,
+            deployment: Mutex::new(deployment),
+        });
+        let stops: BTreeMap<_, _> = started
+            .iter()
+            .map(|(id, _)| (*id, CancellationToken::new()))
+            .collect();
+        let keepers = started
+            .into_iter()
+            .map(|(id, running)| keep(shared.clone(), id, running, stops[&id].clone()));
         let keepers = keepers.collect();
-        Ok(Self { shared, stops, keepers })
+        Ok(Self {
+            shared,
+            stops,
+            keepers,
+        })
     }
 
     /// The current nodes and their process ids.
     #[must_use]
     pub fn deployment(&self) -> Deployment {
-        self.shared.deployment.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.shared
+            .deployment
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 
     /// Stops one node permanently and removes it from `cluster.json`.
     pub fn dismiss(&self, id: u64) {
-        self.shared.update(|nodes| nodes.retain(|node| node.id != id));
+        self.shared
+            .update(|nodes| nodes.retain(|node| node.id != id));
         if let Some(stop) = self.stops.get(&id) {
             stop.cancel();
         }
@@ -72,13 +90,22 @@ impl Supervisor {
 }
 
 /// Supervises one node until it is stopped.
-async fn keep(shared: Arc<Shared>, id: u64, mut running: NodeProcess, dismissed: CancellationToken) {
+async fn keep(
+    shared: Arc<Shared>,
+    id: u64,
+    mut running: NodeProcess,
+    dismissed: CancellationToken,
+) {
     loop {
         let ended = tokio::select! {
             ended = running.wait() => ended,
             () = dismissed.cancelled() => return stop(id, running).await,
         };
-        say(&format!("node {id} (pid {}) ended: {}", running.pid, describe_exit(&shared.layout, id, ended)));
+        say(&format!(
+            "node {id} (pid {}) ended: {}",
+            running.pid,
+            describe_exit(&shared.layout, id, ended)
+        ));
         running = loop {
             tokio::select! {
                 () = tokio::time::sleep(RESTART_PAUSE) => {}
@@ -90,7 +117,12 @@ async fn keep(shared: Arc<Shared>, id: u64, mut running: NodeProcess, dismissed:
             }
         };
         say(&format!("node {id} runs again, pid {}", running.pid));
-        shared.update(|nodes| nodes.iter_mut().filter(|node| node.id == id).for_each(|node| node.pid = running.pid));
+        shared.update(|nodes| {
+            nodes
+                .iter_mut()
+                .filter(|node| node.id == id)
+                .for_each(|node| node.pid = running.pid)
+        });
     }
 }
 
@@ -98,7 +130,8 @@ async fn keep(shared: Arc<Shared>, id: u64, mut running: NodeProcess, dismissed:
 fn describe_exit(layout: &Layout, id: u64, ended: std::io::Result<ExitStatus>) -> String {
     match ended {
         Ok(status) if status.code().is_some_and(|code| code != 0) => {
-            let words = last_log_line(layout, id).map(|words| format!(", its log ends with: {words}"));
+            let words =
+                last_log_line(layout, id).map(|words| format!(", its log ends with: {words}"));
             format!("{status}{}", words.unwrap_or_default())
         }
         Ok(status) => status.to_string(),
@@ -108,8 +141,14 @@ fn describe_exit(layout: &Layout, id: u64, ended: std::io::Result<ExitStatus>) -
 
 async fn stop(id: u64, mut running: NodeProcess) {
     running.signal(Signal::TERM);
-    if tokio::time::timeout(STOP_TIMEOUT, running.wait()).await.is_err() {
-        say(&format!("node {id} did not stop within {} s and is killed", STOP_TIMEOUT.as_secs()));
+    if tokio::time::timeout(STOP_TIMEOUT, running.wait())
+        .await
+        .is_err()
+    {
+        say(&format!(
+            "node {id} did not stop within {} s and is killed",
+            STOP_TIMEOUT.as_secs()
+        ));
         running.signal(Signal::KILL);
         let _reaped = running.wait().await;
     }
@@ -118,7 +157,10 @@ async fn stop(id: u64, mut running: NodeProcess) {
 impl Shared {
     /// Changes the list of nodes and rewrites `cluster.json`.
     fn update(&self, change: impl FnOnce(&mut Vec<NodeEntry>)) {
-        let mut deployment = self.deployment.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut deployment = self
+            .deployment
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         change(&mut deployment.nodes);
         // Under the lock, so that the file never goes back to an older list.
         if let Err(error) = deployment.write(&self.layout.dir) {

@@ -22,7 +22,9 @@ fn options(dir: &Path) -> DevOptions {
 }
 
 fn usage_error(options: &DevOptions) -> String {
-    let Err(DevError::Usage(error)) = prepare(options) else { panic!("no usage error") };
+    let Err(DevError::Usage(error)) = prepare(options) else {
+        panic!("no usage error")
+    };
     error.to_string()
 }
 
@@ -43,13 +45,21 @@ fn a_second_start_resumes_and_keeps_certificates() {
     let first = prepare(&options(dir.path())).unwrap();
     let ca = std::fs::read(dir.path().join("certs/ca.pem")).unwrap();
     let plan = first.plan.clone();
-    let Err(DevError::Failed(busy)) = prepare(&options(dir.path())) else { panic!("two supervisors in one directory") };
-    assert!(busy.to_string().starts_with("another `consigner dev` runs"), "{busy}");
+    let Err(DevError::Failed(busy)) = prepare(&options(dir.path())) else {
+        panic!("two supervisors in one directory")
+    };
+    assert!(
+        busy.to_string().starts_with("another `consigner dev` runs"),
+        "{busy}"
+    );
     drop(first);
     let second = prepare(&options(dir.path())).unwrap();
     assert_eq!(second.plan, plan);
     assert_eq!(std::fs::read(dir.path().join("certs/ca.pem")).unwrap(), ca);
-    assert_eq!(std::fs::read_to_string(dir.path().join("foreign")).unwrap(), "kept");
+    assert_eq!(
+        std::fs::read_to_string(dir.path().join("foreign")).unwrap(),
+        "kept"
+    );
 }
 
 #[test]
@@ -57,19 +67,37 @@ fn another_cluster_in_the_directory_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     drop(prepare(&options(dir.path())).unwrap());
     for contradiction in [
-        DevOptions { nodes: Some(5), ..options(dir.path()) },
-        DevOptions { base_port: Some(9100), ..options(dir.path()) },
-        DevOptions { network: Some("hoodi".into()), ..options(dir.path()) },
+        DevOptions {
+            nodes: Some(5),
+            ..options(dir.path())
+        },
+        DevOptions {
+            base_port: Some(9100),
+            ..options(dir.path())
+        },
+        DevOptions {
+            network: Some("hoodi".into()),
+            ..options(dir.path())
+        },
     ] {
         assert!(usage_error(&contradiction).ends_with("use another --dir"));
     }
-    assert!(prepare(&DevOptions { nodes: Some(3), ..options(dir.path()) }).is_ok());
+    assert!(
+        prepare(&DevOptions {
+            nodes: Some(3),
+            ..options(dir.path())
+        })
+        .is_ok()
+    );
 }
 
 #[test]
 fn an_even_cluster_is_a_usage_error() {
     let dir = tempfile::tempdir().unwrap();
-    let even = DevOptions { nodes: Some(4), ..options(dir.path()) };
+    let even = DevOptions {
+        nodes: Some(4),
+        ..options(dir.path())
+    };
     assert!(usage_error(&even).starts_with("--nodes 4"));
 }
 
@@ -78,7 +106,9 @@ fn secrets_are_readable_by_their_owner_only() {
     let dir = tempfile::tempdir().unwrap();
     let prepared = prepare(&options(dir.path())).unwrap();
     let certificates = prepared.layout.certificates();
-    let mut secrets: Vec<_> = ["ca", "client", "admin", "node1", "node3"].map(|stem| certificates.key(stem)).into();
+    let mut secrets: Vec<_> = ["ca", "client", "admin", "node1", "node3"]
+        .map(|stem| certificates.key(stem))
+        .into();
     secrets.push(prepared.layout.sealing_key());
     for secret in secrets {
         let mode = std::fs::metadata(&secret).unwrap().permissions().mode() & 0o777;
@@ -93,7 +123,11 @@ fn every_node_has_a_configuration_that_run_accepts() {
     std::fs::write(&overlay, "log: {level: debug}\n").unwrap();
     let raw_keys = dir.path().join("raw");
     std::fs::write(&raw_keys, "").unwrap();
-    let options = DevOptions { config_overlay: Some(overlay), raw_keys: Some(raw_keys.clone()), ..options(dir.path()) };
+    let options = DevOptions {
+        config_overlay: Some(overlay),
+        raw_keys: Some(raw_keys.clone()),
+        ..options(dir.path())
+    };
     let prepared = prepare(&options).unwrap();
     for id in 1..=3 {
         let file = prepared.layout.config(id);
@@ -101,10 +135,28 @@ fn every_node_has_a_configuration_that_run_accepts() {
         config.check_files(&file).unwrap();
         assert_eq!(config.node.id, id);
         assert_eq!(config.log.level, "debug", "the overlay counts");
-        assert_eq!(config.keys.import.raw_keys_file.as_deref(), Some(raw_keys.as_path()));
+        assert_eq!(
+            config.keys.import.raw_keys_file.as_deref(),
+            Some(raw_keys.as_path())
+        );
         assert_eq!(config.api.clients, ["dev-client"]);
-        let data_dir = config.node.data_dir.parent().unwrap().canonicalize().unwrap().join("data");
-        assert_eq!(prepared.layout.deployment(&prepared.plan).node(id).unwrap().data_dir, data_dir);
+        let data_dir = config
+            .node
+            .data_dir
+            .parent()
+            .unwrap()
+            .canonicalize()
+            .unwrap()
+            .join("data");
+        assert_eq!(
+            prepared
+                .layout
+                .deployment(&prepared.plan)
+                .node(id)
+                .unwrap()
+                .data_dir,
+            data_dir
+        );
         assert!(prepared.layout.node(id).join("config").exists());
     }
 }
@@ -114,7 +166,10 @@ fn an_overlay_that_is_not_yaml_is_named_with_its_line() {
     let dir = tempfile::tempdir().unwrap();
     let overlay = dir.path().join("overlay.yaml");
     std::fs::write(&overlay, "a: 1\na: 2\n").unwrap();
-    let error = usage_error(&DevOptions { config_overlay: Some(overlay), ..options(dir.path()) });
+    let error = usage_error(&DevOptions {
+        config_overlay: Some(overlay),
+        ..options(dir.path())
+    });
     assert!(error.contains("overlay.yaml:2:"), "{error}");
 }
 
@@ -129,13 +184,22 @@ fn cluster_json_has_the_shape_of_the_contract() {
     let text = std::fs::read(dir.path().join("cluster.json")).unwrap();
     let value: serde_json::Value = serde_json::from_slice(&text).unwrap();
     let nodes = value["nodes"].as_array().unwrap();
-    assert_eq!(nodes.iter().map(|node| node["id"].as_u64().unwrap()).collect::<Vec<_>>(), [1, 2, 3]);
+    assert_eq!(
+        nodes
+            .iter()
+            .map(|node| node["id"].as_u64().unwrap())
+            .collect::<Vec<_>>(),
+        [1, 2, 3]
+    );
     assert!(nodes[0]["pid"].is_u64());
     assert_eq!(nodes[1]["api_url"], "https://127.0.0.1:9010");
     assert_eq!(nodes[1]["peer_addr"], "127.0.0.1:9011");
     assert_eq!(nodes[1]["metrics_url"], "http://127.0.0.1:9012/metrics");
     for key in ["ca", "client_cert", "client_key", "admin_cert", "admin_key"] {
-        assert!(Path::new(value[key].as_str().unwrap()).is_absolute(), "{key}");
+        assert!(
+            Path::new(value[key].as_str().unwrap()).is_absolute(),
+            "{key}"
+        );
     }
 }
 
@@ -145,11 +209,27 @@ fn what_every_node_would_refuse_is_said_once() {
     let raw_keys = dir.path().join("raw");
     std::fs::write(&raw_keys, "# fine\n\nnot hexadecimal\n").unwrap();
     let network = dir.path().join("network.yaml");
-    std::fs::write(&network, "PRESET_BASE: minimal\nSECONDS_PER_SLOT: 6\nGENESIS_FORK_VERSION: 0x00000001\n").unwrap();
-    let bad_key = usage_error(&DevOptions { raw_keys: Some(raw_keys.clone()), ..options(dir.path()) });
-    assert!(bad_key.starts_with(&format!("{}:3: a secret key is", raw_keys.display())), "{bad_key}");
-    assert!(!bad_key.contains("not hexadecimal"), "a line may be a secret: {bad_key}");
+    std::fs::write(
+        &network,
+        "PRESET_BASE: minimal\nSECONDS_PER_SLOT: 6\nGENESIS_FORK_VERSION: 0x00000001\n",
+    )
+    .unwrap();
+    let bad_key = usage_error(&DevOptions {
+        raw_keys: Some(raw_keys.clone()),
+        ..options(dir.path())
+    });
+    assert!(
+        bad_key.starts_with(&format!("{}:3: a secret key is", raw_keys.display())),
+        "{bad_key}"
+    );
+    assert!(
+        !bad_key.contains("not hexadecimal"),
+        "a line may be a secret: {bad_key}"
+    );
     let other = tempfile::tempdir().unwrap();
-    let no_root = DevOptions { network: Some(network.display().to_string()), ..options(other.path()) };
+    let no_root = DevOptions {
+        network: Some(network.display().to_string()),
+        ..options(other.path())
+    };
     assert!(usage_error(&no_root).contains("set genesis-validators-root"));
 }

@@ -1,4 +1,5 @@
-//! `consigner dev --tour`: demonstrates the cluster's guarantees on the running cluster, one line each.
+//! `consigner dev --tour`: demonstrates the cluster's guarantees on the running cluster, one line
+//! each.
 //!
 //! It treats the nodes as black boxes and verifies every signature against a locally computed root.
 
@@ -17,7 +18,9 @@ use steps::Tour;
 
 /// Runs all steps, and fails if any of them did.
 pub async fn run(dir: &Path, chain: Chain, follower_requests: &str) -> Result<(), Error> {
-    let tour = prepare(dir, chain, follower_requests).await.context("the tour cannot begin")?;
+    let tour = prepare(dir, chain, follower_requests)
+        .await
+        .context("the tour cannot begin")?;
     let mut scorecard = Scorecard::default();
     tour.walk(&mut scorecard).await;
     scorecard.end()
@@ -52,7 +55,12 @@ impl Scorecard {
 
     fn end(&self) -> Result<(), Error> {
         if !self.failed.is_empty() {
-            tell(&format!("{} held, {} FAILED: {}", self.held, self.failed.len(), self.failed.join("; ")));
+            tell(&format!(
+                "{} held, {} FAILED: {}",
+                self.held,
+                self.failed.len(),
+                self.failed.join("; ")
+            ));
             bail!("the tour failed");
         }
         tell(&format!("all {} promises held", self.held));
@@ -69,12 +77,17 @@ async fn prepare(dir: &Path, chain: Chain, follower_requests: &str) -> Result<To
     let admin = deployment.admin()?;
     let signer = deployment.signer(4)?;
     let keys = crate::signing::public_keys(&signer).await?;
-    let key: PublicKey = *keys.first().context("the cluster holds no keys; start it with --validators 1 or more")?;
+    let key: PublicKey = *keys
+        .first()
+        .context("the cluster holds no keys; start it with --validators 1 or more")?;
     let first_epoch = first_free_epoch(&admin, &chain).await?;
     Ok(Tour {
         dir: dir.to_owned(),
         nodes: deployment.nodes.len(),
-        has_keyholders: deployment.nodes.iter().any(|node| keyholder_of(node.pid).is_some()),
+        has_keyholders: deployment
+            .nodes
+            .iter()
+            .any(|node| keyholder_of(node.pid).is_some()),
         follower_requests: follower_requests.to_owned(),
         chain,
         admin,

@@ -18,7 +18,8 @@ const FOLLOWING_AGENT: &str = "Go-http-client/2.0";
 /// An unknown user agent, which must be served without a redirect.
 const UNKNOWN_AGENT: &str = "tour";
 
-/// The longest acceptable failover. L1 requires one second, but only on a machine that is not overloaded.
+/// The longest acceptable failover. L1 requires one second, but only on a machine that is not
+/// overloaded.
 const GAP_MAX: Duration = Duration::from_secs(10);
 
 /// How many elections may fall into one step.
@@ -42,19 +43,37 @@ type Seen = Result<String>;
 
 impl Tour {
     pub(super) async fn walk(self, scorecard: &mut Scorecard) {
-        tell(&format!("validator {}, from epoch {}", self.key, self.first_epoch));
+        tell(&format!(
+            "validator {}, from epoch {}",
+            self.key, self.first_epoch
+        ));
         self.followers(scorecard).await;
-        scorecard.step("a repeated vote gets the same signature on every node", self.repeat().await);
-        scorecard.step("a double vote is refused by every node", self.double_vote().await);
-        scorecard.step("a surrounding vote is refused by every node", self.surround().await);
+        scorecard.step(
+            "a repeated vote gets the same signature on every node",
+            self.repeat().await,
+        );
+        scorecard.step(
+            "a double vote is refused by every node",
+            self.double_vote().await,
+        );
+        scorecard.step(
+            "a surrounding vote is refused by every node",
+            self.surround().await,
+        );
         let second_block = "a second block for a slot is refused by every node";
-        if self.chain.signs_headers(self.chain.first_slot(self.first_epoch)) {
+        if self
+            .chain
+            .signs_headers(self.chain.first_slot(self.first_epoch))
+        {
             scorecard.step(second_block, self.double_block().await);
         } else {
             scorecard.skip(second_block, "this network's forks send whole blocks");
         }
         if self.has_keyholders {
-            scorecard.step("signing resumes after the keyholders are killed", self.kill_keyholders().await);
+            scorecard.step(
+                "signing resumes after the keyholders are killed",
+                self.kill_keyholders().await,
+            );
         }
         match self.kill().await {
             Ok(kill) => {
@@ -62,11 +81,17 @@ impl Tour {
                 let survivors = self.double_vote_except(Some(kill.leader)).await;
                 scorecard.step("what was refused stays refused by the survivors", survivors);
                 scorecard.step("the killed node comes back", self.back(&kill).await);
-                scorecard.step("what was refused stays refused by every node", self.double_vote().await);
+                scorecard.step(
+                    "what was refused stays refused by every node",
+                    self.double_vote().await,
+                );
             }
             Err(error) => scorecard.step("signing resumes after the leader is killed", Err(error)),
         }
-        scorecard.step("all nodes hold equal state at equal index", self.digests().await);
+        scorecard.step(
+            "all nodes hold equal state at equal index",
+            self.digests().await,
+        );
     }
 
     /// Signs through a follower, both ways.
@@ -92,11 +117,14 @@ impl Tour {
 
     async fn redirected(&self) -> Seen {
         let duty = self.duty(self.chain.attestation(&self.vote(0, 1)));
-        let (leader_url, follower) = within_one_term(|| self.term(), || self.expect_redirect(&duty)).await?;
+        let (leader_url, follower) =
+            within_one_term(|| self.term(), || self.expect_redirect(&duty)).await?;
 
         let followed = sign_as(&follower.following(true), &duty, Some(FOLLOWING_AGENT)).await;
         self.verified(&duty, followed?)?;
-        Ok(format!("307 to {leader_url}, signed there, signature verified"))
+        Ok(format!(
+            "307 to {leader_url}, signed there, signature verified"
+        ))
     }
 
     /// Returns the leader's URL and the follower that redirected to it.
@@ -104,7 +132,9 @@ impl Tour {
         let (leader_url, follower) = self.leader_and_follower().await?;
 
         let response = sign_as(&follower, duty, Some(FOLLOWING_AGENT)).await?;
-        let Signed::Redirect(location) = response else { bail!("expected a redirect, got {response}") };
+        let Signed::Redirect(location) = response else {
+            bail!("expected a redirect, got {response}")
+        };
         if !location.starts_with(&leader_url) {
             bail!("redirected to {location}, but {leader_url} leads");
         }
@@ -116,7 +146,10 @@ impl Tour {
         let duty = self.duty(self.chain.attestation(&self.vote(1, 1)));
         let signed = sign_as(&follower, &duty, Some(UNKNOWN_AGENT)).await?;
         self.verified(&duty, signed)?;
-        Ok(format!("{} answered 200 itself, signature verified", follower.endpoints().join(",")))
+        Ok(format!(
+            "{} answered 200 itself, signature verified",
+            follower.endpoints().join(",")
+        ))
     }
 
     async fn repeat(&self) -> Seen {
@@ -136,21 +169,31 @@ impl Tour {
     }
 
     async fn double_vote_except(&self, dead: Option<u64>) -> Seen {
-        self.refused_everywhere(self.chain.attestation(&self.vote(2, 2)), dead).await
+        self.refused_everywhere(self.chain.attestation(&self.vote(2, 2)), dead)
+            .await
     }
 
     async fn surround(&self) -> Seen {
         let vote = self.vote(2, 1);
         // An earlier source and a later target, so it surrounds the newest vote.
-        let around = Vote { source: vote.source - 1, target: vote.target + 1, ..vote };
-        self.refused_everywhere(self.chain.attestation(&around), None).await
+        let around = Vote {
+            source: vote.source - 1,
+            target: vote.target + 1,
+            ..vote
+        };
+        self.refused_everywhere(self.chain.attestation(&around), None)
+            .await
     }
 
     async fn double_block(&self) -> Seen {
         let slot = self.chain.first_slot(self.first_epoch);
         let duty = self.duty(self.chain.block(slot, 1));
-        self.verified(&duty, sign(&self.signer.clone().following(true), &duty).await?)?;
-        self.refused_everywhere(self.chain.block(slot, 2), None).await
+        self.verified(
+            &duty,
+            sign(&self.signer.clone().following(true), &duty).await?,
+        )?;
+        self.refused_everywhere(self.chain.block(slot, 2), None)
+            .await
     }
 
     /// Checks that every live node refuses the request.
@@ -158,7 +201,11 @@ impl Tour {
         let deployment = Deployment::read(&self.dir)?;
         let duty = self.duty(body);
         let mut words = String::new();
-        for entry in deployment.nodes.iter().filter(|entry| Some(entry.id) != dead || self.nodes == 1) {
+        for entry in deployment
+            .nodes
+            .iter()
+            .filter(|entry| Some(entry.id) != dead || self.nodes == 1)
+        {
             let node = self.signer.only(&entry.api_url).following(true);
             match sign(&node, &duty).await? {
                 Signed::Refused(reason) => words = reason,
@@ -172,7 +219,11 @@ impl Tour {
 
     async fn kill_keyholders(&self) -> Seen {
         let took = faults::kill_keyholders(&Deployment::read(&self.dir)?).await?;
-        Ok(format!("SIGKILL; every node is ready {} ms later; {}", took.as_millis(), self.repeat().await?))
+        Ok(format!(
+            "SIGKILL; every node is ready {} ms later; {}",
+            took.as_millis(),
+            self.repeat().await?
+        ))
     }
 
     async fn kill(&self) -> Result<Kill> {
@@ -186,45 +237,74 @@ impl Tour {
 
     async fn back(&self, kill: &Kill) -> Seen {
         let took = faults::until_back(&self.dir, kill.leader, kill.pid).await?;
-        Ok(format!("node {} runs again and every node is ready, {:.1} s later", kill.leader, took.as_secs_f64()))
+        Ok(format!(
+            "node {} runs again and every node is ready, {:.1} s later",
+            kill.leader,
+            took.as_secs_f64()
+        ))
     }
 
     async fn digests(&self) -> Seen {
         let (index, digest) = faults::equal_digests(&self.admin).await?;
-        Ok(format!("index {index}, digest {digest} on {} nodes", self.nodes))
+        Ok(format!(
+            "index {index}, digest {digest} on {} nodes",
+            self.nodes
+        ))
     }
 
     async fn leader_and_follower(&self) -> Result<(String, ClusterClient)> {
         let leader = faults::leader(&self.admin).await?;
         let deployment = Deployment::read(&self.dir)?;
-        let url =
-            deployment.node(leader).map(|node| node.api_url.clone()).context("the leader is not in cluster.json")?;
-        let follower = deployment.nodes.iter().find(|node| node.id != leader).context("no follower")?;
+        let url = deployment
+            .node(leader)
+            .map(|node| node.api_url.clone())
+            .context("the leader is not in cluster.json")?;
+        let follower = deployment
+            .nodes
+            .iter()
+            .find(|node| node.id != leader)
+            .context("no follower")?;
         Ok((url, self.signer.only(&follower.api_url)))
     }
 
     async fn term(&self) -> Result<u64> {
         let cluster = admin::status(&self.admin).await?;
         let members = cluster.nodes.iter().filter_map(|node| node.status.as_ref());
-        members.map(|status| status.term).max().context("no node reports its term")
+        members
+            .map(|status| status.term)
+            .max()
+            .context("no node reports its term")
     }
 
     fn each_node(&self) -> impl Iterator<Item = ClusterClient> {
-        self.signer.endpoints().iter().map(|url| self.signer.only(url).following(true))
+        self.signer
+            .endpoints()
+            .iter()
+            .map(|url| self.signer.only(url).following(true))
     }
 
     fn duty(&self, body: Bytes) -> Duty {
-        Duty { public_key: self.key, body }
+        Duty {
+            public_key: self.key,
+            body,
+        }
     }
 
     /// A vote whose target lies `step` epochs above the first, for one of several heads.
     fn vote(&self, step: u64, head: u64) -> Vote {
         let target = self.first_epoch + step;
-        Vote { slot: self.chain.first_slot(target), source: target - 1, target, head }
+        Vote {
+            slot: self.chain.first_slot(target),
+            source: target - 1,
+            target,
+            head,
+        }
     }
 
     fn verified(&self, duty: &Duty, signed: Signed) -> Result<Signature> {
-        let Signed::Signature(signature) = signed else { bail!("expected a signature, got {signed}") };
+        let Signed::Signature(signature) = signed else {
+            bail!("expected a signature, got {signed}")
+        };
         if !self.chain.verify(duty, &signature)? {
             bail!("the signature does not verify");
         }
@@ -232,9 +312,12 @@ impl Tour {
     }
 }
 
-/// Makes an observation that depends on which node leads. On a busy machine an election can fall into it, and then its
-/// result says nothing, whether good or bad.
-async fn within_one_term<T, Term, Observation>(term: impl Fn() -> Term, observe: impl Fn() -> Observation) -> Result<T>
+/// Makes an observation that depends on which node leads. On a busy machine an election can fall
+/// into it, and then its result says nothing, whether good or bad.
+async fn within_one_term<T, Term, Observation>(
+    term: impl Fn() -> Term,
+    observe: impl Fn() -> Observation,
+) -> Result<T>
 where
     Term: Future<Output = Result<u64>>,
     Observation: Future<Output = Result<T>>,
@@ -246,7 +329,9 @@ where
             return result;
         }
     }
-    bail!("{ELECTIONS_MAX} elections interrupted this step; run the tour again when the machine is less busy")
+    bail!(
+        "{ELECTIONS_MAX} elections interrupted this step; run the tour again when the machine is less busy"
+    )
 }
 
 fn judge(kill: &Kill) -> Seen {
@@ -256,7 +341,11 @@ fn judge(kill: &Kill) -> Seen {
         kill.pid,
         kill.gap.as_millis()
     );
-    if kill.gap <= GAP_MAX { Ok(seen) } else { Err(Error::new(seen)) }
+    if kill.gap <= GAP_MAX {
+        Ok(seen)
+    } else {
+        Err(Error::new(seen))
+    }
 }
 
 #[cfg(test)]
@@ -264,15 +353,22 @@ mod tests {
     use super::*;
     use std::cell::Cell;
 
-    /// The first `elections` observations each end a term. An observation fails unless it is made in `good_term`.
+    /// The first `elections` observations each end a term. An observation fails unless it is made
+    /// in `good_term`.
     async fn observe(elections: u64, good_term: u64) -> std::result::Result<u64, String> {
         let term = Cell::new(0);
         let observation = async || {
             let observed = term.replace(elections.min(term.get() + 1));
-            if observed == good_term { Ok(observed) } else { Err(Error::new(format!("wrong in term {observed}"))) }
+            if observed == good_term {
+                Ok(observed)
+            } else {
+                Err(Error::new(format!("wrong in term {observed}")))
+            }
         };
 
-        within_one_term(async || Ok(term.get()), observation).await.map_err(|error| error.to_string())
+        within_one_term(async || Ok(term.get()), observation)
+            .await
+            .map_err(|error| error.to_string())
     }
 
     #[tokio::test]
@@ -281,6 +377,11 @@ mod tests {
         assert_eq!(observe(2, 2).await, Ok(2));
         assert_eq!(observe(0, 1).await, Err("wrong in term 0".to_owned()));
         assert_eq!(observe(1, 0).await, Err("wrong in term 1".to_owned()));
-        assert!(observe(u64::MAX, 0).await.unwrap_err().starts_with("5 elections"));
+        assert!(
+            observe(u64::MAX, 0)
+                .await
+                .unwrap_err()
+                .starts_with("5 elections")
+        );
     }
 }

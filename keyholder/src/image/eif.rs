@@ -1,4 +1,5 @@
-//! The Enclave Image File, version 4: a header with a table of sections, then the sections. Numbers are big-endian.
+//! The Enclave Image File, version 4: a header with a table of sections, then the sections. Numbers
+//! are big-endian.
 
 use super::parts::Architecture;
 use super::signature::Signer;
@@ -52,7 +53,9 @@ pub(super) fn write(
         pcr8: signer.map(|signer| measure_signer(signer.certificate())),
     };
     let metadata = metadata();
-    let signature = signer.map(|signer| signer.sign(&measurements.pcr0)).transpose()?;
+    let signature = signer
+        .map(|signer| signer.sign(&measurements.pcr0))
+        .transpose()?;
     let mut sections = vec![
         (Section::Kernel, kernel),
         (Section::CommandLine, command_line),
@@ -60,7 +63,11 @@ pub(super) fn write(
         (Section::Ramdisk, first),
         (Section::Ramdisk, second),
     ];
-    sections.extend(signature.as_deref().map(|signature| (Section::Signature, signature)));
+    sections.extend(
+        signature
+            .as_deref()
+            .map(|signature| (Section::Signature, signature)),
+    );
 
     let mut body = Vec::new();
     let mut offsets = [0; TABLE_ROWS];
@@ -68,20 +75,38 @@ pub(super) fn write(
     for (row, (kind, data)) in sections.iter().enumerate() {
         offsets[row] = (HEADER_BYTES + body.len()) as u64;
         sizes[row] = data.len() as u64;
-        body.extend([&(*kind as u16).to_be_bytes()[..], &[0; 2], &sizes[row].to_be_bytes()].concat());
+        body.extend(
+            [
+                &(*kind as u16).to_be_bytes()[..],
+                &[0; 2],
+                &sizes[row].to_be_bytes(),
+            ]
+            .concat(),
+        );
         body.extend_from_slice(data);
     }
     let flags = u16::from(architecture == Architecture::Aarch64);
     let mut header = MAGIC.to_vec();
     header.extend([VERSION, flags].map(u16::to_be_bytes).as_flattened());
-    header.extend([DEFAULT_MEMORY_BYTES, DEFAULT_CPUS].map(u64::to_be_bytes).as_flattened());
-    header.extend([0, u16::try_from(sections.len())?].map(u16::to_be_bytes).as_flattened());
+    header.extend(
+        [DEFAULT_MEMORY_BYTES, DEFAULT_CPUS]
+            .map(u64::to_be_bytes)
+            .as_flattened(),
+    );
+    header.extend(
+        [0, u16::try_from(sections.len())?]
+            .map(u16::to_be_bytes)
+            .as_flattened(),
+    );
     header.extend(offsets.into_iter().chain(sizes).flat_map(u64::to_be_bytes));
     header.extend([0; 4]);
     let mut checksum = crc32fast::Hasher::new();
     checksum.update(&header);
     checksum.update(&body);
-    Ok(([&header[..], &checksum.finalize().to_be_bytes(), &body].concat(), measurements))
+    Ok((
+        [&header[..], &checksum.finalize().to_be_bytes(), &body].concat(),
+        measurements,
+    ))
 }
 
 /// PCR8 of the images that are signed with this certificate.

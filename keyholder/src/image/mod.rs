@@ -1,4 +1,5 @@
-//! Makes the image of an enclave (EIF). The same parts give the same measurements, and unsigned the same bytes.
+//! Makes the image of an enclave (EIF). The same parts give the same measurements, and unsigned the
+//! same bytes.
 
 mod eif;
 mod parts;
@@ -21,7 +22,8 @@ pub(crate) const MODULES: &str = "modules";
 /// The numbers have three digits.
 const MODULES_MAX: usize = 1000;
 
-/// The roots of Amazon Trust Services, which sign the certificates of KMS. A system's store would differ between builds.
+/// The roots of Amazon Trust Services, which sign the certificates of KMS. A system's store would
+/// differ between builds.
 pub const AMAZON_ROOTS: &str = include_str!("amazon-roots.pem");
 
 /// What an image is made of.
@@ -56,23 +58,36 @@ impl Contents {
         system.device("dev/null", 1, 3);
         for (index, module) in self.modules.iter().enumerate() {
             let name = module.module_name(architecture)?;
-            system.file(&format!("{MODULES}/{index:03}-{name}.ko"), 0o400, &module.bytes)?;
+            system.file(
+                &format!("{MODULES}/{index:03}-{name}.ko"),
+                0o400,
+                &module.bytes,
+            )?;
         }
         let mut keyholder = Ramdisk::default();
         keyholder.file("init", 0o500, &self.program.bytes)?;
         keyholder.file(SETTINGS, 0o400, &self.settings)?;
         let ramdisks = [system.finish(), keyholder.finish()];
-        eif::write(architecture, &self.kernel.bytes, &command_line(architecture), &ramdisks, signer)
+        eif::write(
+            architecture,
+            &self.kernel.bytes,
+            &command_line(architecture),
+            &ramdisks,
+            signer,
+        )
     }
 }
 
-/// The kernel panics when the first process ends. Five seconds let the console of a debug enclave show why.
+/// The kernel panics when the first process ends. Five seconds let the console of a debug enclave
+/// show why.
 fn command_line(architecture: Architecture) -> String {
     let devices = match architecture {
         Architecture::X86_64 => "i8042.noaux i8042.nomux i8042.nopnp i8042.dumbkbd",
         Architecture::Aarch64 => "root=/dev/ram0",
     };
-    format!("reboot=k panic=5 pci=off console=ttyS0 random.trust_cpu=on random.trust_bootloader=off {devices}")
+    format!(
+        "reboot=k panic=5 pci=off console=ttyS0 random.trust_cpu=on random.trust_bootloader=off {devices}"
+    )
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! The files that go into an image, checked for mistakes that an enclave would show only by not starting.
+//! The files that go into an image, checked for mistakes that an enclave would show only by not
+//! starting.
 
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
@@ -39,16 +40,23 @@ impl Part {
     pub fn read(path: &Path) -> Result<Self> {
         let bytes = consigner_base::file::read(path, BYTES_MAX);
         let mut bytes = bytes.with_context(|| format!("cannot read {}", path.display()))?;
-        Ok(Self { path: path.to_owned(), bytes: std::mem::take(&mut bytes) })
+        Ok(Self {
+            path: path.to_owned(),
+            bytes: std::mem::take(&mut bytes),
+        })
     }
 
     /// Fails unless this is a program that runs without libraries.
     pub fn check_static(&self) -> Result<()> {
         self.program_architecture()?;
         let path = self.path.display();
-        let segments = self.segment_types().with_context(|| format!("{path} is cut short: build or copy it again"))?;
+        let segments = self
+            .segment_types()
+            .with_context(|| format!("{path} is cut short: build or copy it again"))?;
         if segments.contains(&SEGMENT_INTERPRETER) {
-            bail!("{path} is linked dynamically, and an enclave has no libraries: build it with deploy/enclave/build");
+            bail!(
+                "{path} is linked dynamically, and an enclave has no libraries: build it with deploy/enclave/build"
+            );
         }
         Ok(())
     }
@@ -69,7 +77,10 @@ impl Part {
             Architecture::Aarch64 => (0x38, b"ARM\x64", "an uncompressed Image"),
         };
         if self.field(at) != Some(*magic) {
-            bail!("{} is no kernel for a program for {architecture}: name {form}", self.path.display());
+            bail!(
+                "{} is no kernel for a program for {architecture}: name {form}",
+                self.path.display()
+            );
         }
         Ok(())
     }
@@ -78,10 +89,20 @@ impl Part {
     pub(super) fn module_name(&self, architecture: Architecture) -> Result<String> {
         let path = self.path.display();
         if self.elf() != Some((ELF_RELOCATABLE, architecture)) {
-            bail!("{path} is no kernel module for {architecture}: name a .ko file, and unpack a compressed one first");
+            bail!(
+                "{path} is no kernel module for {architecture}: name a .ko file, and unpack a compressed one first"
+            );
         }
-        let name = self.path.file_stem().unwrap_or_default().to_string_lossy().replace('-', "_");
-        if !name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_') {
+        let name = self
+            .path
+            .file_stem()
+            .unwrap_or_default()
+            .to_string_lossy()
+            .replace('-', "_");
+        if !name
+            .chars()
+            .all(|letter| letter.is_ascii_alphanumeric() || letter == '_')
+        {
             bail!("{path} is not named like a kernel module: give it its own name, such as nsm.ko");
         }
         Ok(name)
@@ -98,7 +119,9 @@ impl Part {
             183 => Architecture::Aarch64,
             _ => return None,
         };
-        self.bytes.starts_with(ELF_MAGIC).then_some((u16::from_le_bytes(self.field(16)?), architecture))
+        self.bytes
+            .starts_with(ELF_MAGIC)
+            .then_some((u16::from_le_bytes(self.field(16)?), architecture))
     }
 
     /// `None` if a segment is not within the file.

@@ -26,7 +26,8 @@ impl Ramdisk {
 
     /// Adds a file of less than 4 GiB.
     pub fn file(&mut self, path: &str, permissions: u32, content: &[u8]) -> Result<()> {
-        let size = u32::try_from(content.len()).with_context(|| format!("{path} is too large for a ramdisk"))?;
+        let size = u32::try_from(content.len())
+            .with_context(|| format!("{path} is too large for a ramdisk"))?;
         self.head(path, FILE | permissions, size, [0, 0]);
         self.append(content);
         Ok(())
@@ -42,8 +43,16 @@ impl Ramdisk {
     fn head(&mut self, path: &str, mode: u32, size: u32, [major, minor]: [u32; 2]) {
         self.entries += 1;
         // Inode, mode, owner, group, links, time, size, the device it lies on, the device it is.
-        let fields = [self.entries, mode, 0, 0, 1, 0, size, 0, 0, major, minor].map(|field| format!("{field:08x}"));
-        self.append(format!("070701{}{:08x}00000000{path}\0", fields.concat(), path.len() + 1).as_bytes());
+        let fields = [self.entries, mode, 0, 0, 1, 0, size, 0, 0, major, minor]
+            .map(|field| format!("{field:08x}"));
+        self.append(
+            format!(
+                "070701{}{:08x}00000000{path}\0",
+                fields.concat(),
+                path.len() + 1
+            )
+            .as_bytes(),
+        );
     }
 
     fn append(&mut self, bytes: &[u8]) {

@@ -36,16 +36,29 @@ pub struct Signer {
 impl Signer {
     /// Reads two PEM files, or one twice. Of a chain, the first certificate counts.
     pub fn read(certificate_path: &Path, key_path: &Path) -> Result<Self> {
-        let certificate = pem::certificates(certificate_path)?.first().context("no certificate")?.to_vec();
+        let certificate = pem::certificates(certificate_path)?
+            .first()
+            .context("no certificate")?
+            .to_vec();
         let key = Zeroizing::new(pem::private_key(key_path)?);
         let key_path = key_path.display();
-        let Ok(key) = EcdsaKeyPair::from_private_key_der(&ECDSA_P384_SHA384_FIXED_SIGNING, key.secret_der()) else {
-            bail!("{key_path} is no P-384 key: make one with `openssl ecparam -name secp384r1 -genkey`");
+        let Ok(key) =
+            EcdsaKeyPair::from_private_key_der(&ECDSA_P384_SHA384_FIXED_SIGNING, key.secret_der())
+        else {
+            bail!(
+                "{key_path} is no P-384 key: make one with `openssl ecparam -name secp384r1 -genkey`"
+            );
         };
         // webpki would refuse the certificates of version 1 that `openssl x509 -req` makes.
         let public = key.public_key().as_ref();
-        if !certificate.windows(public.len()).any(|window| window == public) {
-            bail!("{} is not the certificate of {key_path}: name a pair", certificate_path.display());
+        if !certificate
+            .windows(public.len())
+            .any(|window| window == public)
+        {
+            bail!(
+                "{} is not the certificate of {key_path}: name a pair",
+                certificate_path.display()
+            );
         }
         Ok(Self { certificate, key })
     }
@@ -58,9 +71,19 @@ impl Signer {
 
     /// The content of the signature section.
     pub(super) fn sign(&self, pcr0: &Pcr) -> Result<Vec<u8>> {
-        let payload = to_cbor(&Register { register_index: 0, register_value: pcr0 });
-        let signature = self.key.sign(&SystemRandom::new(), &to_be_signed(&payload))?;
-        let message = vec![ES384[..].into(), Value::Map(Vec::new()), Value::Bytes(payload), signature.as_ref().into()];
+        let payload = to_cbor(&Register {
+            register_index: 0,
+            register_value: pcr0,
+        });
+        let signature = self
+            .key
+            .sign(&SystemRandom::new(), &to_be_signed(&payload))?;
+        let message = vec![
+            ES384[..].into(),
+            Value::Map(Vec::new()),
+            Value::Bytes(payload),
+            signature.as_ref().into(),
+        ];
         let signed = Signed {
             signing_certificate: to_pem(&self.certificate).into_bytes(),
             signature: to_cbor(&Value::Array(message)),

@@ -27,20 +27,41 @@ const AARCH64_PCRS: [&str; 3] = [
 fn elf(path: &str, kind: u8, machine: u8, segment: u8) -> Part {
     let mut bytes = vec![0; 121];
     bytes[..6].copy_from_slice(b"\x7fELF\x02\x01");
-    for (at, value) in [(16, kind), (18, machine), (32, 64), (54, 56), (56, 1), (64, segment), (96, 121)] {
+    for (at, value) in [
+        (16, kind),
+        (18, machine),
+        (32, 64),
+        (54, 56),
+        (56, 1),
+        (64, segment),
+        (96, 121),
+    ] {
         bytes[at] = value;
     }
-    Part { path: path.into(), bytes }
+    Part {
+        path: path.into(),
+        bytes,
+    }
 }
 
 fn contents(machine: u8) -> Contents {
     let mut kernel = vec![0; 1001];
-    let (at, magic) = if machine == X86_64 { (0x202, b"HdrS") } else { (0x38, b"ARM\x64") };
+    let (at, magic) = if machine == X86_64 {
+        (0x202, b"HdrS")
+    } else {
+        (0x38, b"ARM\x64")
+    };
     kernel[at..at + 4].copy_from_slice(magic);
     Contents {
         program: elf("program", 3, machine, 1),
-        kernel: Part { path: "kernel".into(), bytes: kernel },
-        modules: vec![elf("a/vsock.ko", 1, machine, 0), elf("b/nsm.ko", 1, machine, 0)],
+        kernel: Part {
+            path: "kernel".into(),
+            bytes: kernel,
+        },
+        modules: vec![
+            elf("a/vsock.ko", 1, machine, 0),
+            elf("b/nsm.ko", 1, machine, 0),
+        ],
         settings: b"{}".to_vec(),
     }
 }
@@ -48,7 +69,11 @@ fn contents(machine: u8) -> Contents {
 /// Writes a certificate and its key into one file.
 fn identity(directory: &Path, name: &str, key: &KeyPair) -> PathBuf {
     let certificate = CertificateParams::default().self_signed(key).unwrap();
-    std::fs::write(directory.join(name), certificate.pem() + &key.serialize_pem()).unwrap();
+    std::fs::write(
+        directory.join(name),
+        certificate.pem() + &key.serialize_pem(),
+    )
+    .unwrap();
     directory.join(name)
 }
 
@@ -56,10 +81,16 @@ fn identity(directory: &Path, name: &str, key: &KeyPair) -> PathBuf {
 fn the_measurements_are_those_that_aws_computes() {
     for (machine, flags, expected) in [(X86_64, 0, X86_64_PCRS), (AARCH64, 1, AARCH64_PCRS)] {
         let (image, found) = contents(machine).pack(None).unwrap();
-        assert_eq!([found.pcr0, found.pcr1, found.pcr2].map(hex::encode), expected);
+        assert_eq!(
+            [found.pcr0, found.pcr1, found.pcr2].map(hex::encode),
+            expected
+        );
         assert_eq!(found.pcr8, None);
         assert_eq!(image[..8], [b'.', b'e', b'i', b'f', 0, 4, 0, flags]);
-        assert_eq!(image[544..548], crc32fast::hash(&[&image[..544], &image[548..]].concat()).to_be_bytes());
+        assert_eq!(
+            image[544..548],
+            crc32fast::hash(&[&image[..544], &image[548..]].concat()).to_be_bytes()
+        );
     }
 }
 
@@ -70,12 +101,28 @@ fn every_part_is_measured_and_no_path_is() {
         let mut contents = contents(X86_64);
         change(&mut contents);
         let after = contents.pack(None).unwrap().1;
-        [after.pcr0 != before.pcr0, after.pcr1 != before.pcr1, after.pcr2 != before.pcr2]
+        [
+            after.pcr0 != before.pcr0,
+            after.pcr1 != before.pcr1,
+            after.pcr2 != before.pcr2,
+        ]
     };
-    assert_eq!(changed(|contents| contents.kernel.bytes[0] = 1), [true, true, false]);
-    assert_eq!(changed(|contents| contents.modules.reverse()), [true, true, false]);
-    assert_eq!(changed(|contents| contents.program.bytes[120] = 1), [true, false, true]);
-    assert_eq!(changed(|contents| contents.settings[0] = b'['), [true, false, true]);
+    assert_eq!(
+        changed(|contents| contents.kernel.bytes[0] = 1),
+        [true, true, false]
+    );
+    assert_eq!(
+        changed(|contents| contents.modules.reverse()),
+        [true, true, false]
+    );
+    assert_eq!(
+        changed(|contents| contents.program.bytes[120] = 1),
+        [true, false, true]
+    );
+    assert_eq!(
+        changed(|contents| contents.settings[0] = b'['),
+        [true, false, true]
+    );
     let mut moved = contents(X86_64);
     moved.program.path = "elsewhere/other".into();
     moved.modules[0].path = "elsewhere/vsock.ko".into();
@@ -97,29 +144,49 @@ fn a_signature_covers_pcr0_and_brings_only_the_certificate() {
     let directory = tempfile::tempdir().unwrap();
     let key = KeyPair::generate_for(&PKCS_ECDSA_P384_SHA384).unwrap();
     let both = identity(directory.path(), "both.pem", &key);
-    let (image, measured) = contents(X86_64).pack(Some(&Signer::read(&both, &both).unwrap())).unwrap();
+    let (image, measured) = contents(X86_64)
+        .pack(Some(&Signer::read(&both, &both).unwrap()))
+        .unwrap();
     assert_eq!(measured.pcr0, contents(X86_64).pack(None).unwrap().1.pcr0);
-    let certificate = digest(&SHA384, &consigner_base::pem::certificates(&both).unwrap()[0]);
-    assert_eq!(measured.pcr8.unwrap(), digest(&SHA384, &[&[0; 48], certificate.as_ref()].concat()).as_ref());
+    let certificate = digest(
+        &SHA384,
+        &consigner_base::pem::certificates(&both).unwrap()[0],
+    );
+    assert_eq!(
+        measured.pcr8.unwrap(),
+        digest(&SHA384, &[&[0; 48], certificate.as_ref()].concat()).as_ref()
+    );
 
     let sixth = u64::from_be_bytes(image[28 + 5 * 8..][..8].try_into().unwrap());
     let (head, section) = image[usize::try_from(sixth).unwrap()..].split_at(12);
     assert_eq!(head[..2], [0, 4]);
     let signed = from_cbor::<Vec<Signed>>(section).unwrap().remove(0);
     let file = std::fs::read_to_string(&both).unwrap();
-    assert_eq!(String::from_utf8(signed.signing_certificate).unwrap() + &key.serialize_pem(), file);
+    assert_eq!(
+        String::from_utf8(signed.signing_certificate).unwrap() + &key.serialize_pem(),
+        file
+    );
     let (_, _, payload, signature): (ByteBuf, ciborium::Value, ByteBuf, ByteBuf) =
         from_cbor(&signed.signature).unwrap();
     let public = UnparsedPublicKey::new(&ECDSA_P384_SHA384_FIXED, key.public_key_raw());
     public.verify(&to_be_signed(&payload), &signature).unwrap();
     let register: Register = from_cbor(&payload).unwrap();
-    assert_eq!((register.register_index, register.register_value), (0, measured.pcr0.to_vec()));
+    assert_eq!(
+        (register.register_index, register.register_value),
+        (0, measured.pcr0.to_vec())
+    );
 }
 
 #[test]
 fn a_signer_needs_a_p384_key_and_its_certificate() {
     let directory = tempfile::tempdir().unwrap();
-    let new = |name, curve| identity(directory.path(), name, &KeyPair::generate_for(curve).unwrap());
+    let new = |name, curve| {
+        identity(
+            directory.path(),
+            name,
+            &KeyPair::generate_for(curve).unwrap(),
+        )
+    };
     let small = new("small", &PKCS_ECDSA_P256_SHA256);
     let [one, other] = ["one", "other"].map(|name| new(name, &PKCS_ECDSA_P384_SHA384));
     let refusal = |certificate, key| Signer::read(certificate, key).err().unwrap().to_string();
@@ -133,18 +200,50 @@ fn parts_that_cannot_start_are_refused() {
         let mut contents = contents(X86_64);
         contents.program.check_static().unwrap();
         change(&mut contents);
-        contents.program.check_static().and_then(|()| contents.pack(None)).unwrap_err().to_string()
+        contents
+            .program
+            .check_static()
+            .and_then(|()| contents.pack(None))
+            .unwrap_err()
+            .to_string()
     };
     for (said, expected) in [
-        (refusal(|all| all.program = elf("program", 3, X86_64, 3)), "program is linked dynamically"),
-        (refusal(|all| all.program.bytes.truncate(120)), "program is cut short"),
-        (refusal(|all| all.program.bytes[32..40].fill(0xff)), "program is cut short"),
-        (refusal(|all| all.program.bytes.clear()), "program is no Linux program"),
-        (refusal(|all| all.program = elf("nsm.ko", 1, X86_64, 0)), "nsm.ko is no Linux program"),
-        (refusal(|all| all.kernel = contents(AARCH64).kernel), "kernel is no kernel for a program for x86_64"),
-        (refusal(|all| all.modules = contents(AARCH64).modules), "vsock.ko is no kernel module for x86_64"),
-        (refusal(|all| all.modules[0].bytes = b"\xfd7zXZ\0".to_vec()), "unpack a compressed one"),
-        (refusal(|all| all.modules[0].path = "vsock (1).ko".into()), "is not named like a kernel module"),
+        (
+            refusal(|all| all.program = elf("program", 3, X86_64, 3)),
+            "program is linked dynamically",
+        ),
+        (
+            refusal(|all| all.program.bytes.truncate(120)),
+            "program is cut short",
+        ),
+        (
+            refusal(|all| all.program.bytes[32..40].fill(0xff)),
+            "program is cut short",
+        ),
+        (
+            refusal(|all| all.program.bytes.clear()),
+            "program is no Linux program",
+        ),
+        (
+            refusal(|all| all.program = elf("nsm.ko", 1, X86_64, 0)),
+            "nsm.ko is no Linux program",
+        ),
+        (
+            refusal(|all| all.kernel = contents(AARCH64).kernel),
+            "kernel is no kernel for a program for x86_64",
+        ),
+        (
+            refusal(|all| all.modules = contents(AARCH64).modules),
+            "vsock.ko is no kernel module for x86_64",
+        ),
+        (
+            refusal(|all| all.modules[0].bytes = b"\xfd7zXZ\0".to_vec()),
+            "unpack a compressed one",
+        ),
+        (
+            refusal(|all| all.modules[0].path = "vsock (1).ko".into()),
+            "is not named like a kernel module",
+        ),
     ] {
         assert!(said.contains(expected), "{said}");
     }

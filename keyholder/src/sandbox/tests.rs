@@ -15,14 +15,20 @@ use std::time::Duration;
 
 const ROLE: &str = "CONSIGNER_SANDBOX_TEST";
 
-/// Runs the calling test again in a process of its own for each role, in an empty directory, where this returns the role.
+/// Runs the calling test again in a process of its own for each role, in an empty directory, where
+/// this returns the role.
 fn role(roles: &[&str]) -> Option<String> {
     if let Ok(role) = std::env::var(ROLE) {
         return Some(role);
     }
     for role in roles {
         let directory = tempfile::tempdir().unwrap();
-        assert_passes(this_test().arg("--test-threads=1").env(ROLE, role).current_dir(directory.path()));
+        assert_passes(
+            this_test()
+                .arg("--test-threads=1")
+                .env(ROLE, role)
+                .current_dir(directory.path()),
+        );
     }
     None
 }
@@ -50,11 +56,18 @@ fn check_refusals(roles: &[&str]) {
         "confined" => drop(confine().unwrap()),
         "seccomp" => seccomp().unwrap(),
         "landlock" if !matches!(landlock(), Ok(RulesetStatus::FullyEnforced)) => {
-            need::missing("landlock", "it takes Linux 6.12 or later, with Landlock enabled");
+            need::missing(
+                "landlock",
+                "it takes Linux 6.12 or later, with Landlock enabled",
+            );
         }
         _ => {}
     }
-    let expected = if role == "free" { Ok(()) } else { Err(ErrorKind::PermissionDenied) };
+    let expected = if role == "free" {
+        Ok(())
+    } else {
+        Err(ErrorKind::PermissionDenied)
+    };
     let check = |what: &str, result: std::io::Result<()>| {
         assert_eq!(result.map_err(|error| error.kind()), expected, "{what}");
     };
@@ -64,7 +77,13 @@ fn check_refusals(roles: &[&str]) {
     check("bind", UnixListener::bind("another").map(drop));
     check("TCP", TcpStream::connect(address).map(drop));
     check("signal", test_kill_process(test).map_err(Into::into));
-    check("program", program.args(["--list", "no such test", "--quiet"]).status().map(drop));
+    check(
+        "program",
+        program
+            .args(["--list", "no such test", "--quiet"])
+            .status()
+            .map(drop),
+    );
     // Landlock leaves the sockets of the file system to seccomp.
     if role != "landlock" {
         check("Unix socket", UnixStream::connect("socket").map(drop));
@@ -78,10 +97,22 @@ fn a_confined_process_can_do_the_work_of_a_keyholder() {
     };
     if role == "limited" {
         let limit = getrlimit(Resource::Memlock);
-        setrlimit(Resource::Memlock, Rlimit { current: Some(65_536), ..limit }).unwrap();
+        setrlimit(
+            Resource::Memlock,
+            Rlimit {
+                current: Some(65_536),
+                ..limit
+            },
+        )
+        .unwrap();
     }
     let limit = getrlimit(Resource::Memlock);
-    let file = File::options().read(true).write(true).create_new(true).open("watermarks").unwrap();
+    let file = File::options()
+        .read(true)
+        .write(true)
+        .create_new(true)
+        .open("watermarks")
+        .unwrap();
     let listener = UnixListener::bind("socket").unwrap();
     let mut client = UnixStream::connect("socket").unwrap();
     let mut status = File::open("/proc/self/status").unwrap();
@@ -91,7 +122,10 @@ fn a_confined_process_can_do_the_work_of_a_keyholder() {
     assert_eq!(getrlimit(Resource::Core).maximum, Some(0));
     let mut text = String::new();
     status.read_to_string(&mut text).unwrap();
-    let locked = text.lines().find_map(|line| line.strip_prefix("VmLck:")).unwrap();
+    let locked = text
+        .lines()
+        .find_map(|line| line.strip_prefix("VmLck:"))
+        .unwrap();
     assert_eq!(locked.trim() != "0 kB", confinement.all_memory_locked);
     assert_eq!(std::hint::black_box(vec![1_u8; 16 << 20]).last(), Some(&1));
 
@@ -99,17 +133,35 @@ fn a_confined_process_can_do_the_work_of_a_keyholder() {
     file.sync_data().unwrap();
     assert_eq!(file.metadata().unwrap().len(), 8);
     listener.set_nonblocking(true).unwrap();
-    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
-        let (mut stream, _) = tokio::net::UnixListener::from_std(listener).unwrap().accept().await.unwrap();
-        let generate = || aws_lc_rs::rsa::PrivateDecryptingKey::generate(aws_lc_rs::rsa::KeySize::Rsa2048).is_ok();
-        assert!(tokio::task::spawn_blocking(generate).await.unwrap());
-        client.write_all(&[7]).unwrap();
-        let read = tokio::io::AsyncReadExt::read_u8(&mut stream);
-        assert_eq!(tokio::time::timeout(Duration::from_secs(60), read).await.unwrap().unwrap(), 7);
-    });
+    tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap()
+        .block_on(async {
+            let (mut stream, _) = tokio::net::UnixListener::from_std(listener)
+                .unwrap()
+                .accept()
+                .await
+                .unwrap();
+            let generate = || {
+                aws_lc_rs::rsa::PrivateDecryptingKey::generate(aws_lc_rs::rsa::KeySize::Rsa2048)
+                    .is_ok()
+            };
+            assert!(tokio::task::spawn_blocking(generate).await.unwrap());
+            client.write_all(&[7]).unwrap();
+            let read = tokio::io::AsyncReadExt::read_u8(&mut stream);
+            assert_eq!(
+                tokio::time::timeout(Duration::from_secs(60), read)
+                    .await
+                    .unwrap()
+                    .unwrap(),
+                7
+            );
+        });
 }
 
-/// Loads the filters of its arguments, makes the calls that safe Rust cannot make, and prints how each ends.
+/// Loads the filters of its arguments, makes the calls that safe Rust cannot make, and prints how
+/// each ends.
 const RAW_CALLS: &str = r#"
 import ctypes, errno, mmap, os, struct, sys
 libc = ctypes.CDLL(None, use_errno=True)
@@ -145,20 +197,42 @@ os._exit(0)
 #[ignore = "needs python3"]
 fn tracing_new_code_and_new_processes_are_refused() {
     let run = |filters: &[String]| {
-        let output = need::command("python3").args(["-c", RAW_CALLS]).args(filters).output().unwrap();
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        let output = need::command("python3")
+            .args(["-c", RAW_CALLS])
+            .args(filters)
+            .output()
+            .unwrap();
+        assert!(
+            output.status.success(),
+            "{}",
+            String::from_utf8_lossy(&output.stderr)
+        );
         String::from_utf8(output.stdout).unwrap()
     };
-    let all =
-        |end: &str| ["ptrace", "process_vm_readv", "mprotect", "fork", "execve"].map(|call| format!("{call} {end}\n"));
+    let all = |end: &str| {
+        ["ptrace", "process_vm_readv", "mprotect", "fork", "execve"]
+            .map(|call| format!("{call} {end}\n"))
+    };
     let free = run(&[]);
     if free.contains("ptrace EPERM") {
-        need::missing("ptrace", "this machine allows no process to trace its child");
+        need::missing(
+            "ptrace",
+            "this machine allows no process to trace its child",
+        );
     }
     assert_eq!(free, all("done").concat());
     let encode = |step: &seccompiler::sock_filter| {
-        hex::encode([&step.code.to_ne_bytes()[..], &[step.jt, step.jf], &step.k.to_ne_bytes()].concat())
+        hex::encode(
+            [
+                &step.code.to_ne_bytes()[..],
+                &[step.jt, step.jf],
+                &step.k.to_ne_bytes(),
+            ]
+            .concat(),
+        )
     };
-    let filters = filters().unwrap().map(|filter| filter.iter().map(encode).collect::<String>());
+    let filters = filters()
+        .unwrap()
+        .map(|filter| filter.iter().map(encode).collect::<String>());
     assert_eq!(run(&filters), all("EPERM").concat());
 }

@@ -7,7 +7,13 @@
 //! | `CONSIGNER_VM_QEMU`, `CONSIGNER_VM_VSOCK` | `qemu-system-x86_64` and `vhost-device-vsock`, unless on the `PATH` |
 //! | `CONSIGNER_VM_PROGRAM` | optional: the `consigner-enclave` of `deploy/enclave/build` |
 //! | `CONSIGNER_VM_MACHINE` | optional: `microvm,acpi=off` names devices on the command line, as Nitro does |
-#![expect(clippy::unwrap_used, clippy::panic, clippy::print_stdout, clippy::print_stderr, reason = "tests")]
+#![expect(
+    clippy::unwrap_used,
+    clippy::panic,
+    clippy::print_stdout,
+    clippy::print_stderr,
+    reason = "tests"
+)]
 
 mod guest;
 mod machine;
@@ -52,15 +58,27 @@ async fn an_enclave_attests_signs_and_refuses_a_double_vote() {
     let tools = tools();
     let root = TestRoot::new().unwrap();
     let master_key = new_master_key();
-    let settings = Settings { key_file_digest: Some(master_key.digest()), ..Settings::default() };
-    let (image, measured) = tools.contents(serde_json::to_vec(&settings).unwrap()).pack(None).unwrap();
+    let settings = Settings {
+        key_file_digest: Some(master_key.digest()),
+        ..Settings::default()
+    };
+    let (image, measured) = tools
+        .contents(serde_json::to_vec(&settings).unwrap())
+        .pack(None)
+        .unwrap();
     let test = "an_enclave_attests_signs_and_refuses_a_double_vote";
     let machine = Machine::boot(&tools, test, &image, &root, Some(measured)).await;
 
-    let expected = Expected { root: root.der(), pcr0: vec![measured.pcr0], pcr8: None };
+    let expected = Expected {
+        root: root.der(),
+        pcr0: vec![measured.pcr0],
+        pcr8: None,
+    };
     let node_key = TlsKey::from_pkcs8(&TlsKey::generate_pkcs8().unwrap()).unwrap();
     let stream = UnixStream::connect(machine.bridge()).await.unwrap();
-    let (stream, identity) = connection::begin(stream, &node_key, Some(&expected)).await.unwrap();
+    let (stream, identity) = connection::begin(stream, &node_key, Some(&expected))
+        .await
+        .unwrap();
     let keyholder = Keyholder::new();
     tokio::select! {
         why = keyholder.connect(stream, identity) => panic!("{why}"),
@@ -70,27 +88,59 @@ async fn an_enclave_attests_signs_and_refuses_a_double_vote() {
 
 async fn unlock_and_sign(keyholder: &Keyholder, master_key: &MasterKey) {
     let recipient = keyholder.recipient().unwrap();
-    let unlock = |key| keyholder.ask(Request::Unlock(Parcel::of_master_key(key, &recipient).unwrap()));
-    let new_data_key = |key: &MasterKey| keyholder.ask(Request::NewDataKey(CLUSTER, Some(key.fingerprint())));
+    let unlock = |key| {
+        keyholder.ask(Request::Unlock(
+            Parcel::of_master_key(key, &recipient).unwrap(),
+        ))
+    };
+    let new_data_key =
+        |key: &MasterKey| keyholder.ask(Request::NewDataKey(CLUSTER, Some(key.fingerprint())));
     let other_key = new_master_key();
     unlock(&other_key).await.unwrap();
-    assert_eq!(new_data_key(&other_key).await, Err(Refusal::ForeignMasterKey.into()), "the image's settings count");
+    assert_eq!(
+        new_data_key(&other_key).await,
+        Err(Refusal::ForeignMasterKey.into()),
+        "the image's settings count"
+    );
     unlock(master_key).await.unwrap();
-    let Ok(Answer::DataKey(data_key)) = new_data_key(master_key).await else { panic!("no data key") };
+    let Ok(Answer::DataKey(data_key)) = new_data_key(master_key).await else {
+        panic!("no data key")
+    };
     let id = data_key.id;
-    keyholder.open_data_key(CLUSTER, id, DataKeySecret::Wrapped(data_key)).await.unwrap();
+    keyholder
+        .open_data_key(CLUSTER, id, DataKeySecret::Wrapped(data_key))
+        .await
+        .unwrap();
 
     let secret = interop_secret(0);
     let public_key = secret.public_key();
-    let seal = Request::Seal(id, public_key, Parcel::of_secret(&public_key, &secret, &recipient).unwrap());
-    let Ok(Answer::Sealed(sealed)) = keyholder.ask(seal).await else { panic!("not sealed") };
-    assert_eq!(keyholder.ask(Request::Hold(vec![sealed])).await, Ok(Answer::NotHeld(Vec::new())));
+    let seal = Request::Seal(
+        id,
+        public_key,
+        Parcel::of_secret(&public_key, &secret, &recipient).unwrap(),
+    );
+    let Ok(Answer::Sealed(sealed)) = keyholder.ask(seal).await else {
+        panic!("not sealed")
+    };
+    assert_eq!(
+        keyholder.ask(Request::Hold(vec![sealed])).await,
+        Ok(Answer::NotHeld(Vec::new()))
+    );
 
     let first = vote(public_key, 1);
-    let Ok(Answer::Signature(signature)) = keyholder.ask(Request::Sign(first)).await else { panic!("not signed") };
-    assert!(consigner_keys::verify(&public_key, &first.signing_root, &signature));
+    let Ok(Answer::Signature(signature)) = keyholder.ask(Request::Sign(first)).await else {
+        panic!("not signed")
+    };
+    assert!(consigner_keys::verify(
+        &public_key,
+        &first.signing_root,
+        &signature
+    ));
     let second = keyholder.ask(Request::Sign(vote(public_key, 2))).await;
-    assert!(matches!(second, Err(KeyholderError::Refused(Refusal::Slashable(..)))), "{second:?}");
+    assert!(
+        matches!(second, Err(KeyholderError::Refused(Refusal::Slashable(..)))),
+        "{second:?}"
+    );
 }
 
 fn new_master_key() -> MasterKey {
@@ -103,9 +153,23 @@ fn new_master_key() -> MasterKey {
 /// A vote for one target, whatever its head.
 fn vote(public_key: PublicKey, head: u8) -> SignRequest {
     let root = Root([head; 32]);
-    let object =
-        SignedObject::Attestation { slot: 64, index: 0, beacon_block_root: root, source: (1, root), target: (2, root) };
-    let signable = Signable { object, domain: Root(std::array::from_fn(|index| u8::from(index == 0))) };
+    let object = SignedObject::Attestation {
+        slot: 64,
+        index: 0,
+        beacon_block_root: root,
+        source: (1, root),
+        target: (2, root),
+    };
+    let signable = Signable {
+        object,
+        domain: Root(std::array::from_fn(|index| u8::from(index == 0))),
+    };
     let signing_root = signable.signing_root();
-    SignRequest { public_key, signable, signing_root, is_agreed: true, priority: SignPriority::default() }
+    SignRequest {
+        public_key,
+        signable,
+        signing_root,
+        is_agreed: true,
+        priority: SignPriority::default(),
+    }
 }

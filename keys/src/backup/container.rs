@@ -4,11 +4,12 @@
 //! 0..8 magic "CNSGNbak" | 8..12 version u32 | 12 log2 of scrypt's N | 13..16 zero | 16..32 salt | 32..48 key check
 //! 48..52 plain bytes of a chunk u32 | 52..56 zero | 56..88 SHA-256 of 0..56 | chunks: ciphertext, tag (16)
 //! ```
-//! Integers are little-endian. scrypt (r 8, p 1) stretches the passphrase to 64 bytes: the AES-256-GCM key, and 32
-//! bytes whose hash is the key check, which distinguishes a wrong passphrase from damage. The header is the associated
-//! data of every chunk. The nonce is zeros, the chunk number (u32 big-endian), and 1 for the last chunk or 0 for the
-//! others, so no chunk can be dropped, repeated, moved, or mistaken for the end. The salt is random, so no two files
-//! share a key.
+//! Integers are little-endian. scrypt (r 8, p 1) stretches the passphrase to 64 bytes: the
+//! AES-256-GCM key, and 32 bytes whose hash is the key check, which distinguishes a wrong
+//! passphrase from damage. The header is the associated data of every chunk. The nonce is zeros,
+//! the chunk number (u32 big-endian), and 1 for the last chunk or 0 for the others, so no chunk can
+//! be dropped, repeated, moved, or mistaken for the end. The salt is random, so no two files share
+//! a key.
 
 use crate::secret_file::{SecretFile, SecretVariant, Variants};
 use aes_gcm::aead::{AeadInOut, KeyInit};
@@ -33,7 +34,8 @@ const TAG: usize = 16;
 /// Bytes per chunk: small enough to locate damage, large enough that the tags are negligible.
 const CHUNK: usize = 64 * 1024;
 
-/// The cost of each passphrase guess, which we pay once per file: 128 MiB and about 0.4 s on one core.
+/// The cost of each passphrase guess, which we pay once per file: 128 MiB and about 0.4 s on one
+/// core.
 //= OWASP Password Storage Cheat Sheet: scrypt with N=2^17, r=8, p=1
 const LOG_N: u8 = 17;
 const R: u32 = 8;
@@ -56,18 +58,30 @@ pub struct BackupPassphrase {
 }
 
 impl BackupPassphrase {
-    /// Uses the line that was typed into the file or, if it is not one line of text, all bytes except a line end.
+    /// Uses the line that was typed into the file or, if it is not one line of text, all bytes
+    /// except a line end.
     pub fn new(file: &SecretFile) -> Result<Self, Error> {
         let bytes = file.bytes();
-        let saved = bytes.strip_suffix(b"\r\n").or_else(|| bytes.strip_suffix(b"\n")).unwrap_or(bytes);
-        let fits = |bytes: &[u8]| (PASSPHRASE_BYTES_MIN..=PASSPHRASE_BYTES_MAX).contains(&bytes.len());
-        let typed = file.typed().ok().map(str::as_bytes).filter(|typed| fits(typed));
+        let saved = bytes
+            .strip_suffix(b"\r\n")
+            .or_else(|| bytes.strip_suffix(b"\n"))
+            .unwrap_or(bytes);
+        let fits =
+            |bytes: &[u8]| (PASSPHRASE_BYTES_MIN..=PASSPHRASE_BYTES_MAX).contains(&bytes.len());
+        let typed = file
+            .typed()
+            .ok()
+            .map(str::as_bytes)
+            .filter(|typed| fits(typed));
         let plain = typed.or(fits(saved).then_some(saved)).with_context(|| {
             format!(
                 "the passphrase is shorter than {PASSPHRASE_BYTES_MIN} bytes, or longer than {PASSPHRASE_BYTES_MAX}"
             )
         })?;
-        Ok(Self { variants: file.passphrases(Some(plain), saved), is_as_typed: typed.is_some() })
+        Ok(Self {
+            variants: file.passphrases(Some(plain), saved),
+            is_as_typed: typed.is_some(),
+        })
     }
 
     /// Whether a new backup opens with the line that was typed into the file.
@@ -83,7 +97,10 @@ impl BackupPassphrase {
     pub(super) fn verbatim(bytes: &[u8]) -> Self {
         let mut variants = Variants::default();
         variants.add(SecretVariant::Plain, bytes);
-        Self { variants, is_as_typed: true }
+        Self {
+            variants,
+            is_as_typed: true,
+        }
     }
 }
 
@@ -93,12 +110,17 @@ impl fmt::Debug for BackupPassphrase {
     }
 }
 
-/// Encrypts the content of a backup. Takes half a second and 128 MiB, so call it on a blocking thread.
+/// Encrypts the content of a backup. Takes half a second and 128 MiB, so call it on a blocking
+/// thread.
 pub fn encrypt(passphrase: &BackupPassphrase, plain: &[u8]) -> Result<Vec<u8>, Error> {
     encrypt_at_cost(passphrase, plain, LOG_N)
 }
 
-pub(super) fn encrypt_at_cost(passphrase: &BackupPassphrase, plain: &[u8], log_n: u8) -> Result<Vec<u8>, Error> {
+pub(super) fn encrypt_at_cost(
+    passphrase: &BackupPassphrase,
+    plain: &[u8],
+    log_n: u8,
+) -> Result<Vec<u8>, Error> {
     let salt = crate::random::random::<16>()?;
     let keys = Keys::derive(passphrase.variants.first(), &salt, log_n)?;
     let header = header(log_n, &salt, &keys.check);
@@ -107,11 +129,17 @@ pub(super) fn encrypt_at_cost(passphrase: &BackupPassphrase, plain: &[u8], log_n
     let mut file = Vec::with_capacity(HEADER + plain.len() + parts * TAG);
     file.extend_from_slice(&header);
     for part in 0..parts {
-        let chunk = plain.get(part * CHUNK..plain.len().min((part + 1) * CHUNK)).unwrap_or_default();
+        let chunk = plain
+            .get(part * CHUNK..plain.len().min((part + 1) * CHUNK))
+            .unwrap_or_default();
         let mut body = Zeroizing::new(chunk.to_vec());
         let tag = keys
             .cipher
-            .encrypt_inout_detached(&nonce(part as u64, part + 1 == parts)?, &header, body.as_mut_slice().into())
+            .encrypt_inout_detached(
+                &nonce(part as u64, part + 1 == parts)?,
+                &header,
+                body.as_mut_slice().into(),
+            )
             .map_err(|_| Error::new(NOT_ENCRYPTED))?;
         file.extend_from_slice(&body);
         file.extend_from_slice(&tag);
@@ -119,9 +147,12 @@ pub(super) fn encrypt_at_cost(passphrase: &BackupPassphrase, plain: &[u8], log_n
     Ok(file)
 }
 
-/// Decrypts a backup, and returns its content and the passphrase variant that matched. Takes half a second for each
-/// variant tried, so call it on a blocking thread.
-pub fn decrypt(passphrase: &BackupPassphrase, file: &[u8]) -> Result<(Zeroizing<Vec<u8>>, SecretVariant), Error> {
+/// Decrypts a backup, and returns its content and the passphrase variant that matched. Takes half a
+/// second for each variant tried, so call it on a blocking thread.
+pub fn decrypt(
+    passphrase: &BackupPassphrase,
+    file: &[u8],
+) -> Result<(Zeroizing<Vec<u8>>, SecretVariant), Error> {
     let (header, body) = split(file)?;
     let (keys, variant) = Keys::find(passphrase, header)?;
     let parts = body.len().div_ceil(CHUNK + TAG) as u64;
@@ -130,11 +161,16 @@ pub fn decrypt(passphrase: &BackupPassphrase, file: &[u8]) -> Result<(Zeroizing<
         let last = part + 1 == parts;
         match keys.open(header, chunk, part, last)? {
             Some(opened) => plain.extend_from_slice(&opened),
-            // Retrying with the last-chunk flag flipped distinguishes truncation or trailing bytes from damage.
+            // Retrying with the last-chunk flag flipped distinguishes truncation or trailing bytes
+            // from damage.
             None => return Err(keys.blame(header, chunk, part, parts)?),
         }
     }
-    if parts == 0 { Err(cut_short(parts)) } else { Ok((plain, variant)) }
+    if parts == 0 {
+        Err(cut_short(parts))
+    } else {
+        Ok((plain, variant))
+    }
 }
 
 fn split(file: &[u8]) -> Result<(&[u8; HEADER], &[u8]), Error> {
@@ -152,7 +188,11 @@ fn split(file: &[u8]) -> Result<(&[u8; HEADER], &[u8]), Error> {
     let sound = Sha256::digest(&header[..HASHED]).as_slice() == &header[HASHED..]
         && (1..=LOG_N_MAX).contains(&header[12])
         && header[CHUNK_SIZE] == chunk_bytes();
-    if sound { Ok((header, body)) } else { Err(Error::new(DAMAGED_HEADER)) }
+    if sound {
+        Ok((header, body))
+    } else {
+        Err(Error::new(DAMAGED_HEADER))
+    }
 }
 
 fn header(log_n: u8, salt: &[u8; 16], check: &[u8; 16]) -> [u8; HEADER] {
@@ -180,7 +220,10 @@ struct Keys {
 }
 
 impl Keys {
-    fn find(passphrase: &BackupPassphrase, header: &[u8; HEADER]) -> Result<(Self, SecretVariant), Error> {
+    fn find(
+        passphrase: &BackupPassphrase,
+        header: &[u8; HEADER],
+    ) -> Result<(Self, SecretVariant), Error> {
         for (variant, bytes) in passphrase.variants.iter() {
             let keys = Self::derive(bytes, &header[SALT], header[12])?;
             if keys.check == header[KEY_CHECK] {
@@ -192,16 +235,24 @@ impl Keys {
 
     fn derive(passphrase: &[u8], salt: &[u8], log_n: u8) -> Result<Self, Error> {
         let mut keys = Zeroizing::new([0_u8; 64]);
-        let parameters = scrypt::Params::new(log_n, R, P).map_err(|_| Error::new(DAMAGED_HEADER))?;
-        scrypt::scrypt(passphrase, salt, &parameters, keys.as_mut_slice()).map_err(|_| Error::new(DAMAGED_HEADER))?;
+        let parameters =
+            scrypt::Params::new(log_n, R, P).map_err(|_| Error::new(DAMAGED_HEADER))?;
+        scrypt::scrypt(passphrase, salt, &parameters, keys.as_mut_slice())
+            .map_err(|_| Error::new(DAMAGED_HEADER))?;
         let (key, of_check) = keys.split_at(32);
         let mut secret = Zeroizing::new([0_u8; 32]);
         secret.copy_from_slice(key);
         let key: &Key<Aes256Gcm> = (&*secret).into();
-        let hash = Sha256::new().chain_update(b"consigner backup key check").chain_update(of_check).finalize();
+        let hash = Sha256::new()
+            .chain_update(b"consigner backup key check")
+            .chain_update(of_check)
+            .finalize();
         let mut check = [0_u8; 16];
         check.copy_from_slice(&hash[..16]);
-        Ok(Self { cipher: Aes256Gcm::new(key), check })
+        Ok(Self {
+            cipher: Aes256Gcm::new(key),
+            check,
+        })
     }
 
     /// Decrypts one chunk; `None` if it is not this chunk of this file.
@@ -212,20 +263,35 @@ impl Keys {
         part: u64,
         last: bool,
     ) -> Result<Option<Zeroizing<Vec<u8>>>, Error> {
-        let Some(end) = chunk.len().checked_sub(TAG) else { return Ok(None) };
+        let Some(end) = chunk.len().checked_sub(TAG) else {
+            return Ok(None);
+        };
         let (body, tag) = chunk.split_at(end);
-        let Ok(tag): Result<Tag, _> = tag.try_into() else { return Ok(None) };
+        let Ok(tag): Result<Tag, _> = tag.try_into() else {
+            return Ok(None);
+        };
         let mut body = Zeroizing::new(body.to_vec());
         let nonce = nonce(part, last)?;
-        let opened = self.cipher.decrypt_inout_detached(&nonce, header, body.as_mut_slice().into(), &tag);
+        let opened =
+            self.cipher
+                .decrypt_inout_detached(&nonce, header, body.as_mut_slice().into(), &tag);
         Ok(opened.is_ok().then_some(body))
     }
 
-    fn blame(&self, header: &[u8; HEADER], chunk: &[u8], part: u64, parts: u64) -> Result<Error, Error> {
+    fn blame(
+        &self,
+        header: &[u8; HEADER],
+        chunk: &[u8],
+        part: u64,
+        parts: u64,
+    ) -> Result<Error, Error> {
         let last = part + 1 == parts;
         Ok(match self.open(header, chunk, part, !last)? {
             Some(_) if last => cut_short(parts),
-            Some(_) => Error::new(format!("bytes follow the end of the backup, after part {}", part + 1)),
+            Some(_) => Error::new(format!(
+                "bytes follow the end of the backup, after part {}",
+                part + 1
+            )),
             None => Error::new(format!(
                 "the backup is damaged in part {} of {parts}: altered, cut short, or not in its place",
                 part + 1
@@ -235,11 +301,18 @@ impl Keys {
 }
 
 fn cut_short(parts: u64) -> Error {
-    Error::new(format!("the backup is cut short: its last part is missing after part {parts}"))
+    Error::new(format!(
+        "the backup is cut short: its last part is missing after part {parts}"
+    ))
 }
 
-fn nonce(part: u64, last: bool) -> Result<Nonce<<Aes256Gcm as aes_gcm::AeadCore>::NonceSize>, Error> {
-    let number = u32::try_from(part).map_err(|_| Error::new(NOT_ENCRYPTED))?.to_be_bytes();
+fn nonce(
+    part: u64,
+    last: bool,
+) -> Result<Nonce<<Aes256Gcm as aes_gcm::AeadCore>::NonceSize>, Error> {
+    let number = u32::try_from(part)
+        .map_err(|_| Error::new(NOT_ENCRYPTED))?
+        .to_be_bytes();
     let mut nonce = [0_u8; 12];
     nonce[7..11].copy_from_slice(&number);
     nonce[11] = u8::from(last);

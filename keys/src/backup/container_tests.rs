@@ -28,7 +28,9 @@ const WRONG_PASSPHRASE: &str = "the passphrase is not the one of this backup";
 const PASSPHRASE_LENGTH: &str = "the passphrase is shorter than 16 bytes, or longer than 1024";
 
 fn altered(part: u64, parts: u64) -> Error {
-    Error::new(format!("the backup is damaged in part {part} of {parts}: altered, cut short, or not in its place"))
+    Error::new(format!(
+        "the backup is damaged in part {part} of {parts}: altered, cut short, or not in its place"
+    ))
 }
 
 #[test]
@@ -68,18 +70,41 @@ fn a_newer_format_is_named() {
     let (_, mut file) = file(100);
     file[8] = 2;
     let error = decrypt(&good(), &file).unwrap_err();
-    assert!(error.to_string().starts_with("the backup has format 2; this version reads 1"), "{error}");
-    assert!(error.to_string().contains("format 2; this version reads 1"), "{error}");
+    assert!(
+        error
+            .to_string()
+            .starts_with("the backup has format 2; this version reads 1"),
+        "{error}"
+    );
+    assert!(
+        error.to_string().contains("format 2; this version reads 1"),
+        "{error}"
+    );
 }
 
 #[test]
 fn every_cut_is_noticed() {
     let (_, file) = file(150_000);
-    let cuts = [0, 7, 11, 50, HEADER - 1, HEADER, HEADER + 1, HEADER + PART - 1, HEADER + PART, HEADER + 2 * PART];
+    let cuts = [
+        0,
+        7,
+        11,
+        50,
+        HEADER - 1,
+        HEADER,
+        HEADER + 1,
+        HEADER + PART - 1,
+        HEADER + PART,
+        HEADER + 2 * PART,
+    ];
     for cut in cuts.into_iter().chain([file.len() - 17, file.len() - 1]) {
         let error = decrypt(&good(), &file[..cut]).unwrap_err();
         let whole_parts = cut >= HEADER && (cut - HEADER).is_multiple_of(PART);
-        assert_eq!(error.to_string().starts_with("the backup is cut short"), whole_parts, "cut at {cut}: {error}");
+        assert_eq!(
+            error.to_string().starts_with("the backup is cut short"),
+            whole_parts,
+            "cut at {cut}: {error}"
+        );
     }
     let mut longer = file.clone();
     longer.push(0);
@@ -87,7 +112,10 @@ fn every_cut_is_noticed() {
     // Bytes after a full-length last chunk form a chunk of their own.
     let (_, full) = self::file(131_072);
     let longer = [full.as_slice(), &[0; 20]].concat();
-    assert_eq!(decrypt(&good(), &longer).unwrap_err(), Error::new("bytes follow the end of the backup, after part 2"));
+    assert_eq!(
+        decrypt(&good(), &longer).unwrap_err(),
+        Error::new("bytes follow the end of the backup, after part 2")
+    );
 }
 
 #[test]
@@ -115,32 +143,65 @@ fn a_header_that_asks_for_too_much_memory_is_refused_before_it_is_taken() {
     file[12] = 40;
     let hash = Sha256::digest(&file[..56]);
     file[56..88].copy_from_slice(&hash);
-    assert_eq!(decrypt(&good(), &file).unwrap_err(), Error::new(HEADER_DAMAGED));
+    assert_eq!(
+        decrypt(&good(), &file).unwrap_err(),
+        Error::new(HEADER_DAMAGED)
+    );
 }
 
 #[test]
 fn a_passphrase_has_a_least_length_and_loses_one_line_end() {
     let new = |text: &str| BackupPassphrase::new(&SecretFile::of_text(text));
-    assert_eq!(new("too short\n").unwrap_err(), Error::new(PASSPHRASE_LENGTH));
-    assert_eq!(new(&"x".repeat(1025)).unwrap_err(), Error::new(PASSPHRASE_LENGTH));
+    assert_eq!(
+        new("too short\n").unwrap_err(),
+        Error::new(PASSPHRASE_LENGTH)
+    );
+    assert_eq!(
+        new(&"x".repeat(1025)).unwrap_err(),
+        Error::new(PASSPHRASE_LENGTH)
+    );
     let file = encrypt_at_cost(&new("sixteen bytes it\r\n").unwrap(), b"plain", LOG_N).unwrap();
-    assert_eq!(decrypt(&new("sixteen bytes it").unwrap(), &file).unwrap().0.as_slice(), b"plain");
+    assert_eq!(
+        decrypt(&new("sixteen bytes it").unwrap(), &file)
+            .unwrap()
+            .0
+            .as_slice(),
+        b"plain"
+    );
     assert_eq!(format!("{:?}", good()), "BackupPassphrase");
 }
 
 #[test]
 fn a_new_backup_takes_what_was_typed_and_an_old_one_opens_with_its_bytes() {
     let typed = "correct horse battery staple";
-    let utf16 = |text: String| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
+    let utf16 = |text: String| {
+        text.encode_utf16()
+            .flat_map(u16::to_le_bytes)
+            .collect::<Vec<u8>>()
+    };
     let of = |bytes: &[u8]| BackupPassphrase::new(&SecretFile::new(bytes.to_vec().into())).unwrap();
     let made = |passphrase: &BackupPassphrase| encrypt_at_cost(passphrase, b"plain", LOG_N);
-    let held = |passphrase: &BackupPassphrase, file: &[u8]| decrypt(passphrase, file).map(|(_, variant)| variant);
+    let held = |passphrase: &BackupPassphrase, file: &[u8]| {
+        decrypt(passphrase, file).map(|(_, variant)| variant)
+    };
     for (saved, without_the_file) in [
-        (format!("\u{feff}{typed}").into_bytes(), Ok(SecretVariant::Marked)),
-        (utf16(format!("\u{feff}{typed}\r\n")), Ok(SecretVariant::Utf16)),
-        (format!("{typed}\r").into_bytes(), Err(Error::new(WRONG_PASSPHRASE))),
+        (
+            format!("\u{feff}{typed}").into_bytes(),
+            Ok(SecretVariant::Marked),
+        ),
+        (
+            utf16(format!("\u{feff}{typed}\r\n")),
+            Ok(SecretVariant::Utf16),
+        ),
+        (
+            format!("{typed}\r").into_bytes(),
+            Err(Error::new(WRONG_PASSPHRASE)),
+        ),
     ] {
-        assert_eq!(held(&good(), &made(&of(&saved)).unwrap()), Ok(SecretVariant::Plain));
+        assert_eq!(
+            held(&good(), &made(&of(&saved)).unwrap()),
+            Ok(SecretVariant::Plain)
+        );
         let old = made(&BackupPassphrase::verbatim(&saved)).unwrap();
         assert_eq!(held(&of(&saved), &old), Ok(SecretVariant::Saved));
         assert_eq!(held(&good(), &old), without_the_file);
@@ -150,17 +211,32 @@ fn a_new_backup_takes_what_was_typed_and_an_old_one_opens_with_its_bytes() {
     let unclear = passphrase(&format!("{two_lines}\n"));
     assert!(good().is_as_typed() && !unclear.is_as_typed());
     assert_eq!(
-        held(&BackupPassphrase::verbatim(two_lines.as_bytes()), &made(&unclear).unwrap()),
+        held(
+            &BackupPassphrase::verbatim(two_lines.as_bytes()),
+            &made(&unclear).unwrap()
+        ),
         Ok(SecretVariant::Plain)
     );
-    assert_eq!(held(&unclear, &made(&good()).unwrap()), Ok(SecretVariant::FirstLine));
+    assert_eq!(
+        held(&unclear, &made(&good()).unwrap()),
+        Ok(SecretVariant::FirstLine)
+    );
     let old = made(&BackupPassphrase::verbatim(two_lines.as_bytes())).unwrap();
     assert_eq!(held(&unclear, &old), Ok(SecretVariant::Plain));
-    assert_eq!(held(&passphrase(&two_lines.replace('\n', "\r\n")), &old), Ok(SecretVariant::AllLines));
+    assert_eq!(
+        held(&passphrase(&two_lines.replace('\n', "\r\n")), &old),
+        Ok(SecretVariant::AllLines)
+    );
 
     assert!(!of(&utf16("\u{feff}too short".to_owned())).is_as_typed());
     let random = b"\x93\xc1\n\xfe random bytes are no text";
-    assert_eq!(held(&BackupPassphrase::verbatim(random), &made(&of(random)).unwrap()), Ok(SecretVariant::Plain));
+    assert_eq!(
+        held(
+            &BackupPassphrase::verbatim(random),
+            &made(&of(random)).unwrap()
+        ),
+        Ok(SecretVariant::Plain)
+    );
 }
 
 proptest! {

@@ -7,7 +7,8 @@ use consigner_rules::primitives::ClusterId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A cluster and its sealers. Passphrases are salted with the cluster id, so the two clusters cannot share sealers.
+/// A cluster and its sealers. Passphrases are salted with the cluster id, so the two clusters
+/// cannot share sealers.
 pub struct ClusterSealers<'a> {
     /// The cluster's sealers.
     pub sealers: &'a Sealers,
@@ -37,10 +38,16 @@ pub async fn reseal_for(
     let opened = open_all(&old, data_keys, &keys).await?;
     let generated = new.sealers.in_use().generate(&new.cluster).await;
     let (record, data_key) = generated.context("no data key can be made for the new cluster")?;
-    let reseal_one = move |sealed: &Arc<SealedKey>| reseal(sealed, data_key_of(sealed, &opened)?, &data_key);
-    let resealed = tokio::task::spawn_blocking(move || keys.iter().map(reseal_one).collect::<Result<_, _>>()).await;
+    let reseal_one =
+        move |sealed: &Arc<SealedKey>| reseal(sealed, data_key_of(sealed, &opened)?, &data_key);
+    let resealed =
+        tokio::task::spawn_blocking(move || keys.iter().map(reseal_one).collect::<Result<_, _>>())
+            .await;
     let keys = resealed.map_err(|_| Error::new("sealing the keys anew panicked"))??;
-    Ok(Resealed { data_keys: vec![record], keys })
+    Ok(Resealed {
+        data_keys: vec![record],
+        keys,
+    })
 }
 
 /// Opens every key as a restore would, and keeps none.
@@ -58,7 +65,9 @@ pub async fn check_keys(
         }
         Ok(())
     });
-    checked.await.map_err(|_| Error::new("opening the keys panicked"))?
+    checked
+        .await
+        .map_err(|_| Error::new("opening the keys panicked"))?
 }
 
 fn data_key_of<'a>(
@@ -67,7 +76,10 @@ fn data_key_of<'a>(
 ) -> Result<&'a PlainDataKey, Error> {
     opened.get(&sealed.data_key).with_context(|| {
         let id = hex::encode(sealed.data_key);
-        format!("the key of {} lies under data key {id}, which is missing", sealed.public_key)
+        format!(
+            "the key of {} lies under data key {id}, which is missing",
+            sealed.public_key
+        )
     })
 }
 
@@ -79,7 +91,10 @@ async fn open_all(
 ) -> Result<BTreeMap<[u8; 16], PlainDataKey>, Error> {
     let needed: BTreeSet<[u8; 16]> = keys.iter().map(|sealed| sealed.data_key).collect();
     let mut opened = BTreeMap::new();
-    for record in data_keys.iter().filter(|record| needed.contains(&record.id)) {
+    for record in data_keys
+        .iter()
+        .filter(|record| needed.contains(&record.id))
+    {
         let id = hex::encode(record.id);
         let sealer = old.sealers.get(&record.sealer).with_context(|| {
             format!(
@@ -88,7 +103,10 @@ async fn open_all(
             )
         })?;
         let open = sealer.unwrap(record, &old.cluster).await;
-        opened.insert(record.id, open.with_context(|| format!("data key {id} of the old cluster does not open"))?);
+        opened.insert(
+            record.id,
+            open.with_context(|| format!("data key {id} of the old cluster does not open"))?,
+        );
     }
     Ok(opened)
 }

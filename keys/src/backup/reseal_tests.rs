@@ -28,29 +28,62 @@ fn secrets() -> Vec<SecretKey> {
 
 fn old_keys(sealer: &LocalSealer) -> (DataKey, Vec<Arc<SealedKey>>) {
     let (record, data_key) = sealer.new_data_key(&OLD).unwrap();
-    let keys = secrets().iter().map(|secret| Arc::new(seal(&data_key, &OLD, secret).unwrap())).collect();
+    let keys = secrets()
+        .iter()
+        .map(|secret| Arc::new(seal(&data_key, &OLD, secret).unwrap()))
+        .collect();
     (record, keys)
 }
 
 #[tokio::test]
 async fn keys_move_to_another_cluster_and_the_old_records_open_nowhere_there() {
     let dir = tempfile::tempdir().unwrap();
-    let (old, new) = (key_file(&dir, "old"), key_file(&dir, "new").with_previous(key_file(&dir, "old")));
+    let (old, new) = (
+        key_file(&dir, "old"),
+        key_file(&dir, "new").with_previous(key_file(&dir, "old")),
+    );
     let (record, keys) = old_keys(&old);
     let new = sealers(new);
-    let side = |cluster| ClusterSealers { sealers: &new, cluster };
-    let resealed = reseal_for(side(OLD), side(NEW), std::slice::from_ref(&record), keys.clone()).await.unwrap();
+    let side = |cluster| ClusterSealers {
+        sealers: &new,
+        cluster,
+    };
+    let resealed = reseal_for(
+        side(OLD),
+        side(NEW),
+        std::slice::from_ref(&record),
+        keys.clone(),
+    )
+    .await
+    .unwrap();
     assert_eq!((resealed.data_keys.len(), resealed.keys.len()), (1, 3));
-    let data_key = new.in_use().unwrap(&resealed.data_keys[0], &NEW).await.unwrap();
+    let data_key = new
+        .in_use()
+        .unwrap(&resealed.data_keys[0], &NEW)
+        .await
+        .unwrap();
     for (secret, sealed) in secrets().iter().zip(&resealed.keys) {
-        assert_eq!(unseal(&data_key, &NEW, sealed).unwrap().to_bytes(), secret.to_bytes());
+        assert_eq!(
+            unseal(&data_key, &NEW, sealed).unwrap().to_bytes(),
+            secret.to_bytes()
+        );
     }
-    // The associated data names the cluster, so neither cluster opens the other's data keys or keys.
+    // The associated data names the cluster, so neither cluster opens the other's data keys or
+    // keys.
     let foreign = new.in_use().unwrap(&record, &NEW).await.unwrap_err();
-    assert!(matches!(foreign, SealerError::Record(UnwrapError::OtherCluster { .. })), "{foreign}");
+    assert!(
+        matches!(
+            foreign,
+            SealerError::Record(UnwrapError::OtherCluster { .. })
+        ),
+        "{foreign}"
+    );
     let open = new.in_use().unwrap(&record, &OLD).await.unwrap();
     assert_fails(unseal(&open, &NEW, &keys[0]), "belongs to cluster");
-    assert_fails(unseal(&data_key, &OLD, &resealed.keys[0]), "belongs to cluster");
+    assert_fails(
+        unseal(&data_key, &OLD, &resealed.keys[0]),
+        "belongs to cluster",
+    );
     let mut moved = SealedKey::clone(&keys[0]);
     moved.data_key = *data_key.id();
     assert_fails(unseal(&data_key, &NEW, &moved), &altered(moved.public_key));
@@ -63,16 +96,37 @@ async fn what_does_not_open_is_named_and_nothing_is_taken_over() {
     let right = sealers(key_file(&dir, "old"));
     let side = |sealers, cluster| ClusterSealers { sealers, cluster };
     let wrong = sealers(key_file(&dir, "other"));
-    let refused = reseal_for(side(&wrong, OLD), side(&wrong, NEW), std::slice::from_ref(&record), keys.clone()).await;
+    let refused = reseal_for(
+        side(&wrong, OLD),
+        side(&wrong, NEW),
+        std::slice::from_ref(&record),
+        keys.clone(),
+    )
+    .await;
     assert_fails(refused, "of the old cluster does not open");
     let refused = reseal_for(side(&right, OLD), side(&right, NEW), &[], keys.clone()).await;
     assert_fails(refused, "which is missing");
-    let other = DataKey { sealer: "aws-kms".to_owned(), ..record.clone() };
+    let other = DataKey {
+        sealer: "aws-kms".to_owned(),
+        ..record.clone()
+    };
     let refused = reseal_for(side(&right, OLD), side(&right, NEW), &[other], keys.clone()).await;
-    assert_fails(refused, "the sealer aws-kms, which the configuration does not set up");
+    assert_fails(
+        refused,
+        "the sealer aws-kms, which the configuration does not set up",
+    );
     // Another validator's record under this validator's name.
-    let swapped = SealedKey { public_key: keys[1].public_key, ..SealedKey::clone(&keys[0]) };
-    let refused = reseal_for(side(&right, OLD), side(&right, NEW), &[record], vec![Arc::new(swapped)]).await;
+    let swapped = SealedKey {
+        public_key: keys[1].public_key,
+        ..SealedKey::clone(&keys[0])
+    };
+    let refused = reseal_for(
+        side(&right, OLD),
+        side(&right, NEW),
+        &[record],
+        vec![Arc::new(swapped)],
+    )
+    .await;
     assert_fails(refused, "was altered");
 }
 
@@ -80,7 +134,12 @@ async fn what_does_not_open_is_named_and_nothing_is_taken_over() {
 async fn a_cluster_without_keys_needs_no_sealer() {
     let dir = tempfile::tempdir().unwrap();
     let sealers = sealers(key_file(&dir, "any"));
-    let side = |cluster| ClusterSealers { sealers: &sealers, cluster };
-    let resealed = reseal_for(side(OLD), side(NEW), &[], Vec::new()).await.unwrap();
+    let side = |cluster| ClusterSealers {
+        sealers: &sealers,
+        cluster,
+    };
+    let resealed = reseal_for(side(OLD), side(NEW), &[], Vec::new())
+        .await
+        .unwrap();
     assert!(resealed.data_keys.is_empty() && resealed.keys.is_empty());
 }

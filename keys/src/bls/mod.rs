@@ -1,8 +1,12 @@
 //! BLS12-381 as Ethereum uses it: public keys in G1, signatures in G2.
 //!
-//! This is the only module of this crate that names blst. blst's safe interface hashes the message for
-//! every signature, which is half of the cost, although since Electra all attesters of a slot sign the same root.
-#![expect(unsafe_code, reason = "blst offers signing of an already hashed root only through its C interface")]
+//! This is the only module of this crate that names blst. blst's safe interface hashes the message
+//! for every signature, which is half of the cost, although since Electra all attesters of a slot
+//! sign the same root.
+#![expect(
+    unsafe_code,
+    reason = "blst offers signing of an already hashed root only through its C interface"
+)]
 
 #[cfg(test)]
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
@@ -13,8 +17,8 @@ mod tests;
 use blst::min_pk;
 use blst::{
     BLST_ERROR, blst_hash_to_g2, blst_p1_affine, blst_p1_affine_compress, blst_p2, blst_p2_affine,
-    blst_p2_affine_compress, blst_scalar, blst_scalar_from_le_bytes, blst_sign_pk2_in_g1, blst_sk_check,
-    blst_sk_to_pk2_in_g1,
+    blst_p2_affine_compress, blst_scalar, blst_scalar_from_le_bytes, blst_sign_pk2_in_g1,
+    blst_sk_check, blst_sk_to_pk2_in_g1,
 };
 use consigner_rules::{PublicKey, Root, Signature};
 use std::fmt;
@@ -42,8 +46,9 @@ pub enum BadSecret {
 
 /// A validator's secret key: erased when dropped, never shown, never copied.
 ///
-/// Outside this crate it can only be sealed, asked for its public key, or exported with [`Self::expose_hex`]. It is
-/// boxed, as a move would leave a copy in every list, channel and task that it passes.
+/// Outside this crate it can only be sealed, asked for its public key, or exported with
+/// [`Self::expose_hex`]. It is boxed, as a move would leave a copy in every list, channel and task
+/// that it passes.
 pub struct SecretKey(Box<blst_scalar>);
 
 impl SecretKey {
@@ -57,7 +62,11 @@ impl SecretKey {
             return Ok(Self(scalar));
         }
         let any = bytes.iter().fold(0, |any, byte| any | byte);
-        Err(if any == 0 { BadSecret::Zero } else { BadSecret::TooLarge })
+        Err(if any == 0 {
+            BadSecret::Zero
+        } else {
+            BadSecret::TooLarge
+        })
     }
 
     /// The public key in compressed form; 113 us of computation.
@@ -65,8 +74,8 @@ impl SecretKey {
     pub fn public_key(&self) -> PublicKey {
         let mut point = blst_p1_affine::default();
         let mut bytes = [0_u8; PublicKey::LENGTH];
-        // SAFETY: a null `out` is allowed (blst tests for it); `point` and `self.0` are live and initialised, and
-        // `bytes` has the 48 bytes that a compressed G1 point takes.
+        // SAFETY: a null `out` is allowed (blst tests for it); `point` and `self.0` are live and
+        // initialised, and `bytes` has the 48 bytes that a compressed G1 point takes.
         unsafe {
             blst_sk_to_pk2_in_g1(ptr::null_mut(), &mut point, &raw const *self.0);
             blst_p1_affine_compress(bytes.as_mut_ptr(), &point);
@@ -83,8 +92,8 @@ impl SecretKey {
 
     /// The secret as `0x` and 64 hexadecimal digits, the format of the admin API's import call.
     ///
-    /// Only for CLI commands that send a key they have just decrypted or generated to a cluster over mutual TLS. A node
-    /// never calls it: keys leave a node only sealed.
+    /// Only for CLI commands that send a key they have just decrypted or generated to a cluster
+    /// over mutual TLS. A node never calls it: keys leave a node only sealed.
     #[must_use]
     pub fn expose_hex(&self) -> Zeroizing<String> {
         let mut digits = Zeroizing::new([0_u8; 64]);
@@ -109,13 +118,14 @@ impl SecretKey {
         Self(scalar)
     }
 
-    /// The root of a key tree (EIP-2333: `derive_master_SK`); `None` for a seed shorter than 32 bytes.
+    /// The root of a key tree (EIP-2333: `derive_master_SK`); `None` for a seed shorter than 32
+    /// bytes.
     pub(crate) fn derive_master(seed: &[u8]) -> Option<Self> {
         Self::from_blst(&min_pk::SecretKey::derive_master_eip2333(seed).ok()?)
     }
 
-    /// A child in a key tree (EIP-2333: `derive_child_SK`); 0.15 ms of computation. Never `None` in practice: blst
-    /// repeats until the key is not zero.
+    /// A child in a key tree (EIP-2333: `derive_child_SK`); 0.15 ms of computation. Never `None` in
+    /// practice: blst repeats until the key is not zero.
     pub(crate) fn derive_child(&self, index: u32) -> Option<Self> {
         let parent = min_pk::SecretKey::from_bytes(self.to_bytes().as_slice()).ok()?;
         Self::from_blst(&parent.derive_child_eip2333(index))
@@ -129,8 +139,10 @@ impl SecretKey {
     /// A little-endian number of 32 bytes modulo the group order; `None` if that is zero.
     pub(crate) fn reduced(bytes: &[u8; 32]) -> Option<Self> {
         let mut scalar = Box::<blst_scalar>::default();
-        // SAFETY: `scalar` is live and initialised; the call reads exactly the 32 bytes that `bytes` has.
-        let usable = unsafe { blst_scalar_from_le_bytes(&raw mut *scalar, bytes.as_ptr(), bytes.len()) };
+        // SAFETY: `scalar` is live and initialised; the call reads exactly the 32 bytes that
+        // `bytes` has.
+        let usable =
+            unsafe { blst_scalar_from_le_bytes(&raw mut *scalar, bytes.as_ptr(), bytes.len()) };
         usable.then_some(Self(scalar))
     }
 }
@@ -140,7 +152,10 @@ impl FromStr for SecretKey {
 
     /// Reads 64 hexadecimal digits, optionally after `0x`.
     fn from_str(text: &str) -> Result<Self, BadSecret> {
-        let digits = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")).unwrap_or(text);
+        let digits = text
+            .strip_prefix("0x")
+            .or_else(|| text.strip_prefix("0X"))
+            .unwrap_or(text);
         let mut bytes = Zeroizing::new([0_u8; 32]);
         hex::decode_to_slice(digits, bytes.as_mut_slice()).map_err(|_| BadSecret::Text)?;
         Self::from_bytes(&bytes)
@@ -198,7 +213,8 @@ pub(crate) fn sign_by_table(secrets: &[SecretKey], table: &Table) -> Vec<Signatu
 
 fn multiply(secret: &SecretKey, root: &HashedRoot) -> blst_p2_affine {
     let mut point = blst_p2_affine::default();
-    // SAFETY: a null `out` is allowed (blst tests for it); `point`, `root.0` and `secret.0` are live and initialised.
+    // SAFETY: a null `out` is allowed (blst tests for it); `point`, `root.0` and `secret.0` are
+    // live and initialised.
     unsafe { blst_sign_pk2_in_g1(ptr::null_mut(), &mut point, &root.0, &raw const *secret.0) };
     point
 }
@@ -206,7 +222,8 @@ fn multiply(secret: &SecretKey, root: &HashedRoot) -> blst_p2_affine {
 /// Branches on the point, which is public: it is the signature.
 fn compress(point: &blst_p2_affine) -> Signature {
     let mut bytes = [0_u8; Signature::LENGTH];
-    // SAFETY: `point` is live and initialised, and `bytes` has the 96 bytes that a compressed G2 point takes.
+    // SAFETY: `point` is live and initialised, and `bytes` has the 96 bytes that a compressed G2
+    // point takes.
     unsafe { blst_p2_affine_compress(bytes.as_mut_ptr(), point) };
     Signature(bytes)
 }
@@ -217,17 +234,30 @@ fn compress(point: &blst_p2_affine) -> Signature {
 //= consensus-specs phase0/beacon-chain.md: `bls.Verify(pubkey, signing_root, signature)`
 #[must_use]
 pub fn verify(public_key: &PublicKey, root: &Root, signature: &Signature) -> bool {
-    let Ok(point) = min_pk::PublicKey::uncompress(public_key.as_bytes()) else { return false };
-    let Ok(signature) = min_pk::Signature::uncompress(signature.as_bytes()) else { return false };
-    signature.verify(true, root.as_bytes(), ETHEREUM_DST, &[], &point, true) == BLST_ERROR::BLST_SUCCESS
+    let Ok(point) = min_pk::PublicKey::uncompress(public_key.as_bytes()) else {
+        return false;
+    };
+    let Ok(signature) = min_pk::Signature::uncompress(signature.as_bytes()) else {
+        return false;
+    };
+    signature.verify(true, root.as_bytes(), ETHEREUM_DST, &[], &point, true)
+        == BLST_ERROR::BLST_SUCCESS
 }
 
 fn hash_message(message: &[u8], domain: &[u8]) -> HashedRoot {
     let mut point = blst_p2::default();
-    // SAFETY: each pointer comes with the length of its own slice, the augmentation is empty (null, 0), and `point` is
-    // live and initialised; the call writes nothing else.
+    // SAFETY: each pointer comes with the length of its own slice, the augmentation is empty (null,
+    // 0), and `point` is live and initialised; the call writes nothing else.
     unsafe {
-        blst_hash_to_g2(&mut point, message.as_ptr(), message.len(), domain.as_ptr(), domain.len(), ptr::null(), 0);
+        blst_hash_to_g2(
+            &mut point,
+            message.as_ptr(),
+            message.len(),
+            domain.as_ptr(),
+            domain.len(),
+            ptr::null(),
+            0,
+        );
     }
     HashedRoot(point)
 }

@@ -1,11 +1,12 @@
-//! Tests against the official vectors, and that signing a hashed root, with or without a table, equals blst's plain signing.
+//! Tests against the official vectors, and that signing a hashed root, with or without a table,
+//! equals blst's plain signing.
 
 use super::*;
 use crate::development::interop_secret;
 use crate::vectors::{load, text};
 use blst::{
-    blst_fr, blst_fr_add, blst_fr_cneg, blst_fr_from_uint64, blst_fr_mul, blst_p2_affine_serialize, blst_p2_to_affine,
-    blst_scalar_from_fr,
+    blst_fr, blst_fr_add, blst_fr_cneg, blst_fr_from_uint64, blst_fr_mul, blst_p2_affine_serialize,
+    blst_p2_to_affine, blst_scalar_from_fr,
 };
 use consigner_rules::primitives::decode_fixed;
 use sha2::{Digest as _, Sha256};
@@ -17,11 +18,15 @@ const ORDER: &str = "73eda753299d7d483339d80809a1d80553bda402fffe5bfeffffffff000
 fn sign(secret: &SecretKey, root: &Root) -> Signature {
     let hashed = hash_to_curve(root);
     let signature = sign_hashed(secret, &hashed);
-    assert_eq!(sign_by_table(std::slice::from_ref(secret), &Table::of(&hashed)), [signature]);
+    assert_eq!(
+        sign_by_table(std::slice::from_ref(secret), &Table::of(&hashed)),
+        [signature]
+    );
     signature
 }
 
-/// Compares with blst's safe interface, in groups of 1, 2, 3 and so on, each with a root of its own.
+/// Compares with blst's safe interface, in groups of 1, 2, 3 and so on, each with a root of its
+/// own.
 fn assert_tables_sign_as_blst(secrets: &[SecretKey]) {
     let mut left = secrets;
     for size in 1.. {
@@ -32,7 +37,11 @@ fn assert_tables_sign_as_blst(secrets: &[SecretKey]) {
             Signature(secret.sign(root.as_bytes(), ETHEREUM_DST, &[]).compress())
         };
         let expected: Vec<Signature> = group.iter().map(plain).collect();
-        assert_eq!(sign_by_table(group, &Table::of(&hash_to_curve(&root))), expected, "the group of {size}");
+        assert_eq!(
+            sign_by_table(group, &Table::of(&hash_to_curve(&root))),
+            expected,
+            "the group of {size}"
+        );
         if group.is_empty() {
             return;
         }
@@ -49,14 +58,19 @@ fn tables_sign_as_blst_with_ten_thousand_random_keys() {
 #[test]
 fn tables_sign_as_blst_at_the_edges() {
     let z = i128::from(consigner_crypto::Z);
-    // Secrets whose parts are at the ends of their range, equal to each other, or have the outermost digits.
+    // Secrets whose parts are at the ends of their range, equal to each other, or have the
+    // outermost digits.
     let parts = [0, 1, 0x0820_8208_2082_0820, 0x07df_7df7_df7d_f7df, z - 1];
     let by_parts = (0..parts.len().pow(4)).map(|choice| {
         let part = |place: u32| parts[choice / parts.len().pow(place) % parts.len()];
-        number(&[3, 2, 1, 0].map(|place| 2 * part(place) - ((1 << 66) - 1)), z)
+        number(
+            &[3, 2, 1, 0].map(|place| 2 * part(place) - ((1 << 66) - 1)),
+            z,
+        )
     });
     // Both ends of the range of secrets, and every single bit from either end.
-    let bits = (0..255).flat_map(|bit| [1, -1].map(|sign| number(&[&[sign], &vec![0; bit][..]].concat(), 2)));
+    let bits = (0..255)
+        .flat_map(|bit| [1, -1].map(|sign| number(&[&[sign], &vec![0; bit][..]].concat(), 2)));
     let mut secrets: Vec<SecretKey> = by_parts.chain(bits).collect();
     // The same key twice in a group.
     secrets.extend([7, 7, 7].map(interop_secret));
@@ -66,7 +80,12 @@ fn tables_sign_as_blst_at_the_edges() {
 /// The secret with these digits, highest first, modulo the group order.
 fn number(digits: &[i128], base: i128) -> SecretKey {
     let element = |value: i128| {
-        let limbs = [value.unsigned_abs() as u64, (value.unsigned_abs() >> 64) as u64, 0, 0];
+        let limbs = [
+            value.unsigned_abs() as u64,
+            (value.unsigned_abs() >> 64) as u64,
+            0,
+            0,
+        ];
         let mut positive = blst_fr::default();
         let mut signed = blst_fr::default();
         // SAFETY: all are live and initialised, and `limbs` has the four limbs that blst reads.
@@ -99,7 +118,11 @@ fn signs_the_official_vectors() {
         let root: Root = text(&case, "/input/message").parse().unwrap();
         match case["output"].as_str() {
             None => assert_eq!(secret.err(), Some(BadSecret::Zero), "{name}"),
-            Some(expected) => assert_eq!(sign(&secret.unwrap(), &root).to_string(), expected, "{name}"),
+            Some(expected) => assert_eq!(
+                sign(&secret.unwrap(), &root).to_string(),
+                expected,
+                "{name}"
+            ),
         }
     }
 }
@@ -109,7 +132,10 @@ fn the_text_of_a_secret_is_that_secret() {
     for secret in [interop_secret(0), interop_secret(7)] {
         let text = secret.expose_hex();
         assert!(text.len() == 66 && text.capacity() == 66 && text.starts_with("0x"));
-        assert_eq!(text.parse::<SecretKey>().unwrap().public_key(), secret.public_key());
+        assert_eq!(
+            text.parse::<SecretKey>().unwrap().public_key(),
+            secret.public_key()
+        );
     }
 }
 
@@ -139,7 +165,11 @@ fn hashes_the_official_vectors() {
         let point = hash_message(text(&case, "/input/msg").as_bytes(), DOMAIN);
         let coordinates = coordinates(&point);
         for (axis, [real, imaginary]) in ["x", "y"].iter().zip(coordinates) {
-            assert_eq!(format!("0x{real},0x{imaginary}"), case["output"][axis], "{name} {axis}");
+            assert_eq!(
+                format!("0x{real},0x{imaginary}"),
+                case["output"][axis],
+                "{name} {axis}"
+            );
         }
     }
 }
@@ -161,11 +191,17 @@ fn coordinates(point: &HashedRoot) -> [[String; 2]; 2] {
 #[ignore = "needs the test vectors"]
 fn signs_all_requests_of_the_executable_specification() {
     // The key that the vectors use for all known answers.
-    let secret: SecretKey = "0x000000000019d6689c085ae165831e934ff763ae46a2a6c172b3f1b60a8ce26f".parse().unwrap();
+    let secret: SecretKey = "0x000000000019d6689c085ae165831e934ff763ae46a2a6c172b3f1b60a8ce26f"
+        .parse()
+        .unwrap();
     let cases = load("signing-kat");
     assert!(cases.len() >= 118, "only {} vectors", cases.len());
     for (name, case) in cases {
-        assert_eq!(secret.public_key().to_string(), text(&case, "/expected/pubkey"), "{name}");
+        assert_eq!(
+            secret.public_key().to_string(),
+            text(&case, "/expected/pubkey"),
+            "{name}"
+        );
         let root: Root = text(&case, "/expected/signing_root").parse().unwrap();
         let signature: Signature = text(&case, "/expected/signature").parse().unwrap();
         assert_eq!(sign(&secret, &root), signature, "{name}");
@@ -211,24 +247,51 @@ fn only_numbers_between_zero_and_the_order_are_secrets() {
         bytes[31] = u8::try_from(i16::from(bytes[31]) + difference).unwrap();
         SecretKey::from_bytes(&bytes).map(drop)
     };
-    assert_eq!(SecretKey::from_bytes(&[0; 32]).map(drop), Err(BadSecret::Zero));
+    assert_eq!(
+        SecretKey::from_bytes(&[0; 32]).map(drop),
+        Err(BadSecret::Zero)
+    );
     assert_eq!(near_order(-1), Ok(()));
     assert_eq!(near_order(0), Err(BadSecret::TooLarge));
     assert_eq!(near_order(1), Err(BadSecret::TooLarge));
-    assert_eq!(SecretKey::from_bytes(&[0xFF; 32]).map(drop), Err(BadSecret::TooLarge));
+    assert_eq!(
+        SecretKey::from_bytes(&[0xFF; 32]).map(drop),
+        Err(BadSecret::TooLarge)
+    );
 }
 
 #[test]
 fn secrets_as_text_are_read_strictly() {
     let digits = hex::encode(interop_secret(0).to_bytes());
-    for text in [digits.clone(), format!("0x{digits}"), format!("0X{}", digits.to_uppercase())] {
-        assert_eq!(text.parse::<SecretKey>().unwrap().public_key(), interop_secret(0).public_key());
+    for text in [
+        digits.clone(),
+        format!("0x{digits}"),
+        format!("0X{}", digits.to_uppercase()),
+    ] {
+        assert_eq!(
+            text.parse::<SecretKey>().unwrap().public_key(),
+            interop_secret(0).public_key()
+        );
     }
-    let wrong = ["", "0x", &digits[1..], &format!("{digits}0"), &format!(" {digits}"), &"zz".repeat(32)];
+    let wrong = [
+        "",
+        "0x",
+        &digits[1..],
+        &format!("{digits}0"),
+        &format!(" {digits}"),
+        &"zz".repeat(32),
+    ];
     for text in wrong {
-        assert_eq!(text.parse::<SecretKey>().map(drop), Err(BadSecret::Text), "{text:?}");
+        assert_eq!(
+            text.parse::<SecretKey>().map(drop),
+            Err(BadSecret::Text),
+            "{text:?}"
+        );
     }
-    assert_eq!("0".repeat(64).parse::<SecretKey>().map(drop), Err(BadSecret::Zero));
+    assert_eq!(
+        "0".repeat(64).parse::<SecretKey>().map(drop),
+        Err(BadSecret::Zero)
+    );
 }
 
 #[test]
@@ -243,12 +306,17 @@ fn bytes_that_are_no_points_verify_nothing() {
     // The point at infinity would be valid for every message if it were accepted.
     let (mut infinite_key, mut infinite_signature) = ([0; 48], [0; 96]);
     (infinite_key[0], infinite_signature[0]) = (0xC0, 0xC0);
-    assert!(!verify(&PublicKey(infinite_key), &root, &Signature(infinite_signature)));
+    assert!(!verify(
+        &PublicKey(infinite_key),
+        &root,
+        &Signature(infinite_signature)
+    ));
 }
 
 #[test]
 fn a_scalar_erases_itself() {
-    // `SecretKey` relies on blst for `ZeroizeOnDrop`: the scalar must have a destructor that erases it.
+    // `SecretKey` relies on blst for `ZeroizeOnDrop`: the scalar must have a destructor that erases
+    // it.
     assert!(std::mem::needs_drop::<blst_scalar>());
     let mut scalar = blst_scalar { b: [0xA5; 32] };
     zeroize::Zeroize::zeroize(&mut scalar);

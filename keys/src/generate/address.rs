@@ -1,4 +1,5 @@
-//! Execution-layer addresses. A withdrawal address cannot be changed later, so its EIP-55 checksum is verified.
+//! Execution-layer addresses. A withdrawal address cannot be changed later, so its EIP-55 checksum
+//! is verified.
 
 use sha3::{Digest, Keccak256};
 use std::fmt;
@@ -15,7 +16,9 @@ pub enum AddressError {
     #[error("an address is 0x and 40 hexadecimal digits")]
     Form,
     /// The letter case does not match the checksum.
-    #[error("the checksum of the address does not match (EIP-55); if every digit is right, it reads {expected}")]
+    #[error(
+        "the checksum of the address does not match (EIP-55); if every digit is right, it reads {expected}"
+    )]
     Checksum {
         /// The same digits with the correct checksum.
         expected: Address,
@@ -29,10 +32,12 @@ impl Address {
     /// Length in bytes.
     pub const LENGTH: usize = 20;
 
-    /// Whether the text carries a checksum. A lower-case address does not, so the user should confirm it.
+    /// Whether the text carries a checksum. A lower-case address does not, so the user should
+    /// confirm it.
     #[must_use]
     pub fn is_checksummed(text: &str) -> bool {
-        text.parse::<Self>().is_ok_and(|address| text == address.to_string())
+        text.parse::<Self>()
+            .is_ok_and(|address| text == address.to_string())
     }
 }
 
@@ -67,7 +72,11 @@ impl fmt::Display for Address {
         formatter.write_str("0x")?;
         for (index, digit) in digits.char_indices() {
             let nibble = hash[index / 2] >> (if index % 2 == 0 { 4 } else { 0 }) & 0xf;
-            let digit = if nibble >= 8 { digit.to_ascii_uppercase() } else { digit };
+            let digit = if nibble >= 8 {
+                digit.to_ascii_uppercase()
+            } else {
+                digit
+            };
             write!(formatter, "{digit}")?;
         }
         Ok(())

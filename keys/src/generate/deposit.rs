@@ -24,14 +24,15 @@ const AMOUNT_GWEI_MAX_COMPOUNDING: u64 = 2048 * GWEI_PER_ETH;
 //= consensus-specs phase0: DOMAIN_DEPOSIT
 const DOMAIN_DEPOSIT: [u8; 4] = [3, 0, 0, 0];
 
-/// The deposit CLI version whose file format this is. The launchpad refused older ones for a time, and tools built on
-/// it may still do so.
+/// The deposit CLI version whose file format this is. The launchpad refused older ones for a time,
+/// and tools built on it may still do so.
 const DEPOSIT_CLI_VERSION: &str = "2.7.0";
 
 /// The recipient of a validator's rewards and stake.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WithdrawalCredentials {
-    /// 0x00: the withdrawal key of the mnemonic; nothing is paid out before it is changed to an address.
+    /// 0x00: the withdrawal key of the mnemonic; nothing is paid out before it is changed to an
+    /// address.
     Bls,
     /// 0x01: an address; the balance above 32 ETH is paid out automatically.
     Execution(Address),
@@ -91,14 +92,21 @@ impl DepositTerms {
     pub fn new(credentials: WithdrawalCredentials, network: &Network) -> Self {
         let network_name = network.name().to_owned();
         let genesis_fork_version = network.genesis_fork_version();
-        Self { credentials, amount_gwei: AMOUNT_GWEI_DEFAULT, network_name, genesis_fork_version }
+        Self {
+            credentials,
+            amount_gwei: AMOUNT_GWEI_DEFAULT,
+            network_name,
+            genesis_fork_version,
+        }
     }
 
     fn check_amount(&self) -> Result<(), Error> {
         let most = self.credentials.amount_gwei_max();
         let amount = self.amount_gwei;
         if !(AMOUNT_GWEI_MIN..=most).contains(&amount) {
-            bail!("{amount} Gwei is no deposit for these withdrawal credentials; {AMOUNT_GWEI_MIN} to {most} Gwei");
+            bail!(
+                "{amount} Gwei is no deposit for these withdrawal credentials; {AMOUNT_GWEI_MIN} to {most} Gwei"
+            );
         }
         Ok(())
     }
@@ -113,7 +121,11 @@ struct DepositMessage {
 
 impl DepositMessage {
     fn leaves(&self) -> [Chunk; 3] {
-        [bytes48_root(self.public_key.as_bytes()), self.credentials, uint64_chunk(self.amount_gwei)]
+        [
+            bytes48_root(self.public_key.as_bytes()),
+            self.credentials,
+            uint64_chunk(self.amount_gwei),
+        ]
     }
 
     //= consensus-specs ssz: a container of three fields is a tree of four leaves
@@ -137,7 +149,10 @@ impl DepositMessage {
     //= consensus-specs ssz: a container of four fields is a tree of four leaves
     fn data_root(&self, signature: &Signature) -> Chunk {
         let [public_key, credentials, amount] = self.leaves();
-        hash(&hash(&public_key, &credentials), &hash(&amount, &bytes96_root(signature.as_bytes())))
+        hash(
+            &hash(&public_key, &credentials),
+            &hash(&amount, &bytes96_root(signature.as_bytes())),
+        )
     }
 }
 
@@ -164,11 +179,19 @@ pub struct DepositData {
 
 impl DepositData {
     /// Signs a deposit message of this key and verifies the signature.
-    pub(super) fn sign(secret: &SecretKey, withdrawal: &PublicKey, terms: &DepositTerms) -> Result<Self, Error> {
+    pub(super) fn sign(
+        secret: &SecretKey,
+        withdrawal: &PublicKey,
+        terms: &DepositTerms,
+    ) -> Result<Self, Error> {
         terms.check_amount()?;
         let credentials = terms.credentials.to_bytes(withdrawal);
         let amount_gwei = terms.amount_gwei;
-        let message = DepositMessage { public_key: secret.public_key(), credentials, amount_gwei };
+        let message = DepositMessage {
+            public_key: secret.public_key(),
+            credentials,
+            amount_gwei,
+        };
         let signing_root = message.signing_root(terms.genesis_fork_version);
         let signature = sign_hashed(secret, &hash_to_curve(&signing_root));
         // The contract accepts a deposit with an invalid signature, and the stake is lost.
@@ -210,14 +233,18 @@ pub fn deposit_data_json(deposits: &[DepositData]) -> String {
     Value::Array(deposits.iter().map(DepositData::to_json).collect()).to_string()
 }
 
-/// A leaf or node of an SSZ tree. The rules crate hashes all signing requests; a deposit generated here needs only five
-/// nodes at fixed positions.
+/// A leaf or node of an SSZ tree. The rules crate hashes all signing requests; a deposit generated
+/// here needs only five nodes at fixed positions.
 type Chunk = [u8; 32];
 
 const ZERO: Chunk = [0; 32];
 
 fn hash(left: &Chunk, right: &Chunk) -> Chunk {
-    Sha256::new().chain_update(left).chain_update(right).finalize().into()
+    Sha256::new()
+        .chain_update(left)
+        .chain_update(right)
+        .finalize()
+        .into()
 }
 
 /// 48 bytes: one chunk and a half.
@@ -231,7 +258,10 @@ fn bytes48_root(bytes: &[u8; 48]) -> Chunk {
 fn bytes96_root(bytes: &[u8; 96]) -> Chunk {
     let mut padded = [0_u8; 128];
     padded[..96].copy_from_slice(bytes);
-    hash(&Sha256::digest(&padded[..64]).into(), &Sha256::digest(&padded[64..]).into())
+    hash(
+        &Sha256::digest(&padded[..64]).into(),
+        &Sha256::digest(&padded[64..]).into(),
+    )
 }
 
 fn uint64_chunk(value: u64) -> Chunk {

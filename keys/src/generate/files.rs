@@ -4,11 +4,14 @@ use super::validator::ValidatorKeys;
 use consigner_base::error::{Context as _, Error};
 use std::path::Path;
 
-/// The name of a keystore file, such as `keystore-m_12381_3600_0_0_0-1700000000.json`; the time is in seconds since the
-/// Unix epoch.
+/// The name of a keystore file, such as `keystore-m_12381_3600_0_0_0-1700000000.json`; the time is
+/// in seconds since the Unix epoch.
 #[must_use]
 pub fn keystore_file_name(keys: &ValidatorKeys, unix_time_s: u64) -> String {
-    format!("keystore-{}-{unix_time_s}.json", keys.path().replace('/', "_"))
+    format!(
+        "keystore-{}-{unix_time_s}.json",
+        keys.path().replace('/', "_")
+    )
 }
 
 /// The name of the launchpad's file, such as `deposit_data-1700000000.json`.
@@ -19,5 +22,6 @@ pub fn deposit_data_file_name(unix_time_s: u64) -> String {
 
 /// Writes a new file of mode 600, durable before the call returns.
 pub fn write_private(path: &Path, content: &[u8]) -> Result<(), Error> {
-    crate::file::create_private(path, content).with_context(|| format!("cannot write {}", path.display()))
+    crate::file::create_private(path, content)
+        .with_context(|| format!("cannot write {}", path.display()))
 }

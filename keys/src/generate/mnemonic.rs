@@ -22,24 +22,39 @@ impl Mnemonic {
     /// Generates 24 English words from the system's randomness.
     pub fn generate() -> Result<Self, Error> {
         let mut entropy = Zeroizing::new([0_u8; ENTROPY_BYTES]);
-        getrandom::fill(entropy.as_mut_slice()).context("the operating system gives no random bytes")?;
+        getrandom::fill(entropy.as_mut_slice())
+            .context("the operating system gives no random bytes")?;
         // The entropy has a valid BIP-39 length, so this cannot fail.
-        bip39::Mnemonic::from_entropy(entropy.as_slice()).map(Self).map_err(|error| refusal(&error))
+        bip39::Mnemonic::from_entropy(entropy.as_slice())
+            .map(Self)
+            .map_err(|error| refusal(&error))
     }
 
-    /// Reads words of any of BIP-39's languages as people write them down: in any case, with any space or punctuation
-    /// between them, numbered, or cut to their first four letters.
+    /// Reads words of any of BIP-39's languages as people write them down: in any case, with any
+    /// space or punctuation between them, numbered, or cut to their first four letters.
     pub fn parse(text: &str) -> Result<Self, Error> {
         let lower = Zeroizing::new(normalize(text).to_lowercase());
         let words = written_words(&lower)?;
-        // Word lists overlap, so a mnemonic may be valid in several languages; its seed depends on the words alone. The
-        // most useful error comes from the language that recognises the most words.
+        // Word lists overlap, so a mnemonic may be valid in several languages; its seed depends on
+        // the words alone. The most useful error comes from the language that recognises the most
+        // words.
         let mut nearest = bip39::Error::UnknownWord(0);
         for is_cut in [false, true] {
             for language in Language::ALL {
-                let whole: Vec<&str> =
-                    words.iter().map(|word| if is_cut { completed(word, *language) } else { word }).collect();
-                match bip39::Mnemonic::parse_in_normalized(*language, &Zeroizing::new(whole.join(" "))) {
+                let whole: Vec<&str> = words
+                    .iter()
+                    .map(|word| {
+                        if is_cut {
+                            completed(word, *language)
+                        } else {
+                            word
+                        }
+                    })
+                    .collect();
+                match bip39::Mnemonic::parse_in_normalized(
+                    *language,
+                    &Zeroizing::new(whole.join(" ")),
+                ) {
                     Ok(mnemonic) => return Ok(Self(mnemonic)),
                     Err(error) if progress(&error) > progress(&nearest) => nearest = error,
                     Err(_) => {}
@@ -64,10 +79,13 @@ impl Mnemonic {
         words
     }
 
-    /// The seed under a passphrase, which may be empty. Another passphrase gives other keys, never an error.
+    /// The seed under a passphrase, which may be empty. Another passphrase gives other keys, never
+    /// an error.
     #[must_use]
     pub fn seed(&self, passphrase: &str) -> Seed {
-        Seed(Zeroizing::new(self.0.to_seed_normalized(&normalize(passphrase))))
+        Seed(Zeroizing::new(
+            self.0.to_seed_normalized(&normalize(passphrase)),
+        ))
     }
 }
 
@@ -96,19 +114,26 @@ impl fmt::Debug for Seed {
 
 //= BIP-39: "the mnemonic sentence (in UTF-8 NFKD)", "the string "mnemonic" + passphrase (again in UTF-8 NFKD)"
 fn normalize(text: &str) -> Zeroizing<String> {
-    // As in `Password`: NFKD expands a byte to at most 11, so the string never grows and leaves no copy.
+    // As in `Password`: NFKD expands a byte to at most 11, so the string never grows and leaves no
+    // copy.
     let mut normal = Zeroizing::new(String::with_capacity(text.len() * 11));
     normal.extend(text.nfkd());
     normal
 }
 
-/// The words in order. Numbered words are sorted by number, as a card with two columns is not read line by line.
+/// The words in order. Numbered words are sorted by number, as a card with two columns is not read
+/// line by line.
 fn written_words(text: &str) -> Result<Vec<&str>, Error> {
     let mut words = Vec::new();
     let mut number = None;
-    for token in text.split(|character: char| !character.is_alphanumeric() && !is_combining_mark(character)) {
+    for token in
+        text.split(|character: char| !character.is_alphanumeric() && !is_combining_mark(character))
+    {
         let word = token.trim_start_matches(|character: char| character.is_ascii_digit());
-        number = token[..token.len() - word.len()].parse::<usize>().ok().or(number);
+        number = token[..token.len() - word.len()]
+            .parse::<usize>()
+            .ok()
+            .or(number);
         // The label that `--show-mnemonic` prints is in no word list.
         if !word.is_empty() && word != "mnemonic" {
             words.push((number.take(), word));
@@ -116,7 +141,13 @@ fn written_words(text: &str) -> Result<Vec<&str>, Error> {
     }
     if words.iter().any(|(number, _)| number.is_some()) {
         words.sort_by_key(|(number, _)| number.unwrap_or(usize::MAX));
-        let is_once = |position: &usize| words.iter().filter(|(number, _)| *number == Some(*position)).count() == 1;
+        let is_once = |position: &usize| {
+            words
+                .iter()
+                .filter(|(number, _)| *number == Some(*position))
+                .count()
+                == 1
+        };
         if let Some(position) = (1..=words.len()).find(|position| !is_once(position)) {
             return Err(Error::new(format!(
                 "the words of the mnemonic are numbered, but not exactly one has the number {position}: number all, or none"
@@ -128,7 +159,10 @@ fn written_words(text: &str) -> Result<Vec<&str>, Error> {
 
 //= BIP-39: "it's enough to type the first four letters to unambiguously identify the word"
 fn completed(start: &str, language: Language) -> &str {
-    let mut fitting = language.word_list().iter().filter(|word| word.starts_with(start));
+    let mut fitting = language
+        .word_list()
+        .iter()
+        .filter(|word| word.starts_with(start));
     match (fitting.next(), fitting.next()) {
         (Some(word), None) if start.chars().count() >= 4 => word,
         _ => start,
@@ -137,12 +171,18 @@ fn completed(start: &str, language: Language) -> &str {
 
 fn refusal(error: &bip39::Error) -> Error {
     Error::new(match *error {
-        bip39::Error::BadWordCount(words) => format!("a mnemonic has 12, 15, 18, 21 or 24 words, not {words}"),
+        bip39::Error::BadWordCount(words) => {
+            format!("a mnemonic has 12, 15, 18, 21 or 24 words, not {words}")
+        }
         bip39::Error::UnknownWord(index) => {
-            format!("word {} of the mnemonic is in no word list of BIP-39 that has the words before it", index + 1)
+            format!(
+                "word {} of the mnemonic is in no word list of BIP-39 that has the words before it",
+                index + 1
+            )
         }
         bip39::Error::InvalidChecksum => {
-            "the checksum of the mnemonic does not match: a word is wrong, or two are exchanged".to_owned()
+            "the checksum of the mnemonic does not match: a word is wrong, or two are exchanged"
+                .to_owned()
         }
         // Unreachable: the entropy length is fixed, and the language is always given.
         bip39::Error::BadEntropyBitCount(_) | bip39::Error::AmbiguousLanguages(_) => {
@@ -153,7 +193,11 @@ fn refusal(error: &bip39::Error) -> Error {
 
 /// How many words were recognised before the error.
 const fn progress(error: &bip39::Error) -> usize {
-    if let bip39::Error::UnknownWord(index) = error { *index } else { usize::MAX }
+    if let bip39::Error::UnknownWord(index) = error {
+        *index
+    } else {
+        usize::MAX
+    }
 }
 
 #[cfg(test)]

@@ -25,10 +25,17 @@ impl ValidatorKeys {
     /// Derives both keys; 0.7 ms of computation.
     //= EIP-2334: withdrawal key "m/12381/3600/i/0", signing key "m/12381/3600/i/0/0"
     pub(super) fn derive(master: &SecretKey, index: u32) -> Option<Self> {
-        let account = master.derive_child(PURPOSE)?.derive_child(COIN_TYPE)?.derive_child(index)?;
+        let account = master
+            .derive_child(PURPOSE)?
+            .derive_child(COIN_TYPE)?
+            .derive_child(index)?;
         let withdrawal = account.derive_child(WITHDRAWAL)?;
         let signing = withdrawal.derive_child(SIGNING)?;
-        Some(Self { index, signing, withdrawal: withdrawal.public_key() })
+        Some(Self {
+            index,
+            signing,
+            withdrawal: withdrawal.public_key(),
+        })
     }
 
     /// The account in the tree, from 0.
@@ -40,7 +47,10 @@ impl ValidatorKeys {
     /// The path of the signing key.
     #[must_use]
     pub fn path(&self) -> String {
-        format!("m/{PURPOSE}/{COIN_TYPE}/{}/{WITHDRAWAL}/{SIGNING}", self.index)
+        format!(
+            "m/{PURPOSE}/{COIN_TYPE}/{}/{WITHDRAWAL}/{SIGNING}",
+            self.index
+        )
     }
 
     /// The validator's public key; 113 us of computation.
@@ -63,7 +73,8 @@ impl ValidatorKeys {
 
     /// The keystore of the signing key; takes the time and memory of the key derivation.
     pub fn keystore(&self, password: &Password, kdf: Kdf) -> Result<Keystore, Error> {
-        Keystore::encrypt(&self.signing, password, &self.path(), kdf).context("the keystore could not be made")
+        Keystore::encrypt(&self.signing, password, &self.path(), kdf)
+            .context("the keystore could not be made")
     }
 
     /// The signed deposit that makes this key a validator.
@@ -74,6 +85,11 @@ impl ValidatorKeys {
 
 impl fmt::Debug for ValidatorKeys {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "ValidatorKeys({} {})", self.path(), self.public_key())
+        write!(
+            formatter,
+            "ValidatorKeys({} {})",
+            self.path(),
+            self.public_key()
+        )
     }
 }

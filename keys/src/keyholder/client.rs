@@ -1,6 +1,9 @@
-//! The node's end of the connection: numbers requests, sends them in order, and hands out the replies.
+//! The node's end of the connection: numbers requests, sends them in order, and hands out the
+//! replies.
 
-use super::{Answer, DataKeySecret, Identity, Recipient, Refusal, Reply, Request, SignRequest, Status, frame};
+use super::{
+    Answer, DataKeySecret, Identity, Recipient, Refusal, Reply, Request, SignRequest, Status, frame,
+};
 use crate::keyring::{QUEUE_DEFAULT, SignPriority};
 use consigner_base::time::Ticker;
 use consigner_rules::primitives::ClusterId;
@@ -16,11 +19,12 @@ use tokio::sync::{mpsc, oneshot, watch};
 /// How often the keyholder is asked for its status.
 const STATUS_EVERY: Duration = Duration::from_millis(250);
 
-/// After so many periods without a status, clients are sent to other nodes. Periods are counted, not time, so that a
-/// pause of the node is not held against the keyholder.
+/// After so many periods without a status, clients are sent to other nodes. Periods are counted,
+/// not time, so that a pause of the node is not held against the keyholder.
 const SLOW_PERIODS: u32 = 3;
 
-/// After so many, requests fail instead of waiting. The connection stays: the open keys would end with it.
+/// After so many, requests fail instead of waiting. The connection stays: the open keys would end
+/// with it.
 const SILENT_PERIODS: u32 = 20;
 
 /// Why the keyholder did not do it.
@@ -80,11 +84,21 @@ impl Keyholder {
         self.on_refusal.get_or_init(|| on_refusal);
     }
 
-    /// Takes requests from now on, for the keyholder at the other end of `stream`. The future carries them, and ends
-    /// with the reason why the connection did.
-    pub fn connect(&self, stream: impl AsyncRead + AsyncWrite, identity: Identity) -> impl Future<Output = String> {
+    /// Takes requests from now on, for the keyholder at the other end of `stream`. The future
+    /// carries them, and ends with the reason why the connection did.
+    pub fn connect(
+        &self,
+        stream: impl AsyncRead + AsyncWrite,
+        identity: Identity,
+    ) -> impl Future<Output = String> {
         let (requests, mut outbox) = mpsc::unbounded_channel();
-        *self.lock() = Ok(Connection { identity, status: None, requests, unanswered: HashMap::new(), last_id: 0 });
+        *self.lock() = Ok(Connection {
+            identity,
+            status: None,
+            requests,
+            unanswered: HashMap::new(),
+            last_id: 0,
+        });
         let (reader, mut writer) = tokio::io::split(stream);
         let send = async move {
             let mut items = Vec::new();
@@ -128,7 +142,10 @@ impl Keyholder {
         if *self.silence.borrow() >= periods {
             return Some(KeyholderError::Silent.to_string());
         }
-        self.lock().as_ref().err().map(|why| format!("no keyholder: {why}"))
+        self.lock()
+            .as_ref()
+            .err()
+            .map(|why| format!("no keyholder: {why}"))
     }
 
     /// Returns once [`Self::not_ready`] has a reason.
@@ -141,17 +158,28 @@ impl Keyholder {
     /// Returns once it is silent, or once it is not.
     pub(crate) async fn until_silent_is(&self, is_silent: bool) {
         // `self` holds the sender, so the channel cannot close.
-        drop(self.silence.subscribe().wait_for(|periods| (*periods >= SILENT_PERIODS) == is_silent).await);
+        drop(
+            self.silence
+                .subscribe()
+                .wait_for(|periods| (*periods >= SILENT_PERIODS) == is_silent)
+                .await,
+        );
     }
 
     /// Who it was when it was connected.
     pub fn identity(&self) -> Result<Identity, KeyholderError> {
-        self.lock().as_ref().map(|connection| connection.identity.clone()).map_err(|_| KeyholderError::Gone)
+        self.lock()
+            .as_ref()
+            .map(|connection| connection.identity.clone())
+            .map_err(|_| KeyholderError::Gone)
     }
 
     /// What secrets are encrypted to.
     pub fn recipient(&self) -> Result<Recipient, KeyholderError> {
-        self.lock().as_ref().map(|connection| connection.identity.recipient).map_err(|_| KeyholderError::Gone)
+        self.lock()
+            .as_ref()
+            .map(|connection| connection.identity.recipient)
+            .map_err(|_| KeyholderError::Gone)
     }
 
     /// Its last status.
@@ -163,13 +191,22 @@ impl Keyholder {
     /// Requests that wait for their reply.
     #[must_use]
     pub fn unanswered(&self) -> usize {
-        self.lock().as_ref().map_or(0, |connection| connection.unanswered.len())
+        self.lock()
+            .as_ref()
+            .map_or(0, |connection| connection.unanswered.len())
     }
 
-    /// Sends a request at once, so that requests keep the order of the calls. The future only waits for the reply.
-    pub fn ask(&self, request: Request) -> impl Future<Output = Result<Answer, KeyholderError>> + use<> {
+    /// Sends a request at once, so that requests keep the order of the calls. The future only waits
+    /// for the reply.
+    pub fn ask(
+        &self,
+        request: Request,
+    ) -> impl Future<Output = Result<Answer, KeyholderError>> + use<> {
         // The node's record of the keys there relies on these arriving, however late.
-        let must_arrive = matches!(request, Request::Hold(_) | Request::Release(_) | Request::KeepDataKeys(_));
+        let must_arrive = matches!(
+            request,
+            Request::Hold(_) | Request::Release(_) | Request::KeepDataKeys(_)
+        );
         let mut silence = self.silence.subscribe();
         let reply = (must_arrive || *silence.borrow() < SILENT_PERIODS).then(|| self.send(request));
 
@@ -184,11 +221,18 @@ impl Keyholder {
     }
 
     /// Like [`Self::ask`], but waits for as long as the connection lasts.
-    fn send(&self, request: Request) -> impl Future<Output = Result<Answer, KeyholderError>> + use<> {
+    fn send(
+        &self,
+        request: Request,
+    ) -> impl Future<Output = Result<Answer, KeyholderError>> + use<> {
         let (reply, answer) = oneshot::channel();
         if let Ok(connection) = &mut *self.lock() {
             connection.last_id += 1;
-            if connection.requests.send((connection.last_id, request)).is_ok() {
+            if connection
+                .requests
+                .send((connection.last_id, request))
+                .is_ok()
+            {
                 connection.unanswered.insert(connection.last_id, reply);
             }
         }
@@ -210,17 +254,29 @@ impl Keyholder {
         id: [u8; 16],
         secret: DataKeySecret,
     ) -> Result<(), KeyholderError> {
-        self.ask(Request::OpenDataKey(cluster_id, id, secret)).await.map(drop)
+        self.ask(Request::OpenDataKey(cluster_id, id, secret))
+            .await
+            .map(drop)
     }
 
-    pub(crate) async fn sign(&self, permit: SignPermit, priority: SignPriority) -> Result<Signature, KeyholderError> {
+    pub(crate) async fn sign(
+        &self,
+        permit: SignPermit,
+        priority: SignPriority,
+    ) -> Result<Signature, KeyholderError> {
         let public_key = *permit.public_key();
         let signable = *permit.signable().ok_or(Refusal::WrongRoot(public_key))?;
         if self.unanswered() >= QUEUE_DEFAULT {
             return Err(Refusal::Overloaded.into());
         }
         let signing_root = *permit.signing_root();
-        let request = SignRequest { public_key, signable, signing_root, is_agreed: permit.is_agreed(), priority };
+        let request = SignRequest {
+            public_key,
+            signable,
+            signing_root,
+            is_agreed: permit.is_agreed(),
+            priority,
+        };
         let Answer::Signature(signature) = self.ask(Request::Sign(request)).await? else {
             return Err(KeyholderError::Unexpected);
         };
@@ -259,11 +315,16 @@ impl Keyholder {
             tick.tick().await;
 
             let mut asked = pin!(async { self.note_status(self.send(Request::Status).await) });
-            while tokio::time::timeout(STATUS_EVERY, &mut asked).await.is_err() {
-                self.silence.send_modify(|periods| *periods = periods.saturating_add(1));
+            while tokio::time::timeout(STATUS_EVERY, &mut asked)
+                .await
+                .is_err()
+            {
+                self.silence
+                    .send_modify(|periods| *periods = periods.saturating_add(1));
             }
 
-            self.silence.send_if_modified(|periods| std::mem::take(periods) > 0);
+            self.silence
+                .send_if_modified(|periods| std::mem::take(periods) > 0);
         }
     }
 
@@ -274,7 +335,10 @@ impl Keyholder {
 
     fn note_status(&self, reply: Result<Answer, KeyholderError>) {
         if let Ok(Answer::Status(mut status)) = reply {
-            status.refusals.drain(..).for_each(|(refusal, times)| self.report(&refusal, times));
+            status
+                .refusals
+                .drain(..)
+                .for_each(|(refusal, times)| self.report(&refusal, times));
             if let Ok(connection) = &mut *self.lock() {
                 connection.status = Some(status);
             }
@@ -288,7 +352,9 @@ impl Keyholder {
     }
 
     fn lock(&self) -> MutexGuard<'_, Result<Connection, String>> {
-        self.connection.lock().unwrap_or_else(PoisonError::into_inner)
+        self.connection
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -299,8 +365,13 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn silence_fails_requests_but_keeps_the_connection_and_what_must_arrive() {
         let root = Root([0; 32]);
-        let identity =
-            Identity { tls_key: root, recipient: Recipient(root), node_key: root, settings: root, document: None };
+        let identity = Identity {
+            tls_key: root,
+            recipient: Recipient(root),
+            node_key: root,
+            settings: root,
+            document: None,
+        };
         let keyholder = Keyholder::new();
         let (stream, _unanswering) = tokio::io::duplex(4096);
         let connection = pin!(keyholder.connect(stream, identity));
@@ -311,8 +382,15 @@ mod tests {
         }
 
         let sent = keyholder.unanswered();
-        assert_eq!(keyholder.attest(root).await.err(), Some(KeyholderError::Silent));
+        assert_eq!(
+            keyholder.attest(root).await.err(),
+            Some(KeyholderError::Silent)
+        );
         keyholder.release(PublicKey([1; 48]));
-        assert_eq!(keyholder.unanswered(), sent + 1, "only the release is queued");
+        assert_eq!(
+            keyholder.unanswered(),
+            sent + 1,
+            "only the release is queued"
+        );
     }
 }

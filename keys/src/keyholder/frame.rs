@@ -1,5 +1,6 @@
-//! Frames: a length (4 bytes, big endian) and that many bytes of numbered requests or replies, in the format of
-//! [`codec`]. A frame takes whatever is waiting, so a busy connection needs few system calls.
+//! Frames: a length (4 bytes, big endian) and that many bytes of numbered requests or replies, in
+//! the format of [`codec`]. A frame takes whatever is waiting, so a busy connection needs few
+//! system calls.
 
 use super::Refusal;
 use consigner_rules::codec;
@@ -14,24 +15,40 @@ pub const ITEMS_MAX: usize = 64;
 /// Room for [`ITEMS_MAX`] of the largest request, 256 keys to hold.
 const BYTES_MAX: usize = 4 << 20;
 
-/// The most bytes in one write; with TLS's overhead they stay below 16 KiB. Since Linux 6.17, a vsock packet of about
-/// 32 KiB is spread over several buffers, and hypervisors are known to damage those.
+/// The most bytes in one write; with TLS's overhead they stay below 16 KiB. Since Linux 6.17, a
+/// vsock packet of about 32 KiB is spread over several buffers, and hypervisors are known to damage
+/// those.
 const WRITE_BYTES_MAX: usize = 16_000;
 
 /// Reads a frame; `None` if the connection ended between two.
-pub async fn read<T: DeserializeOwned>(from: &mut (impl AsyncRead + Unpin)) -> Result<Option<Vec<(u64, T)>>, Refusal> {
+pub async fn read<T: DeserializeOwned>(
+    from: &mut (impl AsyncRead + Unpin),
+) -> Result<Option<Vec<(u64, T)>>, Refusal> {
     let mut length = [0; 4];
-    let Ok(begun @ 1..) = from.read(&mut length).await else { return Ok(None) };
-    from.read_exact(&mut length[begun..]).await.map_err(|_| Refusal::TruncatedFrame)?;
-    let length = usize::try_from(u32::from_be_bytes(length)).ok().filter(|length| *length <= BYTES_MAX);
+    let Ok(begun @ 1..) = from.read(&mut length).await else {
+        return Ok(None);
+    };
+    from.read_exact(&mut length[begun..])
+        .await
+        .map_err(|_| Refusal::TruncatedFrame)?;
+    let length = usize::try_from(u32::from_be_bytes(length))
+        .ok()
+        .filter(|length| *length <= BYTES_MAX);
     let mut bytes = vec![0; length.ok_or(Refusal::MalformedFrame)?];
-    from.read_exact(&mut bytes).await.map_err(|_| Refusal::TruncatedFrame)?;
-    let items = codec::decode::<Vec<_>>(&bytes).ok().filter(|items| items.len() <= ITEMS_MAX);
+    from.read_exact(&mut bytes)
+        .await
+        .map_err(|_| Refusal::TruncatedFrame)?;
+    let items = codec::decode::<Vec<_>>(&bytes)
+        .ok()
+        .filter(|items| items.len() <= ITEMS_MAX);
     items.map(Some).ok_or(Refusal::MalformedFrame)
 }
 
 /// Writes a frame of at most [`ITEMS_MAX`] items.
-pub async fn write<T: Serialize>(to: &mut (impl AsyncWrite + Unpin), items: &[(u64, T)]) -> io::Result<()> {
+pub async fn write<T: Serialize>(
+    to: &mut (impl AsyncWrite + Unpin),
+    items: &[(u64, T)],
+) -> io::Result<()> {
     let bytes = codec::encode(&items);
     let length = u32::try_from(bytes.len()).map_err(io::Error::other)?;
     // Joined, so that a small frame is one TLS record.
@@ -59,7 +76,11 @@ mod tests {
     }
 
     impl AsyncWrite for Gathering {
-        fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        fn poll_write(
+            mut self: Pin<&mut Self>,
+            context: &mut Context<'_>,
+            bytes: &[u8],
+        ) -> Poll<io::Result<usize>> {
             Pin::new(&mut self.waiting).poll_write(context, bytes)
         }
 
@@ -81,7 +102,10 @@ mod tests {
         write(&mut socket, &items).await.unwrap();
 
         assert!(socket.sent.iter().all(|packet| packet.len() < 16 * 1024));
-        assert_eq!(read(&mut socket.sent.concat().as_slice()).await, Ok(Some(items)));
+        assert_eq!(
+            read(&mut socket.sent.concat().as_slice()).await,
+            Ok(Some(items))
+        );
     }
 
     #[tokio::test]
@@ -92,12 +116,27 @@ mod tests {
         assert_eq!(read(&mut bytes.as_slice()).await, Ok(Some(items)));
         assert_eq!(read::<u32>(&mut &bytes[..0]).await, Ok(None));
         for length in 1..bytes.len() {
-            assert_eq!(read::<u32>(&mut &bytes[..length]).await, Err(Refusal::TruncatedFrame), "{length}");
+            assert_eq!(
+                read::<u32>(&mut &bytes[..length]).await,
+                Err(Refusal::TruncatedFrame),
+                "{length}"
+            );
         }
-        assert_eq!(read::<bool>(&mut bytes.as_slice()).await, Err(Refusal::MalformedFrame));
-        assert_eq!(read::<u32>(&mut [0xff; 4].as_slice()).await, Err(Refusal::MalformedFrame));
+        assert_eq!(
+            read::<bool>(&mut bytes.as_slice()).await,
+            Err(Refusal::MalformedFrame)
+        );
+        assert_eq!(
+            read::<u32>(&mut [0xff; 4].as_slice()).await,
+            Err(Refusal::MalformedFrame)
+        );
         let mut crowded = Vec::new();
-        write(&mut crowded, &[(1, 7_u32); ITEMS_MAX + 1]).await.unwrap();
-        assert_eq!(read::<u32>(&mut crowded.as_slice()).await, Err(Refusal::MalformedFrame));
+        write(&mut crowded, &[(1, 7_u32); ITEMS_MAX + 1])
+            .await
+            .unwrap();
+        assert_eq!(
+            read::<u32>(&mut crowded.as_slice()).await,
+            Err(Refusal::MalformedFrame)
+        );
     }
 }

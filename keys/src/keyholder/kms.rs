@@ -1,11 +1,13 @@
-//! The messages of a `kms:Decrypt` whose TLS connection ends in the keyholder. The node signs it and relays the bytes.
+//! The messages of a `kms:Decrypt` whose TLS connection ends in the keyholder. The node signs it
+//! and relays the bytes.
 
 use consigner_rules::primitives::ClusterId;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
 use std::fmt;
 
-/// The headers that the node may set. The keyholder writes all others, and so chooses operation and framing.
+/// The headers that the node may set. The keyholder writes all others, and so chooses operation and
+/// framing.
 pub const NODE_HEADERS: [&str; 7] = [
     "amz-sdk-invocation-id",
     "amz-sdk-request",
@@ -20,7 +22,10 @@ pub const NODE_HEADERS: [&str; 7] = [
 #[must_use]
 pub fn encryption_context(cluster_id: &ClusterId, data_key: &[u8; 16]) -> HashMap<String, String> {
     HashMap::from([
-        ("consigner:cluster-id".to_owned(), hex::encode(cluster_id.as_bytes())),
+        (
+            "consigner:cluster-id".to_owned(),
+            hex::encode(cluster_id.as_bytes()),
+        ),
         ("consigner:data-key-id".to_owned(), hex::encode(data_key)),
     ])
 }
@@ -87,10 +92,14 @@ pub enum KmsFault {
     )]
     OtherKey,
     /// The request is too long, or has a header or field that it must not have.
-    #[error("the keyholder refuses the form of the request to KMS; run the same release in node and keyholder")]
+    #[error(
+        "the keyholder refuses the form of the request to KMS; run the same release in node and keyholder"
+    )]
     BadRequest,
     /// The call is not known, or not any more.
-    #[error("the keyholder has dropped the call to KMS: it took too long, or too many were under way")]
+    #[error(
+        "the keyholder has dropped the call to KMS: it took too long, or too many were under way"
+    )]
     Dropped,
     /// The certificate is refused.
     #[error(

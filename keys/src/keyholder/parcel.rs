@@ -1,7 +1,7 @@
 //! A secret, encrypted so that only one keyholder can open it, and only as what it is.
 //!
-//! X25519 with a key for this parcel alone, SHA-256 over the shared secret and both public keys, AES-256-GCM. A parcel
-//! does not tell who sent it.
+//! X25519 with a key for this parcel alone, SHA-256 over the shared secret and both public keys,
+//! AES-256-GCM. A parcel does not tell who sent it.
 
 use crate::bls::SecretKey;
 use crate::sealing::{Cipher, MasterKey, PlainDataKey};
@@ -31,7 +31,11 @@ impl Parcel {
 
     /// Encrypts a data key.
     pub fn of_data_key(data_key: &PlainDataKey, to: &Recipient) -> Result<Self> {
-        Self::new(&data_key_context(data_key.cluster_id(), data_key.id()), &data_key.secret(), to)
+        Self::new(
+            &data_key_context(data_key.cluster_id(), data_key.id()),
+            &data_key.secret(),
+            to,
+        )
     }
 
     /// Encrypts a master key.
@@ -41,9 +45,13 @@ impl Parcel {
 
     fn new(context: &[u8], secret: &[u8; 32], to: &Recipient) -> Result<Self> {
         let sender = ParcelKey::generate()?;
-        let cipher = sender.cipher(to, [&sender.public, to]).context("the keyholder's public key is not valid")?;
+        let cipher = sender
+            .cipher(to, [&sender.public, to])
+            .context("the keyholder's public key is not valid")?;
         let (nonce, ciphertext) = cipher.encrypt(context, secret)?;
-        Ok(Self([sender.public.0.0.as_slice(), &nonce, &ciphertext].concat()))
+        Ok(Self(
+            [sender.public.0.0.as_slice(), &nonce, &ciphertext].concat(),
+        ))
     }
 }
 
@@ -67,7 +75,8 @@ impl ParcelKey {
         self.public
     }
 
-    /// Opens [`Parcel::of_secret`]. The secret need not belong to the public key that the sender named.
+    /// Opens [`Parcel::of_secret`]. The secret need not belong to the public key that the sender
+    /// named.
     #[must_use]
     pub fn open_secret(&self, public_key: &PublicKey, parcel: &Parcel) -> Option<SecretKey> {
         SecretKey::from_bytes(&*self.open(&validator_context(public_key), parcel)?).ok()
@@ -75,8 +84,17 @@ impl ParcelKey {
 
     /// Opens [`Parcel::of_data_key`].
     #[must_use]
-    pub fn open_data_key(&self, cluster_id: ClusterId, id: [u8; 16], parcel: &Parcel) -> Option<PlainDataKey> {
-        Some(PlainDataKey::new(id, cluster_id, &*self.open(&data_key_context(&cluster_id, &id), parcel)?))
+    pub fn open_data_key(
+        &self,
+        cluster_id: ClusterId,
+        id: [u8; 16],
+        parcel: &Parcel,
+    ) -> Option<PlainDataKey> {
+        Some(PlainDataKey::new(
+            id,
+            cluster_id,
+            &*self.open(&data_key_context(&cluster_id, &id), parcel)?,
+        ))
     }
 
     /// Opens [`Parcel::of_master_key`].
@@ -89,16 +107,33 @@ impl ParcelKey {
         let (sender, rest) = parcel.0.split_first_chunk()?;
         let (nonce, ciphertext) = rest.split_first_chunk()?;
         let sender = Recipient(Root(*sender));
-        self.cipher(&sender, [&sender, &self.public])?.decrypt(nonce, context, ciphertext.try_into().ok()?)
+        self.cipher(&sender, [&sender, &self.public])?.decrypt(
+            nonce,
+            context,
+            ciphertext.try_into().ok()?,
+        )
     }
 
     fn cipher(&self, other: &Recipient, [sender, recipient]: [&Recipient; 2]) -> Option<Cipher> {
         let derive = |shared: &[u8]| {
-            let hash = Sha256::new().chain_update(b"consigner parcel").chain_update(shared);
-            let key = Zeroizing::new(hash.chain_update(sender.0.0).chain_update(recipient.0.0).finalize().into());
+            let hash = Sha256::new()
+                .chain_update(b"consigner parcel")
+                .chain_update(shared);
+            let key = Zeroizing::new(
+                hash.chain_update(sender.0.0)
+                    .chain_update(recipient.0.0)
+                    .finalize()
+                    .into(),
+            );
             Ok(Cipher::new(&key))
         };
-        agree(&self.private, UnparsedPublicKey::new(&X25519, other.0.0), (), derive).ok()
+        agree(
+            &self.private,
+            UnparsedPublicKey::new(&X25519, other.0.0),
+            (),
+            derive,
+        )
+        .ok()
     }
 }
 
@@ -122,15 +157,29 @@ mod tests {
         let name = secret.public_key();
         let parcel = Parcel::of_secret(&name, &secret, &key.recipient()).unwrap();
         assert_eq!(key.open_secret(&name, &parcel).unwrap().public_key(), name);
-        assert!(ParcelKey::generate().unwrap().open_secret(&name, &parcel).is_none());
-        assert!(key.open_secret(&interop_secret(1).public_key(), &parcel).is_none());
+        assert!(
+            ParcelKey::generate()
+                .unwrap()
+                .open_secret(&name, &parcel)
+                .is_none()
+        );
+        assert!(
+            key.open_secret(&interop_secret(1).public_key(), &parcel)
+                .is_none()
+        );
         assert!(key.open_master_key(&parcel).is_none());
-        assert!(key.open_data_key(ClusterId([0; 16]), [0; 16], &parcel).is_none());
+        assert!(
+            key.open_data_key(ClusterId([0; 16]), [0; 16], &parcel)
+                .is_none()
+        );
         for position in 0..parcel.0.len() {
             let mut altered = parcel.clone();
             altered.0[position] ^= 0x80;
             assert!(key.open_secret(&name, &altered).is_none(), "{position}");
-            assert!(key.open_secret(&name, &Parcel(parcel.0[..position].to_vec())).is_none());
+            assert!(
+                key.open_secret(&name, &Parcel(parcel.0[..position].to_vec()))
+                    .is_none()
+            );
         }
         // A point of small order would make the shared secret public.
         assert!(Parcel::of_secret(&name, &secret, &Recipient(Root([0; 32]))).is_err());

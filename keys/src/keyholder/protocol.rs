@@ -1,6 +1,8 @@
-//! Requests and their answers. They begin in the order of their frames and may end in any. No secret is in the clear.
+//! Requests and their answers. They begin in the order of their frames and may end in any. No
+//! secret is in the clear.
 //!
-//! Keys and data keys stay in the keyholder as long as the connection; master keys as long as the keyholder runs.
+//! Keys and data keys stay in the keyholder as long as the connection; master keys as long as the
+//! keyholder runs.
 
 use super::kms::{Progress, SignedDecrypt};
 use super::{Parcel, Recipient, Refusal};
@@ -122,13 +124,21 @@ impl Identity {
     /// The user data of its attestation document.
     #[must_use]
     pub fn user_data(&self) -> Vec<u8> {
-        [self.tls_key.0, self.recipient.0.0, self.node_key.0, self.settings.0].concat()
+        [
+            self.tls_key.0,
+            self.recipient.0.0,
+            self.node_key.0,
+            self.settings.0,
+        ]
+        .concat()
     }
 
     /// The identity that a document attests.
     #[must_use]
     pub fn from_user_data(user_data: &[u8]) -> Option<Self> {
-        let (&[tls_key, recipient, node_key, settings], []) = user_data.as_chunks() else { return None };
+        let (&[tls_key, recipient, node_key, settings], []) = user_data.as_chunks() else {
+            return None;
+        };
         let recipient = Recipient(Root(recipient));
         Some(Self {
             tls_key: Root(tls_key),

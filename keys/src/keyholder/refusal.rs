@@ -1,4 +1,5 @@
-//! All that a keyholder can complain of. It sends one of these and never text, so no secret can leave it in a message.
+//! All that a keyholder can complain of. It sends one of these and never text, so no secret can
+//! leave it in a message.
 
 use super::kms::KmsFault;
 use consigner_rules::{PublicKey, Violation};
@@ -21,9 +22,13 @@ pub enum Refusal {
     MalformedFrame,
     #[error("the keyholder's own watermarks of {0} forbid what the cluster allowed: {1}")]
     Slashable(PublicKey, Violation),
-    #[error("the keyholder was asked for a block, attestation or exit of {0} on the path without agreement")]
+    #[error(
+        "the keyholder was asked for a block, attestation or exit of {0} on the path without agreement"
+    )]
     NotAgreed(PublicKey),
-    #[error("the keyholder was asked to sign for {0} a message that does not have the permitted root or domain")]
+    #[error(
+        "the keyholder was asked to sign for {0} a message that does not have the permitted root or domain"
+    )]
     WrongRoot(PublicKey),
     #[error("the unsealed secret does not belong to {0}; import the key again")]
     Mismatch(PublicKey),
@@ -44,9 +49,13 @@ pub enum Refusal {
     ForeignMasterKey,
     #[error("a key does not open in the keyholder: it was altered, or is another cluster's")]
     Damaged,
-    #[error("a secret was encrypted for another keyholder, or for this one before its restart; send it again")]
+    #[error(
+        "a secret was encrypted for another keyholder, or for this one before its restart; send it again"
+    )]
     OtherRecipient,
-    #[error("the keyholder cannot attest itself: it runs in no enclave, or its security module fails")]
+    #[error(
+        "the keyholder cannot attest itself: it runs in no enclave, or its security module fails"
+    )]
     NoAttestation,
     #[error("no keys for an enclave whose attestation document is not signed by the root of trust")]
     UntrustedDocument,
@@ -58,7 +67,9 @@ pub enum Refusal {
         "no keys for an enclave of another signer (PCR8) than the image names, or without one, of another image (PCR0)"
     )]
     WrongMeasurement,
-    #[error("no keys for an enclave whose image names another master key, signer or CA; unlock it, or let it ask KMS")]
+    #[error(
+        "no keys for an enclave whose image names another master key, signer or CA; unlock it, or let it ask KMS"
+    )]
     OtherSettings,
     #[error(
         "no keys for an enclave whose host has no IAM role or another one (PCR3); give all hosts the same, the \
@@ -76,7 +87,11 @@ impl Refusal {
     #[must_use]
     pub const fn label(&self) -> Option<&'static str> {
         Some(match self {
-            Self::UnknownKey | Self::Overloaded | Self::NoMasterKey | Self::DataKeyClosed(_) | Self::OtherRecipient => {
+            Self::UnknownKey
+            | Self::Overloaded
+            | Self::NoMasterKey
+            | Self::DataKeyClosed(_)
+            | Self::OtherRecipient => {
                 return None;
             }
             Self::Handshake => "handshake",
@@ -101,7 +116,11 @@ impl Refusal {
     /// The validator, if it is about one.
     #[must_use]
     pub const fn key(&self) -> Option<&PublicKey> {
-        if let Self::Slashable(key, _) | Self::NotAgreed(key) | Self::WrongRoot(key) | Self::Mismatch(key) = self {
+        if let Self::Slashable(key, _)
+        | Self::NotAgreed(key)
+        | Self::WrongRoot(key)
+        | Self::Mismatch(key) = self
+        {
             Some(key)
         } else {
             None

@@ -1,7 +1,7 @@
 //! The keyring: keeps unsealed keys in locked memory and signs in exchange for a permit.
 //!
-//! There is no other way to a signature, and no way to read a secret back. With a keyholder it knows only which keys
-//! that holds, and passes the permits on.
+//! There is no other way to a signature, and no way to read a secret back. With a keyholder it
+//! knows only which keys that holds, and passes the permits on.
 
 mod pool;
 mod store;
@@ -29,8 +29,9 @@ use tokio::sync::oneshot;
 
 /// The default limit of permits waiting for a signing thread.
 ///
-/// A slot of 100,000 validators brings 3,125 attestations and as many selection proofs at once. If all their roots differ,
-/// two cores need two seconds for a full queue, so later requests are refused.
+/// A slot of 100,000 validators brings 3,125 attestations and as many selection proofs at once. If
+/// all their roots differ, two cores need two seconds for a full queue, so later requests are
+/// refused.
 pub const QUEUE_DEFAULT: usize = 8192;
 
 /// How a keyring is built.
@@ -47,7 +48,11 @@ pub struct KeyringOptions {
 impl Default for KeyringOptions {
     fn default() -> Self {
         let threads = thread::available_parallelism().map_or(1, Into::into);
-        Self { threads, queue: QUEUE_DEFAULT, hashed_roots: HASHED_ROOTS_DEFAULT }
+        Self {
+            threads,
+            queue: QUEUE_DEFAULT,
+            hashed_roots: HASHED_ROOTS_DEFAULT,
+        }
     }
 }
 
@@ -57,7 +62,8 @@ pub enum SignError {
     /// The key is not held here, or was removed while the call was under way.
     #[error("this node does not hold the key")]
     UnknownKey,
-    /// The unsealed secret does not match the public key. It never signs, and an error is logged with the key.
+    /// The unsealed secret does not match the public key. It never signs, and an error is logged
+    /// with the key.
     #[error("the unsealed secret does not belong to the public key; import the key again")]
     Mismatch,
     /// The queue is full.
@@ -76,9 +82,10 @@ impl From<KeyholderError> for SignError {
         match error {
             KeyholderError::Refused(Refusal::UnknownKey) => Self::UnknownKey,
             KeyholderError::Refused(Refusal::Overloaded) => Self::Overloaded,
-            KeyholderError::Refused(_) | KeyholderError::Gone | KeyholderError::Silent | KeyholderError::Unexpected => {
-                Self::Keyholder(error)
-            }
+            KeyholderError::Refused(_)
+            | KeyholderError::Gone
+            | KeyholderError::Silent
+            | KeyholderError::Unexpected => Self::Keyholder(error),
         }
     }
 }
@@ -100,13 +107,19 @@ impl Keyring {
     pub fn new(options: &KeyringOptions) -> io::Result<Self> {
         let roots = RootCache::new(options.hashed_roots);
         let signer = Signer::Here(Pool::start(options.threads, options.queue, roots)?);
-        Ok(Self { keys: Arc::new(KeyStore::new()), signer })
+        Ok(Self {
+            keys: Arc::new(KeyStore::new()),
+            signer,
+        })
     }
 
     /// A keyring whose secrets are in a keyholder.
     #[must_use]
     pub fn behind(keyholder: Arc<Keyholder>) -> Self {
-        Self { keys: Arc::new(KeyStore::new()), signer: Signer::Keyholder(keyholder) }
+        Self {
+            keys: Arc::new(KeyStore::new()),
+            signer: Signer::Keyholder(keyholder),
+        }
     }
 
     /// The keyholder, if the secrets are in one.
@@ -120,20 +133,35 @@ impl Keyring {
 
     /// Signs the permit's root with the permit's key. This is the only way to get a signature.
     ///
-    /// Waits for a signing thread without blocking. Dropping the future cancels the work. [`Self::remove`] of the key
-    /// waits for the future, so poll it or drop it.
+    /// Waits for a signing thread without blocking. Dropping the future cancels the work.
+    /// [`Self::remove`] of the key waits for the future, so poll it or drop it.
     pub async fn sign(&self, permit: SignPermit) -> Result<Signature, SignError> {
         self.sign_with(permit, SignPriority::default()).await
     }
 
     /// As [`Self::sign`], but ahead of less urgent permits in the queue.
-    pub async fn sign_with(&self, permit: SignPermit, urgency: SignPriority) -> Result<Signature, SignError> {
-        let hold = self.keys.hold(permit.public_key()).ok_or(SignError::UnknownKey)?;
+    pub async fn sign_with(
+        &self,
+        permit: SignPermit,
+        urgency: SignPriority,
+    ) -> Result<Signature, SignError> {
+        let hold = self
+            .keys
+            .hold(permit.public_key())
+            .ok_or(SignError::UnknownKey)?;
         let span = Span::child("sign", Kind::Internal);
         let answer = match &self.signer {
             Signer::Here(pool) => {
                 let (reply, answer) = oneshot::channel();
-                pool.submit(SignJob { permit, hold: hold.clone(), reply, span }, urgency)?;
+                pool.submit(
+                    SignJob {
+                        permit,
+                        hold: hold.clone(),
+                        reply,
+                        span,
+                    },
+                    urgency,
+                )?;
                 answer.await.unwrap_or(Err(SignError::Stopped))
             }
             Signer::Keyholder(keyholder) => {
@@ -146,18 +174,24 @@ impl Keyring {
                 answer.map_err(SignError::from)
             }
         };
-        // A signature of a key that was removed meanwhile is dropped here, not handed out. `remove` waits for
-        // `hold`, which lives until this call has ended.
+        // A signature of a key that was removed meanwhile is dropped here, not handed out. `remove`
+        // waits for `hold`, which lives until this call has ended.
         if hold.is_removed() {
             return Err(SignError::UnknownKey);
         }
         answer
     }
 
-    /// Unseals a key and stores it. Its public key is checked before its first signature, which saves 113 us here.
+    /// Unseals a key and stores it. Its public key is checked before its first signature, which
+    /// saves 113 us here.
     ///
     /// Returns whether it was stored: an existing key is replaced only if its secret proved wrong.
-    pub fn insert(&self, sealed: &SealedKey, data_key: &PlainDataKey, cluster_id: &ClusterId) -> Result<bool, Error> {
+    pub fn insert(
+        &self,
+        sealed: &SealedKey,
+        data_key: &PlainDataKey,
+        cluster_id: &ClusterId,
+    ) -> Result<bool, Error> {
         let secret = unseal(data_key, cluster_id, sealed)?;
         Ok(self.hold(sealed.public_key, &secret))
     }
@@ -182,14 +216,19 @@ impl Keyring {
         self.keys.is_usable(public_key)
     }
 
-    /// Removes a key and returns whether it was held, once every signing call that used it has ended.
+    /// Removes a key and returns whether it was held, once every signing call that used it has
+    /// ended.
     ///
-    /// No signature of the key is returned afterwards: calls in flight end with [`SignError::UnknownKey`], and the
-    /// secret is erased. The key is gone from the first poll on, even if this future is dropped while it waits.
+    /// No signature of the key is returned afterwards: calls in flight end with
+    /// [`SignError::UnknownKey`], and the secret is erased. The key is gone from the first poll on,
+    /// even if this future is dropped while it waits.
     pub async fn remove(&self, public_key: &PublicKey) -> bool {
-        let Some(key) = self.keys.unlink(public_key) else { return false };
+        let Some(key) = self.keys.unlink(public_key) else {
+            return false;
+        };
         if let Some(keyholder) = self.keyholder() {
-            // Not awaited: a keyholder that hangs must not hold up a deletion, and its signatures are dropped here.
+            // Not awaited: a keyholder that hangs must not hold up a deletion, and its signatures
+            // are dropped here.
             keyholder.release(*public_key);
         }
         self.keys.released(key).await;
@@ -240,7 +279,9 @@ impl Keyring {
     pub fn is_memory_locked(&self) -> bool {
         match &self.signer {
             Signer::Here(_) => self.keys.is_memory_locked(),
-            Signer::Keyholder(keyholder) => keyholder.status().is_none_or(|status| status.is_memory_locked),
+            Signer::Keyholder(keyholder) => keyholder
+                .status()
+                .is_none_or(|status| status.is_memory_locked),
         }
     }
 
@@ -253,7 +294,9 @@ impl Keyring {
 
     #[cfg(test)]
     fn roots(&self) -> &RootCache {
-        let Signer::Here(pool) = &self.signer else { panic!("the keyholder has the roots") };
+        let Signer::Here(pool) = &self.signer else {
+            panic!("the keyholder has the roots")
+        };
         &pool.roots
     }
 }

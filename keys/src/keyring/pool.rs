@@ -1,7 +1,7 @@
 //! The signing threads and their bounded priority queue.
 //!
-//! A signature is up to half a millisecond of computation, too long for the threads that serve the network. Neighbours
-//! in the queue that have the same root are signed together, which is cheaper.
+//! A signature is up to half a millisecond of computation, too long for the threads that serve the
+//! network. Neighbours in the queue that have the same root are signed together, which is cheaper.
 
 use super::SignError;
 use super::store::KeyGuard;
@@ -15,7 +15,8 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use tokio::sync::oneshot;
 
-/// The most permits that a thread signs together. More save next to nothing, and a block may wait for them.
+/// The most permits that a thread signs together. More save next to nothing, and a block may wait
+/// for them.
 const GROUP_MAX: usize = 16;
 
 /// More than a signature takes: blst's own table has 18 KiB.
@@ -72,7 +73,8 @@ impl<T> PriorityQueue<T> {
         self.0.iter().map(VecDeque::len).sum()
     }
 
-    /// Returns whether the item needs a thread of its own. If not, it is taken with the one before it.
+    /// Returns whether the item needs a thread of its own. If not, it is taken with the one before
+    /// it.
     fn push(&mut self, work: T, urgency: SignPriority, alike: impl Fn(&T, &T) -> bool) -> bool {
         let queue = &mut self.0[urgency as usize];
         let joins = queue.len() < GROUP_MAX && queue.back().is_some_and(|last| alike(last, &work));
@@ -83,22 +85,39 @@ impl<T> PriorityQueue<T> {
     /// The most urgent item, and those right behind it that are `alike`.
     fn pop_group(&mut self, alike: impl Fn(&T, &T) -> bool) -> Option<Vec<T>> {
         let queue = self.0.iter_mut().find(|queue| !queue.is_empty())?;
-        let length = queue.iter().take(GROUP_MAX).take_while(|item| alike(&queue[0], item)).count();
+        let length = queue
+            .iter()
+            .take(GROUP_MAX)
+            .take_while(|item| alike(&queue[0], item))
+            .count();
         Some(queue.drain(..length).collect())
     }
 }
 
 impl Pool {
     pub(super) fn start(threads: usize, limit: usize, roots: RootCache) -> io::Result<Self> {
-        let state = Mutex::new(QueueState { waiting: PriorityQueue::default(), open: true });
-        let queue = Arc::new(Queue { state, filled: Condvar::new(), limit: limit.max(1) });
-        // Built before the first thread starts, so that a failure half-way ends those already running.
-        let mut pool = Self { queue, roots: Arc::new(roots), threads: Vec::new() };
+        let state = Mutex::new(QueueState {
+            waiting: PriorityQueue::default(),
+            open: true,
+        });
+        let queue = Arc::new(Queue {
+            state,
+            filled: Condvar::new(),
+            limit: limit.max(1),
+        });
+        // Built before the first thread starts, so that a failure half-way ends those already
+        // running.
+        let mut pool = Self {
+            queue,
+            roots: Arc::new(roots),
+            threads: Vec::new(),
+        };
         for number in 0..threads.max(1) {
             let queue = Arc::clone(&pool.queue);
             let roots = Arc::clone(&pool.roots);
             let thread = thread::Builder::new().name(format!("consigner-sign-{number}"));
-            pool.threads.push(thread.spawn(move || queue.serve(&roots))?);
+            pool.threads
+                .push(thread.spawn(move || queue.serve(&roots))?);
         }
         Ok(pool)
     }
@@ -160,7 +179,10 @@ impl Queue {
             if !state.open {
                 return None;
             }
-            state = self.filled.wait(state).unwrap_or_else(PoisonError::into_inner);
+            state = self
+                .filled
+                .wait(state)
+                .unwrap_or_else(PoisonError::into_inner);
         }
     }
 
@@ -171,8 +193,14 @@ impl Queue {
 
 fn note_dequeued(record: &mut Record) {
     let queued = record.start.elapsed().unwrap_or_default();
-    record.number("consigner.queued_microseconds", u64::try_from(queued.as_micros()).unwrap_or(u64::MAX));
-    record.text("thread.name", thread::current().name().unwrap_or_default().to_owned());
+    record.number(
+        "consigner.queued_microseconds",
+        u64::try_from(queued.as_micros()).unwrap_or(u64::MAX),
+    );
+    record.text(
+        "thread.name",
+        thread::current().name().unwrap_or_default().to_owned(),
+    );
 }
 
 /// Answers jobs that have the same root.
@@ -185,7 +213,8 @@ fn answer(group: Vec<SignJob>, roots: &RootCache) {
     }
 }
 
-/// Returns the jobs that get a signature, and their signatures. Not inlined, so that [`erase_stack`] covers its frame.
+/// Returns the jobs that get a signature, and their signatures. Not inlined, so that
+/// [`erase_stack`] covers its frame.
 #[inline(never)]
 fn sign(group: Vec<SignJob>, roots: &RootCache) -> (Vec<SignJob>, Vec<Signature>) {
     let mut jobs = Vec::with_capacity(group.len());
@@ -204,7 +233,9 @@ fn sign(group: Vec<SignJob>, roots: &RootCache) -> (Vec<SignJob>, Vec<Signature>
             job.answer(Err(SignError::Mismatch));
         }
     }
-    let signatures = jobs.first().map(|first| roots.sign(first.permit.signing_root(), &secrets));
+    let signatures = jobs
+        .first()
+        .map(|first| roots.sign(first.permit.signing_root(), &secrets));
     (jobs, signatures.unwrap_or_default())
 }
 
@@ -244,8 +275,17 @@ mod tests {
             waiting.push(name, urgency, PartialEq::eq);
         }
         assert_eq!(waiting.len(), 6);
-        let order: Vec<&str> = std::iter::from_fn(|| waiting.pop_group(|one, other| one == other)).flatten().collect();
-        let expected = ["first high", "second high", "first middle", "second middle", "first low", "second low"];
+        let order: Vec<&str> = std::iter::from_fn(|| waiting.pop_group(|one, other| one == other))
+            .flatten()
+            .collect();
+        let expected = [
+            "first high",
+            "second high",
+            "first middle",
+            "second middle",
+            "first low",
+            "second low",
+        ];
         assert_eq!(order, expected);
         assert_eq!(waiting.len(), 0);
     }
@@ -254,8 +294,13 @@ mod tests {
     fn only_what_joins_a_waiting_group_needs_no_thread() {
         let mut waiting = PriorityQueue::default();
         let mut push = |root, urgency| waiting.push(root, urgency, PartialEq::eq);
-        assert_eq!(['a', 'a', 'b', 'a'].map(|root| push(root, SignPriority::Low)), [true, false, true, true]);
-        let needing: Vec<usize> = (0..=GROUP_MAX).filter(|_| push('a', SignPriority::Middle)).collect();
+        assert_eq!(
+            ['a', 'a', 'b', 'a'].map(|root| push(root, SignPriority::Low)),
+            [true, false, true, true]
+        );
+        let needing: Vec<usize> = (0..=GROUP_MAX)
+            .filter(|_| push('a', SignPriority::Middle))
+            .collect();
         assert_eq!(needing, [0, GROUP_MAX]);
     }
 
@@ -266,7 +311,17 @@ mod tests {
             waiting.push(root, SignPriority::Middle, PartialEq::eq);
         }
         waiting.push('a', SignPriority::Low, PartialEq::eq);
-        let groups: Vec<Vec<char>> = std::iter::from_fn(|| waiting.pop_group(|one, other| one == other)).collect();
-        assert_eq!(groups, [vec!['a'; GROUP_MAX], vec!['a'], vec!['b'], vec!['a'], vec!['a']]);
+        let groups: Vec<Vec<char>> =
+            std::iter::from_fn(|| waiting.pop_group(|one, other| one == other)).collect();
+        assert_eq!(
+            groups,
+            [
+                vec!['a'; GROUP_MAX],
+                vec!['a'],
+                vec!['b'],
+                vec!['a'],
+                vec!['a']
+            ]
+        );
     }
 }

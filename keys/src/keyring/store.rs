@@ -11,8 +11,8 @@ use tokio::sync::Notify;
 
 type Map = HashMap<PublicKey, Arc<Key>>;
 
-/// A plain `RwLock`: a read takes tens of nanoseconds against 200 us for a signature, and a copy-on-write map would be
-/// copied for each key of an import of 10,000.
+/// A plain `RwLock`: a read takes tens of nanoseconds against 200 us for a signature, and a
+/// copy-on-write map would be copied for each key of an import of 10,000.
 pub(super) struct KeyStore {
     map: RwLock<Map>,
     arena: Arena,
@@ -41,7 +41,11 @@ pub(super) struct KeyGuard {
 
 impl KeyStore {
     pub(super) fn new() -> Self {
-        Self { map: RwLock::default(), arena: Arena::new(), ended: Notify::new() }
+        Self {
+            map: RwLock::default(),
+            arena: Arena::new(),
+            ended: Notify::new(),
+        }
     }
 
     /// Starts a use of the key, if it is held.
@@ -52,7 +56,8 @@ impl KeyStore {
         Some(KeyGuard::count(key, Arc::clone(self)))
     }
 
-    /// Returns whether the key was stored. An existing one is replaced only if its secret proved wrong.
+    /// Returns whether the key was stored. An existing one is replaced only if its secret proved
+    /// wrong.
     pub(super) fn insert(&self, public_key: PublicKey, secret: Option<&SecretKey>) -> bool {
         let mut map = self.write();
         let is_needed = map.get(&public_key).is_none_or(|key| key.is_mismatch());
@@ -62,7 +67,8 @@ impl KeyStore {
         is_needed
     }
 
-    /// Removes the key from the map, so that no new use can start, and marks it as removed for those in flight.
+    /// Removes the key from the map, so that no new use can start, and marks it as removed for
+    /// those in flight.
     pub(super) fn unlink(&self, public_key: &PublicKey) -> Option<Arc<Key>> {
         let key = self.write().remove(public_key)?;
         key.removed.store(true, Ordering::SeqCst);
@@ -73,7 +79,8 @@ impl KeyStore {
     pub(super) async fn released(&self, key: Arc<Key>) {
         loop {
             let mut ended = pin!(self.ended.notified());
-            // Register before reading the count: the last guard either shows in the count or wakes this wait.
+            // Register before reading the count: the last guard either shows in the count or wakes
+            // this wait.
             ended.as_mut().enable();
             if key.guards.load(Ordering::SeqCst) == 0 {
                 return;
@@ -88,7 +95,9 @@ impl KeyStore {
 
     /// Held, and not known to be wrong.
     pub(super) fn is_usable(&self, public_key: &PublicKey) -> bool {
-        self.read().get(public_key).is_some_and(|key| !key.is_mismatch())
+        self.read()
+            .get(public_key)
+            .is_some_and(|key| !key.is_mismatch())
     }
 
     pub(super) fn len(&self) -> usize {
@@ -106,7 +115,9 @@ impl KeyStore {
     /// Uses of a held key that are under way.
     #[cfg(test)]
     pub(super) fn guards(&self, public_key: &PublicKey) -> u32 {
-        self.read().get(public_key).map_or(0, |key| key.guards.load(Ordering::SeqCst))
+        self.read()
+            .get(public_key)
+            .map_or(0, |key| key.guards.load(Ordering::SeqCst))
     }
 
     fn read(&self) -> RwLockReadGuard<'_, Map> {
@@ -139,7 +150,11 @@ impl Key {
             state => return state == MATCHES,
         }
         let derived = secret.public_key();
-        let state = if derived == *public_key { MATCHES } else { MISMATCH };
+        let state = if derived == *public_key {
+            MATCHES
+        } else {
+            MISMATCH
+        };
         let first = self.match_state.swap(state, Ordering::AcqRel) == UNCHECKED;
         if state == MISMATCH && first {
             tracing::error!(

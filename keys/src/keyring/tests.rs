@@ -4,7 +4,9 @@ use super::*;
 use crate::bls::{hash_to_curve, sign_hashed, verify};
 use crate::development::interop_secret;
 use crate::sealing::seal;
-use crate::sealing::tests::{CLUSTER, altered, assert_fails, data_key, sealed_under_a_foreign_name};
+use crate::sealing::tests::{
+    CLUSTER, altered, assert_fails, data_key, sealed_under_a_foreign_name,
+};
 use consigner_rules::permit::UnslashableType;
 use consigner_rules::{Root, Unslashable};
 use consigner_testkit::wait::eventually;
@@ -17,7 +19,11 @@ use std::time::Duration;
 const DEADLINE: Duration = Duration::from_secs(60);
 
 fn permit(public_key: PublicKey, root: Root) -> SignPermit {
-    SignPermit::unslashable(Unslashable { public_key, signing_root: root, kind: UnslashableType::RandaoReveal })
+    SignPermit::unslashable(Unslashable {
+        public_key,
+        signing_root: root,
+        kind: UnslashableType::RandaoReveal,
+    })
 }
 
 fn root(number: u8) -> Root {
@@ -30,7 +36,12 @@ fn expected(index: u64, root: &Root) -> Signature {
 
 /// A keyring with interop keys from 0 on, and their public keys.
 fn keyring(threads: usize, queue: usize, keys: u64) -> (Keyring, Vec<PublicKey>) {
-    let keyring = Keyring::new(&KeyringOptions { threads, queue, hashed_roots: 16 }).unwrap();
+    let keyring = Keyring::new(&KeyringOptions {
+        threads,
+        queue,
+        hashed_roots: 16,
+    })
+    .unwrap();
     let data_key = data_key();
     let insert = |index| {
         let sealed = seal(&data_key, &CLUSTER, &interop_secret(index)).unwrap();
@@ -50,7 +61,9 @@ fn wait_until(condition: impl Fn() -> bool) {
 }
 
 async fn within<F: Future>(future: F) -> F::Output {
-    tokio::time::timeout(DEADLINE, future).await.expect("in time")
+    tokio::time::timeout(DEADLINE, future)
+        .await
+        .expect("in time")
 }
 
 #[tokio::test]
@@ -62,7 +75,10 @@ async fn signs_as_the_permit_says() {
         assert!(verify(name, &root(9), &signature));
     }
     let unknown = interop_secret(99).public_key();
-    assert_eq!(within(keyring.sign(permit(unknown, root(9)))).await, Err(SignError::UnknownKey));
+    assert_eq!(
+        within(keyring.sign(permit(unknown, root(9)))).await,
+        Err(SignError::UnknownKey)
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -93,9 +109,16 @@ async fn those_that_fall_out_of_a_group_shift_no_signature_to_another_key() {
     let frozen = keyring.roots().freeze();
     let mut ahead = pin!(keyring.sign(permit(names[0], root(1))));
     assert!(poll(ahead.as_mut()).is_pending());
-    let mut calls: Vec<_> = names.iter().map(|name| Box::pin(keyring.sign(permit(*name, root(2))))).collect();
+    let mut calls: Vec<_> = names
+        .iter()
+        .map(|name| Box::pin(keyring.sign(permit(*name, root(2)))))
+        .collect();
     calls.push(Box::pin(keyring.sign(permit(names[0], root(3)))));
-    assert!(calls.iter_mut().all(|call| poll(call.as_mut()).is_pending()));
+    assert!(
+        calls
+            .iter_mut()
+            .all(|call| poll(call.as_mut()).is_pending())
+    );
     drop(calls.remove(2));
     assert!(poll(pin!(keyring.remove(&names[4]))).is_pending());
     drop(frozen);
@@ -103,7 +126,17 @@ async fn those_that_fall_out_of_a_group_shift_no_signature_to_another_key() {
     let signed = |index, number| Ok(expected(index, &root(number)));
     let answers = within(futures::future::join_all(calls)).await;
     let mismatch = Err(SignError::Mismatch);
-    assert_eq!(answers, [signed(0, 2), mismatch, signed(3, 2), Err(SignError::UnknownKey), signed(5, 2), signed(0, 3)]);
+    assert_eq!(
+        answers,
+        [
+            signed(0, 2),
+            mismatch,
+            signed(3, 2),
+            Err(SignError::UnknownKey),
+            signed(5, 2),
+            signed(0, 3)
+        ]
+    );
 }
 
 #[tokio::test]
@@ -126,7 +159,10 @@ async fn a_key_can_be_inserted_again_and_a_record_that_does_not_open_cannot() {
     let mut sealed = seal(&data_key, &CLUSTER, &interop_secret(0)).unwrap();
     assert_eq!(keyring.insert(&sealed, &data_key, &CLUSTER), Ok(false));
     sealed.nonce[0] ^= 1;
-    assert_fails(keyring.insert(&sealed, &data_key, &CLUSTER), &altered(names[0]));
+    assert_fails(
+        keyring.insert(&sealed, &data_key, &CLUSTER),
+        &altered(names[0]),
+    );
     assert_eq!(keyring.len(), 1);
 }
 
@@ -137,11 +173,17 @@ async fn a_secret_of_another_public_key_never_signs_until_the_right_one_comes() 
     let wrong = sealed_under_a_foreign_name(name, &data_key, &interop_secret(6));
     assert_eq!(keyring.insert(&wrong, &data_key, &CLUSTER), Ok(true));
     for _ in 0..2 {
-        assert_eq!(within(keyring.sign(permit(name, root(1)))).await, Err(SignError::Mismatch));
+        assert_eq!(
+            within(keyring.sign(permit(name, root(1)))).await,
+            Err(SignError::Mismatch)
+        );
     }
     let right = seal(&data_key, &CLUSTER, &interop_secret(5)).unwrap();
     assert_eq!(keyring.insert(&right, &data_key, &CLUSTER), Ok(true));
-    assert_eq!(within(keyring.sign(permit(name, root(1)))).await, Ok(expected(5, &root(1))));
+    assert_eq!(
+        within(keyring.sign(permit(name, root(1)))).await,
+        Ok(expected(5, &root(1)))
+    );
 }
 
 #[tokio::test]
@@ -152,11 +194,15 @@ async fn a_signature_that_is_ready_when_its_key_is_removed_is_dropped() {
     let mut call = pin!(keyring.sign(permit(name, root(1))));
     assert!(poll(call.as_mut()).is_pending());
     drop(frozen);
-    // The thread has released the key, so the signature is ready; only the caller still holds the key.
+    // The thread has released the key, so the signature is ready; only the caller still holds the
+    // key.
     wait_until(|| keyring.roots().knows(&root(1)) && keyring.keys.guards(&name) == 1);
 
     let mut removal = pin!(keyring.remove(&name));
-    assert!(poll(removal.as_mut()).is_pending(), "a signing call is under way");
+    assert!(
+        poll(removal.as_mut()).is_pending(),
+        "a signing call is under way"
+    );
     assert!(!keyring.contains(&name));
     assert_eq!(poll(call.as_mut()), Poll::Ready(Err(SignError::UnknownKey)));
     assert_eq!(poll(removal.as_mut()), Poll::Ready(true));
@@ -182,7 +228,10 @@ async fn removal_waits_for_the_thread_that_is_signing_and_spares_other_keys() {
     assert_eq!(within(waiting.as_mut()).await, Err(SignError::UnknownKey));
     assert!(within(removal.as_mut()).await);
     assert_eq!(within(other.as_mut()).await, Ok(expected(1, &root(3))));
-    assert!(!keyring.roots().knows(&root(2)), "no work is done for a removed key");
+    assert!(
+        !keyring.roots().knows(&root(2)),
+        "no work is done for a removed key"
+    );
     assert!(!within(keyring.remove(&names[0])).await, "it is gone");
 }
 
@@ -212,7 +261,9 @@ async fn in_a_storm_nothing_signs_after_removal_and_the_key_can_come_back() {
         let storm: Vec<_> = (0..8)
             .map(|_| {
                 let (keyring, removed) = (Arc::clone(&keyring), Arc::clone(&removed));
-                tokio::spawn(async move { sign_until_removed(&keyring, name, root(round), &removed).await })
+                tokio::spawn(async move {
+                    sign_until_removed(&keyring, name, root(round), &removed).await
+                })
             })
             .collect();
         wait_until(|| keyring.roots().knows(&root(round)));
@@ -223,7 +274,10 @@ async fn in_a_storm_nothing_signs_after_removal_and_the_key_can_come_back() {
         }
         assert_eq!(keyring.insert(&sealed, &data_key, &CLUSTER), Ok(true));
     }
-    assert_eq!(within(keyring.sign(permit(name, root(99)))).await, Ok(expected(0, &root(99))));
+    assert_eq!(
+        within(keyring.sign(permit(name, root(99)))).await,
+        Ok(expected(0, &root(99)))
+    );
 }
 
 async fn sign_until_removed(keyring: &Keyring, name: PublicKey, root: Root, removed: &AtomicBool) {
@@ -256,7 +310,10 @@ async fn a_full_queue_says_so_at_once_and_loses_nothing() {
         }
     }
     assert_eq!(keyring.queued(), 2);
-    assert_eq!(keyring.sign(permit(names[0], root(3))).await, Err(SignError::Overloaded));
+    assert_eq!(
+        keyring.sign(permit(names[0], root(3))).await,
+        Err(SignError::Overloaded)
+    );
     drop(frozen);
     for (number, call) in (0..).zip(calls) {
         assert_eq!(within(call).await, Ok(expected(0, &root(number))));
@@ -274,7 +331,10 @@ async fn work_that_nobody_waits_for_is_not_done() {
     drop(withdrawn);
     drop(frozen);
     assert_eq!(within(first.as_mut()).await, Ok(expected(0, &root(1))));
-    assert_eq!(within(keyring.sign(permit(names[0], root(3)))).await, Ok(expected(0, &root(3))));
+    assert_eq!(
+        within(keyring.sign(permit(names[0], root(3)))).await,
+        Ok(expected(0, &root(3)))
+    );
     assert!(!keyring.roots().knows(&root(2)));
     assert_eq!(keyring.keys.guards(&names[0]), 0);
 }
@@ -288,7 +348,10 @@ async fn a_stopped_keyring_finishes_what_waits_and_takes_nothing_new() {
         assert!(poll(call.as_mut()).is_pending());
     }
     keyring.stop();
-    assert_eq!(keyring.sign(permit(names[0], root(3))).await, Err(SignError::Stopped));
+    assert_eq!(
+        keyring.sign(permit(names[0], root(3))).await,
+        Err(SignError::Stopped)
+    );
     drop(frozen);
     for (number, call) in (1..).zip(calls) {
         assert_eq!(within(call).await, Ok(expected(0, &root(number))));

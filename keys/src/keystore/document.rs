@@ -23,33 +23,56 @@ pub(super) fn read(json: &[u8], bytes_max: usize) -> Result<Value, KeystoreError
         return Err(KeystoreError::other("the keystore is empty"));
     }
     serde_json::from_str(&json).map_err(|error| {
-        let problem = if error.is_eof() { "the keystore is truncated: its JSON ends at" } else { "not JSON:" };
-        KeystoreError::Other(format!("{problem} line {} column {}", error.line(), error.column()))
+        let problem = if error.is_eof() {
+            "the keystore is truncated: its JSON ends at"
+        } else {
+            "not JSON:"
+        };
+        KeystoreError::Other(format!(
+            "{problem} line {} column {}",
+            error.line(),
+            error.column()
+        ))
     })
 }
 
 impl<'v> Field<'v> {
     /// The document itself.
     pub(super) fn root(value: &'v Value) -> Result<Self, KeystoreError> {
-        let root = Self { path: String::new(), value };
-        if value.is_object() { Ok(root) } else { Err(root.is_not("an object")) }
+        let root = Self {
+            path: String::new(),
+            value,
+        };
+        if value.is_object() {
+            Ok(root)
+        } else {
+            Err(root.is_not("an object"))
+        }
     }
 
     /// A required member.
     pub(super) fn field(&self, name: &str) -> Result<Self, KeystoreError> {
-        self.optional(name).ok_or_else(|| KeystoreError::Structure(format!("{} is missing", self.path_of(name))))
+        self.optional(name)
+            .ok_or_else(|| KeystoreError::Structure(format!("{} is missing", self.path_of(name))))
     }
 
     /// A member that may be absent or null.
     pub(super) fn optional(&self, name: &str) -> Option<Self> {
         let value = self.value.get(name).filter(|value| !value.is_null())?;
-        Some(Self { path: self.path_of(name), value })
+        Some(Self {
+            path: self.path_of(name),
+            value,
+        })
     }
 
     /// The member as an object.
     pub(super) fn object(&self, name: &str) -> Result<Self, KeystoreError> {
         let field = self.field(name)?;
-        if field.value.is_object() { Ok(field) } else { Err(field.is_not("an object")) }
+        if field.value.is_object() {
+            Ok(field)
+        } else {
+            Err(field.is_not("an object"))
+        }
     }
 
     /// A string.
@@ -59,7 +82,9 @@ impl<'v> Field<'v> {
 
     /// An unsigned integer.
     pub(super) fn number(&self) -> Result<u64, KeystoreError> {
-        self.value.as_u64().ok_or_else(|| self.is_not("a whole number"))
+        self.value
+            .as_u64()
+            .ok_or_else(|| self.is_not("a whole number"))
     }
 
     /// Hexadecimal of any length; `0x` is tolerated.
@@ -69,23 +94,38 @@ impl<'v> Field<'v> {
     }
 
     /// Hexadecimal of `N` bytes.
-    pub(super) fn array<const N: usize>(&self, expected: &'static str) -> Result<[u8; N], KeystoreError> {
+    pub(super) fn array<const N: usize>(
+        &self,
+        expected: &'static str,
+    ) -> Result<[u8; N], KeystoreError> {
         self.bytes()?.try_into().map_err(|_| self.is_not(expected))
     }
 
     /// Fails unless the value is the supported one.
     pub(super) fn must_be(&self, supported: &'static str) -> Result<(), KeystoreError> {
-        if self.text()? == supported { Ok(()) } else { Err(self.unsupported(supported)) }
+        if self.text()? == supported {
+            Ok(())
+        } else {
+            Err(self.unsupported(supported))
+        }
     }
 
     /// The error for an unsupported function or parameter.
     pub(super) fn unsupported(&self, supported: &'static str) -> KeystoreError {
-        KeystoreError::Other(format!("{} \"{}\" is not supported; supported: {supported}", self.path, self.shown()))
+        KeystoreError::Other(format!(
+            "{} \"{}\" is not supported; supported: {supported}",
+            self.path,
+            self.shown()
+        ))
     }
 
     /// The error for a value of the wrong form.
     pub(super) fn is_not(&self, expected: &'static str) -> KeystoreError {
-        let field = if self.path.is_empty() { "the keystore" } else { &self.path };
+        let field = if self.path.is_empty() {
+            "the keystore"
+        } else {
+            &self.path
+        };
         KeystoreError::Structure(format!("{field} is not {expected}"))
     }
 
@@ -94,14 +134,22 @@ impl<'v> Field<'v> {
         KeystoreError::out_of_bounds(&self.path, found, bound)
     }
 
-    /// The value, truncated for an error. Only for function names and numbers, never for a message or salt.
+    /// The value, truncated for an error. Only for function names and numbers, never for a message
+    /// or salt.
     pub(super) fn shown(&self) -> String {
-        let text = self.value.as_str().map_or_else(|| self.value.to_string(), str::to_owned);
+        let text = self
+            .value
+            .as_str()
+            .map_or_else(|| self.value.to_string(), str::to_owned);
         text.chars().take(SHOWN_CHARS_MAX).collect()
     }
 
     fn path_of(&self, name: &str) -> String {
-        if self.path.is_empty() { name.to_owned() } else { format!("{}.{name}", self.path) }
+        if self.path.is_empty() {
+            name.to_owned()
+        } else {
+            format!("{}.{name}", self.path)
+        }
     }
 }
 

@@ -5,8 +5,8 @@ use super::error::KeystoreError;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
-/// The memory limit of one decryption: four times what EIP-2335's own parameters take. No client writes keystores that
-/// need more, so those are attempts to exhaust the machine.
+/// The memory limit of one decryption: four times what EIP-2335's own parameters take. No client
+/// writes keystores that need more, so those are attempts to exhaust the machine.
 pub const KDF_MEMORY_BYTES_MAX: u64 = 1 << 30;
 /// Rounds of PBKDF2 that are accepted: 64 times EIP-2335's own, about 3 s.
 pub const PBKDF2_ROUNDS_MAX: u64 = 1 << 24;
@@ -37,7 +37,11 @@ pub enum Kdf {
 
 impl Kdf {
     /// EIP-2335's scrypt parameters: N = 262144, r = 8, p = 1; 256 MiB and about 0.7 s.
-    pub const SCRYPT: Self = Self::Scrypt { log_n: 18, r: 8, p: 1 };
+    pub const SCRYPT: Self = Self::Scrypt {
+        log_n: 18,
+        r: 8,
+        p: 1,
+    };
     /// EIP-2335's PBKDF2 parameters: 262144 rounds; about 40 ms.
     pub const PBKDF2: Self = Self::Pbkdf2 { c: 262_144 };
 
@@ -45,9 +49,13 @@ impl Kdf {
     #[must_use]
     pub fn memory_bytes(&self) -> u64 {
         match *self {
-            // RFC 7914 section 5: V has N blocks of 128 * r bytes and B has p; of the two, the larger counts.
+            // RFC 7914 section 5: V has N blocks of 128 * r bytes and B has p; of the two, the
+            // larger counts.
             Self::Scrypt { log_n, r, p } => {
-                let blocks = 1_u64.checked_shl(log_n.into()).unwrap_or(u64::MAX).max(p.into());
+                let blocks = 1_u64
+                    .checked_shl(log_n.into())
+                    .unwrap_or(u64::MAX)
+                    .max(p.into());
                 blocks.saturating_mul(128 * u64::from(r))
             }
             Self::Pbkdf2 { .. } => 0,
@@ -76,17 +84,25 @@ impl Kdf {
         let (function, params) = match self {
             Self::Scrypt { log_n, r, p } => {
                 let n = 1_u64.checked_shl(log_n.into()).unwrap_or(0);
-                ("scrypt", json!({"dklen": DERIVED_BYTES, "n": n, "r": r, "p": p, "salt": salt}))
+                (
+                    "scrypt",
+                    json!({"dklen": DERIVED_BYTES, "n": n, "r": r, "p": p, "salt": salt}),
+                )
             }
-            Self::Pbkdf2 { c } => {
-                ("pbkdf2", json!({"dklen": DERIVED_BYTES, "c": c, "prf": "hmac-sha256", "salt": salt}))
-            }
+            Self::Pbkdf2 { c } => (
+                "pbkdf2",
+                json!({"dklen": DERIVED_BYTES, "c": c, "prf": "hmac-sha256", "salt": salt}),
+            ),
         };
         json!({"function": function, "params": params, "message": ""})
     }
 
     /// Derives the key material; the caller must budget the memory and the time.
-    pub(super) fn derive(&self, password: &[u8], salt: &[u8]) -> Result<Zeroizing<[u8; DERIVED_BYTES]>, KeystoreError> {
+    pub(super) fn derive(
+        &self,
+        password: &[u8],
+        salt: &[u8],
+    ) -> Result<Zeroizing<[u8; DERIVED_BYTES]>, KeystoreError> {
         let mut derived = Zeroizing::new([0_u8; DERIVED_BYTES]);
         match *self {
             Self::Scrypt { log_n, r, p } => {
@@ -95,7 +111,8 @@ impl Kdf {
                     return Err(refused());
                 }
                 let params = scrypt::Params::new(log_n, r, p).map_err(|_| refused())?;
-                scrypt::scrypt(password, salt, &params, derived.as_mut_slice()).map_err(|_| refused())?;
+                scrypt::scrypt(password, salt, &params, derived.as_mut_slice())
+                    .map_err(|_| refused())?;
             }
             Self::Pbkdf2 { c } => {
                 consigner_crypto::pbkdf2_sha256(password, salt, c, derived.as_mut_slice());
@@ -128,8 +145,11 @@ fn read_scrypt(params: &Field<'_>) -> Result<Kdf, KeystoreError> {
         return Err(r.out_of_bounds(block, "at least 1"));
     }
     let memory = cost.max(repeat).saturating_mul(block.saturating_mul(128));
-    let (Ok(log_n), Ok(r), Ok(p)) = (u8::try_from(cost.trailing_zeros()), u32::try_from(block), u32::try_from(repeat))
-    else {
+    let (Ok(log_n), Ok(r), Ok(p)) = (
+        u8::try_from(cost.trailing_zeros()),
+        u32::try_from(block),
+        u32::try_from(repeat),
+    ) else {
         return Err(r.out_of_bounds(block, &memory_bound(memory)));
     };
     if memory > KDF_MEMORY_BYTES_MAX {
@@ -140,7 +160,10 @@ fn read_scrypt(params: &Field<'_>) -> Result<Kdf, KeystoreError> {
 
 fn memory_bound(memory: u64) -> String {
     let allowed = KDF_MEMORY_BYTES_MAX >> 20;
-    format!("128 * n * r may be at most {allowed} MiB of memory, and these parameters take {} MiB", memory >> 20)
+    format!(
+        "128 * n * r may be at most {allowed} MiB of memory, and these parameters take {} MiB",
+        memory >> 20
+    )
 }
 
 fn read_pbkdf2(params: &Field<'_>) -> Result<Kdf, KeystoreError> {
@@ -151,5 +174,7 @@ fn read_pbkdf2(params: &Field<'_>) -> Result<Kdf, KeystoreError> {
     if rounds == 0 || rounds > PBKDF2_ROUNDS_MAX {
         return Err(bound());
     }
-    Ok(Kdf::Pbkdf2 { c: u32::try_from(rounds).map_err(|_| bound())? })
+    Ok(Kdf::Pbkdf2 {
+        c: u32::try_from(rounds).map_err(|_| bound())?,
+    })
 }

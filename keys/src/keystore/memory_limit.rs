@@ -42,13 +42,21 @@ struct CgroupFiles {
     prefix: &'static str,
 }
 
-const V1: CgroupFiles =
-    CgroupFiles { limits: &["memory.limit_in_bytes"], usage: "memory.usage_in_bytes", prefix: "total_" };
+const V1: CgroupFiles = CgroupFiles {
+    limits: &["memory.limit_in_bytes"],
+    usage: "memory.usage_in_bytes",
+    prefix: "total_",
+};
 /// Above `memory.high` a process is stalled rather than killed, which also costs duties.
-const V2: CgroupFiles = CgroupFiles { limits: &["memory.max", "memory.high"], usage: "memory.current", prefix: "" };
+const V2: CgroupFiles = CgroupFiles {
+    limits: &["memory.max", "memory.high"],
+    usage: "memory.current",
+    prefix: "",
+};
 
 impl MemoryLimit {
-    /// Checks the cgroup of this process (v1 and v2), its ancestors, and the machine; `None` if none can be read.
+    /// Checks the cgroup of this process (v1 and v2), its ancestors, and the machine; `None` if
+    /// none can be read.
     #[must_use]
     pub fn now() -> Option<Self> {
         Self::read_from(Path::new("/proc"))
@@ -59,7 +67,10 @@ impl MemoryLimit {
         if needed.saturating_add(spare) <= self.free() {
             Ok(())
         } else {
-            Err(InsufficientMemory { needed, memory_limit: self })
+            Err(InsufficientMemory {
+                needed,
+                memory_limit: self,
+            })
         }
     }
 
@@ -70,15 +81,23 @@ impl MemoryLimit {
     fn read_from(proc: &Path) -> Option<Self> {
         let groups = read(&proc.join("self/cgroup"));
         let mounts = read(&proc.join("self/mountinfo"));
-        let of_groups = mounts.lines().filter_map(|mount| own_group(mount, &groups)).flat_map(|(top, own, names)| {
-            let visible = own.ancestors().take_while(|group| group.starts_with(&top));
-            visible.flat_map(|group| of_group(group, names)).collect::<Vec<_>>()
-        });
-        of_groups.chain(of_machine(&proc.join("meminfo"))).min_by_key(Self::free)
+        let of_groups = mounts
+            .lines()
+            .filter_map(|mount| own_group(mount, &groups))
+            .flat_map(|(top, own, names)| {
+                let visible = own.ancestors().take_while(|group| group.starts_with(&top));
+                visible
+                    .flat_map(|group| of_group(group, names))
+                    .collect::<Vec<_>>()
+            });
+        of_groups
+            .chain(of_machine(&proc.join("meminfo")))
+            .min_by_key(Self::free)
     }
 }
 
-/// For a `mountinfo` line of a hierarchy that may limit memory, returns its mount point and this process's group.
+/// For a `mountinfo` line of a hierarchy that may limit memory, returns its mount point and this
+/// process's group.
 fn own_group(mount: &str, groups: &str) -> Option<(PathBuf, PathBuf, &'static CgroupFiles)> {
     let (place, system) = mount.split_once(" - ")?;
     let mut place = place.split(' ').skip(3);
@@ -89,9 +108,16 @@ fn own_group(mount: &str, groups: &str) -> Option<(PathBuf, PathBuf, &'static Cg
     if !is_v1 && !system.starts_with("cgroup2 ") {
         return None;
     }
-    let mut groups = groups.lines().filter_map(|line| line.split_once(':')?.1.split_once(':'));
-    let (_, path) =
-        groups.find(|(controllers, _)| if is_v1 { has_memory(controllers) } else { controllers.is_empty() })?;
+    let mut groups = groups
+        .lines()
+        .filter_map(|line| line.split_once(':')?.1.split_once(':'));
+    let (_, path) = groups.find(|(controllers, _)| {
+        if is_v1 {
+            has_memory(controllers)
+        } else {
+            controllers.is_empty()
+        }
+    })?;
     // A container may have its own group mounted as the top.
     let own = top.join(Path::new(path).strip_prefix(root).unwrap_or(Path::new("")));
     Some((top, own, if is_v1 { &V1 } else { &V2 }))
@@ -99,27 +125,49 @@ fn own_group(mount: &str, groups: &str) -> Option<(PathBuf, PathBuf, &'static Cg
 
 fn of_group(group: &Path, names: &CgroupFiles) -> Vec<MemoryLimit> {
     let number = |name: &str| read(&group.join(name)).trim().parse::<u64>().ok();
-    let Some(usage) = number(names.usage) else { return Vec::new() };
+    let Some(usage) = number(names.usage) else {
+        return Vec::new();
+    };
     let stat = read(&group.join("memory.stat"));
-    let cache = ["active_file", "inactive_file"].map(|name| field(&stat, &format!("{}{name}", names.prefix)));
+    let cache = ["active_file", "inactive_file"]
+        .map(|name| field(&stat, &format!("{}{name}", names.prefix)));
     let in_use = usage.saturating_sub(cache.into_iter().flatten().sum());
-    let own = names.limits.iter().filter_map(|name| Some((number(name)?, *name)));
+    let own = names
+        .limits
+        .iter()
+        .filter_map(|name| Some((number(name)?, *name)));
     // Version 1 also reports the limit of groups that a container cannot see.
     let above = field(&stat, "hierarchical_memory_limit").map(|limit| (limit, "memory.stat"));
-    own.chain(above).map(|(limit, name)| MemoryLimit { limit, in_use, source: group.join(name) }).collect()
+    own.chain(above)
+        .map(|(limit, name)| MemoryLimit {
+            limit,
+            in_use,
+            source: group.join(name),
+        })
+        .collect()
 }
 
 fn of_machine(meminfo: &Path) -> Option<MemoryLimit> {
     let text = read(meminfo);
     let total = field(&text, "MemTotal:")? << 10;
     let available = field(&text, "MemAvailable:")? << 10;
-    Some(MemoryLimit { limit: total, in_use: total.saturating_sub(available), source: meminfo.to_owned() })
+    Some(MemoryLimit {
+        limit: total,
+        in_use: total.saturating_sub(available),
+        source: meminfo.to_owned(),
+    })
 }
 
 /// The number on the line that begins with this word.
 fn field(text: &str, name: &str) -> Option<u64> {
     let mut lines = text.lines().map(str::split_whitespace);
-    lines.find_map(|mut words| if words.next()? == name { words.next()?.parse().ok() } else { None })
+    lines.find_map(|mut words| {
+        if words.next()? == name {
+            words.next()?.parse().ok()
+        } else {
+            None
+        }
+    })
 }
 
 /// A file that cannot be read sets no limit.
@@ -134,12 +182,22 @@ mod tests {
     const MIB: u64 = 1 << 20;
 
     /// Limit and use in MiB, and the file, on a machine of 4 GiB with 1 GiB in use.
-    fn seen(groups: &str, (root, system): (&str, &str), files: &[(&str, String)]) -> (u64, u64, String) {
+    fn seen(
+        groups: &str,
+        (root, system): (&str, &str),
+        files: &[(&str, String)],
+    ) -> (u64, u64, String) {
         let dir = tempfile::tempdir().unwrap();
-        let mounts =
-            format!("1 0 8:1 / / rw - ext4 disk rw\n2 1 0:9 {root} {}/top rw - {system}\n", dir.path().display());
+        let mounts = format!(
+            "1 0 8:1 / / rw - ext4 disk rw\n2 1 0:9 {root} {}/top rw - {system}\n",
+            dir.path().display()
+        );
         let machine = "MemTotal:  4194304 kB\nMemAvailable:  3145728 kB\n".to_owned();
-        let system = [("self/cgroup", groups.to_owned()), ("self/mountinfo", mounts), ("meminfo", machine)];
+        let system = [
+            ("self/cgroup", groups.to_owned()),
+            ("self/mountinfo", mounts),
+            ("meminfo", machine),
+        ];
         for (name, text) in system.iter().chain(files) {
             let path = dir.path().join(name);
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
@@ -149,7 +207,12 @@ mod tests {
         (
             memory_limit.limit / MIB,
             memory_limit.in_use / MIB,
-            memory_limit.source.strip_prefix(dir.path()).unwrap().display().to_string(),
+            memory_limit
+                .source
+                .strip_prefix(dir.path())
+                .unwrap()
+                .display()
+                .to_string(),
         )
     }
 
@@ -160,36 +223,70 @@ mod tests {
     #[test]
     fn the_tightest_cgroup_counts_without_its_file_cache() {
         let v2 = ("/", "cgroup2 cgroup2 rw");
-        let mut files =
-            vec![("top/slice/unit/memory.max", "max\n".to_owned()), ("top/slice/unit/memory.current", mib(50))];
-        assert_eq!(seen("0::/slice/unit\n", v2, &files), (4096, 1024, "meminfo".to_owned()));
+        let mut files = vec![
+            ("top/slice/unit/memory.max", "max\n".to_owned()),
+            ("top/slice/unit/memory.current", mib(50)),
+        ];
+        assert_eq!(
+            seen("0::/slice/unit\n", v2, &files),
+            (4096, 1024, "meminfo".to_owned())
+        );
         files.push(("top/slice/unit/memory.high", mib(400)));
-        assert_eq!(seen("0::/slice/unit\n", v2, &files), (400, 50, "top/slice/unit/memory.high".to_owned()));
+        assert_eq!(
+            seen("0::/slice/unit\n", v2, &files),
+            (400, 50, "top/slice/unit/memory.high".to_owned())
+        );
         files.extend([
             ("top/slice/memory.max", mib(512)),
             ("top/slice/memory.current", mib(500)),
-            ("top/slice/memory.stat", format!("inactive_file {}active_file {}", mib(150), mib(50))),
+            (
+                "top/slice/memory.stat",
+                format!("inactive_file {}active_file {}", mib(150), mib(50)),
+            ),
         ]);
-        assert_eq!(seen("0::/slice/unit\n", v2, &files), (512, 300, "top/slice/memory.max".to_owned()));
+        assert_eq!(
+            seen("0::/slice/unit\n", v2, &files),
+            (512, 300, "top/slice/memory.max".to_owned())
+        );
     }
 
     #[test]
     fn a_container_of_version_1_has_its_group_at_the_top() {
         let groups = "5:cpu:/other\n4:memory:/docker/a\n0::/\n";
         let v1 = ("/docker/a", "cgroup cgroup rw,memory");
-        let mut files = vec![("top/memory.limit_in_bytes", mib(256)), ("top/memory.usage_in_bytes", mib(90))];
-        assert_eq!(seen(groups, v1, &files), (256, 90, "top/memory.limit_in_bytes".to_owned()));
-        let stat = format!("hierarchical_memory_limit {}total_inactive_file {}", mib(200), mib(30));
+        let mut files = vec![
+            ("top/memory.limit_in_bytes", mib(256)),
+            ("top/memory.usage_in_bytes", mib(90)),
+        ];
+        assert_eq!(
+            seen(groups, v1, &files),
+            (256, 90, "top/memory.limit_in_bytes".to_owned())
+        );
+        let stat = format!(
+            "hierarchical_memory_limit {}total_inactive_file {}",
+            mib(200),
+            mib(30)
+        );
         files.push(("top/memory.stat", stat));
-        assert_eq!(seen(groups, v1, &files), (200, 60, "top/memory.stat".to_owned()));
+        assert_eq!(
+            seen(groups, v1, &files),
+            (200, 60, "top/memory.stat".to_owned())
+        );
     }
 
     #[test]
     fn a_refusal_has_the_numbers() {
-        let memory_limit = |limit| MemoryLimit { limit: limit * MIB, in_use: 40 * MIB, source: "memory.max".into() };
+        let memory_limit = |limit| MemoryLimit {
+            limit: limit * MIB,
+            in_use: 40 * MIB,
+            source: "memory.max".into(),
+        };
         assert_eq!(memory_limit(328).admits(256 * MIB, SPARE_BYTES), Ok(()));
         assert_eq!(
-            memory_limit(327).admits(256 * MIB, SPARE_BYTES).unwrap_err().to_string(),
+            memory_limit(327)
+                .admits(256 * MIB, SPARE_BYTES)
+                .unwrap_err()
+                .to_string(),
             "decrypting needs 256 MiB of memory, but the limit is 327 MiB (memory.max) and 40 MiB are in use: raise the \
              limit to at least 384 MiB"
         );

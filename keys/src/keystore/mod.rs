@@ -83,9 +83,14 @@ impl Keystore {
         Ok(Self {
             kdf,
             salt,
-            iv: cipher.object("params")?.field("iv")?.array("16 bytes of hexadecimal")?,
+            iv: cipher
+                .object("params")?
+                .field("iv")?
+                .array("16 bytes of hexadecimal")?,
             ciphertext: cipher.field("message")?.bytes()?,
-            checksum: checksum.field("message")?.array("32 bytes of hexadecimal")?,
+            checksum: checksum
+                .field("message")?
+                .array("32 bytes of hexadecimal")?,
             public_key: read_public_key(&root)?,
             path: read_text(&root, "path")?,
             uuid: read_text(&root, "uuid")?,
@@ -93,9 +98,14 @@ impl Keystore {
         })
     }
 
-    /// Makes a keystore of a secret, with fresh salt, initialisation vector and uuid. Takes the time and memory of the
-    /// key derivation.
-    pub fn encrypt(secret: &SecretKey, password: &Password, path: &str, kdf: Kdf) -> Result<Self, KeystoreError> {
+    /// Makes a keystore of a secret, with fresh salt, initialisation vector and uuid. Takes the
+    /// time and memory of the key derivation.
+    pub fn encrypt(
+        secret: &SecretKey,
+        password: &Password,
+        path: &str,
+        kdf: Kdf,
+    ) -> Result<Self, KeystoreError> {
         let payload = secret.to_bytes();
         let mut keystore = Self::encrypt_payload(payload.as_slice(), password, kdf)?;
         keystore.public_key = Some(secret.public_key());
@@ -104,10 +114,15 @@ impl Keystore {
     }
 
     /// Encrypts any bytes.
-    pub(crate) fn encrypt_payload(payload: &[u8], password: &Password, kdf: Kdf) -> Result<Self, KeystoreError> {
+    pub(crate) fn encrypt_payload(
+        payload: &[u8],
+        password: &Password,
+        kdf: Kdf,
+    ) -> Result<Self, KeystoreError> {
         let salt = random::<SALT_BYTES>().map_err(KeystoreError::other)?;
         let iv = random::<IV_BYTES>().map_err(KeystoreError::other)?;
-        let uuid = uuid::Builder::from_random_bytes(random().map_err(KeystoreError::other)?).into_uuid();
+        let uuid =
+            uuid::Builder::from_random_bytes(random().map_err(KeystoreError::other)?).into_uuid();
         let key = kdf.derive(password.variants().first(), &salt)?;
         let mut ciphertext = payload.to_vec();
         apply_cipher(&key, &iv, &mut ciphertext);
@@ -124,8 +139,8 @@ impl Keystore {
         })
     }
 
-    /// Decrypts the keystore: up to a second of computation, and [`Self::memory_bytes`] of memory. Use a
-    /// [`DecryptPool`] where that must not block other work.
+    /// Decrypts the keystore: up to a second of computation, and [`Self::memory_bytes`] of memory.
+    /// Use a [`DecryptPool`] where that must not block other work.
     pub fn decrypt(&self, password: &Password) -> Result<SecretKey, KeystoreError> {
         self.open(password).map(|(secret, _)| secret)
     }
@@ -135,10 +150,16 @@ impl Keystore {
         let (payload, variant) = self.decrypt_payload(password)?;
         let bytes = <&[u8; SECRET_BYTES]>::try_from(payload.as_slice());
         let bytes = bytes.map_err(|_| {
-            KeystoreError::Other(format!("it decrypts to {} bytes; a validator's secret key has 32", payload.len()))
+            KeystoreError::Other(format!(
+                "it decrypts to {} bytes; a validator's secret key has 32",
+                payload.len()
+            ))
         })?;
-        let secret = SecretKey::from_bytes(bytes)
-            .map_err(|why| KeystoreError::Other(format!("it decrypts to something that is no secret key: {why}")))?;
+        let secret = SecretKey::from_bytes(bytes).map_err(|why| {
+            KeystoreError::Other(format!(
+                "it decrypts to something that is no secret key: {why}"
+            ))
+        })?;
         match self.public_key {
             Some(named) if named != secret.public_key() => Err(KeystoreError::Other(format!(
                 "the keystore names {named} but holds the key of {}",
@@ -149,7 +170,10 @@ impl Keystore {
     }
 
     /// Decrypts a keystore with any payload.
-    pub(crate) fn decrypt_payload(&self, password: &Password) -> Result<(Payload, SecretVariant), KeystoreError> {
+    pub(crate) fn decrypt_payload(
+        &self,
+        password: &Password,
+    ) -> Result<(Payload, SecretVariant), KeystoreError> {
         for (variant, bytes) in password.variants().iter() {
             let key = self.kdf.derive(bytes, &self.salt)?;
             //= EIP-2335: "The password is correct if and only if the checksum matches"
@@ -201,7 +225,8 @@ impl Keystore {
             "params": {"iv": hex::encode(self.iv)},
             "message": hex::encode(&self.ciphertext),
         });
-        let checksum = json!({"function": "sha256", "params": {}, "message": hex::encode(self.checksum)});
+        let checksum =
+            json!({"function": "sha256", "params": {}, "message": hex::encode(self.checksum)});
         let mut document = json!({
             "crypto": {"kdf": self.kdf.to_json(&self.salt), "checksum": checksum, "cipher": cipher},
             "description": self.description.as_deref().unwrap_or_default(),
@@ -230,7 +255,10 @@ const WEB3_SECRET_STORAGE_VERSION: u64 = 3;
 fn read_version(root: &Field<'_>) -> Result<(), KeystoreError> {
     let version = root.field("version")?;
     // Some scripts write it as a string.
-    match version.number().or_else(|error| version.shown().parse().map_err(|_| error)) {
+    match version
+        .number()
+        .or_else(|error| version.shown().parse().map_err(|_| error))
+    {
         Ok(VERSION) => Ok(()),
         Ok(WEB3_SECRET_STORAGE_VERSION) => Err(KeystoreError::other(
             "version 3 is a Web3 secret storage file of an execution-layer account, not an EIP-2335 keystore (version 4)",
@@ -244,16 +272,23 @@ fn read_version(root: &Field<'_>) -> Result<(), KeystoreError> {
 
 /// Some tools write an empty string for an absent field.
 fn read_text(root: &Field<'_>, name: &str) -> Result<Option<String>, KeystoreError> {
-    let text = root.optional(name).map(|field| field.text().map(str::to_owned)).transpose()?;
+    let text = root
+        .optional(name)
+        .map(|field| field.text().map(str::to_owned))
+        .transpose()?;
     Ok(text.filter(|text| !text.is_empty()))
 }
 
 fn read_public_key(root: &Field<'_>) -> Result<Option<PublicKey>, KeystoreError> {
-    let Some(field) = root.optional("pubkey") else { return Ok(None) };
+    let Some(field) = root.optional("pubkey") else {
+        return Ok(None);
+    };
     if field.text()?.is_empty() {
         return Ok(None);
     }
-    field.array("a public key of 48 bytes of hexadecimal").map(|bytes| Some(PublicKey(bytes)))
+    field
+        .array("a public key of 48 bytes of hexadecimal")
+        .map(|bytes| Some(PublicKey(bytes)))
 }
 
 //= EIP-2335: "The first 16 bytes of the decryption key are used as the key" of AES-128-CTR.

@@ -14,8 +14,8 @@ const NFKD_GROWTH_MAX: usize = 11;
 /// Windows-1252 from 0x80 to 0x9f; all other bytes equal their Unicode code points.
 const WINDOWS_1252: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
 
-/// A password with its variants: one for plain ASCII, never more than seven. The first encrypts. Clones share one piece
-/// of memory, which is erased with the last of them.
+/// A password with its variants: one for plain ASCII, never more than seven. The first encrypts.
+/// Clones share one piece of memory, which is erased with the last of them.
 #[derive(Clone)]
 pub struct Password(Arc<Variants>);
 
@@ -34,7 +34,8 @@ impl Password {
         Self::of(file.text().unwrap_or_default(), file.bytes(), Lines::All)
     }
 
-    /// Reads the password of a file. Bytes that are neither UTF-8 nor UTF-16 are tried as Windows-1252.
+    /// Reads the password of a file. Bytes that are neither UTF-8 nor UTF-16 are tried as
+    /// Windows-1252.
     pub(crate) fn of_file(file: &SecretFile, lines: Lines) -> Result<Self, NotText> {
         let saved = file.bytes();
         match (file.text(), std::str::from_utf8(saved)) {
@@ -49,7 +50,10 @@ impl Password {
         let line = first_line(text);
         let mut variants = Variants::default();
         let mut add = |variant, text: &str| variants.add(variant, normalised(text).as_bytes());
-        add(SecretVariant::Plain, if lines == Lines::All { text } else { line });
+        add(
+            SecretVariant::Plain,
+            if lines == Lines::All { text } else { line },
+        );
         add(SecretVariant::FirstLine, line);
         add(SecretVariant::AllLines, text);
         add(SecretVariant::Trimmed, line.trim());
@@ -58,9 +62,17 @@ impl Password {
             add(SecretVariant::Saved, first_line(saved));
         }
         if !line.is_ascii() {
-            let bare = line.nfkd().filter(|character| canonical_combining_class(*character) == 0);
-            variants.add(SecretVariant::WithoutAccents, printable(bare, line).as_bytes());
-            variants.add(SecretVariant::NotNormalised, printable(line.nfc(), line).as_bytes());
+            let bare = line
+                .nfkd()
+                .filter(|character| canonical_combining_class(*character) == 0);
+            variants.add(
+                SecretVariant::WithoutAccents,
+                printable(bare, line).as_bytes(),
+            );
+            variants.add(
+                SecretVariant::NotNormalised,
+                printable(line.nfc(), line).as_bytes(),
+            );
         }
         Self(Arc::new(variants))
     }
@@ -102,7 +114,11 @@ fn printable(characters: impl Iterator<Item = char>, source: &str) -> Zeroizing<
 fn from_windows_1252(bytes: &[u8]) -> Zeroizing<String> {
     let special = |byte: u8| WINDOWS_1252.chars().nth(byte.checked_sub(0x80)?.into());
     let mut text = Zeroizing::new(String::with_capacity(bytes.len() * 3));
-    text.extend(bytes.iter().map(|byte| special(*byte).unwrap_or(char::from(*byte))));
+    text.extend(
+        bytes
+            .iter()
+            .map(|byte| special(*byte).unwrap_or(char::from(*byte))),
+    );
     text
 }
 

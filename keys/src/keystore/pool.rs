@@ -1,7 +1,8 @@
 //! Decrypts keystores on blocking threads, within limits of concurrency and memory.
 //!
-//! scrypt takes 256 MiB and most of a second per key: a hundred at once would get the process killed, and two on the
-//! runtime's threads would stall Raft's heartbeats. Callers bound how many wait.
+//! scrypt takes 256 MiB and most of a second per key: a hundred at once would get the process
+//! killed, and two on the runtime's threads would stall Raft's heartbeats. Callers bound how many
+//! wait.
 
 use super::error::KeystoreError;
 use super::memory_limit::{InsufficientMemory, MemoryLimit, SPARE_BYTES};
@@ -16,7 +17,8 @@ use std::thread::available_parallelism;
 use std::time::Duration;
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, watch};
 
-/// Bytes of memory for decryption unless configured: four keystores with EIP-2335's scrypt parameters.
+/// Bytes of memory for decryption unless configured: four keystores with EIP-2335's scrypt
+/// parameters.
 const MEMORY_BYTES_DEFAULT: u64 = 1 << 30;
 /// Memory is counted in MiB; semaphores count in 32 bits.
 const MEMORY_UNIT_BYTES: u64 = 1 << 20;
@@ -53,14 +55,16 @@ impl Drop for Running {
 }
 
 impl DecryptPool {
-    /// A pool of at most `threads` decryptions that together take at most `memory_bytes_max`, and no more than the
-    /// memory limit of the process leaves.
+    /// A pool of at most `threads` decryptions that together take at most `memory_bytes_max`, and
+    /// no more than the memory limit of the process leaves.
     ///
     /// A bound below 1 MiB counts as 1 MiB. A keystore that needs more than the bound is refused.
     #[must_use]
     pub fn new(threads: NonZeroUsize, memory_bytes_max: u64) -> Self {
         let threads = threads.get().min(Semaphore::MAX_PERMITS);
-        let units = u32::try_from(memory_bytes_max / MEMORY_UNIT_BYTES).unwrap_or(u32::MAX).max(1);
+        let units = u32::try_from(memory_bytes_max / MEMORY_UNIT_BYTES)
+            .unwrap_or(u32::MAX)
+            .max(1);
         Self {
             threads: Arc::new(Semaphore::new(threads)),
             threads_max: threads,
@@ -78,17 +82,18 @@ impl DecryptPool {
         self.threads_max
     }
 
-    /// Decrypts a keystore as soon as a thread and memory are free, in the order of the calls. Also returns which
-    /// variant of the password opened it.
+    /// Decrypts a keystore as soon as a thread and memory are free, in the order of the calls. Also
+    /// returns which variant of the password opened it.
     ///
-    /// Cancelling a call that still waits has no side effects. Cancelling it later does not stop the work, which keeps
-    /// its share of the bound until it is done.
+    /// Cancelling a call that still waits has no side effects. Cancelling it later does not stop
+    /// the work, which keeps its share of the bound until it is done.
     pub async fn decrypt(
         &self,
         keystore: Keystore,
         password: Password,
     ) -> Result<(SecretKey, SecretVariant), KeystoreError> {
-        self.run(keystore, move |keystore| keystore.open(&password)).await
+        self.run(keystore, move |keystore| keystore.open(&password))
+            .await
     }
 
     /// Decrypts a keystore with any payload.
@@ -97,7 +102,10 @@ impl DecryptPool {
         keystore: Keystore,
         password: Password,
     ) -> Result<(Payload, SecretVariant), KeystoreError> {
-        self.run(keystore, move |keystore| keystore.decrypt_payload(&password)).await
+        self.run(keystore, move |keystore| {
+            keystore.decrypt_payload(&password)
+        })
+        .await
     }
 
     async fn run<T: Send + 'static>(
@@ -106,7 +114,10 @@ impl DecryptPool {
         work: impl FnOnce(&Keystore) -> Result<T, KeystoreError> + Send + 'static,
     ) -> Result<T, KeystoreError> {
         let share = self.admit(keystore.memory_bytes()).await?;
-        let running = self.fit(keystore.memory_bytes()).await.map_err(KeystoreError::InsufficientMemory)?;
+        let running = self
+            .fit(keystore.memory_bytes())
+            .await
+            .map_err(KeystoreError::InsufficientMemory)?;
         let done = tokio::task::spawn_blocking(move || {
             let result = scrubbed(|| work(&keystore));
             if running.bytes > 0 {
@@ -122,7 +133,9 @@ impl DecryptPool {
     /// Acquires the thread first, so that no memory is reserved while waiting for one.
     async fn admit(&self, bytes: u64) -> Result<[OwnedSemaphorePermit; 2], KeystoreError> {
         let units = bytes.div_ceil(MEMORY_UNIT_BYTES);
-        let units = u32::try_from(units).ok().filter(|units| *units <= self.memory_units_max);
+        let units = u32::try_from(units)
+            .ok()
+            .filter(|units| *units <= self.memory_units_max);
         let units = units.ok_or_else(|| {
             KeystoreError::Other(format!(
                 "decrypting takes {} MiB of memory, more than the {} MiB allowed for all decryption at once",
@@ -130,8 +143,14 @@ impl DecryptPool {
                 self.memory_units_max
             ))
         })?;
-        let thread = Arc::clone(&self.threads).acquire_owned().await.map_err(stopped)?;
-        let memory = Arc::clone(&self.memory).acquire_many_owned(units).await.map_err(stopped)?;
+        let thread = Arc::clone(&self.threads)
+            .acquire_owned()
+            .await
+            .map_err(stopped)?;
+        let memory = Arc::clone(&self.memory)
+            .acquire_many_owned(units)
+            .await
+            .map_err(stopped)?;
         Ok([thread, memory])
     }
 
@@ -141,12 +160,12 @@ impl DecryptPool {
             let mut pauses = self.pauses.lock().await;
             let mut ended = self.running.subscribe();
             loop {
-                // Running decryptions may not have touched their memory yet, so they count in full on top of current
-                // use.
+                // Running decryptions may not have touched their memory yet, so they count in full
+                // on top of current use.
                 let running = *ended.borrow_and_update();
-                match (self.memory_limit)()
-                    .map_or(Ok(()), |memory_limit| memory_limit.admits(bytes, running + SPARE_BYTES))
-                {
+                match (self.memory_limit)().map_or(Ok(()), |memory_limit| {
+                    memory_limit.admits(bytes, running + SPARE_BYTES)
+                }) {
                     Ok(()) => break,
                     Err(_) if running > 0 => drop(ended.changed().await),
                     Err(refusal) if *pauses >= RELEASE_PAUSES_MAX => return Err(refusal),
@@ -159,7 +178,10 @@ impl DecryptPool {
             *pauses = 0;
             self.running.send_modify(|all| *all += bytes);
         }
-        Ok(Running { all: self.running.clone(), bytes })
+        Ok(Running {
+            all: self.running.clone(),
+            bytes,
+        })
     }
 }
 
@@ -167,8 +189,8 @@ fn stopped<E>(_: E) -> KeystoreError {
     KeystoreError::other("decryption was stopped before it was done")
 }
 
-/// Memory freed by the last decryption counts as in use until the allocator releases it, which it does when it next
-/// frees a large block. This block is never touched, so it takes no memory.
+/// Memory freed by the last decryption counts as in use until the allocator releases it, which it
+/// does when it next frees a large block. This block is never touched, so it takes no memory.
 async fn release_freed_memory() {
     tokio::time::sleep(RELEASE_PAUSE).await;
     drop(std::hint::black_box(Vec::<u8>::with_capacity(64 << 20)));
@@ -177,13 +199,20 @@ async fn release_freed_memory() {
 impl Default for DecryptPool {
     /// One thread for each core, and 1 GiB.
     fn default() -> Self {
-        Self::new(available_parallelism().unwrap_or(NonZeroUsize::MIN), MEMORY_BYTES_DEFAULT)
+        Self::new(
+            available_parallelism().unwrap_or(NonZeroUsize::MIN),
+            MEMORY_BYTES_DEFAULT,
+        )
     }
 }
 
 impl fmt::Debug for DecryptPool {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "DecryptPool({} threads, {} MiB)", self.threads_max, self.memory_units_max)
+        write!(
+            formatter,
+            "DecryptPool({} threads, {} MiB)",
+            self.threads_max, self.memory_units_max
+        )
     }
 }
 

@@ -21,11 +21,13 @@ const FIRST_ATTEMPT_GRACE: Duration = Duration::from_secs(5);
 pub(super) struct DataKeyIndex {
     data_keys: BTreeMap<[u8; 16], DataKeyEntry>,
     failed: HashMap<PublicKey, Error>,
-    /// Removed keys whose signing calls have not all ended, and batches of keys on their way to the keyholder.
+    /// Removed keys whose signing calls have not all ended, and batches of keys on their way to the
+    /// keyholder.
     pub(super) unfinished: usize,
     /// The records of all keys, if they are in a keyholder: it needs them again after a restart.
     pub(super) records: HashMap<PublicKey, Arc<SealedKey>>,
-    /// Counts the connections to the keyholder that have ended. What was opened in one of them is closed again.
+    /// Counts the connections to the keyholder that have ended. What was opened in one of them is
+    /// closed again.
     pub(super) restarts: u64,
     /// By kind. Entries are never removed, so that a gauge is not stuck at its last failure.
     sealers: BTreeMap<String, Probe>,
@@ -65,17 +67,20 @@ struct DataKeyEntry {
 
 impl DataKeyIndex {
     pub(super) fn add_data_key(&mut self, record: &DataKey, in_state: bool) {
-        let entry = self.data_keys.entry(record.id).or_insert_with(|| DataKeyEntry {
-            record: record.clone(),
-            open: None,
-            in_state: false,
-            waiting: HashMap::new(),
-            next_attempt: Some(Instant::now()),
-            failures: 0,
-            error: None,
-            arrived: Instant::now(),
-            probe_error: None,
-        });
+        let entry = self
+            .data_keys
+            .entry(record.id)
+            .or_insert_with(|| DataKeyEntry {
+                record: record.clone(),
+                open: None,
+                in_state: false,
+                waiting: HashMap::new(),
+                next_attempt: Some(Instant::now()),
+                failures: 0,
+                error: None,
+                arrived: Instant::now(),
+                probe_error: None,
+            });
         entry.in_state |= in_state;
         self.sealers.entry(record.sealer.clone()).or_default();
     }
@@ -90,20 +95,24 @@ impl DataKeyIndex {
         }
     }
 
-    /// Keeps the entries of unchanged data keys, and of local ones that are not committed yet. Waiting keys are
-    /// dropped.
+    /// Keeps the entries of unchanged data keys, and of local ones that are not committed yet.
+    /// Waiting keys are dropped.
     pub(super) fn replace_data_keys(&mut self, records: Vec<DataKey>) {
         let mut before = std::mem::take(&mut self.data_keys);
         self.failed.clear();
         self.records.clear();
         for record in records {
-            if let Some(mut entry) = before.remove(&record.id).filter(|entry| entry.record == record) {
+            if let Some(mut entry) = before
+                .remove(&record.id)
+                .filter(|entry| entry.record == record)
+            {
                 entry.waiting.clear();
                 self.data_keys.insert(record.id, entry);
             }
             self.add_data_key(&record, true);
         }
-        self.data_keys.extend(before.into_iter().filter(|(_, entry)| !entry.in_state));
+        self.data_keys
+            .extend(before.into_iter().filter(|(_, entry)| !entry.in_state));
     }
 
     pub(super) fn open(&self, id: &[u8; 16]) -> Option<OpenDataKey> {
@@ -112,8 +121,13 @@ impl DataKeyIndex {
 
     /// The open data keys of the state that a sealer wrapped.
     pub(super) fn open_of(&self, kind: &str) -> Vec<DataKey> {
-        let open = self.data_keys.values().filter(|entry| entry.in_state && entry.open.is_some());
-        open.filter(|entry| entry.record.sealer == kind).map(|entry| entry.record.clone()).collect()
+        let open = self
+            .data_keys
+            .values()
+            .filter(|entry| entry.in_state && entry.open.is_some());
+        open.filter(|entry| entry.record.sealer == kind)
+            .map(|entry| entry.record.clone())
+            .collect()
     }
 
     /// Records a probe. Returns its result if the sealer started or stopped failing.
@@ -123,14 +137,24 @@ impl DataKeyIndex {
         fault: Option<String>,
         probe_errors: Vec<([u8; 16], Option<String>)>,
     ) -> Option<Result<(), String>> {
-        let failure = probe_errors.iter().find_map(|(_, why)| why.clone()).or_else(|| fault.clone());
+        let failure = probe_errors
+            .iter()
+            .find_map(|(_, why)| why.clone())
+            .or_else(|| fault.clone());
         for (id, why) in probe_errors {
             if let Some(entry) = self.data_keys.get_mut(&id) {
                 entry.probe_error = why;
             }
         }
-        let before = self.sealers.insert(kind.to_owned(), Probe { fault, failed: failure.is_some() });
-        (before.unwrap_or_default().failed != failure.is_some()).then(|| failure.map_or(Ok(()), Err))
+        let before = self.sealers.insert(
+            kind.to_owned(),
+            Probe {
+                fault,
+                failed: failure.is_some(),
+            },
+        );
+        (before.unwrap_or_default().failed != failure.is_some())
+            .then(|| failure.map_or(Ok(()), Err))
     }
 
     pub(super) fn fault(&self, kind: &str) -> Option<String> {
@@ -161,30 +185,58 @@ impl DataKeyIndex {
 
     /// Takes up to `count` of the keys that wait for an open data key.
     pub(super) fn take_waiting(&mut self, id: &[u8; 16], count: usize) -> Vec<Arc<SealedKey>> {
-        let Some(entry) = self.data_keys.get_mut(id).filter(|entry| entry.open.is_some()) else { return Vec::new() };
+        let Some(entry) = self
+            .data_keys
+            .get_mut(id)
+            .filter(|entry| entry.open.is_some())
+        else {
+            return Vec::new();
+        };
         let names: Vec<PublicKey> = entry.waiting.keys().take(count).copied().collect();
-        names.iter().filter_map(|name| entry.waiting.remove(name)).collect()
+        names
+            .iter()
+            .filter_map(|name| entry.waiting.remove(name))
+            .collect()
     }
 
     /// Open data keys for which keys still wait.
     pub(super) fn to_drain(&self) -> Vec<[u8; 16]> {
         let drains = |entry: &DataKeyEntry| entry.open.is_some() && !entry.waiting.is_empty();
-        self.data_keys.iter().filter(|(_, entry)| drains(entry)).map(|(id, _)| *id).collect()
+        self.data_keys
+            .iter()
+            .filter(|(_, entry)| drains(entry))
+            .map(|(id, _)| *id)
+            .collect()
     }
 
     /// Returns the data keys to open now, and marks them as in flight.
     pub(super) fn due(&mut self, now: Instant) -> Vec<DataKey> {
-        let closed = self.data_keys.values_mut().filter(|entry| entry.open.is_none());
-        closed.filter_map(|entry| entry.next_attempt.take_if(|at| *at <= now).map(|_| entry.record.clone())).collect()
+        let closed = self
+            .data_keys
+            .values_mut()
+            .filter(|entry| entry.open.is_none());
+        closed
+            .filter_map(|entry| {
+                entry
+                    .next_attempt
+                    .take_if(|at| *at <= now)
+                    .map(|_| entry.record.clone())
+            })
+            .collect()
     }
 
     /// When the next attempt is due.
     pub(super) fn next_due(&self) -> Option<Instant> {
-        self.data_keys.values().filter(|entry| entry.open.is_none()).filter_map(|entry| entry.next_attempt).min()
+        self.data_keys
+            .values()
+            .filter(|entry| entry.open.is_none())
+            .filter_map(|entry| entry.next_attempt)
+            .min()
     }
 
     pub(super) fn opened(&mut self, id: &[u8; 16], open: OpenDataKey) {
-        let is_stale = matches!(open, OpenDataKey::InKeyholder(restarts) if restarts != self.restarts);
+        let is_stale =
+            matches!(open, OpenDataKey::InKeyholder(restarts) if restarts != self.restarts);
         if let Some(entry) = self.data_keys.get_mut(id).filter(|_| !is_stale) {
             entry.open.get_or_insert(open);
         }
@@ -198,14 +250,20 @@ impl DataKeyIndex {
     pub(super) fn close_all(&mut self) {
         self.restarts += 1;
         self.failed.clear();
-        self.data_keys.values_mut().for_each(|entry| entry.open = None);
+        self.data_keys
+            .values_mut()
+            .for_each(|entry| entry.open = None);
         let records: Vec<Arc<SealedKey>> = self.records.values().cloned().collect();
         records.into_iter().for_each(|sealed| self.wait(sealed));
     }
 
     /// Makes every closed data key due, as if it had just arrived.
     pub(super) fn retry(&mut self, now: Instant) {
-        for entry in self.data_keys.values_mut().filter(|entry| entry.open.is_none()) {
+        for entry in self
+            .data_keys
+            .values_mut()
+            .filter(|entry| entry.open.is_none())
+        {
             entry.next_attempt = Some(now);
             entry.failures = 0;
             entry.error = None;
@@ -213,18 +271,32 @@ impl DataKeyIndex {
         }
     }
 
-    /// Records a failed attempt; `again` is the longest pause, if a retry may help. Returns whether the error is new.
-    pub(super) fn not_opened(&mut self, id: &[u8; 16], why: String, again: Option<Duration>, now: Instant) -> bool {
-        let Some(entry) = self.data_keys.get_mut(id) else { return false };
+    /// Records a failed attempt; `again` is the longest pause, if a retry may help. Returns whether
+    /// the error is new.
+    pub(super) fn not_opened(
+        &mut self,
+        id: &[u8; 16],
+        why: String,
+        again: Option<Duration>,
+        now: Instant,
+    ) -> bool {
+        let Some(entry) = self.data_keys.get_mut(id) else {
+            return false;
+        };
         entry.failures = entry.failures.saturating_add(1);
-        entry.next_attempt = again.map(|longest| now + Backoff::new(RETRY_FIRST, longest).pause_after(entry.failures));
+        entry.next_attempt = again
+            .map(|longest| now + Backoff::new(RETRY_FIRST, longest).pause_after(entry.failures));
         entry.error.replace(why) != entry.error
     }
 
     pub(super) fn is_settled(&self) -> bool {
         // Do not wait for a data key that has already failed: it may never open.
         let can_open = |entry: &DataKeyEntry| entry.open.is_some() || entry.error.is_none();
-        self.unfinished == 0 && !self.data_keys.values().any(|entry| !entry.waiting.is_empty() && can_open(entry))
+        self.unfinished == 0
+            && !self
+                .data_keys
+                .values()
+                .any(|entry| !entry.waiting.is_empty() && can_open(entry))
     }
 
     pub(super) fn status(&self, current: impl Fn(&DataKey) -> bool) -> KeyLoaderStatus {
@@ -234,20 +306,43 @@ impl DataKeyIndex {
             current: current(&entry.record),
             open: entry.open.is_some(),
             waiting_keys: entry.waiting.len(),
-            error: if entry.open.is_some() { entry.probe_error.clone() } else { entry.error.clone() },
+            error: if entry.open.is_some() {
+                entry.probe_error.clone()
+            } else {
+                entry.error.clone()
+            },
         };
-        let data_keys: Vec<_> = self.data_keys.values().filter(|entry| entry.in_state).map(one).collect();
+        let data_keys: Vec<_> = self
+            .data_keys
+            .values()
+            .filter(|entry| entry.in_state)
+            .map(one)
+            .collect();
         let sealer = |(kind, probe): (&String, &Probe)| {
             let wrapped = data_keys.iter().filter(|data_key| data_key.sealer == *kind);
-            (kind.clone(), wrapped.filter_map(|data_key| data_key.error.clone()).next().or_else(|| probe.fault.clone()))
+            (
+                kind.clone(),
+                wrapped
+                    .filter_map(|data_key| data_key.error.clone())
+                    .next()
+                    .or_else(|| probe.fault.clone()),
+            )
         };
         let opens_soon = |entry: &DataKeyEntry| {
-            entry.open.is_some() || (entry.error.is_none() && entry.arrived.elapsed() < FIRST_ATTEMPT_GRACE)
+            entry.open.is_some()
+                || (entry.error.is_none() && entry.arrived.elapsed() < FIRST_ATTEMPT_GRACE)
         };
         KeyLoaderStatus {
-            is_opening: self.data_keys.values().any(|entry| !entry.waiting.is_empty() && opens_soon(entry)),
+            is_opening: self
+                .data_keys
+                .values()
+                .any(|entry| !entry.waiting.is_empty() && opens_soon(entry)),
             sealers: self.sealers.iter().map(sealer).collect(),
-            waiting_keys: self.data_keys.values().map(|entry| entry.waiting.len()).sum(),
+            waiting_keys: self
+                .data_keys
+                .values()
+                .map(|entry| entry.waiting.len())
+                .sum(),
             data_keys,
             failed_keys: self.failed.len(),
             failure: self.failed.values().next().map(ToString::to_string),

@@ -1,6 +1,7 @@
 //! The loader's part when the keys are in a keyholder.
 //!
-//! A key counts as held from the moment it is sent: requests keep their order, so no signature overtakes it.
+//! A key counts as held from the moment it is sent: requests keep their order, so no signature
+//! overtakes it.
 
 use super::index::{DataKeyIndex, OpenDataKey};
 use super::{KeyLoader, KeyLoaderError};
@@ -19,10 +20,16 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 impl KeyLoader {
-    /// Keeps the keys in the keyholder at the other end of `stream` until the connection ends, and returns why it did.
-    /// All keys are closed then.
-    pub async fn use_keyholder(&self, stream: impl AsyncRead + AsyncWrite, identity: Identity) -> String {
-        let Some(keyholder) = self.keyring.keyholder() else { return "the keys are in this process".to_owned() };
+    /// Keeps the keys in the keyholder at the other end of `stream` until the connection ends, and
+    /// returns why it did. All keys are closed then.
+    pub async fn use_keyholder(
+        &self,
+        stream: impl AsyncRead + AsyncWrite,
+        identity: Identity,
+    ) -> String {
+        let Some(keyholder) = self.keyring.keyholder() else {
+            return "the keys are in this process".to_owned();
+        };
         let connection = keyholder.connect(stream, identity);
         self.retry();
         let why = tokio::select! {
@@ -31,7 +38,10 @@ impl KeyLoader {
         };
 
         let mut index = self.index();
-        self.keyring.public_keys().iter().for_each(|public_key| self.keyring.note_lost(public_key));
+        self.keyring
+            .public_keys()
+            .iter()
+            .for_each(|public_key| self.keyring.note_lost(public_key));
         index.close_all();
         drop(index);
         self.changed.send_replace(());
@@ -61,7 +71,13 @@ impl KeyLoader {
     }
 
     /// Passes on what another enclave has encrypted for this one.
-    pub async fn take_over(&self, HandOver { master_keys, data_keys }: HandOver) -> Result<(), KeyholderError> {
+    pub async fn take_over(
+        &self,
+        HandOver {
+            master_keys,
+            data_keys,
+        }: HandOver,
+    ) -> Result<(), KeyholderError> {
         let restarts = self.index().restarts;
         for master_key in master_keys {
             self.unlock(master_key).await?;
@@ -69,7 +85,12 @@ impl KeyLoader {
         for (id, parcel) in data_keys {
             let is_wanted = self.index().ids().contains(&id) && !self.is_open(&id);
             if is_wanted {
-                self.ask(Request::OpenDataKey(self.cluster_id, id, DataKeySecret::Parcel(parcel))).await?;
+                self.ask(Request::OpenDataKey(
+                    self.cluster_id,
+                    id,
+                    DataKeySecret::Parcel(parcel),
+                ))
+                .await?;
                 self.index().opened(&id, OpenDataKey::InKeyholder(restarts));
                 self.changed.send_replace(());
             }
@@ -79,7 +100,8 @@ impl KeyLoader {
 
     /// Why the keyholder would seal nothing under a data key that it has open, if there is one.
     pub async fn refuses_to_seal(&self, data_key: [u8; 16]) -> Option<Refusal> {
-        (self.ask(Request::MaySeal(data_key)).await == Ok(Answer::Whether(false))).then_some(Refusal::ForeignMasterKey)
+        (self.ask(Request::MaySeal(data_key)).await == Ok(Answer::Whether(false)))
+            .then_some(Refusal::ForeignMasterKey)
     }
 
     /// Has the keyholder seal a secret that was encrypted for it. Call it on a blocking thread.
@@ -97,15 +119,26 @@ impl KeyLoader {
         data_key: &[u8; 16],
         secret: &SecretKey,
     ) -> Result<SealedKey, KeyLoaderError> {
-        let recipient = self.keyring.keyholder().ok_or(KeyholderError::Gone)?.recipient()?;
+        let recipient = self
+            .keyring
+            .keyholder()
+            .ok_or(KeyholderError::Gone)?
+            .recipient()?;
         let (public_key, parcel) = scrubbed(|| {
             let public_key = secret.public_key();
-            (public_key, Parcel::of_secret(&public_key, secret, &recipient))
+            (
+                public_key,
+                Parcel::of_secret(&public_key, secret, &recipient),
+            )
         });
         self.seal_parcel(data_key, public_key, parcel.map_err(KeyLoaderError::Seal)?)
     }
 
-    pub(super) fn reseal_in_keyholder(&self, sealed: &SealedKey, to: &[u8; 16]) -> Result<SealedKey, KeyLoaderError> {
+    pub(super) fn reseal_in_keyholder(
+        &self,
+        sealed: &SealedKey,
+        to: &[u8; 16],
+    ) -> Result<SealedKey, KeyLoaderError> {
         self.sealed(Request::Reseal(*to, sealed.clone()))
     }
 
@@ -137,8 +170,11 @@ impl KeyLoader {
 
     /// Sends keys whose data key is open in the keyholder.
     pub(super) fn send(self: &Arc<Self>, index: &mut DataKeyIndex, keys: Vec<Arc<SealedKey>>) {
-        let answer = self.ask(Request::Hold(keys.iter().map(|sealed| SealedKey::clone(sealed)).collect()));
-        keys.iter().for_each(|sealed| self.keyring.note_held(sealed.public_key));
+        let answer = self.ask(Request::Hold(
+            keys.iter().map(|sealed| SealedKey::clone(sealed)).collect(),
+        ));
+        keys.iter()
+            .for_each(|sealed| self.keyring.note_held(sealed.public_key));
         index.unfinished += 1;
         let restarts = index.restarts;
         let loader = Arc::clone(self);
@@ -149,7 +185,9 @@ impl KeyLoader {
             if let Ok(Answer::NotHeld(not_held)) = answer
                 && index.restarts == restarts
             {
-                let failed = keys.iter().filter(|sealed| not_held.contains(&sealed.public_key));
+                let failed = keys
+                    .iter()
+                    .filter(|sealed| not_held.contains(&sealed.public_key));
                 failed.for_each(|sealed| loader.not_held(&mut index, sealed));
             }
             drop(index);
@@ -161,7 +199,15 @@ impl KeyLoader {
         // Otherwise it was deleted or imported again meanwhile.
         if index.records.get(&sealed.public_key) == Some(sealed) {
             self.keyring.note_lost(&sealed.public_key);
-            self.hold(index, sealed, Err(Error::new(format!("{}: {}", sealed.public_key, Refusal::Damaged))));
+            self.hold(
+                index,
+                sealed,
+                Err(Error::new(format!(
+                    "{}: {}",
+                    sealed.public_key,
+                    Refusal::Damaged
+                ))),
+            );
         }
     }
 
@@ -171,8 +217,14 @@ impl KeyLoader {
         self.changed.send_replace(());
     }
 
-    fn ask(&self, request: Request) -> impl Future<Output = Result<Answer, KeyholderError>> + use<> {
-        let asked = self.keyring.keyholder().map(|keyholder| keyholder.ask(request));
+    fn ask(
+        &self,
+        request: Request,
+    ) -> impl Future<Output = Result<Answer, KeyholderError>> + use<> {
+        let asked = self
+            .keyring
+            .keyholder()
+            .map(|keyholder| keyholder.ask(request));
         async move { asked.ok_or(KeyholderError::Gone)?.await }
     }
 }

@@ -1,7 +1,8 @@
 //! Loads the sealed keys of the replicated state into the keyring, and seals new ones.
 //!
-//! Changes arrive synchronously and in log order. A sealer may be slow or down, so data keys are unwrapped by a
-//! background task while their keys wait. A key that is in the keyring stays there whatever happens to the sealer.
+//! Changes arrive synchronously and in log order. A sealer may be slow or down, so data keys are
+//! unwrapped by a background task while their keys wait. A key that is in the keyring stays there
+//! whatever happens to the sealer.
 
 mod index;
 mod keyholder;
@@ -51,9 +52,10 @@ impl From<KeyholderError> for KeyLoaderError {
     fn from(error: KeyholderError) -> Self {
         match error {
             KeyholderError::Refused(Refusal::DataKeyClosed(data_key)) => Self::NotOpen { data_key },
-            KeyholderError::Refused(_) | KeyholderError::Gone | KeyholderError::Silent | KeyholderError::Unexpected => {
-                Self::Sealer(error.into())
-            }
+            KeyholderError::Refused(_)
+            | KeyholderError::Gone
+            | KeyholderError::Silent
+            | KeyholderError::Unexpected => Self::Sealer(error.into()),
         }
     }
 }
@@ -88,7 +90,8 @@ pub struct DataKeyStatus {
     pub open: bool,
     /// Keys that wait for it.
     pub waiting_keys: usize,
-    /// Why the last attempt to unwrap it failed. If it is open nonetheless, it would not open after a restart.
+    /// Why the last attempt to unwrap it failed. If it is open nonetheless, it would not open after
+    /// a restart.
     pub error: Option<String>,
 }
 
@@ -99,19 +102,31 @@ impl KeyLoaderStatus {
         self.waiting_keys + self.failed_keys
     }
 
-    /// Why this node does not hold every key of the cluster, naming the data key, its sealer and the reason.
+    /// Why this node does not hold every key of the cluster, naming the data key, its sealer and
+    /// the reason.
     #[must_use]
     pub fn trouble(&self) -> Option<String> {
-        let waits = self.data_keys.iter().find(|data_key| data_key.waiting_keys > 0);
+        let waits = self
+            .data_keys
+            .iter()
+            .find(|data_key| data_key.waiting_keys > 0);
         let waiting = waits.map(|data_key| {
             let id = hex::encode(data_key.id);
             let sealer = &data_key.sealer;
             let why = data_key.error.as_deref().unwrap_or("being opened");
-            format!("{} keys wait for data key {id} of sealer {sealer}: {why}", self.waiting_keys)
+            format!(
+                "{} keys wait for data key {id} of sealer {sealer}: {why}",
+                self.waiting_keys
+            )
         });
         let failed = || {
             let why = self.failure.as_deref().unwrap_or("the log says why");
-            (self.failed_keys > 0).then(|| format!("{} keys of the cluster do not open here: {why}", self.failed_keys))
+            (self.failed_keys > 0).then(|| {
+                format!(
+                    "{} keys of the cluster do not open here: {why}",
+                    self.failed_keys
+                )
+            })
         };
         waiting.or_else(failed)
     }
@@ -144,7 +159,8 @@ impl KeyLoader {
         })
     }
 
-    /// Holds exactly these keys from now on; called when the whole state is replaced (start, snapshot).
+    /// Holds exactly these keys from now on; called when the whole state is replaced (start,
+    /// snapshot).
     ///
     /// Keys already in the keyring are not unsealed again: the same public key has the same secret.
     pub fn replace(self: &Arc<Self>, data_keys: Vec<DataKey>, keys: Vec<Arc<SealedKey>>) {
@@ -203,7 +219,8 @@ impl KeyLoader {
         self.changed.send_replace(());
     }
 
-    /// Returns once every key that can be opened now is loaded, and all signing calls of removed keys have ended.
+    /// Returns once every key that can be opened now is loaded, and all signing calls of removed
+    /// keys have ended.
     ///
     /// It does not wait for keys whose data key failed to open; [`Self::status`] reports those.
     pub async fn settled(&self) {
@@ -231,8 +248,8 @@ impl KeyLoader {
         }
     }
 
-    /// Generates a data key with the sealer of this kind, or the one in use, and keeps it open. The status omits it
-    /// until the state has it.
+    /// Generates a data key with the sealer of this kind, or the one in use, and keeps it open. The
+    /// status omits it until the state has it.
     pub async fn generate_data_key(&self, kind: Option<&str>) -> Result<DataKey, KeyLoaderError> {
         let sealer = match kind {
             None => self.sealers.in_use(),
@@ -242,7 +259,10 @@ impl KeyLoader {
         self.index().add_data_key(&record, false);
         match open {
             Some(open) => self.index().opened(&record.id, open),
-            None => self.open_data_key(&record).await.inspect_err(|_| self.discard_data_key(&record.id))?,
+            None => self
+                .open_data_key(&record)
+                .await
+                .inspect_err(|_| self.discard_data_key(&record.id))?,
         }
         Ok(record)
     }
@@ -268,18 +288,31 @@ impl KeyLoader {
     }
 
     /// Seals a secret under an open data key. Call it on a blocking thread.
-    pub fn seal(&self, data_key: &[u8; 16], secret: &SecretKey) -> Result<SealedKey, KeyLoaderError> {
+    pub fn seal(
+        &self,
+        data_key: &[u8; 16],
+        secret: &SecretKey,
+    ) -> Result<SealedKey, KeyLoaderError> {
         match self.open(data_key)? {
-            OpenDataKey::Here(open) => seal(&open, &self.cluster_id, secret).map_err(KeyLoaderError::Seal),
+            OpenDataKey::Here(open) => {
+                seal(&open, &self.cluster_id, secret).map_err(KeyLoaderError::Seal)
+            }
             OpenDataKey::InKeyholder(_) => self.seal_in_keyholder(data_key, secret),
         }
     }
 
-    /// Reseals keys under another data key. Takes about 120 us per key, so call it on a blocking thread.
-    pub fn reseal(&self, keys: &[Arc<SealedKey>], to: &[u8; 16]) -> Result<Vec<SealedKey>, KeyLoaderError> {
+    /// Reseals keys under another data key. Takes about 120 us per key, so call it on a blocking
+    /// thread.
+    pub fn reseal(
+        &self,
+        keys: &[Arc<SealedKey>],
+        to: &[u8; 16],
+    ) -> Result<Vec<SealedKey>, KeyLoaderError> {
         let target = self.open(to)?;
         let one = |sealed: &Arc<SealedKey>| match (self.open(&sealed.data_key)?, &target) {
-            (OpenDataKey::Here(from), OpenDataKey::Here(to)) => reseal(sealed, &from, to).map_err(KeyLoaderError::Seal),
+            (OpenDataKey::Here(from), OpenDataKey::Here(to)) => {
+                reseal(sealed, &from, to).map_err(KeyLoaderError::Seal)
+            }
             _ => self.reseal_in_keyholder(sealed, to),
         };
         keys.iter().map(one).collect()
@@ -306,11 +339,17 @@ impl KeyLoader {
     /// Reports which keys are open and which are waiting.
     #[must_use]
     pub fn status(&self) -> KeyLoaderStatus {
-        let current =
-            |data_key: &DataKey| self.sealers.get(&data_key.sealer).is_some_and(|sealer| sealer.is_current(data_key));
+        let current = |data_key: &DataKey| {
+            self.sealers
+                .get(&data_key.sealer)
+                .is_some_and(|sealer| sealer.is_current(data_key))
+        };
         let mut status = self.index().status(current);
         if let Some(why) = self.keyholder_trouble() {
-            status.data_keys.iter_mut().for_each(|data_key| data_key.error = Some(why.clone()));
+            status
+                .data_keys
+                .iter_mut()
+                .for_each(|data_key| data_key.error = Some(why.clone()));
         }
         for sealer in self.sealers.iter() {
             status.sealers.entry(sealer.kind().to_owned()).or_default();
@@ -318,12 +357,14 @@ impl KeyLoader {
         status
     }
 
-    /// Why this node should get no requests: its keys are about to open, or most of them are closed. A minority of
-    /// closed keys does not count, as they may be closed on every node.
+    /// Why this node should get no requests: its keys are about to open, or most of them are
+    /// closed. A minority of closed keys does not count, as they may be closed on every node.
     #[must_use]
     pub fn not_ready(&self) -> Option<String> {
         let status = self.status();
-        let is_unfit = status.is_opening || status.closed_keys() > self.keyring.len() || self.keyring.is_empty();
+        let is_unfit = status.is_opening
+            || status.closed_keys() > self.keyring.len()
+            || self.keyring.is_empty();
         self.keyring
             .keyholder()
             .and_then(|keyholder| keyholder.not_ready())
@@ -331,13 +372,23 @@ impl KeyLoader {
     }
 
     fn sealer(&self, kind: &str) -> Result<&Arc<dyn Sealer>, KeyLoaderError> {
-        self.sealers.get(kind).ok_or_else(|| KeyLoaderError::NoSealer { kind: kind.to_owned() })
+        self.sealers
+            .get(kind)
+            .ok_or_else(|| KeyLoaderError::NoSealer {
+                kind: kind.to_owned(),
+            })
     }
 
     /// A data key for a keyholder is not open yet.
-    async fn generate(&self, sealer: &Arc<dyn Sealer>) -> Result<(DataKey, Option<OpenDataKey>), SealerError> {
+    async fn generate(
+        &self,
+        sealer: &Arc<dyn Sealer>,
+    ) -> Result<(DataKey, Option<OpenDataKey>), SealerError> {
         if let Some(keyholder) = self.keyring.keyholder() {
-            return Ok((sealer.generate_for(keyholder, &self.cluster_id).await?, None));
+            return Ok((
+                sealer.generate_for(keyholder, &self.cluster_id).await?,
+                None,
+            ));
         }
         let (record, open) = sealer.generate(&self.cluster_id).await?;
         Ok((record, Some(OpenDataKey::Here(Arc::new(open)))))
@@ -346,15 +397,21 @@ impl KeyLoader {
     async fn unwrap(&self, data_key: &DataKey) -> Result<OpenDataKey, KeyLoaderError> {
         let sealer = self.sealer(&data_key.sealer)?;
         let Some(keyholder) = self.keyring.keyholder() else {
-            return Ok(OpenDataKey::Here(Arc::new(sealer.unwrap(data_key, &self.cluster_id).await?)));
+            return Ok(OpenDataKey::Here(Arc::new(
+                sealer.unwrap(data_key, &self.cluster_id).await?,
+            )));
         };
         let restarts = self.index().restarts;
-        sealer.open_in(keyholder, data_key, &self.cluster_id).await?;
+        sealer
+            .open_in(keyholder, data_key, &self.cluster_id)
+            .await?;
         Ok(OpenDataKey::InKeyholder(restarts))
     }
 
     fn open(&self, data_key: &[u8; 16]) -> Result<OpenDataKey, KeyLoaderError> {
-        self.index().open(data_key).ok_or(KeyLoaderError::NotOpen { data_key: *data_key })
+        self.index().open(data_key).ok_or(KeyLoaderError::NotOpen {
+            data_key: *data_key,
+        })
     }
 
     /// Loads a key if its data key is open; otherwise it waits in the index.
@@ -386,7 +443,8 @@ impl KeyLoader {
         }
     }
 
-    /// The first poll makes the key unusable; the rest waits for signing calls in flight, whose results are dropped.
+    /// The first poll makes the key unusable; the rest waits for signing calls in flight, whose
+    /// results are dropped.
     fn release(self: &Arc<Self>, index: &mut DataKeyIndex, public_key: &PublicKey) {
         let keyring = Arc::clone(&self.keyring);
         let public_key = *public_key;
@@ -411,6 +469,10 @@ impl KeyLoader {
 
 impl fmt::Debug for KeyLoader {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "KeyLoader({:?}, {:?})", self.keyring, self.sealers)
+        write!(
+            formatter,
+            "KeyLoader({:?}, {:?})",
+            self.keyring, self.sealers
+        )
     }
 }

@@ -1,4 +1,5 @@
-//! Probes the sealers regularly. A node with open keys would otherwise not notice before a restart that it lost access.
+//! Probes the sealers regularly. A node with open keys would otherwise not notice before a restart
+//! that it lost access.
 
 use super::{KeyLoader, KeyLoaderError};
 use crate::sealing::{LOCAL_SEALER, Sealer, SealerError};
@@ -8,7 +9,8 @@ use futures::future::join_all;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A service that hangs takes another 20 s to count as failed, so every failure shows within a minute.
+/// A service that hangs takes another 20 s to count as failed, so every failure shows within a
+/// minute.
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_secs(20);
 
 impl KeyLoader {
@@ -23,8 +25,8 @@ impl KeyLoader {
         join_all(self.sealers.iter().map(watch)).await;
     }
 
-    /// Rereads a sealer's files and has it unwrap its open data keys again; [`Self::status`] reports the result. Closed
-    /// data keys are left to [`Self::run`].
+    /// Rereads a sealer's files and has it unwrap its open data keys again; [`Self::status`]
+    /// reports the result. Closed data keys are left to [`Self::run`].
     pub async fn probe_sealer(&self, sealer: &Arc<dyn Sealer>) {
         if self.keyholder_trouble().is_some() {
             return;
@@ -33,25 +35,41 @@ impl KeyLoader {
         let open = self.index().open_of(kind);
         let tried = open.iter().map(|record| async move {
             let probe_error = match file_fault(sealer, Some(record.clone())).await {
-                None if self.would_expose(sealer, record) => {
-                    self.try_throwaway(sealer).await.err().map(|error| one_line(&error))
-                }
-                None => self.probe_data_key(record).await.err().map(|error| one_line(&error)),
+                None if self.would_expose(sealer, record) => self
+                    .try_throwaway(sealer)
+                    .await
+                    .err()
+                    .map(|error| one_line(&error)),
+                None => self
+                    .probe_data_key(record)
+                    .await
+                    .err()
+                    .map(|error| one_line(&error)),
                 fault => fault,
             };
             (record.id, probe_error)
         });
         let probe_errors = join_all(tried).await;
-        let current_fails =
-            open.iter().zip(&probe_errors).any(|(record, (_, why))| why.is_some() && sealer.is_current(record));
+        let current_fails = open
+            .iter()
+            .zip(&probe_errors)
+            .any(|(record, (_, why))| why.is_some() && sealer.is_current(record));
         let mut fault = file_fault(sealer, None).await;
         if fault.is_none() && !current_fails && kind == self.sealers.in_use().kind() {
-            fault = self.try_master_key(sealer).await.err().map(|error| one_line(&error));
+            fault = self
+                .try_master_key(sealer)
+                .await
+                .err()
+                .map(|error| one_line(&error));
         }
         let transition = self.index().record_probe(kind, fault, probe_errors);
         match transition {
             Some(Err(why)) => {
-                tracing::error!(sealer = kind, why, "a sealer fails: open keys sign on, but mend it before a restart");
+                tracing::error!(
+                    sealer = kind,
+                    why,
+                    "a sealer fails: open keys sign on, but mend it before a restart"
+                );
             }
             Some(Ok(())) => tracing::info!(sealer = kind, "a sealer works again"),
             None => {}
@@ -64,7 +82,8 @@ impl KeyLoader {
         self.index().fault(self.sealers.in_use().kind())
     }
 
-    /// Unwraps a data key even if it is open here: permission to generate one does not imply permission to unwrap it.
+    /// Unwraps a data key even if it is open here: permission to generate one does not imply
+    /// permission to unwrap it.
     pub async fn probe_data_key(&self, record: &DataKey) -> Result<(), KeyLoaderError> {
         self.unwrap(record).await.map(drop)
     }
@@ -79,19 +98,29 @@ impl KeyLoader {
 
     /// Tests a master key that wraps nothing yet with a throwaway data key.
     async fn try_master_key(&self, sealer: &Arc<dyn Sealer>) -> Result<(), KeyLoaderError> {
-        if self.status().data_keys.iter().any(|known| known.sealer == sealer.kind() && known.current) {
-            // Members compare their master keys, and an alias may move. A restart does not need this call, so ignore
-            // errors.
+        if self
+            .status()
+            .data_keys
+            .iter()
+            .any(|known| known.sealer == sealer.kind() && known.current)
+        {
+            // Members compare their master keys, and an alias may move. A restart does not need
+            // this call, so ignore errors.
             let _known_as_before = self.refresh(sealer).await;
             return Ok(());
         }
         self.try_throwaway(sealer).await
     }
 
-    /// Whether a probe would bring a data key that a keyholder keeps into this process, and another can stand for it.
+    /// Whether a probe would bring a data key that a keyholder keeps into this process, and another
+    /// can stand for it.
     fn would_expose(&self, sealer: &Arc<dyn Sealer>, record: &DataKey) -> bool {
-        let Some(keyholder) = self.keyring.keyholder() else { return false };
-        let is_enclave = keyholder.identity().is_ok_and(|identity| identity.document.is_some());
+        let Some(keyholder) = self.keyring.keyholder() else {
+            return false;
+        };
+        let is_enclave = keyholder
+            .identity()
+            .is_ok_and(|identity| identity.document.is_some());
         let passes_through = !is_enclave && sealer.kind() != LOCAL_SEALER;
         passes_through && sealer.kind() == self.sealers.in_use().kind() && sealer.is_current(record)
     }

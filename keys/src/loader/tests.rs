@@ -42,7 +42,10 @@ impl Sealer for Switched {
         self.inner.is_current(data_key)
     }
 
-    fn generate<'a>(&'a self, cluster: &'a ClusterId) -> BoxFuture<'a, Result<(DataKey, PlainDataKey), SealerError>> {
+    fn generate<'a>(
+        &'a self,
+        cluster: &'a ClusterId,
+    ) -> BoxFuture<'a, Result<(DataKey, PlainDataKey), SealerError>> {
         self.inner.generate(cluster)
     }
 
@@ -81,23 +84,52 @@ fn lab() -> Lab {
     let path = folder.path().join("key");
     LocalSealer::create_key_file(&path).unwrap();
     let (down, _) = watch::channel(false);
-    let sealer =
-        Arc::new(Switched { inner: LocalSealer::from_key_file(&path).unwrap(), down, asked: AtomicU32::new(0) });
-    let keyring = Arc::new(Keyring::new(&KeyringOptions { threads: 1, ..KeyringOptions::default() }).unwrap());
+    let sealer = Arc::new(Switched {
+        inner: LocalSealer::from_key_file(&path).unwrap(),
+        down,
+        asked: AtomicU32::new(0),
+    });
+    let keyring = Arc::new(
+        Keyring::new(&KeyringOptions {
+            threads: 1,
+            ..KeyringOptions::default()
+        })
+        .unwrap(),
+    );
     let loader = KeyLoader::new(keyring, Sealers::new(sealer.clone(), Vec::new()), CLUSTER);
-    Lab { loader, sealer, folder }
+    Lab {
+        loader,
+        sealer,
+        folder,
+    }
 }
 
 impl Lab {
     /// A second node with the same key file and nothing open.
     fn restarted(&self) -> Arc<KeyLoader> {
-        let keyring = Arc::new(Keyring::new(&KeyringOptions { threads: 1, ..KeyringOptions::default() }).unwrap());
-        KeyLoader::new(keyring, Sealers::new(self.sealer.clone(), Vec::new()), CLUSTER)
+        let keyring = Arc::new(
+            Keyring::new(&KeyringOptions {
+                threads: 1,
+                ..KeyringOptions::default()
+            })
+            .unwrap(),
+        );
+        KeyLoader::new(
+            keyring,
+            Sealers::new(self.sealer.clone(), Vec::new()),
+            CLUSTER,
+        )
     }
 
     async fn data_key_with(&self, keys: std::ops::Range<u64>) -> (DataKey, Vec<Arc<SealedKey>>) {
         let data_key = self.loader.generate_data_key(None).await.unwrap();
-        let seal = |index| Arc::new(self.loader.seal(&data_key.id, &interop_secret(index)).unwrap());
+        let seal = |index| {
+            Arc::new(
+                self.loader
+                    .seal(&data_key.id, &interop_secret(index))
+                    .unwrap(),
+            )
+        };
         (data_key.clone(), keys.map(seal).collect())
     }
 }
@@ -109,16 +141,24 @@ async fn until(loader: &KeyLoader, what: &str, holds: impl Fn(&KeyLoaderStatus) 
             changed.changed().await.unwrap();
         }
     };
-    tokio::time::timeout(LONG, wait).await.unwrap_or_else(|_| panic!("{what}: {:?}", loader.status()));
+    tokio::time::timeout(LONG, wait)
+        .await
+        .unwrap_or_else(|_| panic!("{what}: {:?}", loader.status()));
 }
 
 async fn settled(loader: &KeyLoader) {
-    tokio::time::timeout(LONG, loader.settled()).await.expect("settled");
+    tokio::time::timeout(LONG, loader.settled())
+        .await
+        .expect("settled");
 }
 
 fn permit(public_key: PublicKey) -> SignPermit {
     let kind = UnslashableType::RandaoReveal;
-    SignPermit::unslashable(Unslashable { public_key, signing_root: Root([1; 32]), kind })
+    SignPermit::unslashable(Unslashable {
+        public_key,
+        signing_root: Root([1; 32]),
+        kind,
+    })
 }
 
 #[tokio::test]
@@ -128,7 +168,11 @@ async fn keys_open_with_their_data_key_and_one_call_serves_all() {
     let node = lab.restarted();
     node.replace(vec![data_key], keys.clone());
     assert_eq!(node.status().waiting_keys, 600);
-    assert!(node.status().trouble().unwrap().contains("600 keys wait"), "{:?}", node.status().trouble());
+    assert!(
+        node.status().trouble().unwrap().contains("600 keys wait"),
+        "{:?}",
+        node.status().trouble()
+    );
     assert!(node.not_ready().is_some());
     tokio::spawn(node.clone().run());
     settled(&node).await;
@@ -151,19 +195,36 @@ async fn a_sealer_that_is_down_is_asked_again_and_disables_nothing() {
     lab.sealer.down.send_replace(true);
     node.add_data_key(&second);
     node.add(&more[0], &second);
-    until(&node, "the failure is noted", |status| status.data_keys.iter().any(|key| key.error.is_some())).await;
-    // A caller waiting for an acknowledgement is not blocked by a service that may be down for hours.
+    until(&node, "the failure is noted", |status| {
+        status.data_keys.iter().any(|key| key.error.is_some())
+    })
+    .await;
+    // A caller waiting for an acknowledgement is not blocked by a service that may be down for
+    // hours.
     settled(&node).await;
     let trouble = node.status().trouble().unwrap();
-    assert!(trouble.contains(&hex::encode(second.id)) && trouble.contains("local"), "{trouble}");
+    assert!(
+        trouble.contains(&hex::encode(second.id)) && trouble.contains("local"),
+        "{trouble}"
+    );
     assert!(trouble.contains("test:Decrypt"), "{trouble}");
     assert_eq!(node.keyring().len(), 1, "what is open stays");
-    assert_eq!((node.not_ready(), node.status().closed_keys()), (None, 1), "it serves the other key");
+    assert_eq!(
+        (node.not_ready(), node.status().closed_keys()),
+        (None, 1),
+        "it serves the other key"
+    );
     node.replace(vec![first, second], vec![keys[0].clone(), more[0].clone()]);
-    assert!(node.keyring().contains(&keys[0].public_key), "a snapshot while the sealer is down");
+    assert!(
+        node.keyring().contains(&keys[0].public_key),
+        "a snapshot while the sealer is down"
+    );
 
     lab.sealer.down.send_replace(false);
-    until(&node, "the key opens after all", |status| status.waiting_keys == 0).await;
+    until(&node, "the key opens after all", |status| {
+        status.waiting_keys == 0
+    })
+    .await;
     assert_eq!(node.keyring().len(), 2);
 }
 
@@ -176,12 +237,17 @@ async fn a_key_that_cannot_be_opened_wakes_whoever_waits_for_missing_keys() {
     node.replace(Vec::new(), Vec::new());
 
     let mut missing = std::pin::pin!(node.until_keys_are_missing());
-    assert!(tokio::time::timeout(LONG, &mut missing).await.is_err(), "no key is missing yet");
+    assert!(
+        tokio::time::timeout(LONG, &mut missing).await.is_err(),
+        "no key is missing yet"
+    );
 
     lab.sealer.down.send_replace(true);
     node.add_data_key(&data_key);
     node.add(&keys[0], &data_key);
-    tokio::time::timeout(LONG, missing).await.expect("the closed key is noticed");
+    tokio::time::timeout(LONG, missing)
+        .await
+        .expect("the closed key is noticed");
 }
 
 #[tokio::test]
@@ -208,8 +274,14 @@ async fn a_removal_is_settled_only_when_the_signing_calls_have_ended() {
     let public_key = keys[0].public_key;
     let call = lab.loader.keyring().use_of(&public_key).unwrap();
     lab.loader.remove(&public_key);
-    assert_eq!(lab.loader.keyring().sign(permit(public_key)).await, Err(SignError::UnknownKey));
-    assert!(lab.loader.settled().now_or_never().is_none(), "a signing call still holds the key");
+    assert_eq!(
+        lab.loader.keyring().sign(permit(public_key)).await,
+        Err(SignError::UnknownKey)
+    );
+    assert!(
+        lab.loader.settled().now_or_never().is_none(),
+        "a signing call still holds the key"
+    );
     drop(call);
     settled(&lab.loader).await;
     assert!(lab.loader.keyring().is_empty());
@@ -227,7 +299,10 @@ async fn resealed_keys_open_after_a_restart_under_the_new_data_key_alone() {
     node.replace(vec![second], moved.into_iter().map(Arc::new).collect());
     settled(&node).await;
     assert_eq!(node.keyring().len(), 5);
-    assert!(matches!(node.reseal(&keys, &[9; 16]), Err(KeyLoaderError::NotOpen { .. })));
+    assert!(matches!(
+        node.reseal(&keys, &[9; 16]),
+        Err(KeyLoaderError::NotOpen { .. })
+    ));
 }
 
 #[tokio::test]
@@ -236,20 +311,40 @@ async fn an_altered_record_and_an_unknown_sealer_are_said() {
     let (data_key, keys) = lab.data_key_with(0..1).await;
     let mut altered = (*keys[0]).clone();
     altered.ciphertext[0] ^= 1;
-    let foreign = DataKey { id: [5; 16], sealer: "vault-transit".to_owned(), wrapped: vec![1] };
+    let foreign = DataKey {
+        id: [5; 16],
+        sealer: "vault-transit".to_owned(),
+        wrapped: vec![1],
+    };
     let mut elsewhere = (*keys[0]).clone();
     (elsewhere.public_key, elsewhere.data_key) = (PublicKey([3; 48]), foreign.id);
     let node = lab.restarted();
     tokio::spawn(node.clone().run());
-    node.replace(vec![data_key, foreign], vec![Arc::new(altered), Arc::new(elsewhere)]);
+    node.replace(
+        vec![data_key, foreign],
+        vec![Arc::new(altered), Arc::new(elsewhere)],
+    );
     until(&node, "both are noted", |status| {
         status.failed_keys == 1 && status.data_keys.iter().any(|key| key.error.is_some())
     })
     .await;
     let status = node.status();
-    assert!(status.failure.as_ref().unwrap().contains("altered"), "{status:?}");
-    assert!(status.trouble().unwrap().contains("keys.sealer.vault-transit"), "{:?}", status.trouble());
-    assert!(matches!(node.generate_data_key(Some("aws-kms")).await, Err(KeyLoaderError::NoSealer { .. })));
+    assert!(
+        status.failure.as_ref().unwrap().contains("altered"),
+        "{status:?}"
+    );
+    assert!(
+        status
+            .trouble()
+            .unwrap()
+            .contains("keys.sealer.vault-transit"),
+        "{:?}",
+        status.trouble()
+    );
+    assert!(matches!(
+        node.generate_data_key(Some("aws-kms")).await,
+        Err(KeyLoaderError::NoSealer { .. })
+    ));
 }
 
 /// The sealer's error after a complete probe.
@@ -266,7 +361,10 @@ async fn a_sealer_or_key_file_that_goes_away_is_noticed_while_the_keys_stay_open
     tokio::spawn(node.clone().watch());
     assert_eq!(after_a_probe(node).await, None);
     lab.sealer.down.send_replace(true);
-    assert!(after_a_probe(node).await.unwrap().contains("test:Decrypt"), "though it wraps nothing yet");
+    assert!(
+        after_a_probe(node).await.unwrap().contains("test:Decrypt"),
+        "though it wraps nothing yet"
+    );
     lab.sealer.down.send_replace(false);
     let (data_key, keys) = lab.data_key_with(0..1).await;
     node.replace(vec![data_key], keys);
@@ -281,9 +379,19 @@ async fn a_sealer_or_key_file_that_goes_away_is_noticed_while_the_keys_stay_open
 
     let aside = lab.folder.path().join("aside");
     std::fs::rename(&file, &aside).unwrap();
-    assert!(after_a_probe(node).await.unwrap().contains("cannot read the key file"));
+    assert!(
+        after_a_probe(node)
+            .await
+            .unwrap()
+            .contains("cannot read the key file")
+    );
     LocalSealer::create_key_file(&file).unwrap();
-    assert!(after_a_probe(node).await.unwrap().contains("holds another key"));
+    assert!(
+        after_a_probe(node)
+            .await
+            .unwrap()
+            .contains("holds another key")
+    );
     std::fs::rename(&aside, &file).unwrap();
     assert_eq!(after_a_probe(node).await, None);
 }
@@ -292,6 +400,10 @@ async fn a_sealer_or_key_file_that_goes_away_is_noticed_while_the_keys_stay_open
 fn only_the_first_failure_and_the_recovery_are_news() {
     let mut index = DataKeyIndex::default();
     let faults = [None, Some("denied"), Some("sealed"), None, None];
-    let transition = faults.map(|fault| index.record_probe("local", fault.map(str::to_owned), Vec::new()).is_some());
+    let transition = faults.map(|fault| {
+        index
+            .record_probe("local", fault.map(str::to_owned), Vec::new())
+            .is_some()
+    });
     assert_eq!(transition, [false, true, false, true, false]);
 }

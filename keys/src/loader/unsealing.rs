@@ -22,7 +22,8 @@ const RETRY_MAX: Duration = Duration::from_secs(30);
 const REFUSED_RETRY_MAX: Duration = Duration::from_secs(300);
 
 impl KeyLoader {
-    /// Opens waiting keys for ever. Data keys are unwrapped concurrently, so a slow sealer does not delay another.
+    /// Opens waiting keys for ever. Data keys are unwrapped concurrently, so a slow sealer does not
+    /// delay another.
     pub async fn run(self: Arc<Self>) {
         let mut changed = self.changed.subscribe();
         let mut in_flight = FuturesUnordered::new();
@@ -31,7 +32,12 @@ impl KeyLoader {
             // Bounded by the data keys of the state: a handful.
             let can_open = self.keyholder_trouble().is_none();
             if can_open {
-                in_flight.extend(self.index().due(Instant::now()).into_iter().map(|record| self.attempt(record)));
+                in_flight.extend(
+                    self.index()
+                        .due(Instant::now())
+                        .into_iter()
+                        .map(|record| self.attempt(record)),
+                );
             }
             self.drain().await;
             let next = self.index().next_due().filter(|_| can_open);
@@ -59,9 +65,18 @@ impl KeyLoader {
             Err(error) => {
                 let again = again(&error);
                 let why = one_line(&error);
-                if self.index().not_opened(&record.id, why.clone(), again, Instant::now()) {
+                if self
+                    .index()
+                    .not_opened(&record.id, why.clone(), again, Instant::now())
+                {
                     let again_s = again.map(|pause| pause.as_secs());
-                    tracing::error!(data_key = id, sealer = record.sealer, why, again_s, "a data key does not open");
+                    tracing::error!(
+                        data_key = id,
+                        sealer = record.sealer,
+                        why,
+                        again_s,
+                        "a data key does not open"
+                    );
                 }
             }
         }
@@ -86,9 +101,13 @@ impl KeyLoader {
 
     fn drain_some(self: &Arc<Self>, id: &[u8; 16]) {
         let mut index = self.index();
-        let Some(data_key) = index.open(id) else { return };
+        let Some(data_key) = index.open(id) else {
+            return;
+        };
         let keys = index.take_waiting(id, KEYS_PER_LOCK);
-        let OpenDataKey::Here(data_key) = data_key else { return self.send(&mut index, keys) };
+        let OpenDataKey::Here(data_key) = data_key else {
+            return self.send(&mut index, keys);
+        };
         let cipher = data_key.cipher();
         for sealed in keys {
             let opened = unseal_with(&cipher, &data_key, &self.cluster_id, &sealed);
@@ -97,12 +116,14 @@ impl KeyLoader {
     }
 }
 
-/// The longest pause between attempts, or `None` if the record or the configuration rules out success. A service's
-/// refusal is always retried: it may have been a proxy's error page.
+/// The longest pause between attempts, or `None` if the record or the configuration rules out
+/// success. A service's refusal is always retried: it may have been a proxy's error page.
 const fn again(error: &KeyLoaderError) -> Option<Duration> {
     match error {
         KeyLoaderError::Sealer(SealerError::Record(_)) | KeyLoaderError::NoSealer { .. } => None,
         KeyLoaderError::Sealer(error) if error.is_transient() => Some(RETRY_MAX),
-        KeyLoaderError::Sealer(_) | KeyLoaderError::NotOpen { .. } | KeyLoaderError::Seal(_) => Some(REFUSED_RETRY_MAX),
+        KeyLoaderError::Sealer(_) | KeyLoaderError::NotOpen { .. } | KeyLoaderError::Seal(_) => {
+            Some(REFUSED_RETRY_MAX)
+        }
     }
 }

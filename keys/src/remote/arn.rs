@@ -15,10 +15,20 @@ impl<'a> KeyArn<'a> {
     #[must_use]
     pub fn parse(text: &'a str) -> Option<Self> {
         let parts: Vec<&str> = text.splitn(6, ':').collect();
-        let ["arn", partition, "kms", region, account, resource] = parts[..] else { return None };
+        let ["arn", partition, "kms", region, account, resource] = parts[..] else {
+            return None;
+        };
         // The region becomes part of a host name.
-        let is_region = !region.is_empty() && region.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
-        is_region.then_some(Self { partition, region, account, resource })
+        let is_region = !region.is_empty()
+            && region
+                .bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+        is_region.then_some(Self {
+            partition,
+            region,
+            account,
+            resource,
+        })
     }
 
     /// Whether replicas of the key in other regions hold the same material.
@@ -30,18 +40,25 @@ impl<'a> KeyArn<'a> {
     /// The ARN of the replica in a region.
     #[must_use]
     pub fn in_region(&self, region: &str) -> String {
-        format!("arn:{}:kms:{region}:{}:{}", self.partition, self.account, self.resource)
+        format!(
+            "arn:{}:kms:{region}:{}:{}",
+            self.partition, self.account, self.resource
+        )
     }
 
     /// Whether it names a key, not an alias.
     #[must_use]
     pub fn is_key(&self) -> bool {
-        self.resource.strip_prefix("key/").is_some_and(|id| !id.is_empty())
+        self.resource
+            .strip_prefix("key/")
+            .is_some_and(|id| !id.is_empty())
     }
 
-    /// The host name of KMS in its region; `None` if AWS has no such partition, or no region of that form.
+    /// The host name of KMS in its region; `None` if AWS has no such partition, or no region of
+    /// that form.
     ///
-    /// The form matters: with the region `s3-eu-west-1` the name would be that of somebody's bucket.
+    /// The form matters: with the region `s3-eu-west-1` the name would be that of somebody's
+    /// bucket.
     #[must_use]
     pub fn server_name(&self) -> Option<String> {
         let domain = match self.partition {
@@ -50,10 +67,12 @@ impl<'a> KeyArn<'a> {
             "aws-eusc" => "amazonaws.eu",
             _ => return None,
         };
-        let is_word = |word: &&str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_lowercase());
+        let is_word =
+            |word: &&str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_lowercase());
         let parts: Vec<&str> = self.region.split('-').collect();
         let (number, words) = parts.split_last()?;
-        let has_area = matches!(words, [area, _] | [area, _, _] if area.len() == 2 || *area == "eusc");
+        let has_area =
+            matches!(words, [area, _] | [area, _, _] if area.len() == 2 || *area == "eusc");
         (has_area && words.iter().all(is_word) && number.parse::<u8>().is_ok())
             .then(|| format!("kms.{}.{domain}", self.region))
     }
@@ -61,6 +80,8 @@ impl<'a> KeyArn<'a> {
     /// A name that all replicas of a multi-Region key share; any other text is returned unchanged.
     #[must_use]
     pub fn of_any_region(text: &'a str) -> String {
-        Self::parse(text).filter(Self::is_multi_region).map_or_else(|| text.to_owned(), |arn| arn.in_region("*"))
+        Self::parse(text)
+            .filter(Self::is_multi_region)
+            .map_or_else(|| text.to_owned(), |arn| arn.in_region("*"))
     }
 }

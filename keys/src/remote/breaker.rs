@@ -1,9 +1,11 @@
-//! A circuit breaker: after several failures in a row, calls are refused for a while and then one probe is let through.
+//! A circuit breaker: after several failures in a row, calls are refused for a while and then one
+//! probe is let through.
 
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Consecutive failures that open the circuit: more than the attempts of one call, so a single hiccup never opens it.
+/// Consecutive failures that open the circuit: more than the attempts of one call, so a single
+/// hiccup never opens it.
 pub(super) const FAILURES_MAX: u32 = 5;
 /// The first pause; doubled by each failed probe.
 pub(super) const PAUSE_MIN: Duration = Duration::from_secs(5);
@@ -25,7 +27,11 @@ struct Open {
 
 impl Breaker {
     pub(super) const fn new(probe_deadline: Duration) -> Self {
-        Self { failures: 0, open: None, probe_deadline }
+        Self {
+            failures: 0,
+            open: None,
+            probe_deadline,
+        }
     }
 
     pub(super) const fn is_open(&self) -> bool {
@@ -34,7 +40,9 @@ impl Breaker {
 
     /// Admits a call, or returns the time until the next probe.
     pub(super) fn admit(&mut self, now: Instant) -> Result<(), Duration> {
-        let Some(open) = &mut self.open else { return Ok(()) };
+        let Some(open) = &mut self.open else {
+            return Ok(());
+        };
         if now < open.until {
             return Err(open.until.duration_since(now));
         }
@@ -54,12 +62,20 @@ impl Breaker {
         match &mut self.open {
             Some(open) if open.probing => {
                 let pause = (open.pause * 2).min(PAUSE_MAX);
-                self.open = Some(Open { pause, until: now + pause, probing: false });
+                self.open = Some(Open {
+                    pause,
+                    until: now + pause,
+                    probing: false,
+                });
             }
             // A call that was in flight when the circuit opened adds no information.
             Some(_) => {}
             None if self.failures >= FAILURES_MAX => {
-                self.open = Some(Open { pause: PAUSE_MIN, until: now + PAUSE_MIN, probing: false });
+                self.open = Some(Open {
+                    pause: PAUSE_MIN,
+                    until: now + PAUSE_MIN,
+                    probing: false,
+                });
             }
             None => {}
         }
@@ -102,7 +118,10 @@ mod tests {
         let mut breaker = opened(now);
         assert_eq!(breaker.admit(now), Err(PAUSE_MIN));
         let later = now + PAUSE_MIN;
-        assert_eq!(breaker.admit(later - Duration::from_millis(1)), Err(Duration::from_millis(1)));
+        assert_eq!(
+            breaker.admit(later - Duration::from_millis(1)),
+            Err(Duration::from_millis(1))
+        );
         assert_eq!(breaker.admit(later), Ok(()));
         assert_eq!(breaker.admit(later), Err(PROBE), "one probe at a time");
         breaker.record(later, true);

@@ -79,7 +79,8 @@ impl Failure {
         matches!(self, Self::Unreachable | Self::TimedOut(_) | Self::Service)
     }
 
-    /// Whether the same call can succeed later, perhaps after somebody restored the service or the access to it.
+    /// Whether the same call can succeed later, perhaps after somebody restored the service or the
+    /// access to it.
     #[must_use]
     pub const fn is_transient(self) -> bool {
         !matches!(self, Self::Refused | Self::Malformed)
@@ -105,12 +106,23 @@ pub struct CallError {
 }
 
 fn suffix(separator: &str, text: &str) -> String {
-    if text.is_empty() { String::new() } else { format!("{separator}{text}") }
+    if text.is_empty() {
+        String::new()
+    } else {
+        format!("{separator}{text}")
+    }
 }
 
 /// A service's message as one bounded line without control characters.
 #[cfg(feature = "services")]
 pub(super) fn printable(text: &str, characters_max: usize) -> String {
-    let words = text.split(|c: char| c.is_whitespace() || c.is_control()).filter(|word| !word.is_empty());
-    words.collect::<Vec<_>>().join(" ").chars().take(characters_max).collect()
+    let words = text
+        .split(|c: char| c.is_whitespace() || c.is_control())
+        .filter(|word| !word.is_empty());
+    words
+        .collect::<Vec<_>>()
+        .join(" ")
+        .chars()
+        .take(characters_max)
+        .collect()
 }

@@ -34,14 +34,22 @@ pub(super) fn bytes(what: &str, path: &Path) -> Result<Zeroizing<Vec<u8>>> {
 pub(super) fn text(what: &str, path: &Path) -> Result<Zeroizing<String>> {
     let content = consigner_base::text::decode(&bytes(what, path)?);
     match content.as_ref().map(|content| content.trim_ascii()) {
-        Ok(line) if !line.is_empty() && line.bytes().all(|byte| byte.is_ascii_graphic()) => Ok(line.to_owned().into()),
-        Ok(_) | Err(_) => bail!("{} is not a {what}: not one line of printable text", path.display()),
+        Ok(line) if !line.is_empty() && line.bytes().all(|byte| byte.is_ascii_graphic()) => {
+            Ok(line.to_owned().into())
+        }
+        Ok(_) | Err(_) => bail!(
+            "{} is not a {what}: not one line of printable text",
+            path.display()
+        ),
     }
 }
 
 pub(super) fn pem_error(what: &str, error: PemError) -> Error {
     if let PemError::Read { path, source } = error {
-        return Error::new(format!("cannot read the {what} {}: {source}", path.display()));
+        return Error::new(format!(
+            "cannot read the {what} {}: {source}",
+            path.display()
+        ));
     }
     Error::new(format!("{what}: {error}"))
 }

@@ -1,6 +1,7 @@
 //! Deadlines, retries, the circuit breaker and metrics around every call to a key service.
 //!
-//! Throttling does not open the circuit: the service is up, and is left alone for as long as it asks.
+//! Throttling does not open the circuit: the service is up, and is left alone for as long as it
+//! asks.
 
 use super::breaker::Breaker;
 use super::failure::{CallError, Failure};
@@ -10,14 +11,16 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
 
-/// The deadline of one attempt, including connection and login. KMS and Vault answer within tens of milliseconds.
+/// The deadline of one attempt, including connection and login. KMS and Vault answer within tens of
+/// milliseconds.
 #[cfg(any(test, feature = "aws", feature = "vault"))]
 pub(crate) const ATTEMPT_DEADLINE: Duration = Duration::from_secs(5);
 /// Attempts of one call, the first included; throttled ones do not count.
 pub(super) const ATTEMPTS_MAX: u32 = 4;
 /// Upper bounds of the pauses, which are random below them so that nodes do not retry in step.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
-/// The longest `Retry-After` that is obeyed: a wrong header must not keep a node from its keys for hours.
+/// The longest `Retry-After` that is obeyed: a wrong header must not keep a node from its keys for
+/// hours.
 pub(super) const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 /// How long a throttled call is repeated: quotas count per second unless they say otherwise.
 pub(super) const THROTTLED_WAIT_MAX: Duration = Duration::from_secs(4);
@@ -37,10 +40,22 @@ pub(crate) struct Call<'a> {
 
 impl Call<'_> {
     /// Builds the error of this call.
-    pub(crate) fn failed(&self, failure: Failure, hint: impl Into<String>, cause: Option<String>) -> CallError {
+    pub(crate) fn failed(
+        &self,
+        failure: Failure,
+        hint: impl Into<String>,
+        cause: Option<String>,
+    ) -> CallError {
         let call = self.name.to_owned();
         let key = self.key.to_owned();
-        CallError { call, key, failure, hint: hint.into(), retry_after: None, cause }
+        CallError {
+            call,
+            key,
+            failure,
+            hint: hint.into(),
+            retry_after: None,
+            cause,
+        }
     }
 }
 
@@ -79,7 +94,8 @@ struct GuardState {
 }
 
 impl Guard {
-    /// `service` is the label of its metrics, `endpoint` its name in errors, `deadline` that of one attempt.
+    /// `service` is the label of its metrics, `endpoint` its name in errors, `deadline` that of one
+    /// attempt.
     pub(crate) fn new(
         service: &'static str,
         endpoint: impl Into<String>,
@@ -95,11 +111,22 @@ impl Guard {
             was_reached: false,
             has_throttled: false,
         };
-        Self { service, endpoint: endpoint.into(), deadline, workload, state: Mutex::new(state) }
+        Self {
+            service,
+            endpoint: endpoint.into(),
+            deadline,
+            workload,
+            state: Mutex::new(state),
+        }
     }
 
-    /// Makes a call, with retries. Takes at most [`ATTEMPTS_MAX`] deadlines plus the workload's wait for throttling.
-    pub(crate) async fn call<T, F>(&self, call: Call<'_>, mut attempt: impl FnMut() -> F) -> Result<T, CallError>
+    /// Makes a call, with retries. Takes at most [`ATTEMPTS_MAX`] deadlines plus the workload's
+    /// wait for throttling.
+    pub(crate) async fn call<T, F>(
+        &self,
+        call: Call<'_>,
+        mut attempt: impl FnMut() -> F,
+    ) -> Result<T, CallError>
     where
         F: Future<Output = Result<T, CallError>>,
     {
@@ -114,7 +141,8 @@ impl Guard {
             if !matches!(error.failure, Failure::Throttled | Failure::CircuitOpen(_)) {
                 attempts += 1;
             }
-            let pause = requested_pause(&error).unwrap_or_default() + full_jitter(backoff.next_pause());
+            let pause =
+                requested_pause(&error).unwrap_or_default() + full_jitter(backoff.next_pause());
             if attempts == ATTEMPTS_MAX || !self.is_worth_waiting(&error, began, pause) {
                 return Err(error);
             }
@@ -131,7 +159,11 @@ impl Guard {
             false
         } else if self.workload == Workload::Bulk && is_held_back {
             // Measured across all calls, or each of thousands would wait in turn.
-            state.was_reached && is_within(state.stalled_since.unwrap_or_else(Instant::now), BULK_WAIT_MAX)
+            state.was_reached
+                && is_within(
+                    state.stalled_since.unwrap_or_else(Instant::now),
+                    BULK_WAIT_MAX,
+                )
         } else if state.breaker.is_open() {
             false
         } else if error.retry_after.is_some() {
@@ -141,7 +173,11 @@ impl Guard {
         }
     }
 
-    async fn attempt<T, F>(&self, call: Call<'_>, attempt: &mut impl FnMut() -> F) -> Result<T, CallError>
+    async fn attempt<T, F>(
+        &self,
+        call: Call<'_>,
+        attempt: &mut impl FnMut() -> F,
+    ) -> Result<T, CallError>
     where
         F: Future<Output = Result<T, CallError>>,
     {
@@ -163,33 +199,67 @@ impl Guard {
     fn admit(&self, call: Call<'_>) -> Result<(), CallError> {
         let mut state = self.state();
         let now = Instant::now();
-        if let Some(left) = state.paused_until.filter(|until| now < *until).map(|until| until - now) {
-            let hint = format!("{} asks for a pause of {} ms more", self.endpoint, left.as_millis());
-            return Err(CallError { retry_after: Some(left), ..call.failed(Failure::Throttled, hint, None) });
+        if let Some(left) = state
+            .paused_until
+            .filter(|until| now < *until)
+            .map(|until| until - now)
+        {
+            let hint = format!(
+                "{} asks for a pause of {} ms more",
+                self.endpoint,
+                left.as_millis()
+            );
+            return Err(CallError {
+                retry_after: Some(left),
+                ..call.failed(Failure::Throttled, hint, None)
+            });
         }
         state.breaker.admit(now).map_err(|wait| {
             self.count(call, Failure::CircuitOpen(wait).label());
-            let error = call.failed(Failure::CircuitOpen(wait), format!("last failure: {}", state.last_failure), None);
-            CallError { retry_after: Some(wait), ..error }
+            let error = call.failed(
+                Failure::CircuitOpen(wait),
+                format!("last failure: {}", state.last_failure),
+                None,
+            );
+            CallError {
+                retry_after: Some(wait),
+                ..error
+            }
         })
     }
 
     fn record<T>(&self, call: Call<'_>, result: &Result<T, CallError>) {
-        self.count(call, result.as_ref().map_or_else(|error| error.failure.label(), |_| "ok"));
+        self.count(
+            call,
+            result
+                .as_ref()
+                .map_or_else(|error| error.failure.label(), |_| "ok"),
+        );
         let now = Instant::now();
-        let outage = result.as_ref().err().filter(|error| error.failure.is_outage());
-        let throttled = result.as_ref().err().filter(|error| error.failure == Failure::Throttled);
+        let outage = result
+            .as_ref()
+            .err()
+            .filter(|error| error.failure.is_outage());
+        let throttled = result
+            .as_ref()
+            .err()
+            .filter(|error| error.failure == Failure::Throttled);
         let mut state = self.state();
         let was_open = state.breaker.is_open();
         state.breaker.record(now, outage.is_none());
         let is_open = state.breaker.is_open();
         state.was_reached |= outage.is_none();
-        state.stalled_since = outage.or(throttled).map(|_| state.stalled_since.unwrap_or(now));
-        state.paused_until = state.paused_until.max(throttled.and_then(requested_pause).map(|pause| now + pause));
+        state.stalled_since = outage
+            .or(throttled)
+            .map(|_| state.stalled_since.unwrap_or(now));
+        state.paused_until = state
+            .paused_until
+            .max(throttled.and_then(requested_pause).map(|pause| now + pause));
         if let Some(error) = outage {
             state.last_failure = error.to_string();
         }
-        let first_throttled = throttled.filter(|_| !std::mem::replace(&mut state.has_throttled, true));
+        let first_throttled =
+            throttled.filter(|_| !std::mem::replace(&mut state.has_throttled, true));
         drop(state);
         if let Some(error) = first_throttled {
             tracing::warn!(
@@ -201,7 +271,11 @@ impl Guard {
         if was_open != is_open {
             let value = if is_open { 1.0 } else { 0.0 };
             metrics::gauge!("consigner_sealer_breaker_open", "sealer" => self.service).set(value);
-            tracing::info!(service = self.service, open = is_open, "the circuit to a key service changed");
+            tracing::info!(
+                service = self.service,
+                open = is_open,
+                "the circuit to a key service changed"
+            );
         }
     }
 
@@ -225,15 +299,26 @@ fn requested_pause(error: &CallError) -> Option<Duration> {
 
 /// The value of a `Retry-After` header: seconds, or a date.
 pub(crate) fn retry_after(header: &str) -> Option<Duration> {
-    let until_date = || httpdate::parse_http_date(header.trim()).ok()?.duration_since(SystemTime::now()).ok();
-    header.trim().parse().ok().map(Duration::from_secs).or_else(until_date)
+    let until_date = || {
+        httpdate::parse_http_date(header.trim())
+            .ok()?
+            .duration_since(SystemTime::now())
+            .ok()
+    };
+    header
+        .trim()
+        .parse()
+        .ok()
+        .map(Duration::from_secs)
+        .or_else(until_date)
 }
 
 /// A random duration up to `limit`.
 fn full_jitter(limit: Duration) -> Duration {
     let mut random = [0_u8; 4];
     // Without randomness, use the full pause.
-    let share =
-        getrandom::fill(&mut random).map_or(1.0, |()| f64::from(u32::from_le_bytes(random)) / f64::from(u32::MAX));
+    let share = getrandom::fill(&mut random).map_or(1.0, |()| {
+        f64::from(u32::from_le_bytes(random)) / f64::from(u32::MAX)
+    });
     limit.mul_f64(share)
 }

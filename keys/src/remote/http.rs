@@ -24,11 +24,18 @@ pub(super) struct RequestError {
 
 impl RequestError {
     pub(super) fn new(failure: Failure, cause: &str) -> Self {
-        Self { failure, retry_after: None, cause: printable(cause, CAUSE_CHARACTERS_MAX) }
+        Self {
+            failure,
+            retry_after: None,
+            cause: printable(cause, CAUSE_CHARACTERS_MAX),
+        }
     }
 
     pub(super) fn for_call(self, call: Call<'_>, hint: String) -> CallError {
-        CallError { retry_after: self.retry_after, ..call.failed(self.failure, hint, Some(self.cause)) }
+        CallError {
+            retry_after: self.retry_after,
+            ..call.failed(self.failure, hint, Some(self.cause))
+        }
     }
 }
 
@@ -36,7 +43,8 @@ impl RequestError {
 pub(crate) struct Refusal {
     pub(super) status: u16,
     retry_after: Option<Duration>,
-    /// Null unless it is JSON. Only known error fields may be quoted: the rest might hold the secret.
+    /// Null unless it is JSON. Only known error fields may be quoted: the rest might hold the
+    /// secret.
     pub(super) body: Value,
 }
 
@@ -54,11 +62,15 @@ impl Refusal {
     }
 
     pub(super) fn error(&self, failure: Failure, cause: &str) -> RequestError {
-        RequestError { retry_after: self.retry_after, ..RequestError::new(failure, cause) }
+        RequestError {
+            retry_after: self.retry_after,
+            ..RequestError::new(failure, cause)
+        }
     }
 }
 
-/// The JSON of a successful response, or the server's refusal. A connect timeout is reported as `on_timeout`.
+/// The JSON of a successful response, or the server's refusal. A connect timeout is reported as
+/// `on_timeout`.
 pub(super) async fn send<T: DeserializeOwned>(
     transport: &Transport,
     request: Request,
@@ -66,12 +78,20 @@ pub(super) async fn send<T: DeserializeOwned>(
     on_timeout: Failure,
 ) -> Result<Result<T, Refusal>, RequestError> {
     let broken = |error: SendError| {
-        let failure = if error.is_timeout { on_timeout } else { Failure::Unreachable };
+        let failure = if error.is_timeout {
+            on_timeout
+        } else {
+            Failure::Unreachable
+        };
         RequestError::new(failure, &error.cause)
     };
     let mut response = transport.send(request).await.map_err(broken)?;
     let mut body = Zeroizing::new(Vec::with_capacity(INITIAL_BODY_BYTES));
-    while let Some(chunk) = response.chunk().await.map_err(|error| broken(error.into()))? {
+    while let Some(chunk) = response
+        .chunk()
+        .await
+        .map_err(|error| broken(error.into()))?
+    {
         let length = body.len() + chunk.len();
         if length > bytes_max {
             let cause = format!("the answer is larger than {} MiB", bytes_max >> 20);
@@ -87,12 +107,20 @@ pub(super) async fn send<T: DeserializeOwned>(
     }
     if response.status().is_success() {
         // The parser's message may quote a secret.
-        let malformed = |_| RequestError::new(Failure::Malformed, "the answer is not what this call returns");
+        let malformed = |_| {
+            RequestError::new(
+                Failure::Malformed,
+                "the answer is not what this call returns",
+            )
+        };
         return serde_json::from_slice(&body).map(Ok).map_err(malformed);
     }
     Ok(Err(Refusal {
         status: response.status().as_u16(),
-        retry_after: response.headers().get(RETRY_AFTER).and_then(|value| retry_after(value.to_str().ok()?)),
+        retry_after: response
+            .headers()
+            .get(RETRY_AFTER)
+            .and_then(|value| retry_after(value.to_str().ok()?)),
         body: serde_json::from_slice(&body).unwrap_or_default(),
     }))
 }
@@ -112,5 +140,9 @@ pub(crate) fn join(base: &Url, segments: &[&str], query: &[(&str, &str)]) -> Url
 
 pub(super) fn is_loopback(url: &Url) -> bool {
     let host = url.host_str().unwrap_or_default();
-    host == "localhost" || host.trim_matches(['[', ']']).parse().is_ok_and(|address: IpAddr| address.is_loopback())
+    host == "localhost"
+        || host
+            .trim_matches(['[', ']'])
+            .parse()
+            .is_ok_and(|address: IpAddr| address.is_loopback())
 }

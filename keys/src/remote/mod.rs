@@ -1,4 +1,5 @@
-//! Clients of the key services: AWS KMS and Secrets Manager, Azure Key Vault, GCP Secret Manager, and Vault.
+//! Clients of the key services: AWS KMS and Secrets Manager, Azure Key Vault, GCP Secret Manager,
+//! and Vault.
 
 mod arn;
 #[cfg(feature = "aws")]
@@ -25,6 +26,6 @@ pub(crate) mod vault;
 pub use arn::KeyArn;
 pub use failure::{CallError, Failure};
 pub use settings::{
-    AwsConfig, AwsKmsConfig, AzureAuthMode, AzureVault, ClientSecret, GcpProject, SecretText, VaultAuth, VaultConfig,
-    VaultTransitConfig,
+    AwsConfig, AwsKmsConfig, AzureAuthMode, AzureVault, ClientSecret, GcpProject, SecretText,
+    VaultAuth, VaultConfig, VaultTransitConfig,
 };

@@ -40,7 +40,8 @@ pub struct VaultTransitConfig {
 /// How a Vault server is reached and logged in to.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VaultConfig {
-    /// `https://host:port`, without a path. `http://` sends the token in clear; that is for this machine only.
+    /// `https://host:port`, without a path. `http://` sends the token in clear; that is for this
+    /// machine only.
     pub address: String,
     /// The namespace of all requests, including the login.
     pub namespace: Option<String>,
@@ -98,7 +99,11 @@ impl VaultAuth {
         match self {
             Self::Token { file } => file.iter().cloned().collect(),
             Self::TokenText(_) => Vec::new(),
-            Self::AppRole { role_id_file, secret_id_file, .. } => vec![role_id_file.clone(), secret_id_file.clone()],
+            Self::AppRole {
+                role_id_file,
+                secret_id_file,
+                ..
+            } => vec![role_id_file.clone(), secret_id_file.clone()],
             Self::Kubernetes { jwt_file, .. } => vec![jwt_file.clone()],
             Self::Certificate { cert, key, .. } => vec![cert.clone(), key.clone()],
         }
@@ -111,8 +116,12 @@ impl fmt::Debug for VaultAuth {
             Self::Token { file } => write!(formatter, "Token({file:?})"),
             Self::TokenText(_) => formatter.write_str("Token(hidden)"),
             Self::AppRole { mount, .. } => write!(formatter, "AppRole({mount})"),
-            Self::Kubernetes { mount, role, .. } => write!(formatter, "Kubernetes({role} at {mount})"),
-            Self::Certificate { mount, cert, .. } => write!(formatter, "Certificate({} at {mount})", cert.display()),
+            Self::Kubernetes { mount, role, .. } => {
+                write!(formatter, "Kubernetes({role} at {mount})")
+            }
+            Self::Certificate { mount, cert, .. } => {
+                write!(formatter, "Certificate({} at {mount})", cert.display())
+            }
         }
     }
 }
@@ -160,8 +169,12 @@ pub enum AzureAuthMode {
 
 impl AzureAuthMode {
     /// The names of the modes; the first three are Web3Signer's.
-    pub const NAMES: [&str; 4] =
-        ["client_secret", "system_assigned_managed_identity", "user_assigned_managed_identity", "workload_identity"];
+    pub const NAMES: [&str; 4] = [
+        "client_secret",
+        "system_assigned_managed_identity",
+        "user_assigned_managed_identity",
+        "workload_identity",
+    ];
 
     /// The mode of this name, in any case, with `_` or `-`.
     #[must_use]
@@ -173,7 +186,10 @@ impl AzureAuthMode {
             Self::WorkloadIdentity,
         ];
         let name = name.to_ascii_lowercase().replace('-', "_");
-        Self::NAMES.into_iter().zip(modes).find_map(|(known, mode)| (known == name).then_some(mode))
+        Self::NAMES
+            .into_iter()
+            .zip(modes)
+            .find_map(|(known, mode)| (known == name).then_some(mode))
     }
 }
 

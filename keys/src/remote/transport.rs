@@ -1,4 +1,5 @@
-//! The HTTP client of all key services. It follows its TLS files, and outlasts a dead name server or address.
+//! The HTTP client of all key services. It follows its TLS files, and outlasts a dead name server
+//! or address.
 
 use consigner_base::dial;
 use consigner_base::error::{Error, one_line};
@@ -10,7 +11,8 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Shorter than an attempt, to tell an unreachable server from a slow one. A host's addresses share it.
+/// Shorter than an attempt, to tell an unreachable server from a slow one. A host's addresses share
+/// it.
 const CONNECT_DEADLINE: Duration = Duration::from_secs(3);
 
 /// How long a client that works is used before its files are read again.
@@ -29,7 +31,10 @@ pub(super) struct SendError {
 
 impl From<reqwest::Error> for SendError {
     fn from(error: reqwest::Error) -> Self {
-        Self { is_timeout: error.is_timeout(), cause: one_line(&error.without_url()) }
+        Self {
+            is_timeout: error.is_timeout(),
+            cause: one_line(&error.without_url()),
+        }
     }
 }
 
@@ -45,30 +50,51 @@ struct Current {
 }
 
 impl Transport {
-    /// Calls `configure` now, after each failed request, and from time to time. Unless that says otherwise, no redirect
-    /// is followed: it would carry credentials elsewhere.
+    /// Calls `configure` now, after each failed request, and from time to time. Unless that says
+    /// otherwise, no redirect is followed: it would carry credentials elsewhere.
     pub(super) fn new(
         configure: impl Fn(ClientBuilder) -> Result<ClientBuilder, Error> + Send + Sync + 'static,
     ) -> Result<Self, Error> {
-        let current = Current { client: build(&configure)?, rebuild_at: Instant::now() + CLIENT_LIFE };
-        Ok(Self { configure: Arc::new(configure), proxies: Matcher::from_env(), current: Mutex::new(current) })
+        let current = Current {
+            client: build(&configure)?,
+            rebuild_at: Instant::now() + CLIENT_LIFE,
+        };
+        Ok(Self {
+            configure: Arc::new(configure),
+            proxies: Matcher::from_env(),
+            current: Mutex::new(current),
+        })
     }
 
     pub(super) async fn send(&self, request: Request) -> Result<Response, SendError> {
-        let proxy = request.url().as_str().parse().ok().and_then(|uri| self.proxies.intercept(&uri));
-        let host = proxy.as_ref().map_or(request.url().host_str(), |proxy| proxy.uri().host());
+        let proxy = request
+            .url()
+            .as_str()
+            .parse()
+            .ok()
+            .and_then(|uri| self.proxies.intercept(&uri));
+        let host = proxy
+            .as_ref()
+            .map_or(request.url().host_str(), |proxy| proxy.uri().host());
         let name = any_port(host.unwrap_or_default());
 
-        // The first lookup may take longer than a connect is allowed to. A proxy's may fail: not every client uses it.
+        // The first lookup may take longer than a connect is allowed to. A proxy's may fail: not
+        // every client uses it.
         if let Err(error) = dial::prepare(&name).await
             && proxy.is_none()
         {
-            return Err(SendError { is_timeout: false, cause: error.to_string() });
+            return Err(SendError {
+                is_timeout: false,
+                cause: error.to_string(),
+            });
         }
 
         self.rebuild_if_due().await;
         let client = self.current().client.clone();
-        let response = client.execute(request).await.inspect_err(|_| self.current().rebuild_at = Instant::now())?;
+        let response = client
+            .execute(request)
+            .await
+            .inspect_err(|_| self.current().rebuild_at = Instant::now())?;
 
         if let Some(peer) = response.remote_addr() {
             dial::prefer(&name, SocketAddr::new(peer.ip(), 0));
@@ -109,7 +135,9 @@ fn build(configure: &Configure) -> Result<Client, Error> {
 
     configure(common)?.build().map_err(|error| {
         let cause = one_line(&error);
-        Error::new(format!("HTTPS client: {cause}; install the system's CAs, or name a file in SSL_CERT_FILE"))
+        Error::new(format!(
+            "HTTPS client: {cause}; install the system's CAs, or name a file in SSL_CERT_FILE"
+        ))
     })
 }
 

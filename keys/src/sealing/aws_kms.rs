@@ -1,7 +1,7 @@
 //! The AWS KMS sealer: data keys come from `GenerateDataKey` and are opened by `Decrypt`.
 //!
-//! The encryption context {`consigner:cluster-id`, `consigner:data-key-id`} keeps a record from opening in another
-//! cluster or as another data key, and lets a key policy name the cluster.
+//! The encryption context {`consigner:cluster-id`, `consigner:data-key-id`} keeps a record from
+//! opening in another cluster or as another data key, and lets a key policy name the cluster.
 //!
 //! A key is called in the region of its ARN; a multi-Region key in this node's region first.
 
@@ -45,7 +45,10 @@ impl AwsKmsSealer {
             let problem = "KMS key id: empty; give the id, ARN or alias of a symmetric key";
             return Err(SealerError::Config(Error::new(problem)));
         }
-        let AwsKmsConfig { mut key_id, mut aws } = config;
+        let AwsKmsConfig {
+            mut key_id,
+            mut aws,
+        } = config;
         let region = match KeyArn::parse(&key_id) {
             Some(arn) if arn.is_multi_region() => {
                 let region = aws.region.clone().unwrap_or_else(|| arn.region.to_owned());
@@ -57,23 +60,50 @@ impl AwsKmsSealer {
         };
         aws.region.get_or_insert_with(|| region.clone());
         // An alias has an ARN too, which is not that of its key.
-        let current = Mutex::new((key_id.starts_with("arn:") && key_id.contains(":key/")).then(|| key_id.clone()));
-        Ok(Self { home: connection(&aws, &region), other_regions: Mutex::default(), aws, key_id, current })
+        let current = Mutex::new(
+            (key_id.starts_with("arn:") && key_id.contains(":key/")).then(|| key_id.clone()),
+        );
+        Ok(Self {
+            home: connection(&aws, &region),
+            other_regions: Mutex::default(),
+            aws,
+            key_id,
+            current,
+        })
     }
 
     fn kms_of(&self, region: &str) -> Arc<Connection<Client>> {
         if region == self.home.region() {
             return Arc::clone(&self.home);
         }
-        let mut other_regions = self.other_regions.lock().unwrap_or_else(PoisonError::into_inner);
-        Arc::clone(other_regions.entry(region.to_owned()).or_insert_with(|| connection(&self.aws, region)))
+        let mut other_regions = self
+            .other_regions
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        Arc::clone(
+            other_regions
+                .entry(region.to_owned())
+                .or_insert_with(|| connection(&self.aws, region)),
+        )
     }
 
     /// Makes a data key that opens here.
-    async fn new_data_key(&self, cluster_id: ClusterId, id: [u8; 16]) -> Result<(DataKey, PlainDataKey), CallError> {
-        let calls = Calls { kms: Arc::clone(&self.home), key: self.key_id.clone(), cluster_id, id };
+    async fn new_data_key(
+        &self,
+        cluster_id: ClusterId,
+        id: [u8; 16],
+    ) -> Result<(DataKey, PlainDataKey), CallError> {
+        let calls = Calls {
+            kms: Arc::clone(&self.home),
+            key: self.key_id.clone(),
+            cluster_id,
+            id,
+        };
         let generated = calls.generate().await?;
-        Ok((self.record(&calls, &generated)?, PlainDataKey::new(id, cluster_id, &generated.secret)))
+        Ok((
+            self.record(&calls, &generated)?,
+            PlainDataKey::new(id, cluster_id, &generated.secret),
+        ))
     }
 
     /// Makes a data key for a keyholder; if that is an enclave, without seeing it.
@@ -86,21 +116,37 @@ impl AwsKmsSealer {
         let Some(enclave) = Enclave::of(keyholder).await? else {
             return Ok(self.new_data_key(cluster_id, id).await?.0);
         };
-        let calls = Calls { kms: Arc::clone(&self.home), key: self.key_id.clone(), cluster_id, id };
+        let calls = Calls {
+            kms: Arc::clone(&self.home),
+            key: self.key_id.clone(),
+            cluster_id,
+            id,
+        };
         Ok(self.record(&calls, &calls.generate_for(&enclave).await?)?)
     }
 
     /// Also learns which key is current.
-    fn record<T>(&self, calls: &Calls, Generated { ciphertext, arn, .. }: &Generated<T>) -> Result<DataKey, CallError> {
-        let record = RemoteRecord { cluster_id: calls.cluster_id, master_key: arn, ciphertext };
+    fn record<T>(
+        &self,
+        calls: &Calls,
+        Generated {
+            ciphertext, arn, ..
+        }: &Generated<T>,
+    ) -> Result<DataKey, CallError> {
+        let record = RemoteRecord {
+            cluster_id: calls.cluster_id,
+            master_key: arn,
+            ciphertext,
+        };
         let data_key = record.encode(calls.id, AWS_KMS_SEALER);
-        let data_key = data_key.ok_or_else(|| calls.malformed(GENERATE, "the key id is too long"))?;
+        let data_key =
+            data_key.ok_or_else(|| calls.malformed(GENERATE, "the key id is too long"))?;
         *self.current() = Some(arn.clone());
         Ok(data_key)
     }
 
-    /// Has `decrypt` called in the region of the key. For a multi-Region key, the replica in this node's region is
-    /// asked first, and if that fails the region that made the data key.
+    /// Has `decrypt` called in the region of the key. For a multi-Region key, the replica in this
+    /// node's region is asked first, and if that fails the region that made the data key.
     async fn open<'a, T, F: Future<Output = Decrypted<T>>>(
         &self,
         data_key: &'a DataKey,
@@ -110,17 +156,35 @@ impl AwsKmsSealer {
         let record = RemoteRecord::parse(data_key, AWS_KMS_SEALER)?;
         record::check_cluster(data_key, record.cluster_id, cluster_id)?;
         let id = data_key.id;
-        let ask = |region, key| decrypt(Calls { kms: self.kms_of(region), key, cluster_id, id }, record.ciphertext);
+        let ask = |region, key| {
+            decrypt(
+                Calls {
+                    kms: self.kms_of(region),
+                    key,
+                    cluster_id,
+                    id,
+                },
+                record.ciphertext,
+            )
+        };
         let home = self.home.region();
         let key = record.master_key.to_owned();
         let decrypted = match KeyArn::parse(record.master_key) {
-            Some(arn) if arn.is_multi_region() && arn.region != home => match ask(home, arn.in_region(home)).await {
-                Ok(decrypted) => decrypted,
-                Err(here) => {
-                    let there = ask(arn.region, key).await;
-                    there.map_err(|there| if here.failure == Failure::NotFound { there } else { here })?
+            Some(arn) if arn.is_multi_region() && arn.region != home => {
+                match ask(home, arn.in_region(home)).await {
+                    Ok(decrypted) => decrypted,
+                    Err(here) => {
+                        let there = ask(arn.region, key).await;
+                        there.map_err(|there| {
+                            if here.failure == Failure::NotFound {
+                                there
+                            } else {
+                                here
+                            }
+                        })?
+                    }
                 }
-            },
+            }
             Some(arn) => ask(arn.region, key).await?,
             None => ask(home, key).await?,
         };
@@ -142,7 +206,9 @@ impl Sealer for AwsKmsSealer {
         // Nodes that use replicas of one key report the same name.
         let key_id = KeyArn::of_any_region(&self.key_id);
         match current.as_ref() {
-            Some(arn) if *arn != self.key_id => format!("{key_id} ({})", KeyArn::of_any_region(arn)),
+            Some(arn) if *arn != self.key_id => {
+                format!("{key_id} ({})", KeyArn::of_any_region(arn))
+            }
             Some(_) | None => key_id,
         }
     }
@@ -151,11 +217,16 @@ impl Sealer for AwsKmsSealer {
     fn master_id(&self) -> Option<String> {
         let current = self.current();
         let name = current.as_ref().unwrap_or(&self.key_id);
-        name.rsplit('/').next().filter(|_| !name.contains("alias/")).map(str::to_owned)
+        name.rsplit('/')
+            .next()
+            .filter(|_| !name.contains("alias/"))
+            .map(str::to_owned)
     }
 
     fn is_current(&self, data_key: &DataKey) -> bool {
-        let Ok(record) = RemoteRecord::parse(data_key, AWS_KMS_SEALER) else { return false };
+        let Ok(record) = RemoteRecord::parse(data_key, AWS_KMS_SEALER) else {
+            return false;
+        };
         let current = self.current();
         match current.as_ref() {
             Some(arn) => KeyArn::of_any_region(arn) == KeyArn::of_any_region(record.master_key),
@@ -195,7 +266,11 @@ impl Sealer for AwsKmsSealer {
         keyholder: &'a Keyholder,
         cluster_id: &'a ClusterId,
     ) -> BoxFuture<'a, Result<(), SealerError>> {
-        Box::pin(async move { self.new_data_key_for(keyholder, *cluster_id, [0; 16]).await.map(drop) })
+        Box::pin(async move {
+            self.new_data_key_for(keyholder, *cluster_id, [0; 16])
+                .await
+                .map(drop)
+        })
     }
 
     fn generate_for<'a>(
@@ -219,7 +294,11 @@ impl Sealer for AwsKmsSealer {
             let Some(enclave) = Enclave::of(keyholder).await? else {
                 return pass_on(self.unwrap(data_key, cluster_id).await?, keyholder).await;
             };
-            Ok(self.open(data_key, *cluster_id, |calls, ciphertext| calls.decrypt_in(&enclave, ciphertext)).await??)
+            Ok(self
+                .open(data_key, *cluster_id, |calls, ciphertext| {
+                    calls.decrypt_in(&enclave, ciphertext)
+                })
+                .await??)
         })
     }
 }
@@ -231,5 +310,12 @@ impl fmt::Debug for AwsKmsSealer {
 }
 
 fn connection(aws: &AwsConfig, region: &str) -> Arc<Connection<Client>> {
-    Arc::new(Connection::new((AWS_KMS_SEALER, "AWS KMS"), aws, region, Client::new, Workload::Single, None))
+    Arc::new(Connection::new(
+        (AWS_KMS_SEALER, "AWS KMS"),
+        aws,
+        region,
+        Client::new,
+        Workload::Single,
+        None,
+    ))
 }

@@ -1,4 +1,5 @@
-//! The calls of the AWS KMS sealer. With an enclave's attestation document, KMS encrypts data keys for that enclave.
+//! The calls of the AWS KMS sealer. With an enclave's attestation document, KMS encrypts data keys
+//! for that enclave.
 
 use crate::keyholder::kms::{KmsFault, encryption_context};
 use crate::keyholder::{Answer, DataKeySecret, Keyholder, KeyholderError, Refusal, Request};
@@ -37,11 +38,18 @@ impl<'a> Enclave<'a> {
             return Ok(None);
         }
         // KMS looks at no nonce.
-        let document = keyholder.attest(Root([0; 32])).await?.document.ok_or(Refusal::NoAttestation)?;
+        let document = keyholder
+            .attest(Root([0; 32]))
+            .await?
+            .document
+            .ok_or(Refusal::NoAttestation)?;
         let recipient = RecipientInfo::builder()
             .key_encryption_algorithm(KeyEncryptionMechanism::RsaesOaepSha256)
             .attestation_document(Blob::new(document.into_vec()));
-        Ok(Some(Self { keyholder, recipient: recipient.build() }))
+        Ok(Some(Self {
+            keyholder,
+            recipient: recipient.build(),
+        }))
     }
 }
 
@@ -62,13 +70,19 @@ pub(super) struct Calls {
 
 impl Calls {
     pub(super) async fn generate(&self) -> Result<Generated<Zeroizing<[u8; 32]>>, CallError> {
-        self.generated(None, |plaintext, _| self.secret_of(GENERATE, plaintext)).await
+        self.generated(None, |plaintext, _| self.secret_of(GENERATE, plaintext))
+            .await
     }
 
     /// The envelope is dropped: an enclave seals only under what it has had from KMS itself.
-    pub(super) async fn generate_for(&self, enclave: &Enclave<'_>) -> Result<Generated<()>, CallError> {
+    pub(super) async fn generate_for(
+        &self,
+        enclave: &Enclave<'_>,
+    ) -> Result<Generated<()>, CallError> {
         let check = |plaintext, envelope| self.envelope_of(GENERATE, plaintext, envelope).map(drop);
-        self.generated(Some(&enclave.recipient), check).await.map_err(with_policy_hint)
+        self.generated(Some(&enclave.recipient), check)
+            .await
+            .map_err(with_policy_hint)
     }
 
     async fn generated<T>(
@@ -77,18 +91,32 @@ impl Calls {
         secret: impl Fn(Option<Blob>, Option<Blob>) -> Result<T, CallError>,
     ) -> Result<Generated<T>, CallError> {
         let request = |client: Client| {
-            let request = client.generate_data_key().key_id(&self.key).key_spec(DataKeySpec::Aes256);
+            let request = client
+                .generate_data_key()
+                .key_id(&self.key)
+                .key_spec(DataKeySpec::Aes256);
             let context = encryption_context(&self.cluster_id, &self.id);
-            request.set_encryption_context(Some(context)).set_recipient(recipient.cloned()).send()
+            request
+                .set_encryption_context(Some(context))
+                .set_recipient(recipient.cloned())
+                .send()
         };
         let check = |answer: GenerateDataKeyOutput| {
             let secret = secret(answer.plaintext, answer.ciphertext_for_recipient)?;
             let (Some(blob), Some(arn)) = (answer.ciphertext_blob, answer.key_id) else {
-                return Err(self.malformed(GENERATE, "the response lacks the ciphertext or the key id"));
+                return Err(
+                    self.malformed(GENERATE, "the response lacks the ciphertext or the key id")
+                );
             };
-            Ok(Generated { secret, ciphertext: blob.into_inner(), arn })
+            Ok(Generated {
+                secret,
+                ciphertext: blob.into_inner(),
+                arn,
+            })
         };
-        self.kms.call_checked(self.call(GENERATE), request, check).await
+        self.kms
+            .call_checked(self.call(GENERATE), request, check)
+            .await
     }
 
     pub(super) async fn decrypt(self, ciphertext: &[u8]) -> Decrypted<Zeroizing<[u8; 32]>> {
@@ -101,31 +129,50 @@ impl Calls {
                 }
             }
         };
-        let check = |answer: Option<DecryptOutput>| answer.map(|it| self.secret_of(DECRYPT, it.plaintext)).transpose();
-        self.kms.call_checked(self.call(DECRYPT), request, check).await
+        let check = |answer: Option<DecryptOutput>| {
+            answer
+                .map(|it| self.secret_of(DECRYPT, it.plaintext))
+                .transpose()
+        };
+        self.kms
+            .call_checked(self.call(DECRYPT), request, check)
+            .await
     }
 
-    /// Opens the data key in the enclave. The inner error is the keyholder's, and says nothing about KMS.
+    /// Opens the data key in the enclave. The inner error is the keyholder's, and says nothing
+    /// about KMS.
     pub(super) async fn decrypt_in(
         self,
         enclave: &Enclave<'_>,
         ciphertext: &[u8],
     ) -> Decrypted<Result<(), KeyholderError>> {
-        let is_named = match enclave.keyholder.ask(Request::NamesKmsKey(self.key.clone())).await {
+        let is_named = match enclave
+            .keyholder
+            .ask(Request::NamesKmsKey(self.key.clone()))
+            .await
+        {
             Ok(answer) => answer == Answer::Whether(true),
             Err(error) => return Ok(Some(Err(error))),
         };
         let decrypted = match KeyArn::parse(&self.key).and_then(|arn| arn.server_name()) {
-            Some(server_name) if is_named => self.decrypt_from(enclave, ciphertext, &server_name).await,
+            Some(server_name) if is_named => {
+                self.decrypt_from(enclave, ciphertext, &server_name).await
+            }
             Some(_) | None => self.decrypt_for(enclave, ciphertext).await,
         };
         decrypted.map_err(with_policy_hint)
     }
 
     /// The node calls and passes the envelope on, so the data key seals nothing.
-    async fn decrypt_for(&self, enclave: &Enclave<'_>, ciphertext: &[u8]) -> Decrypted<Result<(), KeyholderError>> {
+    async fn decrypt_for(
+        &self,
+        enclave: &Enclave<'_>,
+        ciphertext: &[u8],
+    ) -> Decrypted<Result<(), KeyholderError>> {
         let request = |client| {
-            let request = self.decrypt_request(&client, ciphertext).recipient(enclave.recipient.clone());
+            let request = self
+                .decrypt_request(&client, ciphertext)
+                .recipient(enclave.recipient.clone());
             async {
                 match request.send().await {
                     Err(error) if is_foreign(&error) => Ok(None),
@@ -134,11 +181,24 @@ impl Calls {
             }
         };
         let check = |answer: Option<DecryptOutput>| {
-            answer.map(|it| self.envelope_of(DECRYPT, it.plaintext, it.ciphertext_for_recipient)).transpose()
+            answer
+                .map(|it| self.envelope_of(DECRYPT, it.plaintext, it.ciphertext_for_recipient))
+                .transpose()
         };
-        let Some(envelope) = self.kms.call_checked(self.call(DECRYPT), request, check).await? else { return Ok(None) };
+        let Some(envelope) = self
+            .kms
+            .call_checked(self.call(DECRYPT), request, check)
+            .await?
+        else {
+            return Ok(None);
+        };
         let secret = DataKeySecret::Envelope(envelope.into());
-        Ok(Some(enclave.keyholder.open_data_key(self.cluster_id, self.id, secret).await))
+        Ok(Some(
+            enclave
+                .keyholder
+                .open_data_key(self.cluster_id, self.id, secret)
+                .await,
+        ))
     }
 
     /// The enclave calls, and the node relays.
@@ -149,13 +209,20 @@ impl Calls {
         server_name: &str,
     ) -> Decrypted<Result<(), KeyholderError>> {
         let attempt = |client| {
-            let request = self.decrypt_request(&client, ciphertext).recipient(enclave.recipient.clone());
-            // The keyholder writes this host, wherever the endpoint is, and the signature must cover it.
+            let request = self
+                .decrypt_request(&client, ciphertext)
+                .recipient(enclave.recipient.clone());
+            // The keyholder writes this host, wherever the endpoint is, and the signature must
+            // cover it.
             let host = server_name.to_owned();
             let request = request.customize().mutate_request(move |http| {
                 http.headers_mut().insert("host", host.clone());
             });
-            let send = |client| request.config_override(Config::builder().http_client(client)).send();
+            let send = |client| {
+                request
+                    .config_override(Config::builder().http_client(client))
+                    .send()
+            };
             async {
                 match relay::through(enclave.keyholder, self.cluster_id, self.id, send).await {
                     Ok(Err(error)) if is_foreign(&error) => Ok(None),
@@ -165,19 +232,30 @@ impl Calls {
             }
         };
         let check = |outcome| match outcome {
-            Some(Err(KeyholderError::Refused(Refusal::Kms(fault)))) => Err(self.given_up(DECRYPT, fault)),
+            Some(Err(KeyholderError::Refused(Refusal::Kms(fault)))) => {
+                Err(self.given_up(DECRYPT, fault))
+            }
             outcome => Ok(outcome),
         };
-        self.kms.call_checked(self.call(DECRYPT), attempt, check).await
+        self.kms
+            .call_checked(self.call(DECRYPT), attempt, check)
+            .await
     }
 
     fn decrypt_request(&self, client: &Client, ciphertext: &[u8]) -> DecryptFluentBuilder {
-        let request = client.decrypt().key_id(&self.key).ciphertext_blob(Blob::new(ciphertext));
+        let request = client
+            .decrypt()
+            .key_id(&self.key)
+            .ciphertext_blob(Blob::new(ciphertext));
         request.set_encryption_context(Some(encryption_context(&self.cluster_id, &self.id)))
     }
 
     /// The plaintext, if it has the length of a data key. The original is erased either way.
-    fn secret_of(&self, name: &'static str, plaintext: Option<Blob>) -> Result<Zeroizing<[u8; 32]>, CallError> {
+    fn secret_of(
+        &self,
+        name: &'static str,
+        plaintext: Option<Blob>,
+    ) -> Result<Zeroizing<[u8; 32]>, CallError> {
         let secret = <[u8; 32]>::try_from(erased(plaintext).as_slice()).map(Zeroizing::new);
         secret.map_err(|_| self.malformed(name, "the plaintext is not 32 bytes"))
     }
@@ -197,19 +275,28 @@ impl Calls {
         let failure = match fault {
             KmsFault::Dropped | KmsFault::Untrusted | KmsFault::Tls => Failure::Unreachable,
             KmsFault::BadRequest => Failure::Refused,
-            KmsFault::OtherKey | KmsFault::BadResponse | KmsFault::NoEnvelope | KmsFault::BadEnvelope => {
-                Failure::Malformed
-            }
+            KmsFault::OtherKey
+            | KmsFault::BadResponse
+            | KmsFault::NoEnvelope
+            | KmsFault::BadEnvelope => Failure::Malformed,
         };
-        self.call(name).failed(failure, self.kms.endpoint(), Some(fault.to_string()))
+        self.call(name)
+            .failed(failure, self.kms.endpoint(), Some(fault.to_string()))
     }
 
     pub(super) fn malformed(&self, name: &'static str, problem: &str) -> CallError {
-        self.call(name).failed(Failure::Malformed, self.kms.endpoint(), Some(problem.to_owned()))
+        self.call(name).failed(
+            Failure::Malformed,
+            self.kms.endpoint(),
+            Some(problem.to_owned()),
+        )
     }
 
     fn call(&self, name: &'static str) -> Call<'_> {
-        Call { name, key: &self.key }
+        Call {
+            name,
+            key: &self.key,
+        }
     }
 }
 
@@ -218,12 +305,17 @@ fn erased(plaintext: Option<Blob>) -> Zeroizing<Vec<u8>> {
 }
 
 fn is_foreign(error: &SdkError<DecryptError, HttpResponse>) -> bool {
-    matches!(aws::code(error), Some("InvalidCiphertextException" | "IncorrectKeyException"))
+    matches!(
+        aws::code(error),
+        Some("InvalidCiphertextException" | "IncorrectKeyException")
+    )
 }
 
 fn with_policy_hint(mut error: CallError) -> CallError {
     if error.failure == Failure::Denied {
-        error.hint.push_str(", and this enclave's PCR0, PCR3 and PCR8 in the key policy");
+        error
+            .hint
+            .push_str(", and this enclave's PCR0, PCR3 and PCR8 in the key policy");
     }
     error
 }

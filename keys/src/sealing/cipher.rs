@@ -46,14 +46,24 @@ impl Cipher {
         let (body, tag) = ciphertext.split_first_chunk::<SECRET_BYTES>()?;
         let mut secret = Zeroizing::new(*body);
         let tag: Tag = tag.try_into().ok()?;
-        self.0.decrypt_inout_detached(&Nonce::from(*nonce), context, secret.as_mut_slice().into(), &tag).ok()?;
+        self.0
+            .decrypt_inout_detached(
+                &Nonce::from(*nonce),
+                context,
+                secret.as_mut_slice().into(),
+                &tag,
+            )
+            .ok()?;
         Some(secret)
     }
 }
 
 /// Fills `target` with `parts` one after another; their lengths add up to its own.
 pub(super) fn concatenate(target: &mut [u8], parts: &[&[u8]]) {
-    debug_assert_eq!(target.len(), parts.iter().map(|part| part.len()).sum::<usize>());
+    debug_assert_eq!(
+        target.len(),
+        parts.iter().map(|part| part.len()).sum::<usize>()
+    );
     for (byte, value) in target.iter_mut().zip(parts.iter().copied().flatten()) {
         *byte = *value;
     }

@@ -1,12 +1,15 @@
-//! The local sealer of a node with a keyholder: the keyholder has the master keys, and wraps and unwraps.
+//! The local sealer of a node with a keyholder: the keyholder has the master keys, and wraps and
+//! unwraps.
 //!
-//! The node keeps only their fingerprints. If its configuration names the files, it reads them whenever the keyholder
-//! lacks a key, passes that on and erases it.
+//! The node keeps only their fingerprints. If its configuration names the files, it reads them
+//! whenever the keyholder lacks a key, passes that on and erases it.
 
 use super::master_key::{Fingerprint, LOCAL_SEALER, MasterKey};
 use super::record::UnwrapError;
 use super::{KeyFileError, LocalSealer, PlainDataKey, Sealer, SealerError};
-use crate::keyholder::{Answer, DataKeySecret, Keyholder, KeyholderError, Parcel, Refusal, Request};
+use crate::keyholder::{
+    Answer, DataKeySecret, Keyholder, KeyholderError, Parcel, Refusal, Request,
+};
 use crate::memory::scrubbed;
 use consigner_base::error::Error;
 use consigner_rules::command::DataKey;
@@ -32,7 +35,8 @@ struct Files {
     /// As at the start, the current one first.
     keys: Vec<(PathBuf, Fingerprint)>,
     master_id: Option<String>,
-    /// The keys that were found in the files, and whether in the current one. A passphrase may have several variants.
+    /// The keys that were found in the files, and whether in the current one. A passphrase may have
+    /// several variants.
     found: Mutex<BTreeMap<Fingerprint, bool>>,
     /// Held while the files are read for the keyholder: stretching a passphrase takes much memory.
     reading: tokio::sync::Mutex<()>,
@@ -47,19 +51,37 @@ impl KeyholderSealer {
     /// For a keyholder that has its own key file, or is unlocked by an operator or another enclave.
     #[must_use]
     pub const fn without_files(keyholder: Arc<Keyholder>) -> Self {
-        Self { keyholder, files: None }
+        Self {
+            keyholder,
+            files: None,
+        }
     }
 
     /// For a node that has the files: `local` is what `read` gives now.
     #[must_use]
-    pub fn with_files(keyholder: Arc<Keyholder>, local: &LocalSealer, read: ReadLocalSealer) -> Self {
+    pub fn with_files(
+        keyholder: Arc<Keyholder>,
+        local: &LocalSealer,
+        read: ReadLocalSealer,
+    ) -> Self {
         let keys = local.fingerprints();
-        let found = Mutex::new(keys.iter().map(|(_, key)| (*key, local.is_current_key(key))).collect());
+        let found = Mutex::new(
+            keys.iter()
+                .map(|(_, key)| (*key, local.is_current_key(key)))
+                .collect(),
+        );
         let reading = tokio::sync::Mutex::default();
         let stamps = Mutex::new(stamps(&keys));
         Self {
             keyholder,
-            files: Some(Arc::new(Files { read, master_id: local.master_id(), keys, found, reading, stamps })),
+            files: Some(Arc::new(Files {
+                read,
+                master_id: local.master_id(),
+                keys,
+                found,
+                reading,
+                stamps,
+            })),
         }
     }
 
@@ -70,11 +92,19 @@ impl KeyholderSealer {
         }
     }
 
-    /// Asks, and once more after giving the keyholder the master key for `data_key`, or else the current one.
-    async fn ask(&self, request: Request, data_key: Option<&DataKey>) -> Result<Answer, SealerError> {
-        let Some(shared) = &self.files else { return Ok(self.keyholder.ask(request).await?) };
+    /// Asks, and once more after giving the keyholder the master key for `data_key`, or else the
+    /// current one.
+    async fn ask(
+        &self,
+        request: Request,
+        data_key: Option<&DataKey>,
+    ) -> Result<Answer, SealerError> {
+        let Some(shared) = &self.files else {
+            return Ok(self.keyholder.ask(request).await?);
+        };
         let _turn = shared.reading.lock().await;
-        // The keyholder may still have a key whose file is no longer named, but would not after its restart.
+        // The keyholder may still have a key whose file is no longer named, but would not after its
+        // restart.
         let wanted = data_key.map(MasterKey::fingerprint_in).transpose()?;
         if wanted.is_none_or(|wanted| lock(&shared.found).contains_key(&wanted)) {
             match self.keyholder.ask(request.clone()).await {
@@ -87,23 +117,38 @@ impl KeyholderSealer {
         let data_key = data_key.cloned();
         let encrypt = move || {
             let local = (files.read)().map_err(SealerError::Config)?;
-            Parcel::of_master_key(files.key_for(&local, data_key.as_ref())?, &recipient).map_err(SealerError::Config)
+            Parcel::of_master_key(files.key_for(&local, data_key.as_ref())?, &recipient)
+                .map_err(SealerError::Config)
         };
         let parcel = tokio::task::spawn_blocking(|| scrubbed(encrypt)).await;
-        self.keyholder.ask(Request::Unlock(parcel.map_err(|panic| SealerError::Config(panic.into()))??)).await?;
+        self.keyholder
+            .ask(Request::Unlock(
+                parcel.map_err(|panic| SealerError::Config(panic.into()))??,
+            ))
+            .await?;
         Ok(self.keyholder.ask(request).await?)
     }
 }
 
 impl Files {
-    fn key_for<'l>(&self, local: &'l LocalSealer, data_key: Option<&DataKey>) -> Result<&'l MasterKey, SealerError> {
+    fn key_for<'l>(
+        &self,
+        local: &'l LocalSealer,
+        data_key: Option<&DataKey>,
+    ) -> Result<&'l MasterKey, SealerError> {
         let wanted = data_key.map(MasterKey::fingerprint_in).transpose()?;
         let Some(key) = local.key_for(wanted.as_ref()) else {
             // A file that has changed since the start may be put back.
-            self.check().map_err(|error| SealerError::Config(error.into()))?;
+            self.check()
+                .map_err(|error| SealerError::Config(error.into()))?;
             let data_key = data_key.map(|data_key| data_key.id).unwrap_or_default();
             let wrapped = hex::encode(wanted.unwrap_or_default());
-            return Err(UnwrapError::OtherKeyFile { data_key, wrapped, own: local.fingerprint() }.into());
+            return Err(UnwrapError::OtherKeyFile {
+                data_key,
+                wrapped,
+                own: local.fingerprint(),
+            }
+            .into());
         };
         if local.fingerprints() == self.keys {
             lock(&self.found).insert(key.fingerprint(), local.is_current_key(&key.fingerprint()));
@@ -133,11 +178,15 @@ impl Sealer for KeyholderSealer {
     }
 
     fn master(&self) -> String {
-        self.fingerprint().map_or_else(|| "the keyholder's".to_owned(), hex::encode)
+        self.fingerprint()
+            .map_or_else(|| "the keyholder's".to_owned(), hex::encode)
     }
 
     fn master_id(&self) -> Option<String> {
-        self.files.as_ref().map_or_else(|| self.fingerprint().map(hex::encode), |files| files.master_id.clone())
+        self.files.as_ref().map_or_else(
+            || self.fingerprint().map(hex::encode),
+            |files| files.master_id.clone(),
+        )
     }
 
     fn check_files(&self, _only_for: Option<&DataKey>) -> Result<(), KeyFileError> {
@@ -155,11 +204,18 @@ impl Sealer for KeyholderSealer {
         })
     }
 
-    fn generate<'a>(&'a self, _: &'a ClusterId) -> BoxFuture<'a, Result<(DataKey, PlainDataKey), SealerError>> {
+    fn generate<'a>(
+        &'a self,
+        _: &'a ClusterId,
+    ) -> BoxFuture<'a, Result<(DataKey, PlainDataKey), SealerError>> {
         Box::pin(std::future::ready(Err(only_in_keyholder())))
     }
 
-    fn unwrap<'a>(&'a self, _: &'a DataKey, _: &'a ClusterId) -> BoxFuture<'a, Result<PlainDataKey, SealerError>> {
+    fn unwrap<'a>(
+        &'a self,
+        _: &'a DataKey,
+        _: &'a ClusterId,
+    ) -> BoxFuture<'a, Result<PlainDataKey, SealerError>> {
         Box::pin(std::future::ready(Err(only_in_keyholder())))
     }
 
@@ -169,8 +225,9 @@ impl Sealer for KeyholderSealer {
         cluster_id: &'a ClusterId,
     ) -> BoxFuture<'a, Result<DataKey, SealerError>> {
         Box::pin(async move {
-            let Answer::DataKey(data_key) =
-                self.ask(Request::NewDataKey(*cluster_id, self.fingerprint()), None).await?
+            let Answer::DataKey(data_key) = self
+                .ask(Request::NewDataKey(*cluster_id, self.fingerprint()), None)
+                .await?
             else {
                 return Err(KeyholderError::Unexpected.into());
             };
@@ -184,7 +241,11 @@ impl Sealer for KeyholderSealer {
         data_key: &'a DataKey,
         cluster_id: &'a ClusterId,
     ) -> BoxFuture<'a, Result<(), SealerError>> {
-        let request = Request::OpenDataKey(*cluster_id, data_key.id, DataKeySecret::Wrapped(data_key.clone()));
+        let request = Request::OpenDataKey(
+            *cluster_id,
+            data_key.id,
+            DataKeySecret::Wrapped(data_key.clone()),
+        );
         Box::pin(async move { self.ask(request, Some(data_key)).await.map(drop) })
     }
 }
@@ -194,7 +255,11 @@ fn only_in_keyholder() -> SealerError {
 }
 
 fn stamps(keys: &[(PathBuf, Fingerprint)]) -> Vec<Option<Stamp>> {
-    let stamp = |path: &Path| path.metadata().ok().map(|file| (file.ino(), file.ctime(), file.ctime_nsec()));
+    let stamp = |path: &Path| {
+        path.metadata()
+            .ok()
+            .map(|file| (file.ino(), file.ctime(), file.ctime_nsec()))
+    };
     keys.iter().map(|(path, _)| stamp(path)).collect()
 }
 

@@ -1,8 +1,8 @@
 //! The key of a key file or passphrase, and the data keys that it wraps.
 //!
-//! Wrapped form, version 1, 85 bytes: version (1), fingerprint of the key file (8), cluster id (16), nonce (12),
-//! encrypted data key (32), tag (16). Fingerprint and cluster id are authenticated but not encrypted, to tell a wrong
-//! file or cluster from damage.
+//! Wrapped form, version 1, 85 bytes: version (1), fingerprint of the key file (8), cluster id
+//! (16), nonce (12), encrypted data key (32), tag (16). Fingerprint and cluster id are
+//! authenticated but not encrypted, to tell a wrong file or cluster from damage.
 
 use super::PlainDataKey;
 use super::cipher::{self, CIPHERTEXT_BYTES, Cipher, NONCE_BYTES};
@@ -23,7 +23,8 @@ pub const LOCAL_SEALER: &str = "local";
 
 const WRAPPED_VERSION: u8 = 1;
 const FINGERPRINT_BYTES: usize = 8;
-const WRAPPED_BYTES: usize = 1 + FINGERPRINT_BYTES + ClusterId::LENGTH + NONCE_BYTES + CIPHERTEXT_BYTES;
+const WRAPPED_BYTES: usize =
+    1 + FINGERPRINT_BYTES + ClusterId::LENGTH + NONCE_BYTES + CIPHERTEXT_BYTES;
 const DATA_KEY_LABEL: &[u8; 18] = b"consigner data key";
 const CONTEXT_BYTES: usize = 18 + 1 + FINGERPRINT_BYTES + ClusterId::LENGTH + 16;
 
@@ -39,7 +40,10 @@ pub struct MasterKey {
 
 impl MasterKey {
     pub(crate) fn new(key: &[u8; 32]) -> Self {
-        Self { key: Arena::new().store(key), fingerprint: fingerprint(key) }
+        Self {
+            key: Arena::new().store(key),
+            fingerprint: fingerprint(key),
+        }
     }
 
     /// Reads a key file, as [`LocalSealer::from_key_file`](super::LocalSealer::from_key_file) does.
@@ -53,7 +57,8 @@ impl MasterKey {
         self.fingerprint
     }
 
-    /// Names it so that nobody can make up another key of that name, which a fingerprint is too short for.
+    /// Names it so that nobody can make up another key of that name, which a fingerprint is too
+    /// short for.
     #[must_use]
     pub fn digest(&self) -> Root {
         Root(
@@ -74,22 +79,42 @@ impl MasterKey {
     pub fn new_data_key(&self, cluster_id: &ClusterId) -> Result<(DataKey, PlainDataKey), Error> {
         let id: [u8; 16] = random()?;
         let secret = Zeroizing::new(random::<32>()?);
-        let (nonce, ciphertext) = self.cipher().encrypt(&self.context(cluster_id, &id), &secret)?;
+        let (nonce, ciphertext) = self
+            .cipher()
+            .encrypt(&self.context(cluster_id, &id), &secret)?;
         let mut wrapped = vec![0_u8; WRAPPED_BYTES];
         cipher::concatenate(
             &mut wrapped,
-            &[&[WRAPPED_VERSION], &self.fingerprint, cluster_id.as_bytes(), &nonce, &ciphertext],
+            &[
+                &[WRAPPED_VERSION],
+                &self.fingerprint,
+                cluster_id.as_bytes(),
+                &nonce,
+                &ciphertext,
+            ],
         );
-        let data_key = DataKey { id, sealer: LOCAL_SEALER.to_owned(), wrapped };
+        let data_key = DataKey {
+            id,
+            sealer: LOCAL_SEALER.to_owned(),
+            wrapped,
+        };
         Ok((data_key, PlainDataKey::new(id, *cluster_id, &secret)))
     }
 
     /// Opens a data key that it wrapped for a cluster.
-    pub fn unwrap(&self, data_key: &DataKey, cluster_id: &ClusterId) -> Result<PlainDataKey, UnwrapError> {
+    pub fn unwrap(
+        &self,
+        data_key: &DataKey,
+        cluster_id: &ClusterId,
+    ) -> Result<PlainDataKey, UnwrapError> {
         let id = data_key.id;
         let wrapped = Wrapped::parse(data_key)?;
         record::check_cluster(data_key, wrapped.cluster_id, *cluster_id)?;
-        let secret = self.cipher().decrypt(&wrapped.nonce, &self.context(cluster_id, &id), &wrapped.ciphertext);
+        let secret = self.cipher().decrypt(
+            &wrapped.nonce,
+            &self.context(cluster_id, &id),
+            &wrapped.ciphertext,
+        );
         let secret = secret.ok_or(UnwrapError::Altered { data_key: id })?;
         Ok(PlainDataKey::new(id, *cluster_id, &secret))
     }
@@ -105,8 +130,13 @@ impl MasterKey {
     /// Associated data of a wrapped data key; all parts have fixed lengths.
     fn context(&self, cluster_id: &ClusterId, data_key: &[u8; 16]) -> [u8; CONTEXT_BYTES] {
         let mut context = [0_u8; CONTEXT_BYTES];
-        let parts: [&[u8]; 5] =
-            [DATA_KEY_LABEL, &[WRAPPED_VERSION], &self.fingerprint, cluster_id.as_bytes(), data_key];
+        let parts: [&[u8]; 5] = [
+            DATA_KEY_LABEL,
+            &[WRAPPED_VERSION],
+            &self.fingerprint,
+            cluster_id.as_bytes(),
+            data_key,
+        ];
         cipher::concatenate(&mut context, &parts);
         context
     }
@@ -131,14 +161,22 @@ impl Wrapped {
         let (cluster_id, bytes) = bytes.split_first_chunk()?;
         let (nonce, bytes) = bytes.split_first_chunk()?;
         let ciphertext = bytes.try_into().ok()?;
-        Some(Self { fingerprint: *fingerprint, cluster_id: ClusterId(*cluster_id), nonce: *nonce, ciphertext })
+        Some(Self {
+            fingerprint: *fingerprint,
+            cluster_id: ClusterId(*cluster_id),
+            nonce: *nonce,
+            ciphertext,
+        })
     }
 }
 
 /// One-way and short: eight bytes of a hash of 32 random bytes reveal nothing about them.
 pub(super) fn fingerprint(key: &[u8; 32]) -> Fingerprint {
-    let mut hash: [u8; 32] =
-        Sha256::new().chain_update(b"consigner key file fingerprint").chain_update(key).finalize().into();
+    let mut hash: [u8; 32] = Sha256::new()
+        .chain_update(b"consigner key file fingerprint")
+        .chain_update(key)
+        .finalize()
+        .into();
     let mut fingerprint = [0_u8; FINGERPRINT_BYTES];
     cipher::concatenate(&mut fingerprint, &[&hash[..FINGERPRINT_BYTES]]);
     hash.zeroize();

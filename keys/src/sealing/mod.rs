@@ -45,12 +45,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub use vault_transit::{VAULT_TRANSIT_SEALER, VaultTransitSealer};
 use zeroize::Zeroizing;
 
-/// Layout of associated data and ciphertext that this version writes and the only one that it reads.
+/// Layout of associated data and ciphertext that this version writes and the only one that it
+/// reads.
 pub const SEALED_KEY_FORMAT: u8 = 1;
 
 /// The most keys that one opened data key may seal.
 //= NIST SP 800-38D section 8.3: at most 2^32 invocations per key with random nonces of 96 bits.
-// Counted per opening, so 2^20 leaves room for 4,096 openings (restarts times nodes) of one data key.
+// Counted per opening, so 2^20 leaves room for 4,096 openings (restarts times nodes) of one data
+// key.
 pub const SEALS_PER_DATA_KEY_MAX: u64 = 1 << 20;
 
 const SEALED_KEY_LABEL: &[u8; 20] = b"consigner sealed key";
@@ -68,7 +70,12 @@ impl PlainDataKey {
     /// Copies the secret into locked memory.
     #[must_use]
     pub fn new(id: [u8; 16], cluster_id: ClusterId, secret: &[u8; 32]) -> Self {
-        Self { id, cluster_id, secret: Arena::new().store(secret), seals: AtomicU64::new(0) }
+        Self {
+            id,
+            cluster_id,
+            secret: Arena::new().store(secret),
+            seals: AtomicU64::new(0),
+        }
     }
 
     /// Its id in the replicated state.
@@ -99,28 +106,55 @@ impl fmt::Debug for PlainDataKey {
     }
 }
 
-/// Seals a secret key for a cluster; derives the public key, so the record names the right validator.
-pub fn seal(data_key: &PlainDataKey, cluster_id: &ClusterId, secret: &SecretKey) -> Result<SealedKey, Error> {
+/// Seals a secret key for a cluster; derives the public key, so the record names the right
+/// validator.
+pub fn seal(
+    data_key: &PlainDataKey,
+    cluster_id: &ClusterId,
+    secret: &SecretKey,
+) -> Result<SealedKey, Error> {
     if data_key.cluster_id != *cluster_id {
-        bail!("data key {} belongs to cluster {}, not to {cluster_id}", hex::encode(data_key.id), data_key.cluster_id);
+        bail!(
+            "data key {} belongs to cluster {}, not to {cluster_id}",
+            hex::encode(data_key.id),
+            data_key.cluster_id
+        );
     }
     if data_key.seals.fetch_add(1, Ordering::Relaxed) >= SEALS_PER_DATA_KEY_MAX {
         let id = hex::encode(data_key.id);
-        bail!("data key {id} has sealed {SEALS_PER_DATA_KEY_MAX} keys, its limit; create a new data key");
+        bail!(
+            "data key {id} has sealed {SEALS_PER_DATA_KEY_MAX} keys, its limit; create a new data key"
+        );
     }
     seal_as(secret.public_key(), data_key, secret)
 }
 
-/// Seals under a given public key; tests use it for a mismatched record, which [`seal`] never makes.
-fn seal_as(public_key: PublicKey, data_key: &PlainDataKey, secret: &SecretKey) -> Result<SealedKey, Error> {
+/// Seals under a given public key; tests use it for a mismatched record, which [`seal`] never
+/// makes.
+fn seal_as(
+    public_key: PublicKey,
+    data_key: &PlainDataKey,
+    secret: &SecretKey,
+) -> Result<SealedKey, Error> {
     let format = SEALED_KEY_FORMAT;
     let context = sealed_key_context(format, &data_key.cluster_id, &public_key, &data_key.id);
     let (nonce, ciphertext) = data_key.cipher().encrypt(&context, &secret.to_bytes())?;
-    Ok(SealedKey { format, public_key, data_key: data_key.id, nonce, ciphertext: ciphertext.to_vec() })
+    Ok(SealedKey {
+        format,
+        public_key,
+        data_key: data_key.id,
+        nonce,
+        ciphertext: ciphertext.to_vec(),
+    })
 }
 
-/// Opens a sealed key. Does not derive the public key (113 us): the keyring compares it before the first signature.
-pub fn unseal(data_key: &PlainDataKey, cluster_id: &ClusterId, sealed: &SealedKey) -> Result<SecretKey, Error> {
+/// Opens a sealed key. Does not derive the public key (113 us): the keyring compares it before the
+/// first signature.
+pub fn unseal(
+    data_key: &PlainDataKey,
+    cluster_id: &ClusterId,
+    sealed: &SealedKey,
+) -> Result<SecretKey, Error> {
     unseal_with(&data_key.cipher(), data_key, cluster_id, sealed)
 }
 
@@ -133,43 +167,66 @@ pub(crate) fn unseal_with(
 ) -> Result<SecretKey, Error> {
     let public_key = sealed.public_key;
     if sealed.format != SEALED_KEY_FORMAT {
-        bail!("the sealed key of {public_key} has format {}; this version reads {SEALED_KEY_FORMAT}", sealed.format);
+        bail!(
+            "the sealed key of {public_key} has format {}; this version reads {SEALED_KEY_FORMAT}",
+            sealed.format
+        );
     }
     if sealed.data_key != data_key.id {
         return Err(missing_data_key(sealed));
     }
     if data_key.cluster_id != *cluster_id {
-        bail!("the data key of {public_key} belongs to cluster {}, not to {cluster_id}", data_key.cluster_id);
+        bail!(
+            "the data key of {public_key} belongs to cluster {}, not to {cluster_id}",
+            data_key.cluster_id
+        );
     }
     let Ok(ciphertext) = sealed.ciphertext.as_slice().try_into() else {
         let length = sealed.ciphertext.len();
-        bail!("the sealed key of {public_key} has {length} bytes instead of {}", cipher::CIPHERTEXT_BYTES);
+        bail!(
+            "the sealed key of {public_key} has {length} bytes instead of {}",
+            cipher::CIPHERTEXT_BYTES
+        );
     };
     let context = sealed_key_context(sealed.format, cluster_id, &public_key, &sealed.data_key);
     let Some(secret) = cipher.decrypt(&sealed.nonce, &context, ciphertext) else {
-        bail!("the sealed key of {public_key} was altered, or is the record of another validator or cluster");
+        bail!(
+            "the sealed key of {public_key} was altered, or is the record of another validator or cluster"
+        );
     };
-    SecretKey::from_bytes(&secret).with_context(|| format!("what was sealed for {public_key} is not a secret key"))
+    SecretKey::from_bytes(&secret)
+        .with_context(|| format!("what was sealed for {public_key} is not a secret key"))
 }
 
 pub(crate) fn missing_data_key(sealed: &SealedKey) -> Error {
     let data_key = hex::encode(sealed.data_key);
-    Error::new(format!("the sealed key of {} needs data key {data_key}, which is not open", sealed.public_key))
+    Error::new(format!(
+        "the sealed key of {} needs data key {data_key}, which is not open",
+        sealed.public_key
+    ))
 }
 
-/// Moves a key to another data key, each in its own cluster. The new record is verified, as the old one will be lost.
-pub fn reseal(sealed: &SealedKey, from: &PlainDataKey, to: &PlainDataKey) -> Result<SealedKey, Error> {
+/// Moves a key to another data key, each in its own cluster. The new record is verified, as the old
+/// one will be lost.
+pub fn reseal(
+    sealed: &SealedKey,
+    from: &PlainDataKey,
+    to: &PlainDataKey,
+) -> Result<SealedKey, Error> {
     let public_key = sealed.public_key;
     let secret = unseal(from, &from.cluster_id, sealed)?;
-    let resealed =
-        seal(to, &to.cluster_id, &secret).with_context(|| format!("the key of {public_key} cannot be sealed"))?;
-    if resealed.public_key != public_key || unseal(to, &to.cluster_id, &resealed)?.to_bytes() != secret.to_bytes() {
+    let resealed = seal(to, &to.cluster_id, &secret)
+        .with_context(|| format!("the key of {public_key} cannot be sealed"))?;
+    if resealed.public_key != public_key
+        || unseal(to, &to.cluster_id, &resealed)?.to_bytes() != secret.to_bytes()
+    {
         bail!("the record of {public_key} holds the secret key of another validator");
     }
     Ok(resealed)
 }
 
-/// The master key that a data key needs: a fingerprint, a KMS key or a key in Vault. `None` if this build cannot tell.
+/// The master key that a data key needs: a fingerprint, a KMS key or a key in Vault. `None` if this
+/// build cannot tell.
 #[must_use]
 pub fn master_key_of(data_key: &DataKey) -> Option<String> {
     #[cfg(feature = "aws")]
@@ -183,7 +240,8 @@ pub fn master_key_of(data_key: &DataKey) -> Option<String> {
     MasterKey::fingerprint_in(data_key).ok().map(hex::encode)
 }
 
-/// Associated data of a sealed key; all parts have fixed lengths, so no two contexts share their bytes.
+/// Associated data of a sealed key; all parts have fixed lengths, so no two contexts share their
+/// bytes.
 fn sealed_key_context(
     format: u8,
     cluster_id: &ClusterId,
@@ -193,7 +251,13 @@ fn sealed_key_context(
     let mut context = [0_u8; SEALED_KEY_CONTEXT_BYTES];
     cipher::concatenate(
         &mut context,
-        &[SEALED_KEY_LABEL, &[format], cluster_id.as_bytes(), public_key.as_bytes(), data_key],
+        &[
+            SEALED_KEY_LABEL,
+            &[format],
+            cluster_id.as_bytes(),
+            public_key.as_bytes(),
+            data_key,
+        ],
     );
     context
 }

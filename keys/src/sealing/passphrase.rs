@@ -1,7 +1,7 @@
 //! A passphrase instead of a key file, stretched with scrypt.
 //!
-//! The salt is the cluster id: every node must derive the same key without having met another, and no two clusters
-//! share a salt.
+//! The salt is the cluster id: every node must derive the same key without having met another, and
+//! no two clusters share a salt.
 
 use super::key_file::{self, KeyFileError};
 use crate::secret_file::{SecretFile, Variants};
@@ -10,7 +10,8 @@ use sha2::{Digest as _, Sha256};
 use std::path::Path;
 use zeroize::Zeroizing;
 
-/// The cost of each passphrase guess, which we pay once per start: 128 MiB and about 0.4 s on one core.
+/// The cost of each passphrase guess, which we pay once per start: 128 MiB and about 0.4 s on one
+/// core.
 //= OWASP Password Storage Cheat Sheet: scrypt with N=2^17, r=8, p=1
 const LOG_N: u8 = 17;
 const R: u32 = 8;
@@ -26,8 +27,9 @@ const PASSPHRASE_BYTES_MAX: usize = 1024;
 
 const SALT_LABEL: &[u8; 29] = b"consigner passphrase, scrypt:";
 
-/// A passphrase file. Its master key derives from the bytes as saved, including whatever an editor added: a node of an
-/// earlier version knows no other variant, and must open what this one wraps. The other variants only unwrap.
+/// A passphrase file. Its master key derives from the bytes as saved, including whatever an editor
+/// added: a node of an earlier version knows no other variant, and must open what this one wraps.
+/// The other variants only unwrap.
 pub(super) struct Passphrase {
     pub(super) variants: Variants,
     /// Whether the file is exactly one line of text, or is not text at all.
@@ -44,8 +46,12 @@ impl Passphrase {
                 path.display()
             )));
         }
-        let is_plain = file.text().is_err() || file.typed().is_ok_and(|typed| typed.as_bytes() == saved);
-        Ok(Self { variants: file.passphrases(None, saved), is_plain })
+        let is_plain =
+            file.text().is_err() || file.typed().is_ok_and(|typed| typed.as_bytes() == saved);
+        Ok(Self {
+            variants: file.passphrases(None, saved),
+            is_plain,
+        })
     }
 
     /// Detects a changed passphrase without the cost of stretching it. As secret as the passphrase.
@@ -54,7 +60,8 @@ impl Passphrase {
     }
 }
 
-/// Derives the key of one variant. Takes half a second and 128 MiB, so call it on a blocking thread.
+/// Derives the key of one variant. Takes half a second and 128 MiB, so call it on a blocking
+/// thread.
 pub(super) fn key_of(variant: &[u8], cluster_id: &ClusterId) -> Zeroizing<[u8; 32]> {
     stretch(variant, cluster_id, LOG_N)
 }
@@ -67,9 +74,15 @@ fn without_line_end(content: &[u8]) -> &[u8] {
 fn stretch(passphrase: &[u8], cluster_id: &ClusterId, log_n: u8) -> Zeroizing<[u8; 32]> {
     let salt = [SALT_LABEL.as_slice(), cluster_id.as_bytes()].concat();
     let mut key = Zeroizing::new([0_u8; 32]);
-    #[expect(clippy::expect_used, reason = "constants; every start with a passphrase runs this line")]
+    #[expect(
+        clippy::expect_used,
+        reason = "constants; every start with a passphrase runs this line"
+    )]
     let parameters = scrypt::Params::new(log_n, R, P).expect("parameters in scrypt's range");
-    #[expect(clippy::expect_used, reason = "scrypt refuses outputs of no bytes and of more than 128 GiB only")]
+    #[expect(
+        clippy::expect_used,
+        reason = "scrypt refuses outputs of no bytes and of more than 128 GiB only"
+    )]
     scrypt::scrypt(passphrase, &salt, &parameters, key.as_mut_slice()).expect("32 bytes");
     key
 }
@@ -80,15 +93,31 @@ mod tests {
 
     #[test]
     fn the_key_depends_on_passphrase_and_cluster_and_on_nothing_else() {
-        let key = |text: &[u8], cluster: u8| hex::encode(stretch(text, &ClusterId([cluster; 16]), 4).as_slice());
-        assert_eq!(key(b"correct horse battery", 1), key(b"correct horse battery", 1));
-        assert_ne!(key(b"correct horse battery", 1), key(b"correct horse battery", 2));
-        assert_ne!(key(b"correct horse battery", 1), key(b"correct horse batterz", 1));
+        let key = |text: &[u8], cluster: u8| {
+            hex::encode(stretch(text, &ClusterId([cluster; 16]), 4).as_slice())
+        };
+        assert_eq!(
+            key(b"correct horse battery", 1),
+            key(b"correct horse battery", 1)
+        );
+        assert_ne!(
+            key(b"correct horse battery", 1),
+            key(b"correct horse battery", 2)
+        );
+        assert_ne!(
+            key(b"correct horse battery", 1),
+            key(b"correct horse batterz", 1)
+        );
     }
 
     #[test]
     fn only_one_line_end_is_not_part_of_the_passphrase() {
-        for (content, passphrase) in [("a b", "a b"), ("a b\n", "a b"), ("a b\r\n", "a b"), (" a b \n\n", " a b \n")] {
+        for (content, passphrase) in [
+            ("a b", "a b"),
+            ("a b\n", "a b"),
+            ("a b\r\n", "a b"),
+            (" a b \n\n", " a b \n"),
+        ] {
             assert_eq!(without_line_end(content.as_bytes()), passphrase.as_bytes());
         }
     }

@@ -7,7 +7,10 @@ use consigner_rules::primitives::ClusterId;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum UnwrapError {
     /// Another kind of sealer wrapped it.
-    #[error("data key {} was wrapped by the sealer {sealer:?}, not by {own:?}", hex::encode(data_key))]
+    #[error(
+        "data key {} was wrapped by the sealer {sealer:?}, not by {own:?}",
+        hex::encode(data_key)
+    )]
     OtherSealer {
         /// Id of the data key.
         data_key: [u8; 16],
@@ -17,7 +20,10 @@ pub enum UnwrapError {
         own: &'static str,
     },
     /// Truncated or padded.
-    #[error("data key {} has {got} wrapped bytes, a length that its format does not have", hex::encode(data_key))]
+    #[error(
+        "data key {} has {got} wrapped bytes, a length that its format does not have",
+        hex::encode(data_key)
+    )]
     Length {
         /// Id of the data key.
         data_key: [u8; 16],
@@ -25,7 +31,10 @@ pub enum UnwrapError {
         got: usize,
     },
     /// Written by a later version.
-    #[error("data key {} has format {format}; this version reads {own}", hex::encode(data_key))]
+    #[error(
+        "data key {} has format {format}; this version reads {own}",
+        hex::encode(data_key)
+    )]
     Format {
         /// Id of the data key.
         data_key: [u8; 16],
@@ -49,7 +58,10 @@ pub enum UnwrapError {
         own: String,
     },
     /// Another cluster's data key.
-    #[error("data key {} belongs to cluster {wrapped}, not to {cluster}", hex::encode(data_key))]
+    #[error(
+        "data key {} belongs to cluster {wrapped}, not to {cluster}",
+        hex::encode(data_key)
+    )]
     OtherCluster {
         /// Id of the data key.
         data_key: [u8; 16],
@@ -59,7 +71,10 @@ pub enum UnwrapError {
         cluster: ClusterId,
     },
     /// Damaged, or another data key's record.
-    #[error("data key {} was altered, or its record is another data key's", hex::encode(data_key))]
+    #[error(
+        "data key {} was altered, or its record is another data key's",
+        hex::encode(data_key)
+    )]
     Altered {
         /// Id of the data key.
         data_key: [u8; 16],
@@ -67,24 +82,36 @@ pub enum UnwrapError {
 }
 
 /// The wrapped bytes after the version, if the record is one of this kind and version.
-pub(super) fn body<'a>(data_key: &'a DataKey, own: &'static str, version: u8) -> Result<&'a [u8], UnwrapError> {
+pub(super) fn body<'a>(
+    data_key: &'a DataKey,
+    own: &'static str,
+    version: u8,
+) -> Result<&'a [u8], UnwrapError> {
     let id = data_key.id;
     if data_key.sealer != own {
-        return Err(UnwrapError::OtherSealer { data_key: id, sealer: data_key.sealer.clone(), own });
+        return Err(UnwrapError::OtherSealer {
+            data_key: id,
+            sealer: data_key.sealer.clone(),
+            own,
+        });
     }
     // Check the version before the length: a later version may have a different one.
     match data_key.wrapped.split_first() {
         None => Err(malformed(data_key)),
         Some((format, body)) if *format == version => Ok(body),
-        Some((format, _)) => Err(UnwrapError::Format { data_key: id, format: *format, own: version }),
+        Some((format, _)) => Err(UnwrapError::Format {
+            data_key: id,
+            format: *format,
+            own: version,
+        }),
     }
 }
 
-/// A data key that KMS or Vault wrapped: version (1), cluster id (16), length of the master key's name (2, big endian),
-/// that name, and the service's ciphertext.
+/// A data key that KMS or Vault wrapped: version (1), cluster id (16), length of the master key's
+/// name (2, big endian), that name, and the service's ciphertext.
 ///
-/// The name says which master key opens the record, whatever is configured by now. The cluster id tells a foreign record
-/// from a damaged one.
+/// The name says which master key opens the record, whatever is configured by now. The cluster id
+/// tells a foreign record from a damaged one.
 #[cfg(any(feature = "aws", feature = "vault"))]
 pub(super) struct RemoteRecord<'a> {
     pub(super) cluster_id: ClusterId,
@@ -99,9 +126,18 @@ impl<'a> RemoteRecord<'a> {
     /// `None` if the name of the master key is too long.
     pub(super) fn encode(&self, id: [u8; 16], sealer: &str) -> Option<DataKey> {
         let length = u16::try_from(self.master_key.len()).ok()?.to_be_bytes();
-        let header = [&[Self::VERSION], self.cluster_id.as_bytes().as_slice(), &length].concat();
+        let header = [
+            &[Self::VERSION],
+            self.cluster_id.as_bytes().as_slice(),
+            &length,
+        ]
+        .concat();
         let wrapped = [&header, self.master_key.as_bytes(), self.ciphertext].concat();
-        Some(DataKey { id, sealer: sealer.to_owned(), wrapped })
+        Some(DataKey {
+            id,
+            sealer: sealer.to_owned(),
+            wrapped,
+        })
     }
 
     pub(super) fn parse(data_key: &'a DataKey, sealer: &'static str) -> Result<Self, UnwrapError> {
@@ -111,17 +147,39 @@ impl<'a> RemoteRecord<'a> {
     fn split(bytes: &'a [u8]) -> Option<Self> {
         let (cluster_id, bytes) = bytes.split_first_chunk()?;
         let (length, bytes) = bytes.split_first_chunk()?;
-        let (master_key, ciphertext) = bytes.split_at_checked(usize::from(u16::from_be_bytes(*length)))?;
-        let master_key = std::str::from_utf8(master_key).ok().filter(|name| !name.is_empty())?;
-        (!ciphertext.is_empty()).then_some(Self { cluster_id: ClusterId(*cluster_id), master_key, ciphertext })
+        let (master_key, ciphertext) =
+            bytes.split_at_checked(usize::from(u16::from_be_bytes(*length)))?;
+        let master_key = std::str::from_utf8(master_key)
+            .ok()
+            .filter(|name| !name.is_empty())?;
+        (!ciphertext.is_empty()).then_some(Self {
+            cluster_id: ClusterId(*cluster_id),
+            master_key,
+            ciphertext,
+        })
     }
 }
 
 pub(super) const fn malformed(data_key: &DataKey) -> UnwrapError {
-    UnwrapError::Length { data_key: data_key.id, got: data_key.wrapped.len() }
+    UnwrapError::Length {
+        data_key: data_key.id,
+        got: data_key.wrapped.len(),
+    }
 }
 
 /// Refuses a record that was wrapped for another cluster.
-pub(super) fn check_cluster(data_key: &DataKey, wrapped: ClusterId, cluster: ClusterId) -> Result<(), UnwrapError> {
-    if wrapped == cluster { Ok(()) } else { Err(UnwrapError::OtherCluster { data_key: data_key.id, wrapped, cluster }) }
+pub(super) fn check_cluster(
+    data_key: &DataKey,
+    wrapped: ClusterId,
+    cluster: ClusterId,
+) -> Result<(), UnwrapError> {
+    if wrapped == cluster {
+        Ok(())
+    } else {
+        Err(UnwrapError::OtherCluster {
+            data_key: data_key.id,
+            wrapped,
+            cluster,
+        })
+    }
 }

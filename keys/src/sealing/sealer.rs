@@ -1,6 +1,7 @@
 //! The interface of all sealers: wrap new data keys and unwrap existing ones.
 //!
-//! All configured sealers unwrap; only the one in use wraps. A wrapped data key is bound to its cluster and its own id.
+//! All configured sealers unwrap; only the one in use wraps. A wrapped data key is bound to its
+//! cluster and its own id.
 
 use super::{KeyFileError, PlainDataKey, UnwrapError};
 use crate::keyholder::{DataKeySecret, Keyholder, KeyholderError, Parcel};
@@ -18,17 +19,18 @@ pub trait Sealer: Send + Sync {
     /// `local`, `aws-kms` or `vault-transit`, as in [`DataKey::sealer`].
     fn kind(&self) -> &'static str;
 
-    /// The current master key, for display: a fingerprint, the id of a KMS key, a path in Vault. No secret.
+    /// The current master key, for display: a fingerprint, the id of a KMS key, a path in Vault. No
+    /// secret.
     fn master(&self) -> String;
 
-    /// The current master key as every node names it, however its configuration spells it; `None` while it is not
-    /// known.
+    /// The current master key as every node names it, however its configuration spells it; `None`
+    /// while it is not known.
     fn master_id(&self) -> Option<String> {
         Some(self.master())
     }
 
-    /// Checks that the files read at the start are unchanged, or only the file that opens the given data key. Blocks on
-    /// the file system.
+    /// Checks that the files read at the start are unchanged, or only the file that opens the given
+    /// data key. Blocks on the file system.
     fn check_files(&self, _only_for: Option<&DataKey>) -> Result<(), KeyFileError> {
         Ok(())
     }
@@ -38,18 +40,22 @@ pub trait Sealer: Send + Sync {
         false
     }
 
-    /// Whether a data key is wrapped under the current master key; if not, `rewrap` has something to do.
+    /// Whether a data key is wrapped under the current master key; if not, `rewrap` has something
+    /// to do.
     fn is_current(&self, data_key: &DataKey) -> bool;
 
-    /// Asks the service which master key is current, for [`is_current`](Self::is_current): an alias may have been moved,
-    /// a key rotated. To be called before `rewrap` decides; a local sealer has nothing to ask.
+    /// Asks the service which master key is current, for [`is_current`](Self::is_current): an alias
+    /// may have been moved, a key rotated. To be called before `rewrap` decides; a local sealer has
+    /// nothing to ask.
     fn refresh<'a>(&'a self, _cluster_id: &'a ClusterId) -> BoxFuture<'a, Result<(), SealerError>> {
         Box::pin(std::future::ready(Ok(())))
     }
 
     /// Makes a random data key for a cluster: wrapped for the replicated state, and open for use.
-    fn generate<'a>(&'a self, cluster_id: &'a ClusterId)
-    -> BoxFuture<'a, Result<(DataKey, PlainDataKey), SealerError>>;
+    fn generate<'a>(
+        &'a self,
+        cluster_id: &'a ClusterId,
+    ) -> BoxFuture<'a, Result<(DataKey, PlainDataKey), SealerError>>;
 
     /// Opens a wrapped data key of a cluster.
     fn unwrap<'a>(
@@ -76,7 +82,8 @@ pub trait Sealer: Send + Sync {
         Box::pin(async move { Ok(self.generate(cluster_id).await?.0) })
     }
 
-    /// Opens a data key in a keyholder. Unless the sealer has a better way, it passes through this process.
+    /// Opens a data key in a keyholder. Unless the sealer has a better way, it passes through this
+    /// process.
     fn open_in<'a>(
         &'a self,
         keyholder: &'a Keyholder,
@@ -92,14 +99,18 @@ pub(super) async fn pass_on(plain: PlainDataKey, keyholder: &Keyholder) -> Resul
     let cluster_id = *plain.cluster_id();
     let id = *plain.id();
     let recipient = keyholder.recipient()?;
-    let parcel = scrubbed(move || Parcel::of_data_key(&plain, &recipient)).map_err(SealerError::Config)?;
-    Ok(keyholder.open_data_key(cluster_id, id, DataKeySecret::Parcel(parcel)).await?)
+    let parcel =
+        scrubbed(move || Parcel::of_data_key(&plain, &recipient)).map_err(SealerError::Config)?;
+    Ok(keyholder
+        .open_data_key(cluster_id, id, DataKeySecret::Parcel(parcel))
+        .await?)
 }
 
 /// Why a data key could not be made or opened. Names calls and keys, never secrets.
 #[derive(Debug, thiserror::Error)]
 pub enum SealerError {
-    /// The record does not open here: damaged, another cluster's, another master key's, another sealer's.
+    /// The record does not open here: damaged, another cluster's, another master key's, another
+    /// sealer's.
     #[error(transparent)]
     Record(#[from] UnwrapError),
     /// The system gave no randomness for a new data key.
@@ -117,8 +128,9 @@ pub enum SealerError {
 }
 
 impl SealerError {
-    /// Whether the same attempt can succeed later without a change of this node's configuration: the service is
-    /// unreachable, busy or sealed, or access was revoked and may be restored. False for damage and foreign records.
+    /// Whether the same attempt can succeed later without a change of this node's configuration:
+    /// the service is unreachable, busy or sealed, or access was revoked and may be restored. False
+    /// for damage and foreign records.
     #[must_use]
     pub const fn is_transient(&self) -> bool {
         match self {
@@ -137,7 +149,8 @@ pub struct Sealers {
 }
 
 impl Sealers {
-    /// `in_use` wraps new data keys; `others` only open. Of several sealers of one kind the first counts.
+    /// `in_use` wraps new data keys; `others` only open. Of several sealers of one kind the first
+    /// counts.
     #[must_use]
     pub fn new(in_use: Arc<dyn Sealer>, others: Vec<Arc<dyn Sealer>>) -> Self {
         let mut all = vec![in_use];
@@ -165,6 +178,13 @@ impl Sealers {
 
 impl fmt::Debug for Sealers {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_list().entries(self.all.iter().map(|sealer| (sealer.kind(), sealer.master()))).finish()
+        formatter
+            .debug_list()
+            .entries(
+                self.all
+                    .iter()
+                    .map(|sealer| (sealer.kind(), sealer.master())),
+            )
+            .finish()
     }
 }

@@ -1,9 +1,10 @@
 //! The Vault transit sealer: data keys are generated here, and wrapped and unwrapped by Vault.
 //!
-//! It calls `encrypt` rather than `datakey`, because only `encrypt` takes associated data: the cluster id and the data
-//! key's id. Both are also part of the plaintext, for servers too old to check associated data, and are sent as the
-//! context, which derived keys need and others ignore. The transit key must be of an AEAD type. Grant `update` and not
-//! `create`, or a mistyped name creates a key.
+//! It calls `encrypt` rather than `datakey`, because only `encrypt` takes associated data: the
+//! cluster id and the data key's id. Both are also part of the plaintext, for servers too old to
+//! check associated data, and are sent as the context, which derived keys need and others ignore.
+//! The transit key must be of an AEAD type. Grant `update` and not `create`, or a mistyped name
+//! creates a key.
 
 use super::key_file::KeyFileError;
 use super::record::{self, RemoteRecord, UnwrapError};
@@ -33,7 +34,12 @@ pub const VAULT_TRANSIT_SEALER: &str = "vault-transit";
 const ENCRYPT: &str = "vault:transit/encrypt";
 const DECRYPT: &str = "vault:transit/decrypt";
 /// Vault's messages for a ciphertext that does not belong to this key and associated data.
-const FOREIGN: &[&str] = &["message authentication failed", "invalid ciphertext", "could not decode", "too short"];
+const FOREIGN: &[&str] = &[
+    "message authentication failed",
+    "invalid ciphertext",
+    "could not decode",
+    "too short",
+];
 
 const BINDING_BYTES: usize = ClusterId::LENGTH + 16;
 const PLAINTEXT_BYTES: usize = BINDING_BYTES + 32;
@@ -47,30 +53,55 @@ pub struct VaultTransitSealer {
 }
 
 impl VaultTransitSealer {
-    /// Sets up the client and starts the login without waiting for it, so that a node starts while Vault is down. Must
-    /// be called on a runtime.
+    /// Sets up the client and starts the login without waiting for it, so that a node starts while
+    /// Vault is down. Must be called on a runtime.
     pub fn connect(config: VaultTransitConfig) -> Result<Self, SealerError> {
         let path = format!("{}/{}", config.mount.trim_matches('/'), config.key);
         let Some(path) = KeyPath::parse(&path).filter(|path| path.key == config.key) else {
-            let problem = format!("mount and name of the transit key: {path:?} is not a path of mount and name");
+            let problem = format!(
+                "mount and name of the transit key: {path:?} is not a path of mount and name"
+            );
             return Err(SealerError::Config(Error::new(problem)));
         };
-        let session = Session::open(config.vault, None, VAULT_TRANSIT_SEALER, ATTEMPT_DEADLINE, Workload::Single);
-        Ok(Self { session: session.map_err(SealerError::Config)?, path, version: AtomicU32::new(0) })
+        let session = Session::open(
+            config.vault,
+            None,
+            VAULT_TRANSIT_SEALER,
+            ATTEMPT_DEADLINE,
+            Workload::Single,
+        );
+        Ok(Self {
+            session: session.map_err(SealerError::Config)?,
+            path,
+            version: AtomicU32::new(0),
+        })
     }
 
-    async fn new_data_key(&self, cluster_id: &ClusterId) -> Result<(DataKey, PlainDataKey), SealerError> {
+    async fn new_data_key(
+        &self,
+        cluster_id: &ClusterId,
+    ) -> Result<(DataKey, PlainDataKey), SealerError> {
         let id: [u8; 16] = random().map_err(SealerError::NewDataKey)?;
         let secret = Zeroizing::new(random::<32>().map_err(SealerError::NewDataKey)?);
         let ciphertext = self.encrypt(&binding(cluster_id, &id), &secret).await?;
         let path = self.path.to_string();
-        let record = RemoteRecord { cluster_id: *cluster_id, master_key: &path, ciphertext: ciphertext.as_bytes() };
-        let data_key = record.encode(id, VAULT_TRANSIT_SEALER).ok_or_else(|| self.malformed())?;
+        let record = RemoteRecord {
+            cluster_id: *cluster_id,
+            master_key: &path,
+            ciphertext: ciphertext.as_bytes(),
+        };
+        let data_key = record
+            .encode(id, VAULT_TRANSIT_SEALER)
+            .ok_or_else(|| self.malformed())?;
         Ok((data_key, PlainDataKey::new(id, *cluster_id, &secret)))
     }
 
     /// Also learns the key's newest version.
-    async fn encrypt(&self, binding: &[u8; BINDING_BYTES], secret: &[u8; 32]) -> Result<String, CallError> {
+    async fn encrypt(
+        &self,
+        binding: &[u8; BINDING_BYTES],
+        secret: &[u8; 32],
+    ) -> Result<String, CallError> {
         let mut plaintext = Zeroizing::new([0_u8; PLAINTEXT_BYTES]);
         cipher::concatenate(plaintext.as_mut_slice(), &[binding, secret]);
         let plaintext = Zeroizing::new(STANDARD.encode(plaintext.as_slice()));
@@ -83,45 +114,75 @@ impl VaultTransitSealer {
             context: Some(binding.clone()),
             ..EncryptDataRequest::default()
         };
-        let call = Call { name: ENCRYPT, key: &self.path.to_string() };
+        let call = Call {
+            name: ENCRYPT,
+            key: &self.path.to_string(),
+        };
         let endpoint = self.path.endpoint("encrypt");
-        let answer = match self.session.call(call, Permission::Update(&endpoint), request, |_| false).await {
-            Err(denied) if denied.failure == Failure::Denied => return Err(self.explain(denied).await),
+        let answer = match self
+            .session
+            .call(call, Permission::Update(&endpoint), request, |_| false)
+            .await
+        {
+            Err(denied) if denied.failure == Failure::Denied => {
+                return Err(self.explain(denied).await);
+            }
             other => other?,
         };
         let EncryptDataResponse { ciphertext } = answer.ok_or_else(|| self.malformed())?;
-        self.version.fetch_max(version_of(&ciphertext).ok_or_else(|| self.malformed())?, Ordering::Relaxed);
+        self.version.fetch_max(
+            version_of(&ciphertext).ok_or_else(|| self.malformed())?,
+            Ordering::Relaxed,
+        );
         Ok(ciphertext)
     }
 
-    /// Encrypting under a missing key would create it, so Vault denies that like a missing permission. Decrypting
-    /// distinguishes the two.
+    /// Encrypting under a missing key would create it, so Vault denies that like a missing
+    /// permission. Decrypting distinguishes the two.
     async fn explain(&self, denied: CallError) -> CallError {
         let KeyPath { mount, key } = &self.path;
-        match self.decrypt(&self.path, "vault:v1:", &[0; BINDING_BYTES]).await {
+        match self
+            .decrypt(&self.path, "vault:v1:", &[0; BINDING_BYTES])
+            .await
+        {
             Err(missing) if missing.failure == Failure::NotFound => {
-                let hint = format!("{} A new key is made by: vault write -f {mount}/keys/{key}", missing.hint);
-                CallError { call: denied.call, hint, ..missing }
+                let hint = format!(
+                    "{} A new key is made by: vault write -f {mount}/keys/{key}",
+                    missing.hint
+                );
+                CallError {
+                    call: denied.call,
+                    hint,
+                    ..missing
+                }
             }
-            Err(unknown) if unknown.failure == Failure::Denied => {
-                CallError { hint: format!("{}, and the key {key} must exist", denied.hint), ..denied }
-            }
+            Err(unknown) if unknown.failure == Failure::Denied => CallError {
+                hint: format!("{}, and the key {key} must exist", denied.hint),
+                ..denied
+            },
             Ok(_) | Err(_) => denied,
         }
     }
 
-    async fn open(&self, data_key: &DataKey, cluster_id: &ClusterId) -> Result<PlainDataKey, SealerError> {
+    async fn open(
+        &self,
+        data_key: &DataKey,
+        cluster_id: &ClusterId,
+    ) -> Result<PlainDataKey, SealerError> {
         let wrapped = Wrapped::parse(data_key)?;
         record::check_cluster(data_key, wrapped.cluster_id, *cluster_id)?;
         let id = data_key.id;
         let binding = binding(cluster_id, &id);
-        let plaintext = self.decrypt(&wrapped.path, wrapped.ciphertext, &binding).await?;
+        let plaintext = self
+            .decrypt(&wrapped.path, wrapped.ciphertext, &binding)
+            .await?;
         let secret = plaintext.and_then(|plaintext| secret_of(&plaintext, &binding));
         let secret = secret.ok_or(UnwrapError::Altered { data_key: id })?;
         Ok(PlainDataKey::new(id, *cluster_id, &secret))
     }
 
-    /// The plaintext in base64, or `None` if the ciphertext does not belong to this key and binding.
+    /// The plaintext in base64, or `None` if the ciphertext does not belong to this key and
+    /// binding.
     async fn decrypt(
         &self,
         path: &KeyPath,
@@ -137,18 +198,36 @@ impl VaultTransitSealer {
             context: Some(binding.clone()),
             nonce: None,
         };
-        let call = Call { name: DECRYPT, key: &path.to_string() };
+        let call = Call {
+            name: DECRYPT,
+            key: &path.to_string(),
+        };
         // A lagging server also reports an invalid ciphertext, but is worth another attempt.
-        let is_foreign = |refusal: &Refusal| vault::mentions(refusal, FOREIGN) && !vault::is_lagging(refusal);
-        let answer =
-            self.session.call(call, Permission::Update(&path.endpoint("decrypt")), request, is_foreign).await?;
+        let is_foreign =
+            |refusal: &Refusal| vault::mentions(refusal, FOREIGN) && !vault::is_lagging(refusal);
+        let answer = self
+            .session
+            .call(
+                call,
+                Permission::Update(&path.endpoint("decrypt")),
+                request,
+                is_foreign,
+            )
+            .await?;
         Ok(answer.map(|DecryptDataResponse { plaintext }| Zeroizing::new(plaintext)))
     }
 
     fn malformed(&self) -> CallError {
-        let call = Call { name: ENCRYPT, key: &self.path.to_string() };
+        let call = Call {
+            name: ENCRYPT,
+            key: &self.path.to_string(),
+        };
         let problem = "the answer has no ciphertext of a known form".to_owned();
-        call.failed(Failure::Malformed, &self.session.config().address, Some(problem))
+        call.failed(
+            Failure::Malformed,
+            &self.session.config().address,
+            Some(problem),
+        )
     }
 }
 
@@ -158,19 +237,30 @@ impl Sealer for VaultTransitSealer {
     }
 
     fn check_files(&self, _only_for: Option<&DataKey>) -> Result<(), KeyFileError> {
-        // The current token may be renewed for ever without these files, but the next login needs them.
-        self.session.config().auth.files().iter().try_for_each(|path| {
-            let has_content = std::fs::File::open(path).and_then(|file| match file.metadata()?.len() {
-                0 => Err(std::io::Error::other("it is empty")),
-                _ => Ok(()),
-            });
-            has_content.map_err(|cause| KeyFileError::Read(path.clone(), cause))
-        })
+        // The current token may be renewed for ever without these files, but the next login needs
+        // them.
+        self.session
+            .config()
+            .auth
+            .files()
+            .iter()
+            .try_for_each(|path| {
+                let has_content =
+                    std::fs::File::open(path).and_then(|file| match file.metadata()?.len() {
+                        0 => Err(std::io::Error::other("it is empty")),
+                        _ => Ok(()),
+                    });
+                has_content.map_err(|cause| KeyFileError::Read(path.clone(), cause))
+            })
     }
 
     fn master(&self) -> String {
-        let namespace =
-            self.session.config().namespace.as_deref().map(|namespace| format!(" in namespace {namespace}"));
+        let namespace = self
+            .session
+            .config()
+            .namespace
+            .as_deref()
+            .map(|namespace| format!(" in namespace {namespace}"));
         let version = match self.version.load(Ordering::Relaxed) {
             0 => String::new(),
             version => format!(" version {version}"),
@@ -179,20 +269,32 @@ impl Sealer for VaultTransitSealer {
     }
 
     fn master_id(&self) -> Option<String> {
-        let namespace =
-            self.session.config().namespace.as_deref().map(|name| format!(" in namespace {}", name.trim_matches('/')));
+        let namespace = self
+            .session
+            .config()
+            .namespace
+            .as_deref()
+            .map(|name| format!(" in namespace {}", name.trim_matches('/')));
         Some(format!("{}{}", self.path, namespace.unwrap_or_default()))
     }
 
     fn is_current(&self, data_key: &DataKey) -> bool {
-        let Ok(wrapped) = Wrapped::parse(data_key) else { return false };
+        let Ok(wrapped) = Wrapped::parse(data_key) else {
+            return false;
+        };
         let version = version_of(wrapped.ciphertext).unwrap_or(0);
         wrapped.path == self.path && version >= self.version.load(Ordering::Relaxed)
     }
 
-    /// Encrypts zeros: the ciphertext names the newest version, and unlike reading the key that needs no further permission.
+    /// Encrypts zeros: the ciphertext names the newest version, and unlike reading the key that
+    /// needs no further permission.
     fn refresh<'a>(&'a self, _: &'a ClusterId) -> BoxFuture<'a, Result<(), SealerError>> {
-        Box::pin(async move { Ok(self.encrypt(&[0; BINDING_BYTES], &[0; 32]).await.map(drop)?) })
+        Box::pin(async move {
+            Ok(self
+                .encrypt(&[0; BINDING_BYTES], &[0; 32])
+                .await
+                .map(drop)?)
+        })
     }
 
     fn generate<'a>(
@@ -228,7 +330,10 @@ impl KeyPath {
     fn parse(path: &str) -> Option<Self> {
         // The name of a transit key has no slash, a mount may have several.
         let (mount, key) = path.rsplit_once('/').filter(|_| vault::is_path(path))?;
-        Some(Self { mount: mount.to_owned(), key: key.to_owned() })
+        Some(Self {
+            mount: mount.to_owned(),
+            key: key.to_owned(),
+        })
     }
 
     fn endpoint(&self, operation: &str) -> String {
@@ -252,8 +357,15 @@ struct Wrapped<'a> {
 impl<'a> Wrapped<'a> {
     fn parse(data_key: &'a DataKey) -> Result<Self, UnwrapError> {
         let record = RemoteRecord::parse(data_key, VAULT_TRANSIT_SEALER)?;
-        match (KeyPath::parse(record.master_key), std::str::from_utf8(record.ciphertext)) {
-            (Some(path), Ok(ciphertext)) => Ok(Self { cluster_id: record.cluster_id, path, ciphertext }),
+        match (
+            KeyPath::parse(record.master_key),
+            std::str::from_utf8(record.ciphertext),
+        ) {
+            (Some(path), Ok(ciphertext)) => Ok(Self {
+                cluster_id: record.cluster_id,
+                path,
+                ciphertext,
+            }),
             _ => Err(record::malformed(data_key)),
         }
     }
@@ -275,5 +387,10 @@ fn secret_of(plaintext: &str, binding: &[u8; BINDING_BYTES]) -> Option<Zeroizing
 
 /// The version of the transit key, from `vault:v3:..`.
 fn version_of(ciphertext: &str) -> Option<u32> {
-    ciphertext.strip_prefix("vault:v")?.split_once(':')?.0.parse().ok()
+    ciphertext
+        .strip_prefix("vault:v")?
+        .split_once(':')?
+        .0
+        .parse()
+        .ok()
 }

@@ -1,7 +1,7 @@
 //! Keys in AWS Secrets Manager: in bulk by name and tags, or one secret by name.
 //!
-//! It needs the IAM actions `secretsmanager:ListSecrets` and `GetSecretValue`. Without `BatchGetSecretValue`, secrets are
-//! fetched one by one.
+//! It needs the IAM actions `secretsmanager:ListSecrets` and `GetSecretValue`. Without
+//! `BatchGetSecretValue`, secrets are fetched one by one.
 
 use super::error::SourceError;
 use super::paging::{self, Page};
@@ -37,22 +37,33 @@ const CONCURRENCY: usize = 4;
 impl AwsSecretsSource {
     /// Fetches the listed secrets, except `skip`. The candidates come in the order of the list.
     pub async fn read(&self, skip: &HashSet<String>) -> Result<Vec<Candidate>, SourceError> {
-        let credentials = self
-            .access_key
-            .as_ref()
-            .map(|(id, secret)| Credentials::new(id.0.as_str(), secret.0.as_str(), None, None, "command line"));
-        let manager = Manager::connect(&self.aws, credentials).await.map_err(secrets::setup_failed)?;
+        let credentials = self.access_key.as_ref().map(|(id, secret)| {
+            Credentials::new(id.0.as_str(), secret.0.as_str(), None, None, "command line")
+        });
+        let manager = Manager::connect(&self.aws, credentials)
+            .await
+            .map_err(secrets::setup_failed)?;
         let names = paging::list(skip, |next| manager.page(self, next)).await?;
         let batches: Vec<Vec<String>> = names.chunks(BATCH_MAX).map(<[String]>::to_vec).collect();
-        let fetched = stream::iter(batches).map(|batch| manager.fetch_all(batch)).buffered(CONCURRENCY);
-        Ok(fetched.collect::<Vec<_>>().await.into_iter().flatten().collect())
+        let fetched = stream::iter(batches)
+            .map(|batch| manager.fetch_all(batch))
+            .buffered(CONCURRENCY);
+        Ok(fetched
+            .collect::<Vec<_>>()
+            .await
+            .into_iter()
+            .flatten()
+            .collect())
     }
 
     /// The exact filter: the server's matches word prefixes and may ignore case.
     fn wants(&self, entry: &SecretListEntry) -> bool {
         let name = entry.name().unwrap_or_default();
         let has = |(key, value): &(String, String)| {
-            entry.tags().iter().any(|tag| tag.key() == Some(key) && tag.value() == Some(value))
+            entry
+                .tags()
+                .iter()
+                .any(|tag| tag.key() == Some(key) && tag.value() == Some(value))
         };
         (self.prefixes.is_empty() || self.prefixes.iter().any(|prefix| name.starts_with(prefix)))
             && self.tags.iter().all(has)
@@ -60,15 +71,26 @@ impl AwsSecretsSource {
 
     fn filters(&self) -> Option<Vec<Filter>> {
         let filter = |name: FilterNameStringType, values: Vec<String>| {
-            (!values.is_empty()).then(|| Filter::builder().key(name).set_values(Some(values)).build())
+            (!values.is_empty())
+                .then(|| Filter::builder().key(name).set_values(Some(values)).build())
         };
-        // The values of a filter are alternatives. A secret needs all tags, so any subset may narrow the list; it needs
-        // only one prefix, so send either all prefixes or none.
-        let some =
-            |values: Vec<String>| values.into_iter().filter(|value| fits(value)).take(FILTER_VALUES_MAX).collect();
+        // The values of a filter are alternatives. A secret needs all tags, so any subset may
+        // narrow the list; it needs only one prefix, so send either all prefixes or none.
+        let some = |values: Vec<String>| {
+            values
+                .into_iter()
+                .filter(|value| fits(value))
+                .take(FILTER_VALUES_MAX)
+                .collect()
+        };
         let (keys, values) = self.tags.iter().cloned().unzip();
-        let all_fit = self.prefixes.len() <= FILTER_VALUES_MAX && self.prefixes.iter().all(|prefix| fits(prefix));
-        let prefixes = if all_fit { self.prefixes.clone() } else { Vec::new() };
+        let all_fit = self.prefixes.len() <= FILTER_VALUES_MAX
+            && self.prefixes.iter().all(|prefix| fits(prefix));
+        let prefixes = if all_fit {
+            self.prefixes.clone()
+        } else {
+            Vec::new()
+        };
         let all = [
             filter(FilterNameStringType::Name, prefixes),
             filter(FilterNameStringType::TagKey, some(keys)),
@@ -82,7 +104,9 @@ impl AwsSecretsSource {
 /// Whether the server accepts a text as a filter value. It also accepts `!`, but as a negation.
 fn fits(value: &str) -> bool {
     (1..=FILTER_VALUE_BYTES_MAX).contains(&value.len())
-        && value.bytes().all(|byte| byte.is_ascii_alphanumeric() || b" :_@/+=.-".contains(&byte))
+        && value
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b" :_@/+=.-".contains(&byte))
 }
 
 /// Secrets Manager in one region.
@@ -94,22 +118,48 @@ impl Manager {
     async fn connect(aws: &AwsConfig, credentials: Option<Credentials>) -> Result<Self, Error> {
         let region = aws.find_region().await?;
         let service = (SERVICE, "AWS Secrets Manager");
-        Ok(Self { connection: Connection::new(service, aws, &region, Client::new, Workload::Bulk, credentials) })
+        Ok(Self {
+            connection: Connection::new(
+                service,
+                aws,
+                &region,
+                Client::new,
+                Workload::Bulk,
+                credentials,
+            ),
+        })
     }
 
     /// A client for one secret of a key configuration.
     pub(super) async fn of_key_file(spec: &AwsSecretSpec) -> Result<Self, Error> {
         let region = Some(spec.region.clone());
-        let aws = AwsConfig { region, endpoint: spec.endpoint_override.clone(), profile: None };
+        let aws = AwsConfig {
+            region,
+            endpoint: spec.endpoint_override.clone(),
+            profile: None,
+        };
         let credentials = spec.credentials.as_ref().map(|credentials| {
             let secret = credentials.secret_access_key.expose();
-            Credentials::new(&credentials.access_key_id, secret, None, None, "key configuration file")
+            Credentials::new(
+                &credentials.access_key_id,
+                secret,
+                None,
+                None,
+                "key configuration file",
+            )
         });
         Self::connect(&aws, credentials).await
     }
 
-    async fn page(&self, source: &AwsSecretsSource, next: Option<String>) -> Result<Page, CallError> {
-        let call = Call { name: LIST, key: &format!("names {:?} and tags {:?}", source.prefixes, source.tags) };
+    async fn page(
+        &self,
+        source: &AwsSecretsSource,
+        next: Option<String>,
+    ) -> Result<Page, CallError> {
+        let call = Call {
+            name: LIST,
+            key: &format!("names {:?} and tags {:?}", source.prefixes, source.tags),
+        };
         let request = |client: Client| {
             client
                 .list_secrets()
@@ -119,8 +169,14 @@ impl Manager {
                 .send()
         };
         let page = self.connection.call(call, request).await?;
-        let wanted = page.secret_list().iter().filter(|entry| source.wants(entry));
-        Ok(Page { names: wanted.filter_map(|entry| entry.name.clone()).collect(), next: page.next_token })
+        let wanted = page
+            .secret_list()
+            .iter()
+            .filter(|entry| source.wants(entry));
+        Ok(Page {
+            names: wanted.filter_map(|entry| entry.name.clone()).collect(),
+            next: page.next_token,
+        })
     }
 
     /// The keys of some secrets, in their order.
@@ -132,7 +188,15 @@ impl Manager {
             Err(error) if names.len() > 1 => {
                 return names
                     .iter()
-                    .map(|name| failed(name, CallError { key: name.clone(), ..error.clone() }))
+                    .map(|name| {
+                        failed(
+                            name,
+                            CallError {
+                                key: name.clone(),
+                                ..error.clone()
+                            },
+                        )
+                    })
                     .collect();
             }
             Err(_) => HashMap::new(),
@@ -149,9 +213,21 @@ impl Manager {
 
     /// The result for each secret; the service may omit some.
     async fn batch(&self, names: &[String]) -> Result<HashMap<String, Vec<Candidate>>, CallError> {
-        let key = format!("{} secrets from {}", names.len(), names.first().map_or("", String::as_str));
-        let call = Call { name: BATCH, key: &key };
-        let request = |client: Client| client.batch_get_secret_value().set_secret_id_list(Some(names.to_vec())).send();
+        let key = format!(
+            "{} secrets from {}",
+            names.len(),
+            names.first().map_or("", String::as_str)
+        );
+        let call = Call {
+            name: BATCH,
+            key: &key,
+        };
+        let request = |client: Client| {
+            client
+                .batch_get_secret_value()
+                .set_secret_id_list(Some(names.to_vec()))
+                .send()
+        };
         let answer = self.connection.call(call, request).await?;
         let mut fetched = HashMap::new();
         for value in answer.secret_values.unwrap_or_default() {
@@ -176,14 +252,32 @@ impl Manager {
     fn refused(&self, name: &str, error: &ApiErrorType) -> CallError {
         let code = error.error_code().unwrap_or("no code");
         let cause = format!("{code}: {}", error.message().unwrap_or("no message"));
-        let call = Call { name: GET, key: name };
-        aws::failed_with(call, self.connection.endpoint(), aws::by_code(code).unwrap_or(Failure::Refused), cause)
+        let call = Call {
+            name: GET,
+            key: name,
+        };
+        aws::failed_with(
+            call,
+            self.connection.endpoint(),
+            aws::by_code(code).unwrap_or(Failure::Refused),
+            cause,
+        )
     }
 
     /// The keys of one secret.
     pub(super) async fn fetch(&self, name: &str) -> Vec<Candidate> {
         let request = |client: Client| client.get_secret_value().secret_id(name).send();
-        match self.connection.call(Call { name: GET, key: name }, request).await {
+        match self
+            .connection
+            .call(
+                Call {
+                    name: GET,
+                    key: name,
+                },
+                request,
+            )
+            .await
+        {
             Ok(answer) => candidates(name, answer.secret_string.map(Zeroizing::new)),
             Err(error) => vec![failed(name, error)],
         }

@@ -33,7 +33,8 @@ impl AzureVaultSource {
         azure::service(&self.vault, &request::variable).map(drop)
     }
 
-    /// Fetches the listed secrets, except `skip`. A secret that cannot be read becomes a candidate that says why.
+    /// Fetches the listed secrets, except `skip`. A secret that cannot be read becomes a candidate
+    /// that says why.
     pub async fn read(&self, skip: &HashSet<String>) -> Result<Vec<Candidate>, SourceError> {
         let client = Client::new(&self.vault).map_err(setup_failed)?;
         let names = paging::list(skip, |next| client.page(&self.tags, next)).await?;
@@ -49,12 +50,16 @@ pub(super) struct Client {
 
 impl Client {
     fn new(vault: &AzureVault) -> Result<Self, Error> {
-        Ok(Self { session: Session::new(azure::service(vault, &request::variable)?)?, name: vault.name.clone() })
+        Ok(Self {
+            session: Session::new(azure::service(vault, &request::variable)?)?,
+            name: vault.name.clone(),
+        })
     }
 
     /// A key file may name any address if it brings its own credentials.
     pub(super) fn of_key_file(vault: &AzureVault) -> Result<Self, Error> {
-        let has_own_secret = vault.auth_mode == AzureAuthMode::ClientSecret && vault.client_secret.is_some();
+        let has_own_secret =
+            vault.auth_mode == AzureAuthMode::ClientSecret && vault.client_secret.is_some();
         if vault.authority.is_some() && !has_own_secret {
             consigner_base::bail!(
                 "authorityHostOverride: needs clientSecret in the same file; else set AZURE_AUTHORITY_HOST"
@@ -93,36 +98,66 @@ struct Secret {
 }
 
 impl Client {
-    async fn page(&self, tags: &[(String, String)], next: Option<String>) -> Result<Page, CallError> {
-        let call = Call { name: "keyvault:GetSecrets", key: &self.name };
+    async fn page(
+        &self,
+        tags: &[(String, String)],
+        next: Option<String>,
+    ) -> Result<Page, CallError> {
+        let call = Call {
+            name: "keyvault:GetSecrets",
+            key: &self.name,
+        };
         let mut url = http::join(self.session.address(), &["secrets"], &[VERSION, PAGE_MAX]);
         let link = next.as_deref().map(Url::parse).transpose();
         match link.map_err(|_| call.failed(Failure::Malformed, "nextLink is no URL", None))? {
             Some(link) if link.origin() == url.origin() => url = link,
-            // Behind a gateway the vault names its own host, but only the configured host may get the token.
+            // Behind a gateway the vault names its own host, but only the configured host may get
+            // the token.
             Some(link) => url.set_query(link.query()),
             None => {}
         }
         let list: List = self.session.get(call, &url, &HINTS).await?;
-        let has_tags = |item: &Item| tags.iter().all(|(name, value)| item.tags[name].as_str() == Some(value));
-        let wanted = list.value.iter().filter(|item| item.managed != Some(true) && has_tags(item));
-        Ok(Page { names: wanted.map(|item| cloud::last_segment(&item.id)).collect(), next: list.next_link })
+        let has_tags = |item: &Item| {
+            tags.iter()
+                .all(|(name, value)| item.tags[name].as_str() == Some(value))
+        };
+        let wanted = list
+            .value
+            .iter()
+            .filter(|item| item.managed != Some(true) && has_tags(item));
+        Ok(Page {
+            names: wanted.map(|item| cloud::last_segment(&item.id)).collect(),
+            next: list.next_link,
+        })
     }
 }
 
 impl Store for Client {
     async fn keys(&self, name: &str) -> Result<Vec<Candidate>, CallError> {
         let url = http::join(self.session.address(), &["secrets", name], &[VERSION]);
-        let secret: Secret = self.session.get(Call { name: "keyvault:GetSecret", key: name }, &url, &HINTS).await?;
+        let secret: Secret = self
+            .session
+            .get(
+                Call {
+                    name: "keyvault:GetSecret",
+                    key: name,
+                },
+                &url,
+                &HINTS,
+            )
+            .await?;
         let mut candidates = cloud::keys_in(name, secret.value.0.as_bytes());
-        // The vault returns an expired secret and Web3Signer accepts it: a date must not stop a validator.
+        // The vault returns an expired secret and Web3Signer accepts it: a date must not stop a
+        // validator.
         let time = |field: &str| number(&secret.attributes[field]);
         let now = consigner_base::time::now_secs();
-        if (time("exp").is_some_and(|end| end <= now) || time("nbf").is_some_and(|start| now < start))
+        if (time("exp").is_some_and(|end| end <= now)
+            || time("nbf").is_some_and(|start| now < start))
             && let Some(first) = candidates.first_mut()
         {
-            let warning =
-                format!("the secret {name} has expired or is not valid yet; it is taken unless you disable it");
+            let warning = format!(
+                "the secret {name} has expired or is not valid yet; it is taken unless you disable it"
+            );
             first.warnings.push(Warning::Other(warning));
         }
         Ok(candidates)

@@ -17,10 +17,20 @@ pub(super) trait Store: Sync {
 
 /// The keys of these secrets, in order.
 pub(super) async fn fetch_all(store: &impl Store, names: Vec<String>) -> Vec<Candidate> {
-    let numbered = |(index, name): (usize, String)| async move { (index, fetch(store, &name).await) };
-    // Unordered: a failing secret must not hold up the rest, or its retries alone would open the circuit for all.
-    let fetched = stream::iter(names).enumerate().map(numbered).buffer_unordered(CONCURRENCY);
-    fetched.collect::<BTreeMap<_, _>>().await.into_values().flatten().collect()
+    let numbered =
+        |(index, name): (usize, String)| async move { (index, fetch(store, &name).await) };
+    // Unordered: a failing secret must not hold up the rest, or its retries alone would open the
+    // circuit for all.
+    let fetched = stream::iter(names)
+        .enumerate()
+        .map(numbered)
+        .buffer_unordered(CONCURRENCY);
+    fetched
+        .collect::<BTreeMap<_, _>>()
+        .await
+        .into_values()
+        .flatten()
+        .collect()
 }
 
 /// The keys of one secret, or why there are none.
@@ -29,7 +39,10 @@ pub(super) async fn fetch(store: &impl Store, name: &str) -> Vec<Candidate> {
         let origin = format!("{:.80}", name.escape_debug().to_string());
         return vec![secrets::invalid(&origin, &error.to_string())];
     }
-    store.keys(name).await.unwrap_or_else(|error| vec![Candidate::failed(name, None, error.into())])
+    store
+        .keys(name)
+        .await
+        .unwrap_or_else(|error| vec![Candidate::failed(name, None, error.into())])
 }
 
 /// The keys in the value of a secret, which may have been uploaded from a file of any editor.
@@ -40,7 +53,14 @@ pub(super) fn keys_in(name: &str, value: &[u8]) -> Vec<Candidate> {
     }
 }
 
-/// The last segment of a listed secret's path, truncated so that an overlong name is still too long.
+/// The last segment of a listed secret's path, truncated so that an overlong name is still too
+/// long.
 pub(super) fn last_segment(path: &str) -> String {
-    path.trim_end_matches('/').rsplit('/').next().unwrap_or_default().chars().take(256).collect()
+    path.trim_end_matches('/')
+        .rsplit('/')
+        .next()
+        .unwrap_or_default()
+        .chars()
+        .take(256)
+        .collect()
 }

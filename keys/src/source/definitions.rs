@@ -1,4 +1,5 @@
-//! Lighthouse's `validator_definitions.yml`: which validators are disabled there, and the passwords that it holds.
+//! Lighthouse's `validator_definitions.yml`: which validators are disabled there, and the passwords
+//! that it holds.
 
 use super::error::SourceError;
 use super::files::{self, LoosePermissions};
@@ -38,7 +39,9 @@ impl Definitions {
     /// Reads the file in the first of these directories that has one.
     pub(super) fn read(directories: &[&Path]) -> Result<Self, SourceError> {
         let mut paths = directories.iter().map(|directory| directory.join(FILE));
-        let Some(path) = paths.find(|path| path.symlink_metadata().is_ok()) else { return Ok(Self::default()) };
+        let Some(path) = paths.find(|path| path.symlink_metadata().is_ok()) else {
+            return Ok(Self::default());
+        };
         Self::read_file(&path).map_err(|why| {
             let why = one_line(&why);
             SourceError::Invalid(format!(
@@ -51,7 +54,11 @@ impl Definitions {
     pub(super) fn read_file(path: &Path) -> Result<Self, SourceError> {
         let content = files::read(path, FILE_BYTES_MAX)?;
         let documents: Vec<Vec<KeyDocument>> = key_document::read(&content.text(path)?)?;
-        let mut all = Self { path: path.to_path_buf(), loose_mode: content.loose_mode, ..Self::default() };
+        let mut all = Self {
+            path: path.to_path_buf(),
+            loose_mode: content.loose_mode,
+            ..Self::default()
+        };
         for fields in documents.into_iter().flatten() {
             all.add(fields)?;
         }
@@ -60,9 +67,15 @@ impl Definitions {
 
     fn add(&mut self, fields: KeyDocument) -> Result<(), SourceError> {
         let is_enabled = fields.flag("enabled")?.unwrap_or(true);
-        let public_key = fields.optional("voting_public_key").map(str::parse::<PublicKey>).transpose();
-        let public_key = public_key.map_err(|_| fields.wrong("voting_public_key", "not a public key"))?;
-        let keystore = fields.optional("voting_keystore_path").map(|path| short_path(&self.beside(path)));
+        let public_key = fields
+            .optional("voting_public_key")
+            .map(str::parse::<PublicKey>)
+            .transpose();
+        let public_key =
+            public_key.map_err(|_| fields.wrong("voting_public_key", "not a public key"))?;
+        let keystore = fields
+            .optional("voting_keystore_path")
+            .map(|path| short_path(&self.beside(path)));
         for name in public_key.as_ref().map(by_key).into_iter().chain(keystore) {
             let index = self.by_name.entry(name).or_insert(self.definitions.len());
             // If a validator has several definitions, one that disables it wins.
@@ -76,18 +89,28 @@ impl Definitions {
 
     /// The enabled validators that have a keystore, each with its path.
     pub(super) fn enabled_keystores(&self) -> impl Iterator<Item = (PublicKey, PathBuf)> {
-        self.definitions.iter().filter(|definition| definition.is_enabled).filter_map(
-            |Definition { fields, .. }| {
+        self.definitions
+            .iter()
+            .filter(|definition| definition.is_enabled)
+            .filter_map(|Definition { fields, .. }| {
                 let public_key = fields.optional("voting_public_key")?.parse().ok()?;
-                Some((public_key, self.beside(fields.optional("voting_keystore_path")?)))
-            },
-        )
+                Some((
+                    public_key,
+                    self.beside(fields.optional("voting_keystore_path")?),
+                ))
+            })
     }
 
     /// Refuses the keystore of a disabled validator.
-    pub(super) fn check(&self, file: &KeystoreFile, public_key: Option<&PublicKey>) -> Result<(), SourceError> {
+    pub(super) fn check(
+        &self,
+        file: &KeystoreFile,
+        public_key: Option<&PublicKey>,
+    ) -> Result<(), SourceError> {
         match self.of(file, public_key) {
-            Some(Definition { is_enabled: false, .. }) => Err(SourceError::Disabled(self.path.clone())),
+            Some(Definition {
+                is_enabled: false, ..
+            }) => Err(SourceError::Disabled(self.path.clone())),
             Some(_) | None => Ok(()),
         }
     }
@@ -99,19 +122,34 @@ impl Definitions {
         public_key: Option<&PublicKey>,
         loose: LoosePermissions,
     ) -> Result<Option<FoundPassword>, SourceError> {
-        let Some(Definition { fields, .. }) = self.of(file, public_key) else { return Ok(None) };
+        let Some(Definition { fields, .. }) = self.of(file, public_key) else {
+            return Ok(None);
+        };
         if let Some(password) = fields.verbatim("voting_keystore_password") {
             let warning = loose.check(&self.path, self.loose_mode)?;
-            let warnings = warning.filter(|_| !self.has_warned.replace(true)).into_iter().collect();
-            return Ok(Some(FoundPassword { password: Password::new(password), warnings }));
+            let warnings = warning
+                .filter(|_| !self.has_warned.replace(true))
+                .into_iter()
+                .collect();
+            return Ok(Some(FoundPassword {
+                password: Password::new(password),
+                warnings,
+            }));
         }
-        let path = fields.optional("voting_keystore_password_path").map(|path| self.beside(path));
+        let path = fields
+            .optional("voting_keystore_password_path")
+            .map(|path| self.beside(path));
         // The password file may have been left on another machine.
-        path.filter(|path| path.is_file()).map(|path| passwords::read(&path, loose, Lines::All)).transpose()
+        path.filter(|path| path.is_file())
+            .map(|path| passwords::read(&path, loose, Lines::All))
+            .transpose()
     }
 
     fn of(&self, file: &KeystoreFile, public_key: Option<&PublicKey>) -> Option<&Definition> {
-        let names = public_key.map(by_key).into_iter().chain([short_path(&file.path)]);
+        let names = public_key
+            .map(by_key)
+            .into_iter()
+            .chain([short_path(&file.path)]);
         let found = names.filter_map(|name| self.definitions.get(*self.by_name.get(&name)?));
         found.min_by_key(|definition| definition.is_enabled)
     }
@@ -129,6 +167,9 @@ fn by_key(public_key: &PublicKey) -> PathBuf {
 /// Folder and file alone: the directory may have come from another machine.
 fn short_path(keystore: &Path) -> PathBuf {
     let keystore = std::path::absolute(keystore).unwrap_or_default();
-    let folder = keystore.parent().and_then(Path::file_name).unwrap_or_default();
+    let folder = keystore
+        .parent()
+        .and_then(Path::file_name)
+        .unwrap_or_default();
     Path::new(folder).join(keystore.file_name().unwrap_or_default())
 }

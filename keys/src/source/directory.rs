@@ -22,32 +22,39 @@ pub struct DirectorySource {
 }
 
 impl DirectorySource {
-    /// Files and directories of passwords outside of the directory of keystores, whether they exist or not.
+    /// Files and directories of passwords outside of the directory of keystores, whether they exist
+    /// or not.
     #[must_use]
     pub fn password_paths(&self) -> Vec<PathBuf> {
         match &self.passwords {
-            // Clients keep passwords beside the keystores. Those below the keystores' own path are scanned with it.
+            // Clients keep passwords beside the keystores. Those below the keystores' own path are
+            // scanned with it.
             Passwords::Beside => {
                 let beside = match self.keystores.parent() {
                     Some(parent) if self.keystores.file_name().is_some() => parent.to_owned(),
                     Some(_) | None => self.keystores.join(".."),
                 };
-                passwords::FOLDERS.iter().map(|folder| beside.join(folder)).collect()
+                passwords::FOLDERS
+                    .iter()
+                    .map(|folder| beside.join(folder))
+                    .collect()
             }
             Passwords::Directory(path) | Passwords::File(path) => vec![path.clone()],
         }
     }
 
-    /// As [`Self::read_with`], with a warning for files that other users can read: for an operator's own machine.
+    /// As [`Self::read_with`], with a warning for files that other users can read: for an
+    /// operator's own machine.
     pub fn read(&self) -> Result<Vec<Candidate>, SourceError> {
         self.read_with(LoosePermissions::Warn)
     }
 
     /// Reads all keystores and passwords; decrypts nothing. Blocks on the file system.
     ///
-    /// These become failed candidates: an unusable keystore or password; one that other users can read, unless `loose`
-    /// allows it; one that another signer has locked; and one that Lighthouse has disabled, unless the source is that
-    /// very file. Documents that are clearly something else (a JSON list, an EIP-3076 interchange) are skipped.
+    /// These become failed candidates: an unusable keystore or password; one that other users can
+    /// read, unless `loose` allows it; one that another signer has locked; and one that Lighthouse
+    /// has disabled, unless the source is that very file. Documents that are clearly something else
+    /// (a JSON list, an EIP-3076 interchange) are skipped.
     pub fn read_with(&self, loose: LoosePermissions) -> Result<Vec<Candidate>, SourceError> {
         let files = layout::find(&self.keystores)?;
         let roots = distinct(files.iter().flat_map(roots));
@@ -58,17 +65,29 @@ impl DirectorySource {
             loose,
             loose_keystores: Vec::new(),
         };
-        let mut candidates: Vec<Candidate> = files.iter().filter_map(|file| scan.read_one(file)).collect();
+        let mut candidates: Vec<Candidate> = files
+            .iter()
+            .filter_map(|file| scan.read_one(file))
+            .collect();
         if candidates.is_empty() {
-            return Err(SourceError::NoKeystores { path: self.keystores.clone(), looked_for: LOOKED_FOR });
+            return Err(SourceError::NoKeystores {
+                path: self.keystores.clone(),
+                looked_for: LOOKED_FOR,
+            });
         }
         refuse_copies_in_use(&mut candidates);
         if matches!(scan.finder, PasswordFinder::One(_)) {
             // One file serves all: warn about it once.
-            let warned = candidates.iter_mut().filter(|candidate| !candidate.warnings.is_empty());
-            warned.skip(1).for_each(|candidate| candidate.warnings.clear());
+            let warned = candidates
+                .iter_mut()
+                .filter(|candidate| !candidate.warnings.is_empty());
+            warned
+                .skip(1)
+                .for_each(|candidate| candidate.warnings.clear());
         }
-        if let (Some(first), Some((path, mode))) = (candidates.first_mut(), scan.loose_keystores.first()) {
+        if let (Some(first), Some((path, mode))) =
+            (candidates.first_mut(), scan.loose_keystores.first())
+        {
             first.warnings.push(Warning::Other(format!(
                 "{} keystore(s) can be read by others, {} (mode {mode:03o}) first: chmod 600 them",
                 scan.loose_keystores.len(),
@@ -79,8 +98,8 @@ impl DirectorySource {
     }
 }
 
-/// The directories next to which a client keeps its passwords and definitions. A keystore that is named directly may be
-/// one level deeper, in the folder of its key.
+/// The directories next to which a client keeps its passwords and definitions. A keystore that is
+/// named directly may be one level deeper, in the folder of its key.
 fn roots(file: &KeystoreFile) -> impl Iterator<Item = &Path> {
     let above = layout::key_folder(&file.root).and_then(|_| file.root.parent());
     std::iter::once(file.root.as_path()).chain(above)
@@ -98,7 +117,10 @@ fn refuse_copies_in_use(candidates: &mut [Candidate]) {
     }
     for candidate in candidates {
         if let Some((lock, hint)) = candidate.public_key.and_then(|key| in_use.get(&key)) {
-            candidate.material = Material::Failed(SourceError::InUse { lock: lock.clone(), hint });
+            candidate.material = Material::Failed(SourceError::InUse {
+                lock: lock.clone(),
+                hint,
+            });
         }
     }
 }
@@ -107,7 +129,8 @@ fn refuse_copies_in_use(candidates: &mut [Candidate]) {
 struct Scan {
     finder: PasswordFinder,
     definitions: Definitions,
-    /// Whether the source is one keystore, not a directory where it was found: it is then taken even if disabled.
+    /// Whether the source is one keystore, not a directory where it was found: it is then taken
+    /// even if disabled.
     is_named: bool,
     loose: LoosePermissions,
     /// Keystores that others can read, with their modes; they get one warning together.
@@ -119,7 +142,11 @@ impl Scan {
     fn read_one(&mut self, file: &KeystoreFile) -> Option<Candidate> {
         let origin = file.path.display().to_string();
         let named = file.name.parse::<PublicKey>().ok();
-        let bytes_max = if file.is_wallet { WALLET_BYTES_MAX } else { KEYSTORE_BYTES_MAX };
+        let bytes_max = if file.is_wallet {
+            WALLET_BYTES_MAX
+        } else {
+            KEYSTORE_BYTES_MAX
+        };
         let keystore = match self.read_keystore(&file.path, bytes_max) {
             Ok(Some(keystore)) => Box::new(keystore),
             Ok(None) => {
@@ -133,33 +160,50 @@ impl Scan {
             }
         };
         let public_key = keystore.public_key().or(named);
-        let passwords::FoundPassword { password, warnings } = match self.password(file, public_key.as_ref()) {
-            Ok(found) => found,
-            Err(error) => return Some(Candidate::failed(origin, public_key, error)),
-        };
+        let passwords::FoundPassword { password, warnings } =
+            match self.password(file, public_key.as_ref()) {
+                Ok(found) => found,
+                Err(error) => return Some(Candidate::failed(origin, public_key, error)),
+            };
         let material = if file.is_wallet {
             Material::Wallet { keystore, password }
         } else {
             Material::Keystore { keystore, password }
         };
-        Some(Candidate { origin, public_key, material, warnings })
+        Some(Candidate {
+            origin,
+            public_key,
+            material,
+            warnings,
+        })
     }
 
-    fn read_keystore(&mut self, path: &Path, bytes_max: usize) -> Result<Option<Keystore>, SourceError> {
+    fn read_keystore(
+        &mut self,
+        path: &Path,
+        bytes_max: usize,
+    ) -> Result<Option<Keystore>, SourceError> {
         let content = match files::read(path, bytes_max as u64) {
-            Err(SourceError::TooLarge(..)) if files::head(path).is_some_and(|head| begins_something_else(&head)) => {
+            Err(SourceError::TooLarge(..))
+                if files::head(path).is_some_and(|head| begins_something_else(&head)) =>
+            {
                 return Ok(None);
             }
             content => content?,
         };
         let keystore = match Keystore::parse_up_to(&content.bytes, bytes_max) {
-            Err(KeystoreError::Structure(_)) if content.text(path).is_ok_and(|json| is_something_else(&json)) => {
+            Err(KeystoreError::Structure(_))
+                if content
+                    .text(path)
+                    .is_ok_and(|json| is_something_else(&json)) =>
+            {
                 return Ok(None);
             }
             keystore => keystore?,
         };
         self.loose.check(path, content.loose_mode)?;
-        self.loose_keystores.extend(content.loose_mode.map(|mode| (path.to_owned(), mode)));
+        self.loose_keystores
+            .extend(content.loose_mode.map(|mode| (path.to_owned(), mode)));
         Ok(Some(keystore))
     }
 
@@ -176,15 +220,19 @@ impl Scan {
         if let Some(found) = self.finder.find(file, public_key)? {
             return Ok(found);
         }
-        self.definitions.password(file, public_key, self.loose)?.ok_or_else(|| self.finder.not_found(file, public_key))
+        self.definitions
+            .password(file, public_key, self.loose)?
+            .ok_or_else(|| self.finder.not_found(file, public_key))
     }
 }
 
-/// A JSON list (public keys, deposit data), an interchange, or an answer of a key manager: operators keep them beside
-/// their keystores.
+/// A JSON list (public keys, deposit data), an interchange, or an answer of a key manager:
+/// operators keep them beside their keystores.
 fn is_something_else(json: &str) -> bool {
     serde_json::from_str::<Value>(json).is_ok_and(|document| {
-        let interchange = document.pointer("/metadata/interchange_format_version").is_some();
+        let interchange = document
+            .pointer("/metadata/interchange_format_version")
+            .is_some();
         let has_list = document.get("data").is_some_and(Value::is_array);
         document.is_array() || (interchange || has_list) && document.get("crypto").is_none()
     })

@@ -1,4 +1,5 @@
-//! Why a source or one of its keys cannot be read. Errors name files, fields and limits, never content.
+//! Why a source or one of its keys cannot be read. Errors name files, fields and limits, never
+//! content.
 
 use crate::bls::BadSecret;
 use crate::keystore::KeystoreError;
@@ -71,17 +72,25 @@ impl SourceError {
     }
 
     pub(super) fn wrong_public_key(named: PublicKey, actual: PublicKey) -> Self {
-        Self::Invalid(format!("the source names {named} but holds the key of {actual}"))
+        Self::Invalid(format!(
+            "the source names {named} but holds the key of {actual}"
+        ))
     }
 
     pub(super) fn too_many(directory: &Path, limit: usize) -> Self {
-        Self::Invalid(format!("{} holds more than {limit} keystores", directory.display()))
+        Self::Invalid(format!(
+            "{} holds more than {limit} keystores",
+            directory.display()
+        ))
     }
 }
 
 impl From<CallError> for SourceError {
     fn from(error: CallError) -> Self {
-        Self::Remote { is_transient: error.failure.is_transient(), error: Box::new(error) }
+        Self::Remote {
+            is_transient: error.failure.is_transient(),
+            error: Box::new(error),
+        }
     }
 }
 

@@ -1,4 +1,5 @@
-//! Fetches the secrets that key configurations refer to, with one client and login per server and credentials.
+//! Fetches the secrets that key configurations refer to, with one client and login per server and
+//! credentials.
 
 use super::remote::RemoteSecret;
 use super::{Candidate, Fetch, SourceError};
@@ -6,14 +7,18 @@ use std::sync::Arc;
 #[cfg(feature = "services")]
 use {consigner_base::error::Error, std::collections::HashMap, std::hash::Hash};
 
-/// Returns a fetch function, whose clients are dropped with its last clone. It must be called on a runtime.
+/// Returns a fetch function, whose clients are dropped with its last clone. It must be called on a
+/// runtime.
 #[must_use]
 pub fn fetcher() -> Fetch {
     let clients = Arc::new(Clients::default());
     Arc::new(move |secret| {
         let clients = Arc::clone(&clients);
         Box::pin(async move {
-            clients.fetch(&secret).await.unwrap_or_else(|error| vec![Candidate::failed(secret.name(), None, error)])
+            clients
+                .fetch(&secret)
+                .await
+                .unwrap_or_else(|error| vec![Candidate::failed(secret.name(), None, error)])
         })
     })
 }
@@ -35,25 +40,39 @@ impl Clients {
         match secret {
             #[cfg(feature = "aws")]
             RemoteSecret::Aws(spec) => {
-                let account = super::AwsSecretSpec { secret_name: String::new(), ..*spec.clone() };
-                let manager = cached(&self.aws, &account, super::aws::Manager::of_key_file(spec)).await?;
+                let account = super::AwsSecretSpec {
+                    secret_name: String::new(),
+                    ..*spec.clone()
+                };
+                let manager =
+                    cached(&self.aws, &account, super::aws::Manager::of_key_file(spec)).await?;
                 Ok(manager.fetch(&spec.secret_name).await)
             }
             #[cfg(feature = "azure")]
             RemoteSecret::Azure(vault, name) => {
-                let client = cached(&self.azure, vault, async { super::azure::Client::of_key_file(vault) }).await?;
+                let client = cached(&self.azure, vault, async {
+                    super::azure::Client::of_key_file(vault)
+                })
+                .await?;
                 Ok(super::cloud::fetch(&*client, name).await)
             }
             #[cfg(feature = "gcp")]
             RemoteSecret::Gcp(project, name) => {
-                let client = cached(&self.gcp, project, async { super::gcp::Client::of_key_file(project) }).await?;
+                let client = cached(&self.gcp, project, async {
+                    super::gcp::Client::of_key_file(project)
+                })
+                .await?;
                 Ok(super::cloud::fetch(&*client, name).await)
             }
             #[cfg(feature = "vault")]
             RemoteSecret::Vault(spec) => {
-                let server =
-                    super::VaultSecretSpec { key_path: String::new(), key_name: String::new(), ..*spec.clone() };
-                let session = cached(&self.vault, &server, async { super::vault::session(spec) }).await?;
+                let server = super::VaultSecretSpec {
+                    key_path: String::new(),
+                    key_name: String::new(),
+                    ..*spec.clone()
+                };
+                let session =
+                    cached(&self.vault, &server, async { super::vault::session(spec) }).await?;
                 Ok(super::vault::fetch(&session, spec).await)
             }
             #[cfg(not(feature = "aws"))]
@@ -89,5 +108,7 @@ async fn cached<K: Clone + Eq + Hash, C>(
 
 #[cfg(not(all(feature = "aws", feature = "azure", feature = "gcp", feature = "vault")))]
 fn not_compiled(feature: &str) -> SourceError {
-    SourceError::Invalid(format!("this program was built without `{feature}`; build it with --features {feature}"))
+    SourceError::Invalid(format!(
+        "this program was built without `{feature}`; build it with --features {feature}"
+    ))
 }

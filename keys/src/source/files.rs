@@ -31,7 +31,8 @@ pub enum Warning {
 impl Warning {
     /// A warning unless the keystore opened with its password as given.
     pub(super) fn of_variant(origin: &str, variant: SecretVariant) -> Option<Self> {
-        (variant != SecretVariant::Plain).then(|| Self::Other(format!("{origin} opens with {variant}")))
+        (variant != SecretVariant::Plain)
+            .then(|| Self::Other(format!("{origin} opens with {variant}")))
     }
 }
 
@@ -47,11 +48,18 @@ pub enum LoosePermissions {
 
 impl LoosePermissions {
     /// Refuses or warns of a secret file; `loose_mode` is its mode if that gives others access.
-    pub(super) fn check(self, path: &Path, loose_mode: Option<u32>) -> Result<Option<Warning>, SourceError> {
+    pub(super) fn check(
+        self,
+        path: &Path,
+        loose_mode: Option<u32>,
+    ) -> Result<Option<Warning>, SourceError> {
         match (loose_mode, self) {
             (None, _) => Ok(None),
             (Some(mode), Self::Refuse) => Err(SourceError::OpenToOthers(path.to_owned(), mode)),
-            (Some(mode), Self::Warn) => Ok(Some(Warning::OpenToOthers { path: path.to_owned(), mode })),
+            (Some(mode), Self::Warn) => Ok(Some(Warning::OpenToOthers {
+                path: path.to_owned(),
+                mode,
+            })),
         }
     }
 }
@@ -79,7 +87,10 @@ pub(super) fn read(path: &Path, bytes_max: u64) -> Result<Content, SourceError> 
     let failed = |source| SourceError::Read(path.to_owned(), source);
     let (file, metadata) = crate::file::open(path).map_err(failed)?;
     if !metadata.is_file() {
-        return Err(SourceError::Invalid(format!("{} is not a regular file", path.display())));
+        return Err(SourceError::Invalid(format!(
+            "{} is not a regular file",
+            path.display()
+        )));
     }
     let bytes = file::read_open(&file, bytes_max).map_err(|error| {
         if error.kind() != ErrorKind::FileTooLarge {
@@ -87,7 +98,10 @@ pub(super) fn read(path: &Path, bytes_max: u64) -> Result<Content, SourceError> 
         }
         wrong_format(path).unwrap_or_else(|| SourceError::TooLarge(path.to_owned(), bytes_max))
     })?;
-    Ok(Content { bytes, loose_mode: FileUser::this_process().loose_mode(path, &metadata) })
+    Ok(Content {
+        bytes,
+        loose_mode: FileUser::this_process().loose_mode(path, &metadata),
+    })
 }
 
 /// The start of a file that is too large to be read, if that is text.
@@ -98,14 +112,20 @@ pub(super) fn head(path: &Path) -> Option<Text> {
 /// The error for a regular file that is an archive or a database.
 fn wrong_format(path: &Path) -> Option<SourceError> {
     let format = BinaryFormat::detect(&file::head(path).ok()?)?;
-    Some(SourceError::Invalid(format!("{}: {format}", path.display())))
+    Some(SourceError::Invalid(format!(
+        "{}: {format}",
+        path.display()
+    )))
 }
 
-/// The entries of a directory in the order of their names, without hidden ones (`..data` of Kubernetes, `.DS_Store`,
-/// editors' swap files).
+/// The entries of a directory in the order of their names, without hidden ones (`..data` of
+/// Kubernetes, `.DS_Store`, editors' swap files).
 pub(super) fn list(directory: &Path) -> Result<Vec<PathBuf>, SourceError> {
     if directory.is_file() {
-        let advice = format!("{} is a file: name the directory that holds it", directory.display());
+        let advice = format!(
+            "{} is a file: name the directory that holds it",
+            directory.display()
+        );
         return Err(wrong_format(directory).unwrap_or(SourceError::Invalid(advice)));
     }
 

@@ -1,4 +1,5 @@
-//! Keys in GCP Secret Manager: the latest version of all secrets that match a filter, or of one by name.
+//! Keys in GCP Secret Manager: the latest version of all secrets that match a filter, or of one by
+//! name.
 
 use super::Candidate;
 use super::cloud::{self, Store};
@@ -33,7 +34,8 @@ impl GcpSecretsSource {
         gcp::service(&self.project, &request::variable).map(drop)
     }
 
-    /// Fetches the listed secrets, except `skip`. A secret that cannot be read becomes a candidate that says why.
+    /// Fetches the listed secrets, except `skip`. A secret that cannot be read becomes a candidate
+    /// that says why.
     pub async fn read(&self, skip: &HashSet<String>) -> Result<Vec<Candidate>, SourceError> {
         let client = Client::new(&self.project).map_err(setup_failed)?;
         let names = paging::list(skip, |next| client.page(self.filter.as_deref(), next)).await?;
@@ -49,7 +51,10 @@ pub(super) struct Client {
 
 impl Client {
     fn new(project: &GcpProject) -> Result<Self, Error> {
-        Ok(Self { session: Session::new(gcp::service(project, &request::variable)?)?, project: project.id.clone() })
+        Ok(Self {
+            session: Session::new(gcp::service(project, &request::variable)?)?,
+            project: project.id.clone(),
+        })
     }
 
     pub(super) fn of_key_file(project: &GcpProject) -> Result<Self, Error> {
@@ -91,19 +96,44 @@ impl Client {
         let mut query = vec![("pageSize", "1000")];
         query.extend(filter.map(|filter| ("filter", filter)));
         query.extend(next.as_deref().map(|token| ("pageToken", token)));
-        let url = http::join(self.session.address(), &["v1", "projects", &self.project, "secrets"], &query);
-        let call = Call { name: "secretmanager.secrets.list", key: &self.project };
+        let url = http::join(
+            self.session.address(),
+            &["v1", "projects", &self.project, "secrets"],
+            &query,
+        );
+        let call = Call {
+            name: "secretmanager.secrets.list",
+            key: &self.project,
+        };
         let list: List = self.session.get(call, &url, &LIST_HINTS).await?;
-        let names = list.secrets.iter().map(|item| cloud::last_segment(&item.name)).collect();
-        Ok(Page { names, next: list.next_page_token })
+        let names = list
+            .secrets
+            .iter()
+            .map(|item| cloud::last_segment(&item.name))
+            .collect();
+        Ok(Page {
+            names,
+            next: list.next_page_token,
+        })
     }
 }
 
 impl Store for Client {
     async fn keys(&self, name: &str) -> Result<Vec<Candidate>, CallError> {
-        let path = ["v1", "projects", &self.project, "secrets", name, "versions", "latest:access"];
+        let path = [
+            "v1",
+            "projects",
+            &self.project,
+            "secrets",
+            name,
+            "versions",
+            "latest:access",
+        ];
         let url = http::join(self.session.address(), &path, &[]);
-        let call = Call { name: "secretmanager.versions.access", key: name };
+        let call = Call {
+            name: "secretmanager.versions.access",
+            key: name,
+        };
         let Version { payload } = self.session.get(call, &url, &ACCESS_HINTS).await?;
         let encoded = payload.data.as_ref().map_or("", |data| data.0.as_str());
         let mut value = Zeroizing::new(Vec::with_capacity(encoded.len() + 3));
@@ -112,7 +142,11 @@ impl Store for Client {
             .map_err(|_| call.failed(Failure::Malformed, "it is not base64", None))?;
         // Nearly any 64 digits are a key: a damaged one would pass for another validator.
         if !payload.checksum.is_null() && number(&payload.checksum) != Some(crc32c(&value).into()) {
-            return Err(call.failed(Failure::Malformed, "its CRC32C checksum does not match; read it again", None));
+            return Err(call.failed(
+                Failure::Malformed,
+                "its CRC32C checksum does not match; read it again",
+                None,
+            ));
         }
         Ok(cloud::keys_in(name, &value))
     }
@@ -121,7 +155,9 @@ impl Store for Client {
 /// CRC-32 with Castagnoli's polynomial, without a table: the bytes are secret.
 fn crc32c(bytes: &[u8]) -> u32 {
     let shift = |crc: u32, _| (crc >> 1) ^ (0x82f6_3b78 & (crc & 1).wrapping_neg());
-    !bytes.iter().fold(u32::MAX, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), shift))
+    !bytes.iter().fold(u32::MAX, |crc, byte| {
+        (0..8).fold(crc ^ u32::from(*byte), shift)
+    })
 }
 
 #[cfg(test)]

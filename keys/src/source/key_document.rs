@@ -56,7 +56,13 @@ const FIELDS: &[&str] = &[
 ];
 
 /// Fields that hold a secret.
-const SECRETS: &[&str] = &["privateKey", "token", "secretAccessKey", "clientSecret", "voting_keystore_password"];
+const SECRETS: &[&str] = &[
+    "privateKey",
+    "token",
+    "secretAccessKey",
+    "clientSecret",
+    "voting_keystore_password",
+];
 
 /// The values as text: a YAML number would lose the digits of `privateKey: 0x25...`.
 pub(super) struct KeyDocument(BTreeMap<&'static str, Zeroizing<String>>);
@@ -77,33 +83,49 @@ pub(super) fn read<D: DeserializeOwned>(text: &str) -> Result<Vec<D>, SourceErro
         with_snippet: false,
     };
     let too_much = || {
-        let limits = format!("more than {DOCUMENTS_MAX} documents, or more values or aliases than fit that many");
+        let limits = format!(
+            "more than {DOCUMENTS_MAX} documents, or more values or aliases than fit that many"
+        );
         SourceError::Invalid(format!("{limits}; split the file"))
     };
-    let documents: Vec<D> = serde_saphyr::from_multiple_with_options(text, options).map_err(|error| {
-        if matches!(error, serde_saphyr::Error::Budget { .. }) {
-            return too_much();
-        }
-        let (line, column) = error.location().map_or((0, 0), |location| (location.line(), location.column()));
-        SourceError::Invalid(format!("not readable as YAML: line {line} column {column}"))
-    })?;
-    if documents.len() > DOCUMENTS_MAX { Err(too_much()) } else { Ok(documents) }
+    let documents: Vec<D> =
+        serde_saphyr::from_multiple_with_options(text, options).map_err(|error| {
+            if matches!(error, serde_saphyr::Error::Budget { .. }) {
+                return too_much();
+            }
+            let (line, column) = error
+                .location()
+                .map_or((0, 0), |location| (location.line(), location.column()));
+            SourceError::Invalid(format!("not readable as YAML: line {line} column {column}"))
+        })?;
+    if documents.len() > DOCUMENTS_MAX {
+        Err(too_much())
+    } else {
+        Ok(documents)
+    }
 }
 
 impl KeyDocument {
     /// A field that must be there and not empty.
     pub(super) fn required(&self, field: &'static str) -> Result<&str, SourceError> {
-        self.optional(field).ok_or_else(|| self.wrong(field, "missing"))
+        self.optional(field)
+            .ok_or_else(|| self.wrong(field, "missing"))
     }
 
     /// A field that may be absent; an empty one counts as absent.
     pub(super) fn optional(&self, field: &'static str) -> Option<&str> {
-        self.0.get(field).map(|text| text.trim()).filter(|text| !text.is_empty())
+        self.0
+            .get(field)
+            .map(|text| text.trim())
+            .filter(|text| !text.is_empty())
     }
 
     /// A field with the blanks around it, which may belong to a password.
     pub(super) fn verbatim(&self, field: &'static str) -> Option<&str> {
-        self.0.get(field).map(|text| text.as_str()).filter(|text| !text.is_empty())
+        self.0
+            .get(field)
+            .map(|text| text.as_str())
+            .filter(|text| !text.is_empty())
     }
 
     /// A required field whose copy is erased, too.
@@ -113,7 +135,10 @@ impl KeyDocument {
 
     /// A whole number.
     pub(super) fn number(&self, field: &'static str) -> Result<Option<u64>, SourceError> {
-        let parse = |text: &str| text.parse().map_err(|_| self.wrong(field, "not a whole number"));
+        let parse = |text: &str| {
+            text.parse()
+                .map_err(|_| self.wrong(field, "not a whole number"))
+        };
         self.optional(field).map(parse).transpose()
     }
 

@@ -15,7 +15,8 @@ use consigner_rules::PublicKey;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
-/// Keystores that one directory may have; twice what the largest operators are known to run in one place.
+/// Keystores that one directory may have; twice what the largest operators are known to run in one
+/// place.
 pub const KEYSTORES_MAX: usize = 200_000;
 
 /// The patterns that [`find`] accepts, for the error about an empty directory.
@@ -24,7 +25,8 @@ pub(super) const LOOKED_FOR: &str = "*.json, <public key>/*.json, both also belo
 
 /// Folders of a client's data directory that hold its keystores.
 const FOLDERS: &[&str] = &["validators", "keystores", "keys", "validator_keys"];
-/// Where Prysm's wallet file may be, relative to the wallet, its `direct` folder, or its `accounts` folder.
+/// Where Prysm's wallet file may be, relative to the wallet, its `direct` folder, or its `accounts`
+/// folder.
 const WALLET_PLACES: &[&str] = &["", "accounts", "direct/accounts", "imported/accounts"];
 const WALLET_FILE: &str = "all-accounts.keystore.json";
 /// Files that only look like keystores: Nimbus's reference to a remote key, and Lighthouse's cache.
@@ -61,24 +63,31 @@ pub(super) fn find(path: &Path) -> Result<Vec<KeystoreFile>, SourceError> {
     for folder in FOLDERS {
         let folder = path.join(folder);
         if folder.is_dir() && !keystores.iter().any(may_be_keystore) {
-            // The other JSON files stay in the list: one may be a damaged keystore, which is reported.
+            // The other JSON files stay in the list: one may be a damaged keystore, which is
+            // reported.
             keystores.splice(..0, self::keystores(&folder)?);
         }
     }
     if keystores.is_empty() {
-        return Err(SourceError::NoKeystores { path: path.to_path_buf(), looked_for: LOOKED_FOR });
+        return Err(SourceError::NoKeystores {
+            path: path.to_path_buf(),
+            looked_for: LOOKED_FOR,
+        });
     }
     Ok(keystores)
 }
 
-/// False only for a file that is clearly other JSON. A damaged or half-written keystore must not cause a fallback to
-/// the folders beside it, whose keys may be retired.
+/// False only for a file that is clearly other JSON. A damaged or half-written keystore must not
+/// cause a fallback to the folders beside it, whose keys may be retired.
 fn may_be_keystore(file: &KeystoreFile) -> bool {
     if file.path.parent() != Some(&file.root) {
         return true;
     }
     match files::read(&file.path, KEYSTORE_BYTES_MAX as u64) {
-        Ok(content) => content.text(&file.path).ok().is_none_or(|text| looks_like_keystore(&text)),
+        Ok(content) => content
+            .text(&file.path)
+            .ok()
+            .is_none_or(|text| looks_like_keystore(&text)),
         Err(error) => !matches!(error, SourceError::TooLarge(..)),
     }
 }
@@ -90,14 +99,25 @@ pub fn looks_like_keystore(text: &str) -> bool {
 
 /// Whether a text is an interchange file (EIP-3076), or a part of one.
 pub fn looks_like_history(text: &str) -> bool {
-    ["interchange_format", "\"signed_blocks\"", "\"signed_attestations\""].iter().any(|field| text.contains(field))
+    [
+        "interchange_format",
+        "\"signed_blocks\"",
+        "\"signed_attestations\"",
+    ]
+    .iter()
+    .any(|field| text.contains(field))
 }
 
 fn wallets(path: &Path) -> Vec<KeystoreFile> {
-    let files = WALLET_PLACES.iter().map(|place| path.join(place).join(WALLET_FILE));
+    let files = WALLET_PLACES
+        .iter()
+        .map(|place| path.join(place).join(WALLET_FILE));
     files
         .filter(|file| file.is_file())
-        .map(|file| KeystoreFile { is_wallet: true, ..keystore_file(file, None) })
+        .map(|file| KeystoreFile {
+            is_wallet: true,
+            ..keystore_file(file, None)
+        })
         .collect()
 }
 
@@ -117,9 +137,11 @@ fn keystores(directory: &Path) -> Result<Vec<KeystoreFile>, SourceError> {
     Ok(files)
 }
 
-/// Anything that ends in `.json` and is not a directory: a broken link must become an error, not be skipped.
+/// Anything that ends in `.json` and is not a directory: a broken link must become an error, not be
+/// skipped.
 fn is_candidate(path: &Path) -> bool {
-    let other = OTHER_FILES.iter().any(|other| is_named(path, other)) || name(path).starts_with(DEPOSIT_DATA_PREFIX);
+    let other = OTHER_FILES.iter().any(|other| is_named(path, other))
+        || name(path).starts_with(DEPOSIT_DATA_PREFIX);
     path.extension() == Some(OsStr::new("json")) && !other && !path.is_dir()
 }
 
@@ -130,15 +152,30 @@ pub(super) fn key_folder(path: &Path) -> Option<String> {
 }
 
 fn keystore_file(path: PathBuf, folder: Option<&str>) -> KeystoreFile {
-    let stem = || path.file_stem().map(|stem| stem.to_string_lossy().into_owned()).unwrap_or_default();
+    let stem = || {
+        path.file_stem()
+            .map(|stem| stem.to_string_lossy().into_owned())
+            .unwrap_or_default()
+    };
     let name = folder.map_or_else(stem, str::to_owned);
     let parent = path.parent().unwrap_or(Path::new(""));
-    let root = if folder.is_some() { parent.parent().unwrap_or(Path::new("")) } else { parent };
-    KeystoreFile { root: root.to_path_buf(), name, path, is_wallet: false }
+    let root = if folder.is_some() {
+        parent.parent().unwrap_or(Path::new(""))
+    } else {
+        parent
+    };
+    KeystoreFile {
+        root: root.to_path_buf(),
+        name,
+        path,
+        is_wallet: false,
+    }
 }
 
 fn name(path: &Path) -> String {
-    path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default()
+    path.file_name()
+        .map(|name| name.to_string_lossy().into_owned())
+        .unwrap_or_default()
 }
 
 fn is_named(path: &Path, expected: &str) -> bool {

@@ -3,7 +3,9 @@
 //! Such files are named and never imported: their keys may be retired, or sign elsewhere.
 
 use super::definitions::{self, Definitions};
-use super::layout::{KEYSTORES_MAX, OTHER_FILES, key_folder, looks_like_history, looks_like_keystore};
+use super::layout::{
+    KEYSTORES_MAX, OTHER_FILES, key_folder, looks_like_history, looks_like_keystore,
+};
 use super::web3signer::{KeyConfigSource, is_configuration};
 use super::{Candidate, files};
 use crate::keystore::Keystore;
@@ -14,7 +16,8 @@ use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-/// Bounds the search of a source that lies above much else. A key may have a folder, a keystore, a password and a lock.
+/// Bounds the search of a source that lies above much else. A key may have a folder, a keystore, a
+/// password and a lock.
 const ENTRIES_MAX: usize = 4 * KEYSTORES_MAX;
 
 /// Smaller files cannot hold a key configuration. Leaving them closed spares most passwords.
@@ -62,14 +65,20 @@ impl fmt::Display for Leftover {
                 "looks like a key configuration; if it is to sign here, name its folder in --web3signer-config, which \
                  reads *.yaml and *.yml"
             }
-            LeftoverKind::History => "looks like a signing history; merge it with `consigner history import --from`",
-            LeftoverKind::Archive => "is an archive; unpack it if it holds keys that are to sign here",
+            LeftoverKind::History => {
+                "looks like a signing history; merge it with `consigner history import --from`"
+            }
+            LeftoverKind::Archive => {
+                "is an archive; unpack it if it holds keys that are to sign here"
+            }
             LeftoverKind::Unsearched => {
                 "could not be searched; if it holds keys, make it readable and name it in --from"
             }
         };
 
-        let Some((first, others)) = self.paths.split_first() else { return Ok(()) };
+        let Some((first, others)) = self.paths.split_first() else {
+            return Ok(());
+        };
         write!(formatter, "left out: {}", first.display())?;
         if !others.is_empty() {
             write!(formatter, " (and {} more beside it)", others.len())?;
@@ -93,25 +102,41 @@ impl LeftoverSearch {
     #[must_use]
     pub fn new(candidates: &[Candidate]) -> Self {
         Self {
-            known_files: candidates.iter().map(|candidate| PathBuf::from(&candidate.origin)).collect(),
-            known_keys: candidates.iter().filter_map(|candidate| candidate.public_key).collect(),
+            known_files: candidates
+                .iter()
+                .map(|candidate| PathBuf::from(&candidate.origin))
+                .collect(),
+            known_keys: candidates
+                .iter()
+                .filter_map(|candidate| candidate.public_key)
+                .collect(),
             found: BTreeMap::new(),
         }
     }
 
-    /// Searches the directories of keystores and of key configurations, at any depth. Blocks on the file system.
+    /// Searches the directories of keystores and of key configurations, at any depth. Blocks on the
+    /// file system.
     #[must_use]
     pub fn run(mut self, keystores: Option<PathBuf>, key_config: Option<PathBuf>) -> Vec<Leftover> {
         if let Some(directory) = key_config.clone() {
             let entries = files::list(&directory).unwrap_or_default();
-            self.known_files.extend(entries.into_iter().filter(|path| is_configuration(path)));
-            self.known_files.extend(KeyConfigSource { directory }.named_files());
+            self.known_files
+                .extend(entries.into_iter().filter(|path| is_configuration(path)));
+            self.known_files
+                .extend(KeyConfigSource { directory }.named_files());
         }
         // Links, and sources within each other, lead to one file by several paths.
-        let mut seen: HashSet<PathBuf> = self.known_files.iter().map(|path| real_path(path)).collect();
+        let mut seen: HashSet<PathBuf> = self
+            .known_files
+            .iter()
+            .map(|path| real_path(path))
+            .collect();
 
-        let mut pending: VecDeque<PathBuf> =
-            keystores.into_iter().chain(key_config).filter(|path| path.is_dir()).collect();
+        let mut pending: VecDeque<PathBuf> = keystores
+            .into_iter()
+            .chain(key_config)
+            .filter(|path| path.is_dir())
+            .collect();
         while let Some(path) = pending.pop_front() {
             if path.ends_with("lost+found") || !seen.insert(real_path(&path)) {
                 continue;
@@ -126,12 +151,18 @@ impl LeftoverSearch {
                 self.add(LeftoverKind::Unsearched, path);
             }
         }
-        self.found.into_iter().map(|((kind, _), paths)| Leftover { kind, paths }).collect()
+        self.found
+            .into_iter()
+            .map(|((kind, _), paths)| Leftover { kind, paths })
+            .collect()
     }
 
     fn inspect(&mut self, path: PathBuf) {
         if path.ends_with(definitions::FILE) {
-            for (key, keystore) in Definitions::read_file(&path).unwrap_or_default().enabled_keystores() {
+            for (key, keystore) in Definitions::read_file(&path)
+                .unwrap_or_default()
+                .enabled_keystores()
+            {
                 if self.known_keys.insert(key) && !self.known_files.contains(&keystore) {
                     self.add(LeftoverKind::Defined, keystore);
                 }
@@ -148,12 +179,17 @@ impl LeftoverSearch {
             return None;
         }
 
-        let Ok(metadata) = path.metadata() else { return Some(LeftoverKind::Unsearched) };
+        let Ok(metadata) = path.metadata() else {
+            return Some(LeftoverKind::Unsearched);
+        };
         if !metadata.is_file() || metadata.len() < FILE_BYTES_MIN {
-            return (name.contains("keystore") && name.ends_with(".json")).then_some(LeftoverKind::Keystore);
+            return (name.contains("keystore") && name.ends_with(".json"))
+                .then_some(LeftoverKind::Keystore);
         }
 
-        let Ok(head) = file::head(path) else { return Some(LeftoverKind::Unsearched) };
+        let Ok(head) = file::head(path) else {
+            return Some(LeftoverKind::Unsearched);
+        };
         match BinaryFormat::detect(&head) {
             Some(BinaryFormat::Archive(_)) => return Some(LeftoverKind::Archive),
             Some(BinaryFormat::Database(_)) => return None,
@@ -162,18 +198,26 @@ impl LeftoverSearch {
 
         let text = text::ascii_of(&head);
         if looks_like_keystore(&text) {
-            let is_copy = Keystore::named_in(&head).is_some_and(|key| self.known_keys.contains(&key));
+            let is_copy =
+                Keystore::named_in(&head).is_some_and(|key| self.known_keys.contains(&key));
             (!is_copy).then_some(LeftoverKind::Keystore)
         } else if looks_like_history(&text) {
             Some(LeftoverKind::History)
         } else {
-            let has_field = CONFIGURATION_FIELDS.iter().any(|field| text.contains(field));
+            let has_field = CONFIGURATION_FIELDS
+                .iter()
+                .any(|field| text.contains(field));
             (has_field && text.contains("type")).then_some(LeftoverKind::Configuration)
         }
     }
 
     fn add(&mut self, kind: LeftoverKind, path: PathBuf) {
-        let folder = path.ancestors().skip(1).find(|folder| key_folder(folder).is_none()).unwrap_or(&path).to_owned();
+        let folder = path
+            .ancestors()
+            .skip(1)
+            .find(|folder| key_folder(folder).is_none())
+            .unwrap_or(&path)
+            .to_owned();
         self.found.entry((kind, folder)).or_default().push(path);
     }
 }

@@ -1,6 +1,7 @@
 //! Turns candidates into secrets: skips known keys, decrypts each key once, and reports progress.
 //!
-//! Results come one by one, so that the caller can import the first while the last is still being decrypted.
+//! Results come one by one, so that the caller can import the first while the last is still being
+//! decrypted.
 
 use super::Candidate;
 use super::resolve::{Fetch, Loaded, Outcome, Resolver};
@@ -36,8 +37,8 @@ impl Progress {
         self.secrets as f64 / self.elapsed.as_secs_f64().max(f64::EPSILON)
     }
 
-    /// The estimated time left, assuming each remaining candidate takes as long as a secret has so far; `None` before
-    /// the first secret.
+    /// The estimated time left, assuming each remaining candidate takes as long as a secret has so
+    /// far; `None` before the first secret.
     #[must_use]
     pub fn remaining(&self) -> Option<Duration> {
         let left = self.total.saturating_sub(self.done);
@@ -51,15 +52,17 @@ pub struct Loading {
     /// For each group, its number of candidates and its results.
     results: BoxStream<'static, (usize, Vec<Loaded>)>,
     ready: VecDeque<Loaded>,
-    /// Keys that this run has handed out, with their origin: wallets and vaults reveal duplicates late.
+    /// Keys that this run has handed out, with their origin: wallets and vaults reveal duplicates
+    /// late.
     seen: HashMap<PublicKey, String>,
     progress: Progress,
     started: Instant,
 }
 
 impl Loading {
-    /// Starts a run. Results come in the order of the candidates, except that those that claim the same public key come
-    /// together and are tried in turn until one opens. `known` is called just before a candidate is loaded.
+    /// Starts a run. Results come in the order of the candidates, except that those that claim the
+    /// same public key come together and are tried in turn until one opens. `known` is called just
+    /// before a candidate is loaded.
     #[must_use]
     pub fn new(
         candidates: Vec<Candidate>,
@@ -69,16 +72,28 @@ impl Loading {
     ) -> Self {
         let total = candidates.len();
         let width = (pool.threads() * GROUPS_PER_THREAD).max(GROUPS_MIN);
-        let resolver = Arc::new(Resolver { pool, fetch, is_known: Box::new(known) });
+        let resolver = Arc::new(Resolver {
+            pool,
+            fetch,
+            is_known: Box::new(known),
+        });
         let work = move |group: Vec<Candidate>| {
             let resolver = Arc::clone(&resolver);
             async move { (group.len(), resolver.load_group(group).await) }
         };
         Self {
-            results: stream::iter(group(candidates)).map(work).buffered(width).boxed(),
+            results: stream::iter(group(candidates))
+                .map(work)
+                .buffered(width)
+                .boxed(),
             ready: VecDeque::new(),
             seen: HashMap::new(),
-            progress: Progress { done: 0, total, secrets: 0, elapsed: Duration::ZERO },
+            progress: Progress {
+                done: 0,
+                total,
+                secrets: 0,
+                elapsed: Duration::ZERO,
+            },
             started: Instant::now(),
         }
     }
@@ -98,12 +113,17 @@ impl Loading {
     /// The progress of the run.
     #[must_use]
     pub fn progress(&self) -> Progress {
-        Progress { elapsed: self.started.elapsed(), ..self.progress }
+        Progress {
+            elapsed: self.started.elapsed(),
+            ..self.progress
+        }
     }
 
     fn note(&mut self, loaded: &mut Loaded) {
         self.progress.done += 1;
-        let (Outcome::Secret(_), Some(public_key)) = (&loaded.outcome, loaded.public_key) else { return };
+        let (Outcome::Secret(_), Some(public_key)) = (&loaded.outcome, loaded.public_key) else {
+            return;
+        };
         self.progress.secrets += 1;
         if let Some(of) = self.seen.get(&public_key) {
             loaded.outcome = Outcome::Duplicate { of: of.clone() };
@@ -118,7 +138,9 @@ fn group(candidates: Vec<Candidate>) -> Vec<Vec<Candidate>> {
     let mut groups: Vec<Vec<Candidate>> = Vec::with_capacity(candidates.len());
     let mut indices: HashMap<PublicKey, usize> = HashMap::new();
     for candidate in candidates {
-        let index = candidate.public_key.map(|public_key| *indices.entry(public_key).or_insert(groups.len()));
+        let index = candidate
+            .public_key
+            .map(|public_key| *indices.entry(public_key).or_insert(groups.len()));
         match index.and_then(|index| groups.get_mut(index)) {
             Some(group) => group.push(candidate),
             None => groups.push(vec![candidate]),

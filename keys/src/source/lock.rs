@@ -1,4 +1,5 @@
-//! The lock that another signer keeps while it runs with a key: on the keystore, or beside it in `<keystore file>.lock`.
+//! The lock that another signer keeps while it runs with a key: on the keystore, or beside it in
+//! `<keystore file>.lock`.
 //!
 //! | client | the lock | it is held |
 //! |---|---|---|
@@ -21,7 +22,10 @@ const ABANDONED_AFTER: Duration = Duration::from_secs(10);
 /// Refuses a keystore that another signer is using: both would sign.
 pub(super) fn check(keystore: &Path) -> Result<(), SourceError> {
     if is_locked(keystore) {
-        return Err(SourceError::InUse { lock: keystore.to_owned(), hint: "" });
+        return Err(SourceError::InUse {
+            lock: keystore.to_owned(),
+            hint: "",
+        });
     }
     let mut name = keystore.as_os_str().to_owned();
     name.push(".lock");
@@ -32,14 +36,28 @@ pub(super) fn check(keystore: &Path) -> Result<(), SourceError> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(unreadable(error)),
     };
-    let held = |hint| Err(SourceError::InUse { lock: path.clone(), hint });
+    let held = |hint| {
+        Err(SourceError::InUse {
+            lock: path.clone(),
+            hint,
+        })
+    };
     if metadata.is_dir() {
         // A time in the future comes from another machine's clock.
-        let age = metadata.modified().map_err(unreadable)?.elapsed().unwrap_or_default();
-        return if age < ABANDONED_AFTER { held("") } else { Ok(()) };
+        let age = metadata
+            .modified()
+            .map_err(unreadable)?
+            .elapsed()
+            .unwrap_or_default();
+        return if age < ABANDONED_AFTER {
+            held("")
+        } else {
+            Ok(())
+        };
     }
     if metadata.len() > 0 {
-        // The process may run on another machine or in a container: whether its id exists here says nothing.
+        // The process may run on another machine or in a container: whether its id exists here says
+        // nothing.
         return held("; if it was killed and runs nowhere, delete the lock");
     }
     // A shared lock, released at once, so that two imports do not mistake each other for a signer.
@@ -52,7 +70,9 @@ pub(super) fn check(keystore: &Path) -> Result<(), SourceError> {
 
 /// Whether another process has locked the file itself; false on file systems without such locks.
 fn is_locked(keystore: &Path) -> bool {
-    let Ok(file) = File::open(keystore) else { return false };
+    let Ok(file) = File::open(keystore) else {
+        return false;
+    };
     let locked = fcntl_lock(&file, FlockOperation::NonBlockingLockShared);
     matches!(locked, Err(Errno::AGAIN | Errno::ACCESS))
 }

@@ -1,7 +1,8 @@
-//! Where validator keys come from: keystore directories, Web3Signer's key configuration files, and key services.
+//! Where validator keys come from: keystore directories, Web3Signer's key configuration files, and
+//! key services.
 //!
-//! Reading a source yields [`Candidate`]s and decrypts nothing; [`Loading`] turns them into secrets. One bad key never
-//! fails its source: it becomes a candidate with the reason.
+//! Reading a source yields [`Candidate`]s and decrypts nothing; [`Loading`] turns them into
+//! secrets. One bad key never fails its source: it becomes a candidate with the reason.
 
 #[cfg(feature = "aws")]
 mod aws;
@@ -45,8 +46,8 @@ pub use leftovers::{Leftover, LeftoverKind, LeftoverSearch};
 pub use loading::{Loading, Progress};
 pub use passwords::Passwords;
 pub use remote::{
-    AwsSecretCredentials, AwsSecretSpec, AwsSecretsSource, AzureVaultSource, GcpSecretsSource, RemoteSecret,
-    VaultKvSource, VaultSecretAuth, VaultSecretSpec,
+    AwsSecretCredentials, AwsSecretSpec, AwsSecretsSource, AzureVaultSource, GcpSecretsSource,
+    RemoteSecret, VaultKvSource, VaultSecretAuth, VaultSecretSpec,
 };
 pub use resolve::{Fetch, Loaded, Outcome};
 pub use web3signer::KeyConfigSource;
@@ -92,8 +93,17 @@ pub enum Material {
 impl Candidate {
     /// A candidate without warnings.
     #[must_use]
-    pub fn new(origin: impl Into<String>, public_key: Option<PublicKey>, material: Material) -> Self {
-        Self { origin: origin.into(), public_key, material, warnings: Vec::new() }
+    pub fn new(
+        origin: impl Into<String>,
+        public_key: Option<PublicKey>,
+        material: Material,
+    ) -> Self {
+        Self {
+            origin: origin.into(),
+            public_key,
+            material,
+            warnings: Vec::new(),
+        }
     }
 
     /// A plain secret of a source; its public key is derived (113 us).
@@ -104,7 +114,11 @@ impl Candidate {
 
     /// A key that could not be read.
     #[must_use]
-    pub fn failed(origin: impl Into<String>, public_key: Option<PublicKey>, error: SourceError) -> Self {
+    pub fn failed(
+        origin: impl Into<String>,
+        public_key: Option<PublicKey>,
+        error: SourceError,
+    ) -> Self {
         Self::new(origin, public_key, Material::Failed(error))
     }
 }

@@ -1,5 +1,5 @@
-//! Finds the password of a keystore. Passwords never come from the command line or the environment, where other
-//! processes could see them.
+//! Finds the password of a keystore. Passwords never come from the command line or the environment,
+//! where other processes could see them.
 
 use super::error::SourceError;
 use super::files::{self, LoosePermissions, Warning};
@@ -15,13 +15,13 @@ pub(super) const PASSWORD_BYTES_MAX: u64 = 4096;
 /// Where the passwords of keystores are.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Passwords {
-    /// A directory with one file for each keystore: `<name>.txt` (Teku, Web3Signer) or named after the public key
-    /// (Lighthouse, Nimbus, Lodestar).
+    /// A directory with one file for each keystore: `<name>.txt` (Teku, Web3Signer) or named after
+    /// the public key (Lighthouse, Nimbus, Lodestar).
     Directory(PathBuf),
     /// One file for all.
     File(PathBuf),
-    /// Where the client's own layout has them: `<name>.txt` beside the keystore, or a folder `secrets` or `passwords`
-    /// in or beside the directory of keystores.
+    /// Where the client's own layout has them: `<name>.txt` beside the keystore, or a folder
+    /// `secrets` or `passwords` in or beside the directory of keystores.
     Beside,
 }
 
@@ -44,7 +44,11 @@ pub(super) struct FoundPassword {
 
 impl Passwords {
     /// Prepares the search for keystores of `roots`, the nearest first.
-    pub(super) fn finder(&self, roots: &[&Path], loose: LoosePermissions) -> Result<PasswordFinder, SourceError> {
+    pub(super) fn finder(
+        &self,
+        roots: &[&Path],
+        loose: LoosePermissions,
+    ) -> Result<PasswordFinder, SourceError> {
         match self {
             Self::File(path) => read(path, loose, Lines::All).map(PasswordFinder::One),
             Self::Directory(path) => {
@@ -52,7 +56,10 @@ impl Passwords {
                 Ok(PasswordFinder::Each(vec![path.clone()], loose))
             }
             Self::Beside => {
-                let directories = roots.iter().flat_map(|root| beside(root)).filter(|path| path.is_dir());
+                let directories = roots
+                    .iter()
+                    .flat_map(|root| beside(root))
+                    .filter(|path| path.is_dir());
                 Ok(PasswordFinder::Each(distinct(directories), loose))
             }
         }
@@ -69,7 +76,8 @@ impl PasswordFinder {
         match self {
             Self::One(found) => Ok(Some(found.clone())),
             Self::Each(_, loose) => {
-                // The key's own folder is named like a password file; a dangling link is an error worth seeing.
+                // The key's own folder is named like a password file; a dangling link is an error
+                // worth seeing.
                 let exists = |path: &PathBuf| path.symlink_metadata().is_ok() && !path.is_dir();
                 self.paths(file, public_key)
                     .into_iter()
@@ -81,8 +89,16 @@ impl PasswordFinder {
     }
 
     /// The error for a keystore without a password.
-    pub(super) fn not_found(&self, file: &KeystoreFile, public_key: Option<&PublicKey>) -> SourceError {
-        let paths: Vec<String> = self.paths(file, public_key).iter().map(|path| path.display().to_string()).collect();
+    pub(super) fn not_found(
+        &self,
+        file: &KeystoreFile,
+        public_key: Option<&PublicKey>,
+    ) -> SourceError {
+        let paths: Vec<String> = self
+            .paths(file, public_key)
+            .iter()
+            .map(|path| path.display().to_string())
+            .collect();
         SourceError::Invalid(format!(
             "no password; looked for {}; name one file for all keystores with --password-file \
              (keys.source.keystores-password-file)",
@@ -91,15 +107,23 @@ impl PasswordFinder {
     }
 
     fn paths(&self, file: &KeystoreFile, public_key: Option<&PublicKey>) -> Vec<PathBuf> {
-        let Self::Each(directories, _) = self else { return Vec::new() };
+        let Self::Each(directories, _) = self else {
+            return Vec::new();
+        };
         let names = names(file, public_key);
-        directories.iter().flat_map(|directory| names.iter().map(|name| directory.join(name))).collect()
+        directories
+            .iter()
+            .flat_map(|directory| names.iter().map(|name| directory.join(name)))
+            .collect()
     }
 }
 
 fn names(file: &KeystoreFile, public_key: Option<&PublicKey>) -> Vec<String> {
     let mut names = vec![format!("{}.txt", file.name), file.name.clone()];
-    if let Some(public_key) = public_key.map(ToString::to_string).filter(|public_key| *public_key != file.name) {
+    if let Some(public_key) = public_key
+        .map(ToString::to_string)
+        .filter(|public_key| *public_key != file.name)
+    {
         names.extend([public_key.clone(), format!("{public_key}.txt")]);
     }
     names
@@ -111,7 +135,9 @@ fn beside(root: &Path) -> Vec<PathBuf> {
         Some(parent) if root.file_name().is_some() => parent.to_path_buf(),
         Some(_) | None => root.join(".."),
     };
-    let nested = [root, &parent].into_iter().flat_map(|base| FOLDERS.iter().map(move |folder| base.join(folder)));
+    let nested = [root, &parent]
+        .into_iter()
+        .flat_map(|base| FOLDERS.iter().map(move |folder| base.join(folder)));
     std::iter::once(root.to_path_buf()).chain(nested).collect()
 }
 
@@ -128,20 +154,35 @@ pub(super) fn distinct<T: PartialEq>(items: impl Iterator<Item = T>) -> Vec<T> {
     distinct
 }
 
-/// `lines` says what is tried first. EIP-2335 strips control codes, so a final line break does no harm.
-pub(super) fn read(path: &Path, loose: LoosePermissions, lines: Lines) -> Result<FoundPassword, SourceError> {
+/// `lines` says what is tried first. EIP-2335 strips control codes, so a final line break does no
+/// harm.
+pub(super) fn read(
+    path: &Path,
+    loose: LoosePermissions,
+    lines: Lines,
+) -> Result<FoundPassword, SourceError> {
     let content = files::read(path, PASSWORD_BYTES_MAX)?;
     let mut warnings: Vec<Warning> = loose.check(path, content.loose_mode)?.into_iter().collect();
     let file = SecretFile::new(content.bytes);
     let shown = path.display();
-    if lines == Lines::First && file.text().is_ok_and(|text| first_line(text).trim().is_empty()) {
-        return Err(SourceError::Invalid(format!("the first line of the password file {shown} is blank")));
+    if lines == Lines::First
+        && file
+            .text()
+            .is_ok_and(|text| first_line(text).trim().is_empty())
+    {
+        return Err(SourceError::Invalid(format!(
+            "the first line of the password file {shown} is blank"
+        )));
     }
     let password = Password::of_file(&file, lines).map_err(|why| files::not_text(path, why))?;
     if password.is_empty() {
-        warnings.push(Warning::Other(format!("the password file {shown} is blank")));
+        warnings.push(Warning::Other(format!(
+            "the password file {shown} is blank"
+        )));
     } else if file.text().is_err() && !file.bytes().contains(&0) {
-        warnings.push(Warning::Other(format!("the password file {shown} is read as Windows-1252: save it as UTF-8")));
+        warnings.push(Warning::Other(format!(
+            "the password file {shown} is read as Windows-1252: save it as UTF-8"
+        )));
     }
     Ok(FoundPassword { password, warnings })
 }

@@ -84,8 +84,8 @@ pub struct VaultSecretSpec {
     pub timeout: Duration,
     /// Whether the server speaks TLS; false unless given, as in Web3Signer's code.
     pub tls_enabled: bool,
-    /// Servers to trust by the fingerprint of their certificate (lines `host:port fingerprint`); the system's
-    /// authorities if not given.
+    /// Servers to trust by the fingerprint of their certificate (lines `host:port fingerprint`);
+    /// the system's authorities if not given.
     pub tls_known_servers_path: Option<PathBuf>,
     /// How to authenticate.
     pub auth: VaultSecretAuth,
@@ -114,7 +114,8 @@ pub struct AwsSecretSpec {
     pub region: String,
     /// Name or ARN of the secret.
     pub secret_name: String,
-    /// Credentials written in the file; the standard chain if not given (`authenticationMode: ENVIRONMENT`).
+    /// Credentials written in the file; the standard chain if not given
+    /// (`authenticationMode: ENVIRONMENT`).
     pub credentials: Option<AwsSecretCredentials>,
     /// Overrides the region's endpoint.
     pub endpoint_override: Option<String>,

@@ -1,4 +1,5 @@
-//! Resolves candidates: fetches or decrypts each, and checks it against the public key that its source names.
+//! Resolves candidates: fetches or decrypts each, and checks it against the public key that its
+//! source names.
 
 use super::error::SourceError;
 use super::files::Warning;
@@ -50,7 +51,8 @@ pub(super) struct Resolver {
 }
 
 impl Resolver {
-    /// Tries candidates for one public key until one opens; the rest are duplicates and are not decrypted.
+    /// Tries candidates for one public key until one opens; the rest are duplicates and are not
+    /// decrypted.
     pub(super) async fn load_group(&self, group: Vec<Candidate>) -> Vec<Loaded> {
         let has_alternatives = group.len() > 1;
         let mut results = Vec::with_capacity(group.len());
@@ -70,12 +72,22 @@ impl Resolver {
     /// Replaces a wallet or a remote secret by the keys that it holds.
     async fn expand(&self, candidate: Candidate) -> Vec<Candidate> {
         let keys = match candidate.material {
-            Material::Wallet { keystore, password } => self.open_wallet(&candidate.origin, *keystore, password).await,
+            Material::Wallet { keystore, password } => {
+                self.open_wallet(&candidate.origin, *keystore, password)
+                    .await
+            }
             Material::Remote(secret) => self.fetch(&candidate.origin, secret).await,
-            Material::Keystore { .. } | Material::Raw(_) | Material::Failed(_) => return vec![candidate],
+            Material::Keystore { .. } | Material::Raw(_) | Material::Failed(_) => {
+                return vec![candidate];
+            }
         };
-        let mut keys =
-            keys.unwrap_or_else(|error| vec![Candidate::failed(candidate.origin, candidate.public_key, error)]);
+        let mut keys = keys.unwrap_or_else(|error| {
+            vec![Candidate::failed(
+                candidate.origin,
+                candidate.public_key,
+                error,
+            )]
+        });
         if let Some(first) = keys.first_mut() {
             first.warnings.extend(candidate.warnings);
         }
@@ -96,9 +108,15 @@ impl Resolver {
         Ok(keys)
     }
 
-    async fn fetch(&self, origin: &str, secret: RemoteSecret) -> Result<Vec<Candidate>, SourceError> {
+    async fn fetch(
+        &self,
+        origin: &str,
+        secret: RemoteSecret,
+    ) -> Result<Vec<Candidate>, SourceError> {
         let Some(fetch) = &self.fetch else {
-            return Err(SourceError::invalid("secrets of vaults are not fetched here"));
+            return Err(SourceError::invalid(
+                "secrets of vaults are not fetched here",
+            ));
         };
         let mut keys = fetch(secret).await;
         if keys.is_empty() {
@@ -111,38 +129,58 @@ impl Resolver {
     }
 
     async fn load(&self, candidate: Candidate, opened: Option<&str>) -> Loaded {
-        let Candidate { origin, mut public_key, mut warnings, material } = candidate;
+        let Candidate {
+            origin,
+            mut public_key,
+            mut warnings,
+            material,
+        } = candidate;
         let is_known = public_key.is_some_and(|public_key| (self.is_known)(&public_key));
         let outcome = match (material, opened) {
             // The other client has it disabled because it moved to this cluster.
             (Material::Failed(SourceError::Disabled(_)), _) if is_known => Outcome::Known,
             (Material::Failed(error), _) => Outcome::Failed(error),
             (Material::Wallet { .. } | Material::Remote(_), _) => {
-                Outcome::Failed(SourceError::invalid("a secret that leads to another wallet or secret is not followed"))
+                Outcome::Failed(SourceError::invalid(
+                    "a secret that leads to another wallet or secret is not followed",
+                ))
             }
             (_, Some(of)) => Outcome::Duplicate { of: of.to_owned() },
             (_, None) if is_known => Outcome::Known,
             (Material::Raw(secret), None) => self.verify(secret, &mut public_key),
-            (Material::Keystore { keystore, password }, None) => match self.pool.decrypt(*keystore, password).await {
-                Ok((secret, variant)) => {
-                    warnings.extend(Warning::of_variant(&origin, variant));
-                    self.verify(secret, &mut public_key)
+            (Material::Keystore { keystore, password }, None) => {
+                match self.pool.decrypt(*keystore, password).await {
+                    Ok((secret, variant)) => {
+                        warnings.extend(Warning::of_variant(&origin, variant));
+                        self.verify(secret, &mut public_key)
+                    }
+                    Err(error) => Outcome::Failed(error.into()),
                 }
-                Err(error) => Outcome::Failed(error.into()),
-            },
+            }
         };
-        Loaded { origin, public_key, warnings, outcome }
+        Loaded {
+            origin,
+            public_key,
+            warnings,
+            outcome,
+        }
     }
 
     /// Checks the public key that the source names, or fills it in.
     fn verify(&self, secret: SecretKey, public_key: &mut Option<PublicKey>) -> Outcome {
         let actual = secret.public_key();
         match *public_key {
-            Some(named) if named != actual => Outcome::Failed(SourceError::wrong_public_key(named, actual)),
+            Some(named) if named != actual => {
+                Outcome::Failed(SourceError::wrong_public_key(named, actual))
+            }
             Some(_) => Outcome::Secret(secret),
             None => {
                 *public_key = Some(actual);
-                if (self.is_known)(&actual) { Outcome::Known } else { Outcome::Secret(secret) }
+                if (self.is_known)(&actual) {
+                    Outcome::Known
+                } else {
+                    Outcome::Secret(secret)
+                }
             }
         }
     }

@@ -10,14 +10,22 @@ pub(super) const SECRETS_MAX: usize = 200_000;
 
 /// One candidate for each line that is not blank; a line that is not a key becomes a failed one.
 pub(super) fn keys_in(origin: &str, text: &str) -> Vec<Candidate> {
-    let lines: Vec<(usize, &str)> =
-        text.lines().map(str::trim).enumerate().filter(|(_, line)| !line.is_empty()).collect();
+    let lines: Vec<(usize, &str)> = text
+        .lines()
+        .map(str::trim)
+        .enumerate()
+        .filter(|(_, line)| !line.is_empty())
+        .collect();
     if lines.is_empty() {
         return vec![invalid(origin, "the secret is empty")];
     }
     let several = lines.len() > 1;
     let candidate = |(index, line): (usize, &str)| {
-        let origin = if several { format!("{origin}, line {}", index + 1) } else { origin.to_owned() };
+        let origin = if several {
+            format!("{origin}, line {}", index + 1)
+        } else {
+            origin.to_owned()
+        };
         match line.parse::<SecretKey>() {
             Ok(secret) => Candidate::raw(origin, secret),
             Err(error) => Candidate::failed(origin, None, error.into()),
@@ -47,15 +55,37 @@ mod tests {
     #[test]
     fn every_line_is_a_key_or_says_why_not() {
         let key = |index: u64| hex::encode(interop_secret(index).to_bytes().as_slice());
-        let text = format!("0x{}\r\n\n  {}  \nnonsense\n{}\n", key(1), key(2), "0".repeat(64));
+        let text = format!(
+            "0x{}\r\n\n  {}  \nnonsense\n{}\n",
+            key(1),
+            key(2),
+            "0".repeat(64)
+        );
         let candidates = keys_in("secret a", &text);
-        let origins: Vec<&str> = candidates.iter().map(|candidate| candidate.origin.as_str()).collect();
-        assert_eq!(origins, ["secret a, line 1", "secret a, line 3", "secret a, line 4", "secret a, line 5"]);
-        let public_keys: Vec<_> = candidates.iter().map(|candidate| candidate.public_key).collect();
+        let origins: Vec<&str> = candidates
+            .iter()
+            .map(|candidate| candidate.origin.as_str())
+            .collect();
+        assert_eq!(
+            origins,
+            [
+                "secret a, line 1",
+                "secret a, line 3",
+                "secret a, line 4",
+                "secret a, line 5"
+            ]
+        );
+        let public_keys: Vec<_> = candidates
+            .iter()
+            .map(|candidate| candidate.public_key)
+            .collect();
         let [one, two] = [1, 2].map(|index| Some(interop_secret(index).public_key()));
         assert_eq!(public_keys, [one, two, None, None]);
         for candidate in &candidates[2..] {
-            assert!(fails_with(candidate, "the secret is not usable"), "{candidate:?}");
+            assert!(
+                fails_with(candidate, "the secret is not usable"),
+                "{candidate:?}"
+            );
         }
         assert_eq!(keys_in("b", &key(3))[0].origin, "b");
         for blank in ["", "\n", "  \r\n\t"] {

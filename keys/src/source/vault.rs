@@ -39,26 +39,49 @@ const DEADLINE_MAX: Duration = Duration::from_secs(60);
 const FIELD: &str = "value";
 
 impl VaultKvSource {
-    /// Lists and reads recursively. Takes the field `value` of each secret, or every field if it has none of that name.
-    /// Leaves out those whose `MOUNT/PATH` is in `skip`. Must be called on a runtime.
+    /// Lists and reads recursively. Takes the field `value` of each secret, or every field if it
+    /// has none of that name. Leaves out those whose `MOUNT/PATH` is in `skip`. Must be called on a
+    /// runtime.
     pub async fn read(&self, skip: &HashSet<String>) -> Result<Vec<Candidate>, SourceError> {
         let mount = self.mount.trim_matches('/');
         let path = self.path.trim_matches('/');
         if !vault::is_path(mount) || !(path.is_empty() || vault::is_path(path)) {
-            return Err(SourceError::Invalid(format!("{mount:?} and {path:?} are no mount and folder of Vault")));
+            return Err(SourceError::Invalid(format!(
+                "{mount:?} and {path:?} are no mount and folder of Vault"
+            )));
         }
-        let session = Session::open(self.vault.clone(), None, SERVICE, ATTEMPT_DEADLINE, Workload::Bulk);
+        let session = Session::open(
+            self.vault.clone(),
+            None,
+            SERVICE,
+            ATTEMPT_DEADLINE,
+            Workload::Bulk,
+        );
         let session = session.map_err(secrets::setup_failed)?;
-        let engine = Engine { session: &session, mount };
+        let engine = Engine {
+            session: &session,
+            mount,
+        };
         let mut secrets = engine.list_below(path.to_owned()).await?;
         if secrets.is_empty() {
             engine.check_version().await?;
-            tracing::warn!(mount = engine.mount, path = self.path, "this folder of Vault holds no secrets");
+            tracing::warn!(
+                mount = engine.mount,
+                path = self.path,
+                "this folder of Vault holds no secrets"
+            );
         }
 
         secrets.retain(|path| !skip.contains(&format!("{mount}/{path}")));
-        let read = stream::iter(secrets).map(|path| engine.read_any(path)).buffered(CONCURRENCY);
-        Ok(read.collect::<Vec<_>>().await.into_iter().flatten().collect())
+        let read = stream::iter(secrets)
+            .map(|path| engine.read_any(path))
+            .buffered(CONCURRENCY);
+        Ok(read
+            .collect::<Vec<_>>()
+            .await
+            .into_iter()
+            .flatten()
+            .collect())
     }
 }
 
@@ -76,17 +99,25 @@ impl Engine<'_> {
         while let Some((folder, depth)) = folders.pop() {
             let mut inside = Vec::new();
             for name in self.list(&folder).await? {
-                let path = if folder.is_empty() { name } else { format!("{folder}/{name}") };
+                let path = if folder.is_empty() {
+                    name
+                } else {
+                    format!("{folder}/{name}")
+                };
                 match path.strip_suffix('/') {
                     Some(path) => inside.push((path.to_owned(), depth + 1)),
                     None => secrets.push(path),
                 }
             }
             if depth == DEPTH_MAX && !inside.is_empty() {
-                return Err(SourceError::Invalid(format!("{folder} is {DEPTH_MAX} folders deep and has more")));
+                return Err(SourceError::Invalid(format!(
+                    "{folder} is {DEPTH_MAX} folders deep and has more"
+                )));
             }
             if secrets.len() + inside.len() + folders.len() > SECRETS_MAX {
-                return Err(SourceError::Invalid(format!("more than {SECRETS_MAX} secrets; name a folder")));
+                return Err(SourceError::Invalid(format!(
+                    "more than {SECRETS_MAX} secrets; name a folder"
+                )));
             }
             folders.extend(inside.into_iter().rev());
         }
@@ -95,16 +126,29 @@ impl Engine<'_> {
 
     /// The names in a folder. Vault answers 404 for an empty one.
     async fn list(&self, folder: &str) -> Result<Vec<String>, SourceError> {
-        let call = Call { name: LIST, key: &format!("{}/{folder}", self.mount) };
+        let call = Call {
+            name: LIST,
+            key: &format!("{}/{folder}", self.mount),
+        };
         let path = format!("{}/metadata/{folder}", self.mount);
-        let request = || ListSecretsRequest { mount: self.mount.to_owned(), path: folder.to_owned() };
-        match self.session.call(call, Permission::List(&path), request, vault::is_empty).await {
-            Ok(list) => Ok(list.map(|ListSecretsResponse { keys }| keys).unwrap_or_default()),
+        let request = || ListSecretsRequest {
+            mount: self.mount.to_owned(),
+            path: folder.to_owned(),
+        };
+        match self
+            .session
+            .call(call, Permission::List(&path), request, vault::is_empty)
+            .await
+        {
+            Ok(list) => Ok(list
+                .map(|ListSecretsResponse { keys }| keys)
+                .unwrap_or_default()),
             Err(error) => Err(self.explain(error).await),
         }
     }
 
-    /// With another kind of engine, the paths of version 2 are missing or forbidden; report that instead.
+    /// With another kind of engine, the paths of version 2 are missing or forbidden; report that
+    /// instead.
     async fn explain(&self, error: CallError) -> SourceError {
         if matches!(error.failure, Failure::NotFound | Failure::Denied)
             && let Err(other_engine) = self.check_version().await
@@ -114,23 +158,41 @@ impl Engine<'_> {
         error.into()
     }
 
-    /// Refuses an engine that is known not to be KV version 2. Uses the same request as Vault's CLI, which is allowed
-    /// for any token with a capability inside the mount.
+    /// Refuses an engine that is known not to be KV version 2. Uses the same request as Vault's
+    /// CLI, which is allowed for any token with a capability inside the mount.
     async fn check_version(&self) -> Result<(), SourceError> {
         let mount = self.mount;
         // vaultrs has no request for this path, but a KV version 1 read is a plain GET of any path.
-        let request = || GetSecretRequest { mount: "sys/internal/ui/mounts".to_owned(), path: mount.to_owned() };
-        let engine =
-            self.session.call(Call { name: MOUNT, key: mount }, Permission::Read(mount), request, |_| false).await;
+        let request = || GetSecretRequest {
+            mount: "sys/internal/ui/mounts".to_owned(),
+            path: mount.to_owned(),
+        };
+        let engine = self
+            .session
+            .call(
+                Call {
+                    name: MOUNT,
+                    key: mount,
+                },
+                Permission::Read(mount),
+                request,
+                |_| false,
+            )
+            .await;
         let engine: Value = engine.ok().flatten().unwrap_or_default();
-        let problem = match (engine["type"].as_str(), engine["options"]["version"].as_str()) {
+        let problem = match (
+            engine["type"].as_str(),
+            engine["options"]["version"].as_str(),
+        ) {
             (None, _) | (Some("kv" | "generic"), Some("2")) => return Ok(()),
             (Some("kv" | "generic"), _) => format!(
                 "{mount} is a KV engine of version 1, and only version 2 is read; copy the secrets to one, or upgrade \
                  it: vault kv enable-versioning {mount}"
             ),
             (Some(kind), _) => {
-                format!("{mount} is an engine of type {kind:?}; name the mount of a KV engine of version 2")
+                format!(
+                    "{mount} is an engine of type {kind:?}; name the mount of a KV engine of version 2"
+                )
             }
         };
         Err(SourceError::Invalid(problem))
@@ -142,10 +204,25 @@ impl Engine<'_> {
         struct Secret {
             data: Fields,
         }
-        let call = Call { name: READ, key: &format!("{}/{path}", self.mount) };
-        let request = || ReadSecretRequest { mount: self.mount.to_owned(), path: path.to_owned(), version: None };
+        let call = Call {
+            name: READ,
+            key: &format!("{}/{path}", self.mount),
+        };
+        let request = || ReadSecretRequest {
+            mount: self.mount.to_owned(),
+            path: path.to_owned(),
+            version: None,
+        };
         let policy_path = format!("{}/data/{path}", self.mount);
-        let secret = self.session.call(call, Permission::Read(&policy_path), request, vault::is_deleted).await?;
+        let secret = self
+            .session
+            .call(
+                call,
+                Permission::Read(&policy_path),
+                request,
+                vault::is_deleted,
+            )
+            .await?;
         Ok(secret.map(|Secret { data }| data))
     }
 
@@ -153,13 +230,18 @@ impl Engine<'_> {
         let origin = format!("{}/{path}", self.mount);
         match self.fields(&path).await {
             Ok(Some(fields)) if fields.0.contains_key(FIELD) => fields.keys(&origin, FIELD),
-            Ok(Some(fields)) if fields.0.is_empty() => vec![invalid(&origin, "the secret has no field")],
+            Ok(Some(fields)) if fields.0.is_empty() => {
+                vec![invalid(&origin, "the secret has no field")]
+            }
             Ok(Some(fields)) => {
                 let each = |name: &String| fields.keys(&format!("{origin}, field {name}"), name);
                 fields.0.keys().flat_map(each).collect()
             }
             Ok(None) => {
-                tracing::debug!(origin, "the latest version of the secret was deleted; not a key");
+                tracing::debug!(
+                    origin,
+                    "the latest version of the secret was deleted; not a key"
+                );
                 Vec::new()
             }
             Err(error) => vec![Candidate::failed(origin, None, error.into())],
@@ -181,8 +263,9 @@ impl Engine<'_> {
 #[derive(Debug, Deserialize)]
 struct Fields(BTreeMap<String, Field>);
 
-/// Text goes into erased memory as it is parsed, so an answer that fails later leaves nothing behind. Other values are
-/// skipped without a copy. An untagged enum would buffer both in plain memory.
+/// Text goes into erased memory as it is parsed, so an answer that fails later leaves nothing
+/// behind. Other values are skipped without a copy. An untagged enum would buffer both in plain
+/// memory.
 #[derive(Debug)]
 enum Field {
     Text(SecretText),
@@ -258,26 +341,51 @@ fn mount_and_path(spec: &VaultSecretSpec) -> Option<(&str, &str)> {
 /// A session for the server and login of a key configuration.
 pub(super) fn session(spec: &VaultSecretSpec) -> Result<Arc<Session>, Error> {
     let server = format!("{}:{}", spec.server_host, spec.server_port);
-    let pins = spec.tls_known_servers_path.as_ref().filter(|_| spec.tls_enabled);
+    let pins = spec
+        .tls_known_servers_path
+        .as_ref()
+        .filter(|_| spec.tls_enabled);
     let pins = pins.map(|path| Pins::read(path, &server)).transpose()?;
     let scheme = if spec.tls_enabled { "https" } else { "http" };
     let auth = match &spec.auth {
         VaultSecretAuth::Token(token) => VaultAuth::TokenText(token.0.clone()),
-        VaultSecretAuth::Kubernetes { role, auth_path, token_path } => {
-            VaultAuth::Kubernetes { mount: auth_path.clone(), role: role.clone(), jwt_file: token_path.clone() }
-        }
+        VaultSecretAuth::Kubernetes {
+            role,
+            auth_path,
+            token_path,
+        } => VaultAuth::Kubernetes {
+            mount: auth_path.clone(),
+            role: role.clone(),
+            jwt_file: token_path.clone(),
+        },
     };
     let address = format!("{scheme}://{server}");
-    let config = VaultConfig { address, namespace: None, ca: None, auth };
-    Session::open(config, pins, SERVICE, spec.timeout.clamp(DEADLINE_MIN, DEADLINE_MAX), Workload::Bulk)
+    let config = VaultConfig {
+        address,
+        namespace: None,
+        ca: None,
+        auth,
+    };
+    Session::open(
+        config,
+        pins,
+        SERVICE,
+        spec.timeout.clamp(DEADLINE_MIN, DEADLINE_MAX),
+        Workload::Bulk,
+    )
 }
 
 /// The keys that a key configuration refers to.
 pub(super) async fn fetch(session: &Session, spec: &VaultSecretSpec) -> Vec<Candidate> {
     let Some((mount, path)) = mount_and_path(spec) else {
-        return vec![invalid(&spec.key_path, "keyPath has not the form /v1/<mount>/data/<path> of KV version 2")];
+        return vec![invalid(
+            &spec.key_path,
+            "keyPath has not the form /v1/<mount>/data/<path> of KV version 2",
+        )];
     };
-    Engine { session, mount }.read_field(path, &spec.key_name).await
+    Engine { session, mount }
+        .read_field(path, &spec.key_name)
+        .await
 }
 
 #[cfg(test)]
@@ -289,8 +397,17 @@ mod tests {
         let answer = r#"{"value": "one\ntwo", "list": ["secret"], "map": {"a": "secret"}, "none": null, "switch": true,
                          "count": 1, "negative": -1, "fraction": 0.5}"#;
         let Fields(mut fields) = serde_json::from_str(answer).unwrap();
-        assert!(matches!(fields.remove("value"), Some(Field::Text(text)) if text.expose() == "one\ntwo"));
-        assert_eq!(fields.values().filter(|field| matches!(field, Field::Other)).count(), 7, "{fields:?}");
+        assert!(
+            matches!(fields.remove("value"), Some(Field::Text(text)) if text.expose() == "one\ntwo")
+        );
+        assert_eq!(
+            fields
+                .values()
+                .filter(|field| matches!(field, Field::Other))
+                .count(),
+            7,
+            "{fields:?}"
+        );
         assert!(serde_json::from_str::<Fields>(r#"{"value": "secret", "cut": "#).is_err());
     }
 }

@@ -1,4 +1,5 @@
-//! The decrypted content of a Prysm wallet: `{"private_keys": [base64...], "public_keys": [base64...]}`.
+//! The decrypted content of a Prysm wallet: `{"private_keys": [base64...], "public_keys":
+//! [base64...]}`.
 
 use super::error::SourceError;
 use super::{Candidate, Material};
@@ -23,22 +24,30 @@ pub(super) fn read(origin: &str, payload: &[u8]) -> Result<Vec<Candidate>, Sourc
     let accounts: Accounts<'_> = serde_json::from_slice(payload).map_err(|error| {
         // Only the position: serde's message quotes parts of the text.
         let position = format!("line {} column {}", error.line(), error.column());
-        unusable(&format!("not a list of private_keys and public_keys ({position})"))
+        unusable(&format!(
+            "not a list of private_keys and public_keys ({position})"
+        ))
     })?;
     let secrets = accounts.private_keys.len();
     let names = accounts.public_keys.len();
     if secrets != names {
-        return Err(unusable(&format!("{secrets} private keys, but {names} public keys")));
+        return Err(unusable(&format!(
+            "{secrets} private keys, but {names} public keys"
+        )));
     }
     if secrets == 0 {
         return Err(unusable("it holds no key"));
     }
     let pairs = accounts.private_keys.iter().zip(&accounts.public_keys);
-    Ok(pairs.map(|(secret, name)| read_one(origin, secret, name)).collect())
+    Ok(pairs
+        .map(|(secret, name)| read_one(origin, secret, name))
+        .collect())
 }
 
 fn unusable(reason: &str) -> SourceError {
-    SourceError::Invalid(format!("the decrypted Prysm wallet is not usable: {reason}"))
+    SourceError::Invalid(format!(
+        "the decrypted Prysm wallet is not usable: {reason}"
+    ))
 }
 
 fn read_one(origin: &str, secret: &str, name: &str) -> Candidate {
@@ -47,7 +56,11 @@ fn read_one(origin: &str, secret: &str, name: &str) -> Candidate {
         Ok(PublicKey::LENGTH) => Some(PublicKey(public_key)),
         Ok(_) | Err(_) => None,
     };
-    Candidate::new(origin, named, read_secret(secret, named).map_or_else(Material::Failed, Material::Raw))
+    Candidate::new(
+        origin,
+        named,
+        read_secret(secret, named).map_or_else(Material::Failed, Material::Raw),
+    )
 }
 
 fn read_secret(text: &str, named: Option<PublicKey>) -> Result<SecretKey, SourceError> {
@@ -59,7 +72,11 @@ fn read_secret(text: &str, named: Option<PublicKey>) -> Result<SecretKey, Source
     }
     let secret = SecretKey::from_bytes(&bytes)?;
     let held = secret.public_key();
-    if held == named { Ok(secret) } else { Err(SourceError::wrong_public_key(named, held)) }
+    if held == named {
+        Ok(secret)
+    } else {
+        Err(SourceError::wrong_public_key(named, held))
+    }
 }
 
 #[cfg(test)]

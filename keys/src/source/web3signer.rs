@@ -4,7 +4,9 @@ use super::error::SourceError;
 use super::files::{self, LoosePermissions};
 use super::key_document::{self, FILE_BYTES_MAX, KeyDocument};
 use super::layout::KEYSTORES_MAX;
-use super::remote::{AwsSecretCredentials, AwsSecretSpec, RemoteSecret, VaultSecretAuth, VaultSecretSpec};
+use super::remote::{
+    AwsSecretCredentials, AwsSecretSpec, RemoteSecret, VaultSecretAuth, VaultSecretSpec,
+};
 use super::{Candidate, Material, lock, passwords};
 use crate::bls::{BadSecret, SecretKey};
 use crate::keystore::{KEYSTORE_BYTES_MAX, Keystore, Lines};
@@ -31,13 +33,14 @@ pub struct KeyConfigSource {
 }
 
 impl KeyConfigSource {
-    /// As [`Self::read_with`], with a warning for files that other users can read: for an operator's own machine.
+    /// As [`Self::read_with`], with a warning for files that other users can read: for an
+    /// operator's own machine.
     pub fn read(&self) -> Result<Vec<Candidate>, SourceError> {
         self.read_with(LoosePermissions::Warn)
     }
 
-    /// Reads all files, and the keystores and passwords that they name; decrypts and fetches nothing. Blocks on the
-    /// file system.
+    /// Reads all files, and the keystores and passwords that they name; decrypts and fetches
+    /// nothing. Blocks on the file system.
     pub fn read_with(&self, loose: LoosePermissions) -> Result<Vec<Candidate>, SourceError> {
         let mut candidates = Vec::new();
         for path in files::list(&self.directory)? {
@@ -49,20 +52,32 @@ impl KeyConfigSource {
             }
         }
         if candidates.is_empty() {
-            return Err(SourceError::NoKeystores { path: self.directory.clone(), looked_for: LOOKED_FOR });
+            return Err(SourceError::NoKeystores {
+                path: self.directory.clone(),
+                looked_for: LOOKED_FOR,
+            });
         }
         Ok(candidates)
     }
 
-    /// The keystores and password files that the configurations name, wherever they are. Blocks on the file system.
+    /// The keystores and password files that the configurations name, wherever they are. Blocks on
+    /// the file system.
     #[must_use]
     pub fn named_files(&self) -> Vec<PathBuf> {
-        let documents =
-            |path: &PathBuf| key_document::read::<KeyDocument>(&files::read(path, FILE_BYTES_MAX)?.text(path)?);
+        let documents = |path: &PathBuf| {
+            key_document::read::<KeyDocument>(&files::read(path, FILE_BYTES_MAX)?.text(path)?)
+        };
         let paths = files::list(&self.directory).unwrap_or_default();
         let mut named = Vec::new();
-        for document in paths.iter().filter(|path| is_configuration(path)).flat_map(documents).flatten() {
-            let names = ["keystoreFile", "keystorePasswordFile"].into_iter().filter_map(|name| document.optional(name));
+        for document in paths
+            .iter()
+            .filter(|path| is_configuration(path))
+            .flat_map(documents)
+            .flatten()
+        {
+            let names = ["keystoreFile", "keystorePasswordFile"]
+                .into_iter()
+                .filter_map(|name| document.optional(name));
             named.extend(names.map(|name| self.directory.join(name)));
         }
         named
@@ -87,9 +102,14 @@ impl KeyConfigSource {
         };
         let several = documents.len() > 1;
         let one = |(index, document): (usize, &KeyDocument)| {
-            let origin = if several { format!("{origin}, document {}", index + 1) } else { origin.clone() };
+            let origin = if several {
+                format!("{origin}, document {}", index + 1)
+            } else {
+                origin.clone()
+            };
             let candidate = self.candidate(&origin, document, loose);
-            let mut candidate = candidate.unwrap_or_else(|error| Candidate::failed(origin, None, error));
+            let mut candidate =
+                candidate.unwrap_or_else(|error| Candidate::failed(origin, None, error));
             // One warning per file.
             if index == 0 {
                 candidate.warnings.extend(open.clone());
@@ -134,7 +154,8 @@ impl KeyConfigSource {
         lock::check(&path)?;
         let keystore = Box::new(Keystore::parse(&content.bytes)?);
         // Web3Signer takes the first line.
-        let passwords::FoundPassword { password, warnings } = passwords::read(&password_file, loose, Lines::First)?;
+        let passwords::FoundPassword { password, warnings } =
+            passwords::read(&password_file, loose, Lines::First)?;
         let public_key = keystore.public_key();
         Ok(Candidate {
             origin: origin.to_owned(),
@@ -144,8 +165,8 @@ impl KeyConfigSource {
         })
     }
 
-    /// Resolves a path of a configuration. A missing file is not looked for elsewhere: one of the same name may hold
-    /// another key.
+    /// Resolves a path of a configuration. A missing file is not looked for elsewhere: one of the
+    /// same name may hold another key.
     fn locate(&self, name: &str) -> Result<PathBuf, SourceError> {
         let path = self.directory.join(name);
         let may_be_foreign = name.starts_with('/') || name.contains(['\\', ':']);
@@ -160,12 +181,25 @@ impl KeyConfigSource {
     }
 
     fn vault(&self, document: &KeyDocument) -> Result<VaultSecretSpec, SourceError> {
-        let path = |field| document.optional(field).map(|path| self.directory.join(path));
+        let path = |field| {
+            document
+                .optional(field)
+                .map(|path| self.directory.join(path))
+        };
         let text = |field, default: &str| document.optional(field).unwrap_or(default).to_owned();
-        let timeout = document.number("timeout")?.map_or(VAULT_TIMEOUT_DEFAULT, Duration::from_millis);
-        let port = document.number("serverPort")?.unwrap_or(VAULT_PORT_DEFAULT.into());
+        let timeout = document
+            .number("timeout")?
+            .map_or(VAULT_TIMEOUT_DEFAULT, Duration::from_millis);
+        let port = document
+            .number("serverPort")?
+            .unwrap_or(VAULT_PORT_DEFAULT.into());
         let server_port = u16::try_from(port).ok().filter(|port| *port != 0);
-        let auth = match document.optional("authMethod").unwrap_or("TOKEN").to_ascii_uppercase().as_str() {
+        let auth = match document
+            .optional("authMethod")
+            .unwrap_or("TOKEN")
+            .to_ascii_uppercase()
+            .as_str()
+        {
             "TOKEN" => VaultSecretAuth::Token(document.secret("token")?),
             "KUBERNETES" => VaultSecretAuth::Kubernetes {
                 role: document.required("kubernetesRole")?.to_owned(),
@@ -189,11 +223,15 @@ impl KeyConfigSource {
 }
 
 pub(super) fn is_configuration(path: &Path) -> bool {
-    let extension = path.extension().and_then(OsStr::to_str).map(str::to_ascii_lowercase);
+    let extension = path
+        .extension()
+        .and_then(OsStr::to_str)
+        .map(str::to_ascii_lowercase);
     matches!(extension.as_deref(), Some("yaml" | "yml")) && !path.is_dir()
 }
 
-/// To YAML, `0x25..` without quotes is a number, and a program that saves the file again writes it in decimal.
+/// To YAML, `0x25..` without quotes is a number, and a program that saves the file again writes it
+/// in decimal.
 fn private_key(document: &KeyDocument) -> Result<SecretKey, SourceError> {
     let text = document.required("privateKey")?;
     let rounded = || {
@@ -203,7 +241,11 @@ fn private_key(document: &KeyDocument) -> Result<SecretKey, SourceError> {
     // Up to 64 digits are hexadecimal; only one key in 10^12 is that short in decimal.
     if text.len() <= 64 || !text.bytes().all(|byte| byte.is_ascii_digit()) {
         let is_float = text.contains(['.', '+']) && text.parse::<f64>().is_ok();
-        return if is_float { Err(rounded()) } else { Ok(text.parse()?) };
+        return if is_float {
+            Err(rounded())
+        } else {
+            Ok(text.parse()?)
+        };
     }
     let mut bytes = Zeroizing::new([0_u8; 32]);
     for digit in text.bytes() {
@@ -217,7 +259,8 @@ fn private_key(document: &KeyDocument) -> Result<SecretKey, SourceError> {
             return Err(BadSecret::TooLarge.into());
         }
     }
-    // A number that went through a float ends in zeros, in decimal or in binary, and would pass for another validator.
+    // A number that went through a float ends in zeros, in decimal or in binary, and would pass for
+    // another validator.
     if text.ends_with("0000000000000000") || bytes.ends_with(&[0; 8]) {
         return Err(rounded());
     }
@@ -225,7 +268,10 @@ fn private_key(document: &KeyDocument) -> Result<SecretKey, SourceError> {
 }
 
 fn aws(document: &KeyDocument) -> Result<AwsSecretSpec, SourceError> {
-    let mode = document.optional("authenticationMode").unwrap_or("SPECIFIED").to_ascii_uppercase();
+    let mode = document
+        .optional("authenticationMode")
+        .unwrap_or("SPECIFIED")
+        .to_ascii_uppercase();
     let credentials = match mode.as_str() {
         "SPECIFIED" => Some(AwsSecretCredentials {
             access_key_id: document.required("accessKeyId")?.to_owned(),
@@ -244,10 +290,18 @@ fn aws(document: &KeyDocument) -> Result<AwsSecretSpec, SourceError> {
 
 fn azure(document: &KeyDocument, directory: &Path) -> Result<RemoteSecret, SourceError> {
     let text = |field| document.optional(field).map(str::to_owned);
-    let mode = document.optional("authenticationMode").map_or(Some(AzureAuthMode::ClientSecret), AzureAuthMode::named);
-    let unknown =
-        || document.wrong("authenticationMode", &format!("none of {}", AzureAuthMode::NAMES.join(", ").to_uppercase()));
-    let seconds = document.number("timeout")?.unwrap_or(AzureVault::TIMEOUT_DEFAULT.as_secs());
+    let mode = document
+        .optional("authenticationMode")
+        .map_or(Some(AzureAuthMode::ClientSecret), AzureAuthMode::named);
+    let unknown = || {
+        document.wrong(
+            "authenticationMode",
+            &format!("none of {}", AzureAuthMode::NAMES.join(", ").to_uppercase()),
+        )
+    };
+    let seconds = document
+        .number("timeout")?
+        .unwrap_or(AzureVault::TIMEOUT_DEFAULT.as_secs());
     if !(1..=86_400).contains(&seconds) {
         return Err(document.wrong("timeout", "not between 1 and 86400 seconds"));
     }
@@ -255,14 +309,21 @@ fn azure(document: &KeyDocument, directory: &Path) -> Result<RemoteSecret, Sourc
         name: document.required("vaultName")?.to_owned(),
         endpoint: text("endpointOverride"),
         authority: text("authorityHostOverride"),
-        ca: document.optional("trustCertificateOverride").map(|file| directory.join(file)),
+        ca: document
+            .optional("trustCertificateOverride")
+            .map(|file| directory.join(file)),
         auth_mode: mode.ok_or_else(unknown)?,
         tenant_id: text("tenantId"),
         client_id: text("clientId"),
-        client_secret: text("clientSecret").map(SecretText::from).map(ClientSecret::Text),
+        client_secret: text("clientSecret")
+            .map(SecretText::from)
+            .map(ClientSecret::Text),
         timeout: Duration::from_secs(seconds),
     };
-    Ok(RemoteSecret::Azure(Box::new(vault), document.required("secretName")?.to_owned()))
+    Ok(RemoteSecret::Azure(
+        Box::new(vault),
+        document.required("secretName")?.to_owned(),
+    ))
 }
 
 fn gcp(document: &KeyDocument) -> Result<RemoteSecret, SourceError> {
@@ -270,7 +331,10 @@ fn gcp(document: &KeyDocument) -> Result<RemoteSecret, SourceError> {
         id: document.required("projectId")?.to_owned(),
         endpoint: document.optional("endpointOverride").map(str::to_owned),
     };
-    Ok(RemoteSecret::Gcp(Box::new(project), document.required("secretName")?.to_owned()))
+    Ok(RemoteSecret::Gcp(
+        Box::new(project),
+        document.required("secretName")?.to_owned(),
+    ))
 }
 
 fn check_key_type(document: &KeyDocument) -> Result<(), SourceError> {
@@ -287,8 +351,12 @@ fn check_key_type(document: &KeyDocument) -> Result<(), SourceError> {
 
 fn refusal(kind: &str) -> String {
     match kind {
-        "aws-kms" | "azure-key" => format!("type {kind}: such a key never leaves its vault and is no validator key"),
-        "yubihsm" | "usb-armory" => format!("type {kind} is not supported; Web3Signer removed it in 25.6.0"),
+        "aws-kms" | "azure-key" => {
+            format!("type {kind}: such a key never leaves its vault and is no validator key")
+        }
+        "yubihsm" | "usb-armory" => {
+            format!("type {kind} is not supported; Web3Signer removed it in 25.6.0")
+        }
         other => {
             let shown: String = other.chars().take(40).collect();
             format!(

@@ -20,14 +20,22 @@ fn the_test_cases_of_erc_2335_open() {
         let secret = keystore.decrypt(&Password::new(ERC_PASSWORD)).unwrap();
         assert!(same(&secret, &expected), "{file}");
         assert_eq!(keystore.public_key(), Some(expected.public_key()), "{file}");
-        assert_eq!(keystore.decrypt(&Password::new("testpassword")).unwrap_err(), KeystoreError::WrongPassword);
+        assert_eq!(
+            keystore
+                .decrypt(&Password::new("testpassword"))
+                .unwrap_err(),
+            KeystoreError::WrongPassword
+        );
     }
 }
 
 /// Each file with its error, or `None` if it opens.
 const CASES: &[(&str, Option<&str>)] = &[
     ("missingCrypto.json", Some("crypto is missing")),
-    ("missingKdfSectionTestVector.json", Some("crypto.kdf.params is missing")),
+    (
+        "missingKdfSectionTestVector.json",
+        Some("crypto.kdf.params is missing"),
+    ),
     ("missingVersion.json", Some("version is missing")),
     ("pbkdf2TestVector.json", None),
     ("scryptExtraFieldTestVector.json", None),
@@ -41,8 +49,14 @@ const CASES: &[(&str, Option<&str>)] = &[
         "unsupportedCipherFunction.json",
         Some("crypto.cipher.function \"aes-256-ctr\" is not supported; supported: aes-128-ctr"),
     ),
-    ("unsupportedDkLen.json", Some("crypto.kdf.params.dklen \"31\" is not supported; supported: 32")),
-    ("unsupportedKdfFunction.json", Some("crypto.kdf.function \"pbkdf3\" is not supported; supported: scrypt, pbkdf2")),
+    (
+        "unsupportedDkLen.json",
+        Some("crypto.kdf.params.dklen \"31\" is not supported; supported: 32"),
+    ),
+    (
+        "unsupportedKdfFunction.json",
+        Some("crypto.kdf.function \"pbkdf3\" is not supported; supported: scrypt, pbkdf2"),
+    ),
     (
         "unsupportedPBKDF2Prf.json",
         Some("crypto.kdf.params.prf \"hmac-sha512\" is not supported; supported: hmac-sha256"),
@@ -60,15 +74,20 @@ const CASES: &[(&str, Option<&str>)] = &[
 #[ignore = "needs the test vectors"]
 fn every_vector_opens_or_is_refused_with_its_reason() {
     let folder = need::vectors("keystore-v4/valid-and-invalid");
-    let there: BTreeSet<String> =
-        fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+    let there: BTreeSet<String> = fs::read_dir(&folder)
+        .unwrap()
+        .map(|entry| entry.unwrap().file_name().into_string().unwrap())
+        .collect();
     let listed: BTreeSet<String> = CASES.iter().map(|(file, _)| (*file).to_owned()).collect();
     assert_eq!(there, listed, "a vector that no test knows");
     let (password, expected) = (Password::new(ERC_PASSWORD), ERC_SECRET.parse().unwrap());
     for (file, refusal) in CASES {
         let parsed = Keystore::parse(&fs::read(folder.join(file)).unwrap());
         match (parsed, refusal) {
-            (Ok(keystore), None) => assert!(same(&keystore.decrypt(&password).unwrap(), &expected), "{file}"),
+            (Ok(keystore), None) => assert!(
+                same(&keystore.decrypt(&password).unwrap(), &expected),
+                "{file}"
+            ),
             (Err(error), Some(refusal)) => assert_eq!(error.to_string(), *refusal, "{file}"),
             (parsed, _) => panic!("{file}: {parsed:?}"),
         }
@@ -83,7 +102,10 @@ fn path_and_uuid_may_be_absent() {
     }
     let keystore = parse(&bare).unwrap();
     assert_eq!((keystore.path(), keystore.public_key()), (None, None));
-    assert!(same(&keystore.decrypt(&Password::new("password")).unwrap(), &interop_secret(0)));
+    assert!(same(
+        &keystore.decrypt(&Password::new("password")).unwrap(),
+        &interop_secret(0)
+    ));
 }
 
 #[test]
@@ -102,14 +124,18 @@ fn a_keystore_may_be_saved_again_by_an_editor_or_a_script() {
 fn a_public_key_may_have_a_prefix() {
     let mut document = document();
     document["pubkey"] = json!(interop_secret(0).public_key().to_string());
-    assert_eq!(parse(&document).unwrap().public_key(), Some(interop_secret(0).public_key()));
+    assert_eq!(
+        parse(&document).unwrap().public_key(),
+        Some(interop_secret(0).public_key())
+    );
 }
 
 #[test]
 fn passwords_are_normalised() {
     //= EIP-2335: the password of its test cases is "testpassword🔑" after normalisation
     let one = |password: &str, other: &str| {
-        let keystore = Keystore::encrypt(&interop_secret(0), &Password::new(password), "", WEAK).unwrap();
+        let keystore =
+            Keystore::encrypt(&interop_secret(0), &Password::new(password), "", WEAK).unwrap();
         keystore.decrypt(&Password::new(other)).is_ok()
     };
     assert!(one(ERC_PASSWORD, "testpassword🔑"));
@@ -128,11 +154,23 @@ fn passwords_are_normalised() {
 #[test]
 fn a_new_keystore_is_complete_and_never_the_same() {
     let secret = interop_secret(3);
-    let make = || Keystore::encrypt(&secret, &Password::new("p"), "m/12381/3600/3/0/0", WEAK).unwrap();
-    let (one, other): (Value, Value) =
-        (serde_json::from_str(&make().to_json()).unwrap(), serde_json::from_str(&make().to_json()).unwrap());
-    for pointer in ["/crypto/kdf/params/salt", "/crypto/cipher/params/iv", "/crypto/cipher/message", "/uuid"] {
-        assert_ne!(one.pointer(pointer).unwrap(), other.pointer(pointer).unwrap(), "{pointer}");
+    let make =
+        || Keystore::encrypt(&secret, &Password::new("p"), "m/12381/3600/3/0/0", WEAK).unwrap();
+    let (one, other): (Value, Value) = (
+        serde_json::from_str(&make().to_json()).unwrap(),
+        serde_json::from_str(&make().to_json()).unwrap(),
+    );
+    for pointer in [
+        "/crypto/kdf/params/salt",
+        "/crypto/cipher/params/iv",
+        "/crypto/cipher/message",
+        "/uuid",
+    ] {
+        assert_ne!(
+            one.pointer(pointer).unwrap(),
+            other.pointer(pointer).unwrap(),
+            "{pointer}"
+        );
     }
     assert_eq!(one["version"], 4);
     assert_eq!(one["path"], "m/12381/3600/3/0/0");
@@ -140,22 +178,46 @@ fn a_new_keystore_is_complete_and_never_the_same() {
     assert_eq!(one["crypto"]["kdf"]["message"], "");
     assert_eq!(one["crypto"]["checksum"]["params"], json!({}));
     let uuid = one["uuid"].as_str().unwrap();
-    assert!(uuid.len() == 36 && uuid.as_bytes()[14] == b'4' && uuid.as_bytes()[8] == b'-', "{uuid}");
+    assert!(
+        uuid.len() == 36 && uuid.as_bytes()[14] == b'4' && uuid.as_bytes()[8] == b'-',
+        "{uuid}"
+    );
     let keystore = make();
-    assert_eq!(Keystore::parse(keystore.to_json().as_bytes()).unwrap(), keystore);
+    assert_eq!(
+        Keystore::parse(keystore.to_json().as_bytes()).unwrap(),
+        keystore
+    );
 }
 
 #[test]
 fn the_defaults_are_those_of_the_standard() {
     for (kdf, memory, shown) in [
-        (Kdf::SCRYPT, 256 << 20, json!({"dklen": 32, "n": 262_144, "r": 8, "p": 1})),
-        (Kdf::PBKDF2, 0, json!({"dklen": 32, "c": 262_144, "prf": "hmac-sha256"})),
+        (
+            Kdf::SCRYPT,
+            256 << 20,
+            json!({"dklen": 32, "n": 262_144, "r": 8, "p": 1}),
+        ),
+        (
+            Kdf::PBKDF2,
+            0,
+            json!({"dklen": 32, "c": 262_144, "prf": "hmac-sha256"}),
+        ),
     ] {
         assert_eq!(kdf.memory_bytes(), memory);
         let keystore = Keystore::encrypt(&interop_secret(0), &Password::new("p"), "", kdf).unwrap();
         let mut document: Value = serde_json::from_str(&keystore.to_json()).unwrap();
         let params = document.pointer_mut("/crypto/kdf/params").unwrap();
-        assert_eq!(params.as_object_mut().unwrap().remove("salt").unwrap().as_str().unwrap().len(), 64);
+        assert_eq!(
+            params
+                .as_object_mut()
+                .unwrap()
+                .remove("salt")
+                .unwrap()
+                .as_str()
+                .unwrap()
+                .len(),
+            64
+        );
         assert_eq!(*params, shown);
     }
 }
@@ -194,7 +256,8 @@ proptest! {
         prop_assert_eq!(read.decrypt(&Password::new("another one")).unwrap_err(), KeystoreError::WrongPassword);
     }
 
-    /// One damaged byte is refused somewhere, or was in a place that does not matter; it never yields another key.
+    /// One damaged byte is refused somewhere, or was in a place that does not matter; it never
+    /// yields another key.
     #[test]
     fn a_damaged_keystore_never_opens_as_another_key(place in any::<proptest::sample::Index>(), byte in any::<u8>()) {
         let mut text = document().to_string().into_bytes();

@@ -1,5 +1,12 @@
-//! Keystores, sealers and key sources. A test that needs its own environment runs again in a child process.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stderr, reason = "tests")]
+//! Keystores, sealers and key sources. A test that needs its own environment runs again in a child
+//! process.
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::print_stderr,
+    reason = "tests"
+)]
 
 mod sealers_support;
 mod support;

@@ -1,7 +1,9 @@
 //! S7: no secret appears in the `Debug` output of a public type, or in any error.
 
 use consigner_keys::development::{ReferenceSigner, interop_secret};
-use consigner_keys::{BadSecret, Keyring, KeyringOptions, LocalSealer, SecretKey, SignError, seal, unseal};
+use consigner_keys::{
+    BadSecret, Keyring, KeyringOptions, LocalSealer, SecretKey, SignError, seal, unseal,
+};
 use consigner_rules::primitives::ClusterId;
 use std::fmt::{Debug, Display};
 
@@ -24,7 +26,10 @@ fn forms(digits: &str) -> Vec<String> {
 
 fn check(text: &str) {
     for form in [SECRET, FILE_KEY].into_iter().flat_map(forms) {
-        assert!(!text.to_lowercase().contains(&form), "shows a secret: {text}");
+        assert!(
+            !text.to_lowercase().contains(&form),
+            "shows a secret: {text}"
+        );
     }
 }
 
@@ -40,7 +45,12 @@ fn check_error(error: &(impl Debug + Display)) {
 fn the_check_itself_notices_a_secret() {
     let bytes = hex::decode(SECRET).unwrap();
     let reversed: Vec<u8> = bytes.iter().rev().copied().collect();
-    for text in [format!("key {SECRET}"), format!("{bytes:?}"), format!("{reversed:?}"), SECRET.to_uppercase()] {
+    for text in [
+        format!("key {SECRET}"),
+        format!("{bytes:?}"),
+        format!("{reversed:?}"),
+        SECRET.to_uppercase(),
+    ] {
         assert!(std::panic::catch_unwind(|| check(&text)).is_err(), "{text}");
     }
 }
@@ -57,7 +67,11 @@ fn nothing_that_holds_a_secret_shows_it() {
     let secret: SecretKey = SECRET.parse().unwrap();
     assert_eq!(secret.public_key(), interop_secret(0).public_key());
     let sealed = seal(&open, &cluster, &secret).unwrap();
-    let keyring = Keyring::new(&KeyringOptions { threads: 1, ..KeyringOptions::default() }).unwrap();
+    let keyring = Keyring::new(&KeyringOptions {
+        threads: 1,
+        ..KeyringOptions::default()
+    })
+    .unwrap();
     keyring.insert(&sealed, &open, &cluster).unwrap();
 
     check_debug(&secret);
@@ -82,7 +96,12 @@ fn nothing_that_holds_a_secret_shows_it() {
     for error in [BadSecret::Zero, BadSecret::TooLarge, BadSecret::Text] {
         check_error(&error);
     }
-    for error in [SignError::UnknownKey, SignError::Mismatch, SignError::Overloaded, SignError::Stopped] {
+    for error in [
+        SignError::UnknownKey,
+        SignError::Mismatch,
+        SignError::Overloaded,
+        SignError::Stopped,
+    ] {
         check_error(&error);
     }
 }

@@ -1,5 +1,5 @@
-//! S7 for key services: at the most talkative log level, no log line, error or Debug form shows a token, a credential or
-//! a data key.
+//! S7 for key services: at the most talkative log level, no log line, error or Debug form shows a
+//! token, a credential or a data key.
 
 use crate::sealers_support::CLUSTER;
 use crate::sealers_support::fake::{Fake, Reply, Request};
@@ -38,7 +38,11 @@ impl Write for Log {
 }
 
 fn aws_answer(request: &Request) -> Reply {
-    let target = request.headers.iter().find_map(|header| header.strip_prefix("x-amz-target: ")).unwrap_or_default();
+    let target = request
+        .headers
+        .iter()
+        .find_map(|header| header.strip_prefix("x-amz-target: "))
+        .unwrap_or_default();
     let answer = match target {
         "trentservice.generatedatakey" => {
             format!(r#"{{"KeyId":"{ARN}","Plaintext":"{PLAINTEXT}","CiphertextBlob":"YmxvYg=="}}"#)
@@ -48,7 +52,12 @@ fn aws_answer(request: &Request) -> Reply {
         "secretsmanager.batchgetsecretvalue" => {
             format!(r#"{{"SecretValues":[{{"Name":"a","SecretString":"{KEY}"}}],"Errors":[]}}"#)
         }
-        _ => return Reply::Json(400, format!(r#"{{"__type":"ValidationException","message":"{target}"}}"#)),
+        _ => {
+            return Reply::Json(
+                400,
+                format!(r#"{{"__type":"ValidationException","message":"{target}"}}"#),
+            );
+        }
     };
     Reply::Json(200, answer)
 }
@@ -61,11 +70,18 @@ fn vault_answer(request: &Request) -> Reply {
         }
         "/v1/transit/encrypt/k" => {
             let body: serde_json::Value = serde_json::from_str(&request.body).unwrap();
-            format!(r#"{{"ciphertext":"vault:v1:{}"}}"#, body["plaintext"].as_str().unwrap())
+            format!(
+                r#"{{"ciphertext":"vault:v1:{}"}}"#,
+                body["plaintext"].as_str().unwrap()
+            )
         }
         "/v1/transit/decrypt/k" => {
             let body: serde_json::Value = serde_json::from_str(&request.body).unwrap();
-            let plaintext = body["ciphertext"].as_str().unwrap().strip_prefix("vault:v1:").unwrap();
+            let plaintext = body["ciphertext"]
+                .as_str()
+                .unwrap()
+                .strip_prefix("vault:v1:")
+                .unwrap();
             format!(r#"{{"plaintext":"{plaintext}"}}"#)
         }
         "/v1/secret/metadata/" => r#"{"keys":["a"]}"#.to_owned(),
@@ -81,47 +97,93 @@ fn vault_answer(request: &Request) -> Reply {
 
 #[tokio::test]
 async fn nothing_that_is_said_shows_a_secret() {
-    let environment =
-        [("AWS_ACCESS_KEY_ID", "AKIATEST"), ("AWS_SECRET_ACCESS_KEY", ACCESS_SECRET), ("AWS_SESSION_TOKEN", SESSION)];
+    let environment = [
+        ("AWS_ACCESS_KEY_ID", "AKIATEST"),
+        ("AWS_SECRET_ACCESS_KEY", ACCESS_SECRET),
+        ("AWS_SESSION_TOKEN", SESSION),
+    ];
     if !in_child(&environment) {
         return;
     }
     let log = Log::default();
     let writer = log.clone();
-    tracing_subscriber::fmt().with_max_level(tracing::Level::TRACE).with_writer(move || writer.clone()).init();
+    tracing_subscriber::fmt()
+        .with_max_level(tracing::Level::TRACE)
+        .with_writer(move || writer.clone())
+        .init();
     let mut said = String::new();
 
     let aws = Fake::start(|_, request| aws_answer(request));
-    let access = AwsConfig { region: Some("eu-central-1".into()), endpoint: Some(aws.address()), profile: None };
-    let kms = AwsKmsSealer::connect(AwsKmsConfig { key_id: ARN.into(), aws: access.clone() }).await.unwrap();
+    let access = AwsConfig {
+        region: Some("eu-central-1".into()),
+        endpoint: Some(aws.address()),
+        profile: None,
+    };
+    let kms = AwsKmsSealer::connect(AwsKmsConfig {
+        key_id: ARN.into(),
+        aws: access.clone(),
+    })
+    .await
+    .unwrap();
     let (data_key, open) = kms.generate(&CLUSTER).await.unwrap();
     let again = kms.unwrap(&data_key, &CLUSTER).await.unwrap();
-    let source = AwsSecretsSource { aws: access, ..AwsSecretsSource::default() };
+    let source = AwsSecretsSource {
+        aws: access,
+        ..AwsSecretsSource::default()
+    };
     let candidates = source.read(&HashSet::new()).await.unwrap();
     assert_eq!(candidates.len(), 1);
     said += &format!("{kms:?} {data_key:?} {open:?} {again:?} {source:?} {candidates:?}");
 
     let server = Fake::start(|_, request| vault_answer(request));
     let auth = VaultAuth::TokenText(Zeroizing::new(TOKEN.to_owned()));
-    let vault = VaultConfig { address: server.address(), namespace: None, ca: None, auth };
-    let config = VaultTransitConfig { vault: vault.clone(), mount: "transit".into(), key: "k".into() };
+    let vault = VaultConfig {
+        address: server.address(),
+        namespace: None,
+        ca: None,
+        auth,
+    };
+    let config = VaultTransitConfig {
+        vault: vault.clone(),
+        mount: "transit".into(),
+        key: "k".into(),
+    };
     said += &format!("{config:?}");
     let transit = VaultTransitSealer::connect(config).unwrap();
     let (data_key, open) = transit.generate(&CLUSTER).await.unwrap();
     transit.unwrap(&data_key, &CLUSTER).await.unwrap();
-    let source = VaultKvSource { vault, mount: "secret".into(), path: String::new() };
+    let source = VaultKvSource {
+        vault,
+        mount: "secret".into(),
+        path: String::new(),
+    };
     let candidates = source.read(&HashSet::new()).await.unwrap();
     assert_eq!(candidates.len(), 1, "{candidates:?}");
     said += &format!("{transit:?} {data_key:?} {open:?} {source:?} {candidates:?}");
 
-    let encrypt = server.requests().into_iter().find(|request| request.path.contains("encrypt")).unwrap();
+    let encrypt = server
+        .requests()
+        .into_iter()
+        .find(|request| request.path.contains("encrypt"))
+        .unwrap();
     let body: serde_json::Value = serde_json::from_str(&encrypt.body).unwrap();
     let wrapped = body["plaintext"].as_str().unwrap().to_owned();
 
     let logged = String::from_utf8_lossy(&log.0.lock().unwrap()).into_owned();
-    assert!(logged.lines().count() > 20, "the log level is not the most talkative:\n{logged}");
+    assert!(
+        logged.lines().count() > 20,
+        "the log level is not the most talkative:\n{logged}"
+    );
     for text in [logged, said] {
-        for secret in [TOKEN, ACCESS_SECRET, SESSION, PLAINTEXT, PLAINTEXT_HEX, KEY, wrapped.as_str()] {
+        for secret in [
+            TOKEN,
+            ACCESS_SECRET,
+            SESSION,
+            PLAINTEXT,
+            PLAINTEXT_HEX,
+            KEY,
+            wrapped.as_str(),
+        ] {
             let at = text.find(secret);
             let context = at.map(|at| text[at.saturating_sub(300)..at].to_owned());
             assert!(at.is_none(), "{secret} after {context:?}");

@@ -6,10 +6,12 @@ use std::sync::LazyLock;
 use consigner_net::fuzzing::Jwt;
 use libfuzzer_sys::fuzz_target;
 
-/// The one token in `seeds/jwt` that these keys signed. It is accepted, and no mutation of it may be.
+/// The one token in `seeds/jwt` that these keys signed. It is accepted, and no mutation of it may
+/// be.
 const TOKEN: &[u8] = include_bytes!("../seeds/jwt/token");
 
-static JWT: LazyLock<Option<Jwt>> = LazyLock::new(|| Jwt::new(include_bytes!("../seeds/jwt/keys.json")));
+static JWT: LazyLock<Option<Jwt>> =
+    LazyLock::new(|| Jwt::new(include_bytes!("../seeds/jwt/keys.json")));
 
 fuzz_target!(|bytes: &[u8]| {
     let jwt = JWT.as_ref().expect("the seed is a key set");

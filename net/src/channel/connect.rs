@@ -28,8 +28,8 @@ use crate::dial;
 use crate::peer::PeerCertificate;
 use crate::tls::outgoing::ServerProof;
 
-/// The kernel repeats a lost SYN after 1 s. A fresh attempt before that notices a repaired network sooner, and 500 ms
-/// is two round trips between continents.
+/// The kernel repeats a lost SYN after 1 s. A fresh attempt before that notices a repaired network
+/// sooner, and 500 ms is two round trips between continents.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// TLS and HTTP/2 greeting together: three round trips even between continents, on a busy machine.
@@ -51,7 +51,8 @@ const CONNECTION_WINDOW: u32 = 16 << 20;
 const SEND_BUFFER: usize = 2 << 20;
 /// Fewer, larger frames for large bodies; small requests still pass between two of them.
 const FRAME_SIZE: u32 = 64 << 10;
-/// How many cancelled calls are remembered, so that their late responses are recognised and discarded.
+/// How many cancelled calls are remembered, so that their late responses are recognised and
+/// discarded.
 const RESET_STREAMS: usize = 1024;
 
 /// A direct connection that takes longer is raced against the detour.
@@ -60,14 +61,18 @@ const HEAD_START: Duration = Duration::from_millis(200);
 /// A bidirectional byte stream inside the connection to another node.
 pub type Tunnel = TokioIo<Upgraded>;
 
-/// The server side of [`super::PeerChannel::tunnel`]: the stream that follows a CONNECT request once it is answered
-/// with 200. Fails if the connection ends first.
+/// The server side of [`super::PeerChannel::tunnel`]: the stream that follows a CONNECT request
+/// once it is answered with 200. Fails if the connection ends first.
 pub async fn tunnel_behind(request: Request<Incoming>) -> io::Result<Tunnel> {
-    hyper::upgrade::on(request).await.map(TokioIo::new).map_err(io::Error::other)
+    hyper::upgrade::on(request)
+        .await
+        .map(TokioIo::new)
+        .map_err(io::Error::other)
 }
 
 /// Opens a tunnel to a node through another node that can reach it.
-pub type Detour = Arc<dyn Fn() -> Pin<Box<dyn Future<Output = io::Result<Tunnel>> + Send>> + Send + Sync>;
+pub type Detour =
+    Arc<dyn Fn() -> Pin<Box<dyn Future<Output = io::Result<Tunnel>> + Send>> + Send + Sync>;
 
 pub(super) type Sender = http2::SendRequest<Full<Bytes>>;
 
@@ -93,11 +98,17 @@ pub(super) struct Target {
     pub(super) detour: Option<Detour>,
 }
 
-/// Uses the detour if the address is slow, or fails a second time. A first refusal is returned at once, so that a dead
-/// node is noticed without delay.
+/// Uses the detour if the address is slow, or fails a second time. A first refusal is returned at
+/// once, so that a dead node is noticed without delay.
 pub(super) async fn connect(target: &Target, is_retry: bool) -> Result<Connected, ChannelError> {
-    let mut direct = pin!(connect_over(target, tcp(target, CONNECT_TIMEOUT), GREETING_TIMEOUT));
-    let Some(detour) = &target.detour else { return direct.await };
+    let mut direct = pin!(connect_over(
+        target,
+        tcp(target, CONNECT_TIMEOUT),
+        GREETING_TIMEOUT
+    ));
+    let Some(detour) = &target.detour else {
+        return direct.await;
+    };
     let early = match timeout(HEAD_START, &mut direct).await {
         Ok(Ok(connected)) => return Ok(connected),
         Ok(Err(error)) if !is_retry => return Err(error),
@@ -134,15 +145,21 @@ async fn tcp(target: &Target, limit: Duration) -> io::Result<Either<TcpStream, T
     tcp_within(&target.addr, limit).await.map(Either::Left)
 }
 
-/// Returns only after the server's first HTTP/2 frame arrived. In TLS 1.3 a client's handshake is over before the server
-/// has looked at the client's certificate: without waiting, a refusal would look like a connection that broke under a
-/// request, and the caller could not know that the request was not processed.
+/// Returns only after the server's first HTTP/2 frame arrived. In TLS 1.3 a client's handshake is
+/// over before the server has looked at the client's certificate: without waiting, a refusal would
+/// look like a connection that broke under a request, and the caller could not know that the
+/// request was not processed.
 async fn connect_over(
     target: &Target,
     stream: impl Future<Output = io::Result<Either<TcpStream, Tunnel>>>,
     greeting_timeout: Duration,
 ) -> Result<Connected, ChannelError> {
-    let Target { addr, server_name, tls, .. } = target.clone();
+    let Target {
+        addr,
+        server_name,
+        tls,
+        ..
+    } = target.clone();
     let began = Instant::now();
     let stream = stream.await.map_err(|error| connect_error(target, error))?;
     let is_detour = matches!(stream, Either::Right(_));
@@ -151,10 +168,22 @@ async fn connect_over(
         if stream.get_ref().1.alpn_protocol() != Some(b"h2") {
             return Err(io::Error::other("the server does not speak HTTP/2"));
         }
-        let leaf = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
-        let server = leaf.and_then(|leaf| PeerCertificate::parse(leaf).ok()).map(Arc::new);
+        let leaf = stream
+            .get_ref()
+            .1
+            .peer_certificates()
+            .and_then(|chain| chain.first());
+        let server = leaf
+            .and_then(|leaf| PeerCertificate::parse(leaf).ok())
+            .map(Arc::new);
         let (sender, ended) = greet(stream, &addr, proof).await?;
-        Ok(Connected { sender, ended, server, took: began.elapsed(), is_detour })
+        Ok(Connected {
+            sender,
+            ended,
+            server,
+            took: began.elapsed(),
+            is_detour,
+        })
     };
     timeout(greeting_timeout, greeting)
         .await
@@ -168,7 +197,10 @@ async fn greet<I: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     proof: Option<ServerProof>,
 ) -> io::Result<(Sender, CancellationToken)> {
     let (first, greeted) = oneshot::channel();
-    let io = TokioIo::new(FirstRead { io, first: Some(first) });
+    let io = TokioIo::new(FirstRead {
+        io,
+        first: Some(first),
+    });
     let (sender, connection) = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         .initial_stream_window_size(STREAM_WINDOW)
@@ -192,7 +224,9 @@ async fn greet<I: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
         dial::while_trusted(&to, proof, connection).await
     });
 
-    greeted.await.unwrap_or_else(|_| Err(io::ErrorKind::UnexpectedEof.into()))?;
+    greeted
+        .await
+        .unwrap_or_else(|_| Err(io::ErrorKind::UnexpectedEof.into()))?;
     Ok((sender, ended))
 }
 
@@ -221,16 +255,24 @@ struct FirstRead<I> {
 }
 
 impl<I: AsyncRead + Unpin> AsyncRead for FirstRead<I> {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         let before = buf.filled().len();
         let result = std::task::ready!(Pin::new(&mut self.io).poll_read(cx, buf));
-        let Some(first) = self.first.take() else { return Poll::Ready(result) };
+        let Some(first) = self.first.take() else {
+            return Poll::Ready(result);
+        };
         let (told, passed_on) = match result {
             Err(error) => {
                 let kind = error.kind();
                 (Err(error), Err(kind.into()))
             }
-            Ok(()) if buf.filled().len() == before => (Err(io::ErrorKind::UnexpectedEof.into()), Ok(())),
+            Ok(()) if buf.filled().len() == before => {
+                (Err(io::ErrorKind::UnexpectedEof.into()), Ok(()))
+            }
             Ok(()) => (Ok(()), Ok(())),
         };
         // The receiver is gone if the attempt was abandoned.
@@ -240,7 +282,11 @@ impl<I: AsyncRead + Unpin> AsyncRead for FirstRead<I> {
 }
 
 impl<I: AsyncWrite + Unpin> AsyncWrite for FirstRead<I> {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.io).poll_write(cx, buf)
     }
 

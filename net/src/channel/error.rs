@@ -5,7 +5,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Why a call failed. Cheap to clone: all callers that waited for one connection get the same error.
+/// Why a call failed. Cheap to clone: all callers that waited for one connection get the same
+/// error.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ChannelError {
     /// The address or server name is not usable.
@@ -24,7 +25,8 @@ pub enum ChannelError {
         /// The I/O error.
         source: Arc<io::Error>,
     },
-    /// No connection for another reason: name not found, no route, no answer in time, closed at once.
+    /// No connection for another reason: name not found, no route, no answer in time, closed at
+    /// once.
     #[error("{addr}: cannot connect")]
     Connect {
         /// The node's address.
@@ -80,7 +82,10 @@ impl ChannelError {
     /// True if the request was certainly not processed, because it never left this node.
     pub fn is_unreachable(&self) -> bool {
         match self {
-            Self::Address { .. } | Self::ConnectRefused { .. } | Self::Connect { .. } | Self::Tls { .. } => true,
+            Self::Address { .. }
+            | Self::ConnectRefused { .. }
+            | Self::Connect { .. }
+            | Self::Tls { .. } => true,
             Self::Deadline { sent, .. } => !sent,
             Self::Closed { .. } | Self::TooLarge { .. } | Self::Http { .. } => false,
         }

@@ -19,9 +19,10 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_
 /// The minimum lifetime of a detour, and the interval between attempts to connect directly.
 const DETOUR_MIN: Duration = Duration::from_secs(2);
 
-/// After a call times out, its connection is dropped only if it has been silent for at least this long and for twice as
-/// long as usual. On a busy machine, calls with deadlines of a few milliseconds must not cost a TLS handshake each, and
-/// a peer on another continent is always silent for a while.
+/// After a call times out, its connection is dropped only if it has been silent for at least this
+/// long and for twice as long as usual. On a busy machine, calls with deadlines of a few
+/// milliseconds must not cost a TLS handshake each, and a peer on another continent is always
+/// silent for a while.
 const SILENCE_MIN: Duration = Duration::from_millis(200);
 /// The upper bound of the threshold described at [`SILENCE_MIN`].
 const SILENCE_MAX: Duration = Duration::from_millis(1_500);
@@ -75,10 +76,13 @@ impl Connection {
     /// Whether requests have gone unanswered for so long that the connection counts as dead.
     pub(super) fn is_silent(&self, now: Instant) -> bool {
         let latency = lock(&self.latency);
-        // A busy connection is never silent for long, whatever the distance. But one lost packet stalls it for a round
-        // trip or two, and reconnecting takes longer than that.
-        let limit = (latency.usual.max(latency.round_trip * CONNECT_ROUND_TRIPS) * 2).clamp(SILENCE_MIN, SILENCE_MAX);
-        latency.since.is_some_and(|since| now.duration_since(since) >= limit)
+        // A busy connection is never silent for long, whatever the distance. But one lost packet
+        // stalls it for a round trip or two, and reconnecting takes longer than that.
+        let limit = (latency.usual.max(latency.round_trip * CONNECT_ROUND_TRIPS) * 2)
+            .clamp(SILENCE_MIN, SILENCE_MAX);
+        latency
+            .since
+            .is_some_and(|since| now.duration_since(since) >= limit)
     }
 }
 
@@ -125,7 +129,11 @@ enum Step {
 
 impl Link {
     pub(super) fn new(target: Target) -> Arc<Self> {
-        Arc::new(Self { target, state: Mutex::default(), patient: tokio::sync::Mutex::default() })
+        Arc::new(Self {
+            target,
+            state: Mutex::default(),
+            patient: tokio::sync::Mutex::default(),
+        })
     }
 
     pub(super) const fn target(&self) -> &Target {
@@ -153,14 +161,18 @@ impl Link {
         lock(&self.state).end == Some(End::Silent)
     }
 
-    /// Returns the connection, connecting if needed. All callers share one attempt; each waits until `until` at most,
-    /// and the attempt continues without them.
+    /// Returns the connection, connecting if needed. All callers share one attempt; each waits
+    /// until `until` at most, and the attempt continues without them.
     pub(super) async fn obtain(
         self: &Arc<Self>,
         until: Instant,
         deadline: Duration,
     ) -> Result<Arc<Connection>, ChannelError> {
-        let late = || ChannelError::Deadline { addr: self.addr().clone(), deadline, sent: false };
+        let late = || ChannelError::Deadline {
+            addr: self.addr().clone(),
+            deadline,
+            sent: false,
+        };
         loop {
             let step = self.step();
             match step {
@@ -168,7 +180,9 @@ impl Link {
                 Step::Pause(failure, next) if next >= until => return Err(failure),
                 Step::Pause(_, next) => sleep_until(next).await,
                 Step::Await(mut attempt) => {
-                    let finished = timeout_at(until, attempt.wait_for(Option::is_some)).await.map_err(|_| late())?;
+                    let finished = timeout_at(until, attempt.wait_for(Option::is_some))
+                        .await
+                        .map_err(|_| late())?;
                     return match finished.as_deref() {
                         Ok(Some(result)) => result.clone(),
                         Ok(None) | Err(_) => Err(self.abandoned()),
@@ -220,10 +234,12 @@ impl Link {
         Step::Await(attempt)
     }
 
-    /// Normal attempts time out early, to notice a repaired network soon. This parallel one reaches a node that is
-    /// merely far away.
+    /// Normal attempts time out early, to notice a repaired network soon. This parallel one reaches
+    /// a node that is merely far away.
     async fn try_patiently(&self) {
-        let Ok(_only_one) = self.patient.try_lock() else { return };
+        let Ok(_only_one) = self.patient.try_lock() else {
+            return;
+        };
         if let Ok(connected) = connect_patiently(&self.target).await
             && !self.is_up()
         {
@@ -242,7 +258,10 @@ impl Link {
         *due = now + DETOUR_MIN;
         let link = self.clone();
         tokio::spawn(async move {
-            let direct = Target { detour: None, ..link.target.clone() };
+            let direct = Target {
+                detour: None,
+                ..link.target.clone()
+            };
             if let Ok(connected) = connect(&direct, false).await {
                 // Calls in flight finish on the old connection.
                 let _direct = link.finished(Ok(connected));
@@ -250,14 +269,36 @@ impl Link {
         });
     }
 
-    fn finished(&self, result: Result<Connected, ChannelError>) -> Result<Arc<Connection>, ChannelError> {
+    fn finished(
+        &self,
+        result: Result<Connected, ChannelError>,
+    ) -> Result<Arc<Connection>, ChannelError> {
         let mut state = lock(&self.state);
         match result {
-            Ok(Connected { sender, ended, server, took, is_detour }) => {
+            Ok(Connected {
+                sender,
+                ended,
+                server,
+                took,
+                is_detour,
+            }) => {
                 let direct_due = is_detour.then(|| Mutex::new(Instant::now() + DETOUR_MIN));
-                let latency = Mutex::new(Latency { since: None, usual: took, round_trip: took / CONNECT_ROUND_TRIPS });
-                let conn = Arc::new(Connection { sender, ended, server, latency, direct_due });
-                *state = LinkState { phase: Phase::Up(conn.clone()), ..LinkState::default() };
+                let latency = Mutex::new(Latency {
+                    since: None,
+                    usual: took,
+                    round_trip: took / CONNECT_ROUND_TRIPS,
+                });
+                let conn = Arc::new(Connection {
+                    sender,
+                    ended,
+                    server,
+                    latency,
+                    direct_due,
+                });
+                *state = LinkState {
+                    phase: Phase::Up(conn.clone()),
+                    ..LinkState::default()
+                };
                 Ok(conn)
             }
             Err(failure) => {
@@ -265,7 +306,10 @@ impl Link {
                     return Ok(made_meanwhile.clone());
                 }
                 state.failures = state.failures.saturating_add(1);
-                state.failed = Some((failure.clone(), Instant::now() + BACKOFF.pause_after(state.failures)));
+                state.failed = Some((
+                    failure.clone(),
+                    Instant::now() + BACKOFF.pause_after(state.failures),
+                ));
                 state.phase = Phase::Down;
                 Err(failure)
             }
@@ -276,7 +320,10 @@ impl Link {
     fn abandoned(&self) -> ChannelError {
         lock(&self.state).phase = Phase::Down;
         let source = Arc::new(io::Error::other("the attempt to connect was abandoned"));
-        ChannelError::Connect { addr: self.addr().clone(), source }
+        ChannelError::Connect {
+            addr: self.addr().clone(),
+            source,
+        }
     }
 }
 
@@ -284,7 +331,8 @@ fn timed_out(error: &ChannelError) -> bool {
     matches!(error, ChannelError::Connect { source, .. } if source.kind() == io::ErrorKind::TimedOut)
 }
 
-/// No code panics while holding one of these locks, and the guarded state is consistent at every step.
+/// No code panics while holding one of these locks, and the guarded state is consistent at every
+/// step.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

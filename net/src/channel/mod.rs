@@ -1,7 +1,8 @@
 //! The channel to one other node: HTTP/2 over mutual TLS, one connection shared by all calls.
 //!
-//! It connects at the first call and again after a failure. A [`ChannelError`] says whether the request can have been
-//! processed; such a request is never repeated here, because only the caller knows whether that is safe.
+//! It connects at the first call and again after a failure. A [`ChannelError`] says whether the
+//! request can have been processed; such a request is never repeated here, because only the caller
+//! knows whether that is safe.
 
 mod connect;
 mod error;
@@ -37,28 +38,53 @@ pub struct PeerChannel {
 }
 
 impl PeerChannel {
-    /// A channel to `addr` (`host:port`, resolved at each connect) that accepts only a server whose certificate is
-    /// valid for `server_name`. Does not connect yet. ALPN is set to `h2` whatever `tls` says.
+    /// A channel to `addr` (`host:port`, resolved at each connect) that accepts only a server whose
+    /// certificate is valid for `server_name`. Does not connect yet. ALPN is set to `h2` whatever
+    /// `tls` says.
     ///
     /// # Errors
     /// [`ChannelError::Address`] if either is malformed.
-    pub fn new(addr: String, server_name: String, tls: Arc<ClientConfig>) -> Result<Self, ChannelError> {
+    pub fn new(
+        addr: String,
+        server_name: String,
+        tls: Arc<ClientConfig>,
+    ) -> Result<Self, ChannelError> {
         let addr: Arc<str> = addr.into();
-        let unusable = |reason: String| ChannelError::Address { addr: addr.clone(), reason };
-        let authority: Authority = addr.parse().map_err(|why: http::uri::InvalidUri| unusable(why.to_string()))?;
+        let unusable = |reason: String| ChannelError::Address {
+            addr: addr.clone(),
+            reason,
+        };
+        let authority: Authority = addr
+            .parse()
+            .map_err(|why: http::uri::InvalidUri| unusable(why.to_string()))?;
         if authority.port_u16().is_none() {
             return Err(unusable("no port".to_owned()));
         }
-        let server_name = ServerName::try_from(server_name).map_err(|why| unusable(why.to_string()))?;
-        let target = Target { addr, server_name, tls: dial::with_alpn(&tls, b"h2"), detour: None };
-        Ok(Self { link: Link::new(target), authority })
+        let server_name =
+            ServerName::try_from(server_name).map_err(|why| unusable(why.to_string()))?;
+        let target = Target {
+            addr,
+            server_name,
+            tls: dial::with_alpn(&tls, b"h2"),
+            detour: None,
+        };
+        Ok(Self {
+            link: Link::new(target),
+            authority,
+        })
     }
 
     /// Adds a fallback route for when the address is unreachable.
     #[must_use]
     pub fn with_detour(self, detour: Detour) -> Self {
-        let target = Target { detour: Some(detour), ..self.link.target().clone() };
-        Self { link: Link::new(target), ..self }
+        let target = Target {
+            detour: Some(detour),
+            ..self.link.target().clone()
+        };
+        Self {
+            link: Link::new(target),
+            ..self
+        }
     }
 
     /// Asks the node to relay bytes in both directions; `headers` name the destination. Fails like
@@ -71,18 +97,38 @@ impl PeerChannel {
         let until = Instant::now() + deadline;
         let conn = self.link.obtain(until, deadline).await?;
         let mut request = Request::new(Full::default());
-        let uri = Uri::builder().authority(self.authority.clone()).build().map_err(|why| self.http(why))?;
+        let uri = Uri::builder()
+            .authority(self.authority.clone())
+            .build()
+            .map_err(|why| self.http(why))?;
         *request.method_mut() = Method::CONNECT;
         *request.uri_mut() = uri;
         request.headers_mut().extend(headers.iter().cloned());
         let opening = async {
-            let response = conn.sender.clone().send_request(request).await.map_err(|error| self.http(error))?;
+            let response = conn
+                .sender
+                .clone()
+                .send_request(request)
+                .await
+                .map_err(|error| self.http(error))?;
             if response.status() != StatusCode::OK {
-                return Err(self.http(io::Error::other(format!("no tunnel: {}", response.status()))));
+                return Err(self.http(io::Error::other(format!(
+                    "no tunnel: {}",
+                    response.status()
+                ))));
             }
-            hyper::upgrade::on(response).await.map(TokioIo::new).map_err(|error| self.http(error))
+            hyper::upgrade::on(response)
+                .await
+                .map(TokioIo::new)
+                .map_err(|error| self.http(error))
         };
-        let late = |_| Err(ChannelError::Deadline { addr: self.link.addr().clone(), deadline, sent: true });
+        let late = |_| {
+            Err(ChannelError::Deadline {
+                addr: self.link.addr().clone(),
+                deadline,
+                sent: true,
+            })
+        };
         timeout_at(until, opening).await.unwrap_or_else(late)
     }
 
@@ -101,15 +147,17 @@ impl PeerChannel {
         self.link.closed().await;
     }
 
-    /// Whether the last connection was given up because no answers came, rather than closed by the other side.
+    /// Whether the last connection was given up because no answers came, rather than closed by the
+    /// other side.
     pub fn fell_silent(&self) -> bool {
         self.link.fell_silent()
     }
 
     /// Sends `POST path` and returns the status and body of the response, whatever the status.
     ///
-    /// Dropping the future resets only this request. The request is retried only if the connection never accepted it.
-    /// After an error, [`ChannelError::is_unreachable`] says whether the request was certainly not processed.
+    /// Dropping the future resets only this request. The request is retried only if the connection
+    /// never accepted it. After an error, [`ChannelError::is_unreachable`] says whether the request
+    /// was certainly not processed.
     pub async fn call(
         &self,
         path: &str,
@@ -118,12 +166,14 @@ impl PeerChannel {
         deadline: Duration,
         max_response_bytes: usize,
     ) -> Result<(StatusCode, Bytes), ChannelError> {
-        let (answer, _server) = self.call_whole(path, headers, body, deadline, max_response_bytes).await?;
+        let (answer, _server) = self
+            .call_whole(path, headers, body, deadline, max_response_bytes)
+            .await?;
         Ok((answer.status(), answer.into_body()))
     }
 
-    /// As [`PeerChannel::call`]; returns the headers of the answer too, and the certificate of the server that gave it:
-    /// `None` if its names are malformed or ambiguous.
+    /// As [`PeerChannel::call`]; returns the headers of the answer too, and the certificate of the
+    /// server that gave it: `None` if its names are malformed or ambiguous.
     pub async fn call_whole(
         &self,
         path: &str,
@@ -132,7 +182,15 @@ impl PeerChannel {
         deadline: Duration,
         max_response_bytes: usize,
     ) -> Result<(Response<Bytes>, Option<Arc<PeerCertificate>>), ChannelError> {
-        self.send(Method::POST, path, headers, body, deadline, max_response_bytes).await
+        self.send(
+            Method::POST,
+            path,
+            headers,
+            body,
+            deadline,
+            max_response_bytes,
+        )
+        .await
     }
 
     /// As [`PeerChannel::call_whole`], with any method.
@@ -146,7 +204,11 @@ impl PeerChannel {
         max_response_bytes: usize,
     ) -> Result<(Response<Bytes>, Option<Arc<PeerCertificate>>), ChannelError> {
         let until = Instant::now() + deadline;
-        let late = |sent| ChannelError::Deadline { addr: self.link.addr().clone(), deadline, sent };
+        let late = |sent| ChannelError::Deadline {
+            addr: self.link.addr().clone(),
+            deadline,
+            sent,
+        };
         let mut request = self.request(method, path, headers, body)?;
         loop {
             let conn = self.link.obtain(until, deadline).await?;
@@ -178,7 +240,11 @@ impl PeerChannel {
         headers: &[(HeaderName, HeaderValue)],
         body: Bytes,
     ) -> Result<Request<Full<Bytes>>, ChannelError> {
-        let uri = Uri::builder().scheme(Scheme::HTTPS).authority(self.authority.clone()).path_and_query(path).build();
+        let uri = Uri::builder()
+            .scheme(Scheme::HTTPS)
+            .authority(self.authority.clone())
+            .path_and_query(path)
+            .build();
         let uri = uri.map_err(|why| self.http(why))?;
         let mut request = Request::new(Full::new(body));
         *request.method_mut() = method;
@@ -204,8 +270,12 @@ impl PeerChannel {
         let (head, body) = response.into_parts();
         let body = crate::body::read(body, limit, || conn.answered()).await;
         let body = body.map_err(|error| Failure::Final(self.broken(conn, error)))?;
-        let body =
-            body.ok_or_else(|| Failure::Final(ChannelError::TooLarge { addr: self.link.addr().clone(), limit }))?;
+        let body = body.ok_or_else(|| {
+            Failure::Final(ChannelError::TooLarge {
+                addr: self.link.addr().clone(),
+                limit,
+            })
+        })?;
         Ok(Response::from_parts(head, body))
     }
 
@@ -215,17 +285,26 @@ impl PeerChannel {
             return self.http(error);
         }
         self.link.retire(conn, End::Closed);
-        ChannelError::Closed { addr: self.link.addr().clone(), source: Arc::new(error) }
+        ChannelError::Closed {
+            addr: self.link.addr().clone(),
+            source: Arc::new(error),
+        }
     }
 
     fn http(&self, source: impl Error + Send + Sync + 'static) -> ChannelError {
-        ChannelError::Http { addr: self.link.addr().clone(), source: Arc::new(source) }
+        ChannelError::Http {
+            addr: self.link.addr().clone(),
+            source: Arc::new(source),
+        }
     }
 }
 
 impl std::fmt::Debug for PeerChannel {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("PeerChannel").field("addr", &self.addr()).field("connected", &self.is_connected()).finish()
+        f.debug_struct("PeerChannel")
+            .field("addr", &self.addr())
+            .field("connected", &self.is_connected())
+            .finish()
     }
 }
 

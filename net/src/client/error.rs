@@ -67,12 +67,15 @@ pub enum ClientError {
 }
 
 impl ClientError {
-    /// A server that speaks TLS 1.3 refuses a client certificate only after the client's handshake is over, so the
-    /// refusal arrives in the place of an answer.
+    /// A server that speaks TLS 1.3 refuses a client certificate only after the client's handshake
+    /// is over, so the refusal arrives in the place of an answer.
     pub(super) fn from_hyper(target: &impl ToString, error: hyper::Error) -> Self {
         let url = target.to_string();
         match dial::tls_error_in(&error) {
-            Some(_) => Self::Tls { url, source: error.into() },
+            Some(_) => Self::Tls {
+                url,
+                source: error.into(),
+            },
             None => Self::Http { url, source: error },
         }
     }

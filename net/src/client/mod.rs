@@ -49,19 +49,27 @@ pub struct HttpsClient {
 }
 
 impl HttpsClient {
-    /// A client that presents the certificate in `tls` and keeps up to `max_idle_per_host` idle connections per
-    /// server. ALPN is set to `http/1.1` whatever `tls` says.
+    /// A client that presents the certificate in `tls` and keeps up to `max_idle_per_host` idle
+    /// connections per server. ALPN is set to `http/1.1` whatever `tls` says.
     pub fn new(tls: Arc<ClientConfig>, max_idle_per_host: usize) -> Self {
         let pool = Arc::new(Pool::new(tls, max_idle_per_host));
-        Self { pool, follow_redirects: false, answer_bytes_max: RESPONSE_BYTES_MAX }
+        Self {
+            pool,
+            follow_redirects: false,
+            answer_bytes_max: RESPONSE_BYTES_MAX,
+        }
     }
 
     /// A client for `http://` only: it trusts no certificate, and so needs no CA on the machine.
     pub fn plain(max_idle_per_host: usize) -> Result<Self, TlsError> {
-        Ok(Self::new(trusting(Arc::new(RootCertStore::empty()))?, max_idle_per_host))
+        Ok(Self::new(
+            trusting(Arc::new(RootCertStore::empty()))?,
+            max_idle_per_host,
+        ))
     }
 
-    /// The longest body of an answer, in bytes (default: 256 MiB); a longer one is [`ClientError::TooLarge`].
+    /// The longest body of an answer, in bytes (default: 256 MiB); a longer one is
+    /// [`ClientError::TooLarge`].
     #[must_use]
     pub fn answer_bytes_max(mut self, bytes: usize) -> Self {
         self.answer_bytes_max = bytes;
@@ -75,16 +83,17 @@ impl HttpsClient {
         self
     }
 
-    /// Closes the idle connections to the server of `url`: the next request makes a new one, which a balancer may send to
-    /// another machine.
+    /// Closes the idle connections to the server of `url`: the next request makes a new one, which
+    /// a balancer may send to another machine.
     pub fn forget_idle(&self, url: &str) -> Result<(), ClientError> {
         self.pool.forget(&Target::parse(url)?);
         Ok(())
     }
 
-    /// Sends a request and reads the whole response within `deadline`, redirects included. A status of 4xx or 5xx is
-    /// not an error. A `Host` among `headers` replaces the one from the URL. A request that a kept-alive connection
-    /// never accepted is sent on another one. The first lookup of a name does not count against the deadline.
+    /// Sends a request and reads the whole response within `deadline`, redirects included. A status
+    /// of 4xx or 5xx is not an error. A `Host` among `headers` replaces the one from the URL. A
+    /// request that a kept-alive connection never accepted is sent on another one. The first lookup
+    /// of a name does not count against the deadline.
     pub async fn request(
         &self,
         method: Method,
@@ -95,13 +104,18 @@ impl HttpsClient {
     ) -> Result<Response, ClientError> {
         let mut target = Target::parse(url)?;
         let prepared = consigner_base::dial::prepare(&target.host_port()).await;
-        prepared.map_err(|source| ClientError::Connect { url: target.to_string(), source })?;
+        prepared.map_err(|source| ClientError::Connect {
+            url: target.to_string(),
+            source,
+        })?;
 
         let call = async {
             let mut headers: HeaderMap = headers.iter().cloned().collect();
             for _ in 0..=REDIRECTS_MAX {
                 let response = self.send(&method, &target, &headers, body.clone()).await?;
-                let Some(next) = self.redirect(&target, &response)? else { return Ok(response) };
+                let Some(next) = self.redirect(&target, &response)? else {
+                    return Ok(response);
+                };
                 if next.authority != target.authority {
                     // These headers must not reach another server.
                     for secret in [AUTHORIZATION, COOKIE, HOST] {
@@ -110,20 +124,39 @@ impl HttpsClient {
                 }
                 target = next;
             }
-            Err(ClientError::Redirect { url: url.to_owned(), reason: format!("more than {REDIRECTS_MAX} hops") })
+            Err(ClientError::Redirect {
+                url: url.to_owned(),
+                reason: format!("more than {REDIRECTS_MAX} hops"),
+            })
         };
-        let late = |_elapsed| ClientError::Deadline { url: url.to_owned(), deadline };
+        let late = |_elapsed| ClientError::Deadline {
+            url: url.to_owned(),
+            deadline,
+        };
         timeout(deadline, call).await.map_err(late)?
     }
 
     fn redirect(&self, from: &Target, response: &Response) -> Result<Option<Target>, ClientError> {
-        let is_redirect = matches!(response.status, StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT);
+        let is_redirect = matches!(
+            response.status,
+            StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT
+        );
         if !self.follow_redirects || !is_redirect {
             return Ok(None);
         }
-        let refuse = |reason: &str| ClientError::Redirect { url: from.to_string(), reason: reason.to_owned() };
-        let location = response.headers.get(LOCATION).ok_or_else(|| refuse("no Location"))?;
-        let next = from.join(location.to_str().map_err(|_| refuse("Location is not text"))?)?;
+        let refuse = |reason: &str| ClientError::Redirect {
+            url: from.to_string(),
+            reason: reason.to_owned(),
+        };
+        let location = response
+            .headers
+            .get(LOCATION)
+            .ok_or_else(|| refuse("no Location"))?;
+        let next = from.join(
+            location
+                .to_str()
+                .map_err(|_| refuse("Location is not text"))?,
+        )?;
         if from.is_tls && !next.is_tls {
             return Err(refuse("from https to http"));
         }
@@ -155,16 +188,27 @@ impl HttpsClient {
         };
         let (head, body) = response.into_parts();
         let limit = self.answer_bytes_max;
-        let body = crate::body::read(body, limit, || {}).await.map_err(failed)?;
-        let body = body.ok_or_else(|| ClientError::TooLarge { url: target.to_string(), limit })?;
+        let body = crate::body::read(body, limit, || {})
+            .await
+            .map_err(failed)?;
+        let body = body.ok_or_else(|| ClientError::TooLarge {
+            url: target.to_string(),
+            limit,
+        })?;
         self.pool.put_back(target, sender);
-        Ok(Response { status: head.status, headers: head.headers, body })
+        Ok(Response {
+            status: head.status,
+            headers: head.headers,
+            body,
+        })
     }
 }
 
 impl std::fmt::Debug for HttpsClient {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("HttpsClient").field("follow_redirects", &self.follow_redirects).finish_non_exhaustive()
+        f.debug_struct("HttpsClient")
+            .field("follow_redirects", &self.follow_redirects)
+            .finish_non_exhaustive()
     }
 }
 
@@ -179,8 +223,11 @@ fn request(
     *request.uri_mut() = target.path_and_query.clone().into();
     *request.headers_mut() = headers.clone();
     if !headers.contains_key(HOST) {
-        let host = HeaderValue::from_str(target.authority.as_str())
-            .map_err(|_| ClientError::Url { url: target.to_string(), reason: "not a valid Host header".to_owned() })?;
+        let host =
+            HeaderValue::from_str(target.authority.as_str()).map_err(|_| ClientError::Url {
+                url: target.to_string(),
+                reason: "not a valid Host header".to_owned(),
+            })?;
         request.headers_mut().insert(HOST, host);
     }
     Ok(request)

@@ -30,7 +30,11 @@ pub(super) struct Pool {
 
 impl Pool {
     pub(super) fn new(tls: Arc<ClientConfig>, max_idle_per_host: usize) -> Self {
-        Self { tls: dial::with_alpn(&tls, b"http/1.1"), max_idle_per_host, idle: Mutex::new(HashMap::new()) }
+        Self {
+            tls: dial::with_alpn(&tls, b"http/1.1"),
+            max_idle_per_host,
+            idle: Mutex::new(HashMap::new()),
+        }
     }
 
     /// The most recently used idle connection that is still open.
@@ -38,7 +42,8 @@ impl Pool {
         let server = server(target);
         loop {
             let mut sender = self.lock().get_mut(&server)?.pop()?;
-            // Ready at once, or as soon as its task has seen the end of the last answer; an error means closed.
+            // Ready at once, or as soon as its task has seen the end of the last answer; an error
+            // means closed.
             if sender.ready().await.is_ok() {
                 return Some(sender);
             }
@@ -63,16 +68,28 @@ impl Pool {
     }
 
     pub(super) async fn connect(&self, target: &Target) -> Result<Sender, ClientError> {
-        let unreachable = |source| ClientError::Connect { url: target.to_string(), source };
-        let stream = consigner_base::dial::tcp(&target.host_port()).await.map_err(unreachable)?;
+        let unreachable = |source| ClientError::Connect {
+            url: target.to_string(),
+            source,
+        };
+        let stream = consigner_base::dial::tcp(&target.host_port())
+            .await
+            .map_err(unreachable)?;
         if !target.is_tls {
-            return begin(stream, target, None).await.map_err(|error| ClientError::from_hyper(target, error));
+            return begin(stream, target, None)
+                .await
+                .map_err(|error| ClientError::from_hyper(target, error));
         }
-        let name = ServerName::try_from(target.host().to_owned())
-            .map_err(|why| ClientError::Url { url: target.to_string(), reason: why.to_string() })?;
+        let name =
+            ServerName::try_from(target.host().to_owned()).map_err(|why| ClientError::Url {
+                url: target.to_string(),
+                reason: why.to_string(),
+            })?;
         let secured = dial::tls(stream, name, self.tls.clone()).await;
         let (stream, proof) = secured.map_err(|source| tls_error(target, source))?;
-        begin(stream, target, proof).await.map_err(|error| ClientError::from_hyper(target, error))
+        begin(stream, target, proof)
+            .await
+            .map_err(|error| ClientError::from_hyper(target, error))
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<Server, Vec<Sender>>> {
@@ -81,7 +98,10 @@ impl Pool {
 }
 
 fn server(target: &Target) -> Server {
-    (target.is_tls, target.authority.as_str().to_ascii_lowercase())
+    (
+        target.is_tls,
+        target.authority.as_str().to_ascii_lowercase(),
+    )
 }
 
 async fn begin<I: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
@@ -90,7 +110,8 @@ async fn begin<I: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     proof: Option<ServerProof>,
 ) -> hyper::Result<Sender> {
     let (sender, connection) = http1::handshake(TokioIo::new(io)).await?;
-    // Ends with the connection, or when its `Sender` is dropped: cancelling a call closes its connection.
+    // Ends with the connection, or when its `Sender` is dropped: cancelling a call closes its
+    // connection.
     let to = target.host_port();
     tokio::spawn(async move { dial::while_trusted(&to, proof, connection).await });
     Ok(sender)
@@ -99,7 +120,10 @@ async fn begin<I: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
 fn tls_error(target: &Target, source: io::Error) -> ClientError {
     let url = target.to_string();
     if dial::tls_error_in(&source).is_some() {
-        return ClientError::Tls { url, source: source.into() };
+        return ClientError::Tls {
+            url,
+            source: source.into(),
+        };
     }
     ClientError::Connect { url, source }
 }

@@ -17,8 +17,13 @@ pub(super) struct Target {
 
 impl Target {
     pub(super) fn parse(url: &str) -> Result<Self, ClientError> {
-        let refuse = |reason: &str| ClientError::Url { url: url.to_owned(), reason: reason.to_owned() };
-        let uri: Uri = url.parse().map_err(|why: http::uri::InvalidUri| refuse(&why.to_string()))?;
+        let refuse = |reason: &str| ClientError::Url {
+            url: url.to_owned(),
+            reason: reason.to_owned(),
+        };
+        let uri: Uri = url
+            .parse()
+            .map_err(|why: http::uri::InvalidUri| refuse(&why.to_string()))?;
         let parts = uri.into_parts();
         let is_tls = match parts.scheme {
             Some(scheme) if scheme == Scheme::HTTPS => true,
@@ -29,8 +34,14 @@ impl Target {
         if authority.host().is_empty() || authority.as_str().contains('@') {
             return Err(refuse("the host must be a name or an address"));
         }
-        let path_and_query = parts.path_and_query.unwrap_or_else(|| PathAndQuery::from_static("/"));
-        Ok(Self { is_tls, authority, path_and_query })
+        let path_and_query = parts
+            .path_and_query
+            .unwrap_or_else(|| PathAndQuery::from_static("/"));
+        Ok(Self {
+            is_tls,
+            authority,
+            path_and_query,
+        })
     }
 
     /// Resolves a `Location` header: an absolute URL, or a path on the same server.
@@ -38,20 +49,30 @@ impl Target {
         if !location.starts_with('/') || location.starts_with("//") {
             return Self::parse(location);
         }
-        let refuse =
-            |why: http::uri::InvalidUri| ClientError::Url { url: location.to_owned(), reason: why.to_string() };
-        Ok(Self { path_and_query: location.parse().map_err(refuse)?, ..self.clone() })
+        let refuse = |why: http::uri::InvalidUri| ClientError::Url {
+            url: location.to_owned(),
+            reason: why.to_string(),
+        };
+        Ok(Self {
+            path_and_query: location.parse().map_err(refuse)?,
+            ..self.clone()
+        })
     }
 
     /// For TLS, without the brackets of an IPv6 address.
     pub(super) fn host(&self) -> &str {
         let host = self.authority.host();
-        host.strip_prefix('[').and_then(|inner| inner.strip_suffix(']')).unwrap_or(host)
+        host.strip_prefix('[')
+            .and_then(|inner| inner.strip_suffix(']'))
+            .unwrap_or(host)
     }
 
     /// For `connect`: always with a port.
     pub(super) fn host_port(&self) -> String {
-        let port = self.authority.port_u16().unwrap_or(if self.is_tls { 443 } else { 80 });
+        let port = self
+            .authority
+            .port_u16()
+            .unwrap_or(if self.is_tls { 443 } else { 80 });
         format!("{}:{port}", self.authority.host())
     }
 }
@@ -71,16 +92,32 @@ mod tests {
     fn reads_names_addresses_and_ports() {
         for (url, host, host_port, path) in [
             ("https://localhost", "localhost", "localhost:443", "/"),
-            ("http://127.0.0.1:9002/metrics", "127.0.0.1", "127.0.0.1:9002", "/metrics"),
+            (
+                "http://127.0.0.1:9002/metrics",
+                "127.0.0.1",
+                "127.0.0.1:9002",
+                "/metrics",
+            ),
             ("https://[::1]:9000/a?b=c", "::1", "[::1]:9000", "/a?b=c"),
             ("https://[::1]/", "::1", "[::1]:443", "/"),
             ("https://h//double", "h", "h:443", "//double"),
         ] {
             let target = Target::parse(url).unwrap();
-            let read = (target.host(), target.host_port(), target.path_and_query.as_str());
+            let read = (
+                target.host(),
+                target.host_port(),
+                target.path_and_query.as_str(),
+            );
             assert_eq!(read, (host, host_port.to_owned(), path), "{url}");
         }
-        for url in ["", "/path", "localhost:9000", "ftp://a/", "https://", "https://user:pass@host/"] {
+        for url in [
+            "",
+            "/path",
+            "localhost:9000",
+            "ftp://a/",
+            "https://",
+            "https://user:pass@host/",
+        ] {
             assert!(Target::parse(url).is_err(), "{url:?} should be refused");
         }
     }
@@ -89,7 +126,10 @@ mod tests {
     fn joins_locations() {
         let base = Target::parse("https://a:1/x").unwrap();
         assert_eq!(base.join("/y?z").unwrap().to_string(), "https://a:1/y?z");
-        assert_eq!(base.join("https://b:2/y").unwrap().to_string(), "https://b:2/y");
+        assert_eq!(
+            base.join("https://b:2/y").unwrap().to_string(),
+            "https://b:2/y"
+        );
         assert!(base.join("//b/y").is_err());
         assert!(base.join("relative").is_err());
     }

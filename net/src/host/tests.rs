@@ -6,7 +6,13 @@ fn list(entries: &[&str]) -> HostAllowlist {
 
 #[test]
 fn compares_exactly_without_port_and_case() {
-    let list = list(&["localhost", "127.0.0.1", "Signer.Example.org", "::1", "[2001:db8::1]"]);
+    let list = list(&[
+        "localhost",
+        "127.0.0.1",
+        "Signer.Example.org",
+        "::1",
+        "[2001:db8::1]",
+    ]);
     let allowed = [
         "localhost",
         "localhost:9000",
@@ -57,7 +63,10 @@ fn compares_exactly_without_port_and_case() {
 
 #[test]
 fn an_entry_with_a_final_dot_is_the_same_host() {
-    assert_eq!(list(&["signer.ns.svc.cluster.local."]), list(&["signer.ns.svc.cluster.local"]));
+    assert_eq!(
+        list(&["signer.ns.svc.cluster.local."]),
+        list(&["signer.ns.svc.cluster.local"])
+    );
 }
 
 #[test]
@@ -66,19 +75,35 @@ fn wildcards_stand_alone() {
         assert!(list(&[wildcard]).allows("any.host:1"));
         assert!(!list(&[wildcard]).allows(""), "an empty host names nobody");
         assert!(!list(&[wildcard]).allows(":9000"));
-        assert_eq!(HostAllowlist::parse(&["localhost", wildcard]), Err(invalid(wildcard, "must be its only entry")));
+        assert_eq!(
+            HostAllowlist::parse(&["localhost", wildcard]),
+            Err(invalid(wildcard, "must be its only entry"))
+        );
     }
     assert!(!list(&["none"]).allows("localhost"));
     assert!(!list(&[]).allows("localhost"));
-    assert_eq!(HostAllowlist::parse(&["none", "a"]), Err(invalid("none", "must be its only entry")));
+    assert_eq!(
+        HostAllowlist::parse(&["none", "a"]),
+        Err(invalid("none", "must be its only entry"))
+    );
 }
 
 #[test]
 fn an_entry_that_could_never_match_is_refused() {
-    for entry in ["localhost:9000", "https://localhost", "", "a b", "*.example.org", "[::1]:9000"] {
+    for entry in [
+        "localhost:9000",
+        "https://localhost",
+        "",
+        "a b",
+        "*.example.org",
+        "[::1]:9000",
+    ] {
         assert_eq!(
             HostAllowlist::parse(&[entry]),
-            Err(invalid(entry, "is not a host name or address (no port, no scheme)")),
+            Err(invalid(
+                entry,
+                "is not a host name or address (no port, no scheme)"
+            )),
             "{entry:?} should be refused"
         );
     }
@@ -107,12 +132,28 @@ fn every_host_that_is_named_must_be_allowed() {
         ("/upcheck", &[], Err(HostProblem::Missing)),
         ("/upcheck", &[""], refused("")),
         ("/upcheck", &["evil.example"], refused("evil.example")),
-        ("/upcheck", &["localhost", "localhost"], Err(HostProblem::Several)),
+        (
+            "/upcheck",
+            &["localhost", "localhost"],
+            Err(HostProblem::Several),
+        ),
         ("https://localhost:9000/upcheck", &[], Ok(())),
         ("https://evil.example/upcheck", &[], refused("evil.example")),
-        ("https://localhost/upcheck", &["evil.example"], refused("evil.example")),
-        ("https://evil.example/upcheck", &["localhost"], refused("evil.example")),
-        ("https://user@localhost/upcheck", &[], refused("user@localhost")),
+        (
+            "https://localhost/upcheck",
+            &["evil.example"],
+            refused("evil.example"),
+        ),
+        (
+            "https://evil.example/upcheck",
+            &["localhost"],
+            refused("evil.example"),
+        ),
+        (
+            "https://user@localhost/upcheck",
+            &[],
+            refused("user@localhost"),
+        ),
     ];
     for (target, hosts, expected) in cases {
         assert_eq!(judged(target, hosts), *expected, "{target} {hosts:?}");

@@ -1,6 +1,7 @@
 //! IP allowlists in CIDR form, checked before the first byte is read.
 //!
-//! The node's own list and the cluster's policy must both allow an address, so a node can only narrow the policy.
+//! The node's own list and the cluster's policy must both allow an address, so a node can only
+//! narrow the policy.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -14,23 +15,27 @@ use crate::error::Invalid;
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct IpAllowlist(Option<Vec<IpNet>>);
 
-/// The layer-4 balancers in front of a listener, which name their client in a PROXY header (version 2).
+/// The layer-4 balancers in front of a listener, which name their client in a PROXY header (version
+/// 2).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Balancers(Vec<IpNet>);
 
-/// A request extension: a balancer sent this request on its own behalf, from an address that the lists do not allow. It
-/// may only check the node's health.
+/// A request extension: a balancer sent this request on its own behalf, from an address that the
+/// lists do not allow. It may only check the node's health.
 #[derive(Debug, Clone, Copy)]
 pub struct HealthOnly;
 
 impl IpAllowlist {
-    /// Reads the entries of a configuration: addresses, networks, or `*` (`any`) alone. An empty list allows nothing.
+    /// Reads the entries of a configuration: addresses, networks, or `*` (`any`) alone. An empty
+    /// list allows nothing.
     pub fn parse<S: AsRef<str>>(entries: &[S]) -> Result<Self, Invalid> {
         let mut networks = Vec::with_capacity(entries.len());
         for entry in entries.iter().map(|entry| entry.as_ref().trim()) {
             match entry {
                 "*" | "any" if entries.len() > 1 => {
-                    return Err(Invalid(format!("\"{entry}\" in an address list must be its only entry")));
+                    return Err(Invalid(format!(
+                        "\"{entry}\" in an address list must be its only entry"
+                    )));
                 }
                 "*" | "any" => return Ok(Self::default()),
                 _ => networks.push(network(entry)?),
@@ -39,17 +44,24 @@ impl IpAllowlist {
         Ok(Self(Some(networks)))
     }
 
-    /// Whether a connection from there is accepted. An IPv4 client of an IPv6 socket counts as IPv4.
+    /// Whether a connection from there is accepted. An IPv4 client of an IPv6 socket counts as
+    /// IPv4.
     pub fn allows(&self, addr: IpAddr) -> bool {
-        self.0.as_ref().is_none_or(|networks| contains(networks, addr))
+        self.0
+            .as_ref()
+            .is_none_or(|networks| contains(networks, addr))
     }
 }
 
 impl Balancers {
     /// Reads the entries of a configuration: addresses and networks.
     pub fn parse<S: AsRef<str>>(entries: &[S]) -> Result<Self, Invalid> {
-        let any =
-            || Invalid("balancers must be listed one by one: any address could else claim to be any other".into());
+        let any = || {
+            Invalid(
+                "balancers must be listed one by one: any address could else claim to be any other"
+                    .into(),
+            )
+        };
         let networks = IpAllowlist::parse(entries)?.0.ok_or_else(any)?;
         if networks.is_empty() {
             return Err(Invalid("the list of balancers is empty".into()));
@@ -65,11 +77,12 @@ impl Balancers {
         contains(&self.0, addr)
     }
 
-    /// Returns a warning if the allowlist `list` (setting `name`) is probably wrong about these balancers (setting
-    /// `own`).
+    /// Returns a warning if the allowlist `list` (setting `name`) is probably wrong about these
+    /// balancers (setting `own`).
     pub fn allowlist_warning(&self, list: &IpAllowlist, name: &str, own: &str) -> Option<String> {
         let allowed = list.0.as_ref()?;
-        let covers = |networks: &[IpNet], one: &IpNet| networks.iter().any(|network| network.contains(one));
+        let covers =
+            |networks: &[IpNet], one: &IpNet| networks.iter().any(|network| network.contains(one));
         if allowed.iter().all(|network| covers(&self.0, network)) {
             return Some(format!(
                 "{name} holds only balancers ({}), but clients behind a balancer of {own} count by their own \
@@ -77,7 +90,12 @@ impl Balancers {
                 written(allowed)
             ));
         }
-        let missing: Vec<IpNet> = self.0.iter().filter(|balancer| !covers(allowed, balancer)).copied().collect();
+        let missing: Vec<IpNet> = self
+            .0
+            .iter()
+            .filter(|balancer| !covers(allowed, balancer))
+            .copied()
+            .collect();
         (!missing.is_empty()).then(|| {
             format!(
                 "{name} leaves out the balancer {} ({own}): its health checks are answered all the same, and clients \
@@ -89,7 +107,8 @@ impl Balancers {
     }
 }
 
-/// The addresses that a listener accepts: the node's own list and the cluster's policy, both of which must agree.
+/// The addresses that a listener accepts: the node's own list and the cluster's policy, both of
+/// which must agree.
 #[derive(Debug)]
 pub struct AddressRules {
     own: IpAllowlist,
@@ -99,10 +118,14 @@ pub struct AddressRules {
 impl AddressRules {
     /// The node's own list; the policy allows any until it is set.
     pub fn new(own: IpAllowlist) -> Arc<Self> {
-        Arc::new(Self { own, policy: watch::Sender::new(IpAllowlist::default()) })
+        Arc::new(Self {
+            own,
+            policy: watch::Sender::new(IpAllowlist::default()),
+        })
     }
 
-    /// Replaces the policy's list. Open connections from addresses that are no longer allowed are cut.
+    /// Replaces the policy's list. Open connections from addresses that are no longer allowed are
+    /// cut.
     pub fn set_policy(&self, policy: IpAllowlist) {
         self.policy.send_replace(policy);
     }
@@ -116,7 +139,9 @@ impl AddressRules {
     pub(super) async fn denied(&self, addr: IpAddr) {
         // This holds the sender, so the channel cannot close.
         let mut changes = self.policy.subscribe();
-        let _denied = changes.wait_for(|policy| !(self.own.allows(addr) && policy.allows(addr))).await;
+        let _denied = changes
+            .wait_for(|policy| !(self.own.allows(addr) && policy.allows(addr)))
+            .await;
     }
 }
 
@@ -128,7 +153,11 @@ fn contains(networks: &[IpNet], addr: IpAddr) -> bool {
 /// Formats networks as in a configuration: a single address has no prefix length.
 fn written(networks: &[IpNet]) -> String {
     let one = |network: &IpNet| {
-        if network.prefix_len() == network.max_prefix_len() { network.addr().to_string() } else { network.to_string() }
+        if network.prefix_len() == network.max_prefix_len() {
+            network.addr().to_string()
+        } else {
+            network.to_string()
+        }
     };
     networks.iter().map(one).collect::<Vec<_>>().join(", ")
 }
@@ -143,7 +172,9 @@ fn network(entry: &str) -> Result<IpNet, Invalid> {
     };
     if network.trunc() != network {
         let whole = network.trunc();
-        return Err(invalid(&format!("an address inside of a network: write {whole} or the address alone")));
+        return Err(invalid(&format!(
+            "an address inside of a network: write {whole} or the address alone"
+        )));
     }
     if network.addr().to_canonical() != network.addr() {
         // It would never match.
@@ -157,20 +188,39 @@ mod tests {
     use super::*;
 
     fn allows(entries: &[&str], addr: &str) -> bool {
-        IpAllowlist::parse(entries).unwrap().allows(addr.parse().unwrap())
+        IpAllowlist::parse(entries)
+            .unwrap()
+            .allows(addr.parse().unwrap())
     }
 
     #[test]
     fn networks_and_addresses_of_both_families() {
         let list = ["10.0.0.0/8", "192.0.2.7", "2001:db8::/32", "::1"];
-        for inside in ["10.255.0.1", "192.0.2.7", "2001:db8:1::2", "::1", "::ffff:10.1.2.3"] {
+        for inside in [
+            "10.255.0.1",
+            "192.0.2.7",
+            "2001:db8:1::2",
+            "::1",
+            "::ffff:10.1.2.3",
+        ] {
             assert!(allows(&list, inside), "{inside}");
         }
-        for outside in ["11.0.0.1", "192.0.2.8", "2001:db9::1", "::2", "::ffff:11.0.0.1", "127.0.0.1"] {
+        for outside in [
+            "11.0.0.1",
+            "192.0.2.8",
+            "2001:db9::1",
+            "::2",
+            "::ffff:11.0.0.1",
+            "127.0.0.1",
+        ] {
             assert!(!allows(&list, outside), "{outside}");
         }
         assert!(!allows(&[], "127.0.0.1"), "an empty list allows nothing");
-        assert!(allows(&["*"], "127.0.0.1") && allows(&["any"], "::1") && allows(&["0.0.0.0/0"], "8.8.8.8"));
+        assert!(
+            allows(&["*"], "127.0.0.1")
+                && allows(&["any"], "::1")
+                && allows(&["0.0.0.0/0"], "8.8.8.8")
+        );
         assert!(!allows(&["0.0.0.0/0"], "::1"), "all of IPv4 is not all");
     }
 
@@ -178,7 +228,16 @@ mod tests {
     fn entries_that_mean_something_else_than_they_say_are_refused() {
         let error = |entry: &str| IpAllowlist::parse(&["127.0.0.1", entry]).unwrap_err().0;
         assert!(error("*").contains("must be its only entry"));
-        for entry in ["", "localhost", "10.0.0.0/33", "10.0.0", "10.0.0.1:80", "[::1]", "/8", "010.0.0.1"] {
+        for entry in [
+            "",
+            "localhost",
+            "10.0.0.0/33",
+            "10.0.0",
+            "10.0.0.1:80",
+            "[::1]",
+            "/8",
+            "010.0.0.1",
+        ] {
             assert!(error(entry).starts_with(&format!("\"{entry}\" is neither an IP address")));
         }
         assert!(error("10.0.0.1/8").contains("write 10.0.0.0/8 or the address alone"));
@@ -187,23 +246,53 @@ mod tests {
 
     #[test]
     fn balancers_are_named() {
-        assert!(Balancers::parse(&["10.0.0.5"]).unwrap().contains("10.0.0.5".parse().unwrap()));
+        assert!(
+            Balancers::parse(&["10.0.0.5"])
+                .unwrap()
+                .contains("10.0.0.5".parse().unwrap())
+        );
         for entries in [&["*"], &["0.0.0.0/0"], &["::/0"]] {
-            assert!(Balancers::parse(entries).unwrap_err().0.contains("listed one by one"));
+            assert!(
+                Balancers::parse(entries)
+                    .unwrap_err()
+                    .0
+                    .contains("listed one by one")
+            );
         }
-        assert!(Balancers::parse::<&str>(&[]).unwrap_err().0.contains("is empty"));
+        assert!(
+            Balancers::parse::<&str>(&[])
+                .unwrap_err()
+                .0
+                .contains("is empty")
+        );
     }
 
     #[test]
     fn balancers_are_compared_with_a_list() {
         let balancers = Balancers::parse(&["10.0.0.5", "10.1.0.0/24"]).unwrap();
-        let allowlist_warning =
-            |entries: &[&str]| balancers.allowlist_warning(&IpAllowlist::parse(entries).unwrap(), "list", "balancers");
-        assert_eq!((allowlist_warning(&["*"]), allowlist_warning(&["10.0.0.0/8"])), (None, None));
+        let allowlist_warning = |entries: &[&str]| {
+            balancers.allowlist_warning(&IpAllowlist::parse(entries).unwrap(), "list", "balancers")
+        };
+        assert_eq!(
+            (
+                allowlist_warning(&["*"]),
+                allowlist_warning(&["10.0.0.0/8"])
+            ),
+            (None, None)
+        );
         for (entries, said) in [
-            (&["10.0.0.0/16"][..], "leaves out the balancer 10.1.0.0/24 (balancers)"),
-            (&["192.0.2.0/24"], "leaves out the balancer 10.0.0.5, 10.1.0.0/24 (balancers)"),
-            (&["10.0.0.5", "10.1.0.7"], "holds only balancers (10.0.0.5, 10.1.0.7)"),
+            (
+                &["10.0.0.0/16"][..],
+                "leaves out the balancer 10.1.0.0/24 (balancers)",
+            ),
+            (
+                &["192.0.2.0/24"],
+                "leaves out the balancer 10.0.0.5, 10.1.0.0/24 (balancers)",
+            ),
+            (
+                &["10.0.0.5", "10.1.0.7"],
+                "holds only balancers (10.0.0.5, 10.1.0.7)",
+            ),
         ] {
             let allowlist_warning = allowlist_warning(entries).unwrap();
             assert!(allowlist_warning.contains(said), "{allowlist_warning}");
@@ -217,6 +306,9 @@ mod tests {
         let outside = "127.0.0.1".parse().unwrap();
         assert_eq!((rules.allows(inside), rules.allows(outside)), (true, false));
         rules.set_policy(IpAllowlist::parse(&["127.0.0.1", "10.2.0.0/16"]).unwrap());
-        assert_eq!((rules.allows(inside), rules.allows(outside)), (false, false));
+        assert_eq!(
+            (rules.allows(inside), rules.allows(outside)),
+            (false, false)
+        );
     }
 }

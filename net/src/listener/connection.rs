@@ -31,7 +31,8 @@ use super::shared::Shared;
 use super::timeouts::{Activity, InFlight, Timeouts, Verdict};
 use crate::peer::Peer;
 
-/// After a graceful close has begun, a connection without requests gets this long to flush what hyper still buffers.
+/// After a graceful close has begun, a connection without requests gets this long to flush what
+/// hyper still buffers.
 const CLOSE_GRACE: Duration = Duration::from_millis(500);
 
 /// Fails if there is no slot for the connection.
@@ -40,7 +41,12 @@ pub(super) async fn serve(
     established: Established,
     service: impl HttpService,
 ) -> Result<(), Refused> {
-    let Established { io, peer, proof, is_http2 } = established;
+    let Established {
+        io,
+        peer,
+        proof,
+        is_http2,
+    } = established;
     let slot = shared.established.enter(&peer);
     let slot = slot.ok_or_else(|| Refused::new(RefusalKind::Full, "too many open connections"))?;
     if is_http2 {
@@ -92,7 +98,8 @@ async fn serve_http(
         }
     });
     let protocol = protocol(&shared.limits);
-    let mut connection = pin!(protocol.serve_connection(TokioIo::new(counted(io, activity)), answer));
+    let mut connection =
+        pin!(protocol.serve_connection(TokioIo::new(counted(io, activity)), answer));
     let mut timeouts = Timeouts::new(Instant::now());
     tokio::select! {
         result = connection.as_mut() => return result.err().map(|error| one_line(error.as_ref())),
@@ -132,8 +139,8 @@ async fn until_not_kept(
     }
 }
 
-/// Polls `rare` only when it was woken itself. A request wakes its connection four times, and `select!` would poll all
-/// that the connection watches each time.
+/// Polls `rare` only when it was woken itself. A request wakes its connection four times, and
+/// `select!` would poll all that the connection watches each time.
 async fn when_woken<T>(rare: impl Future<Output = T>) -> Option<T> {
     FuturesUnordered::from_iter([rare]).next().await
 }
@@ -183,7 +190,8 @@ fn protocol(limits: &ListenerLimits) -> auto::Builder<TokioExecutor> {
         .keep_alive_interval(limits.http2_ping_interval)
         .keep_alive_timeout(limits.http2_ping_interval)
         .max_concurrent_streams(limits.http2_streams_max)
-        // A caller whose deadlines all end at once resets all its requests at once; that is no attack.
+        // A caller whose deadlines all end at once resets all its requests at once; that is no
+        // attack.
         .max_pending_accept_reset_streams(limits.http2_streams_max as usize)
         .max_header_list_size(limits.http2_header_bytes)
         .initial_stream_window_size(limits.http2_stream_window)
@@ -192,5 +200,7 @@ fn protocol(limits: &ListenerLimits) -> auto::Builder<TokioExecutor> {
 }
 
 fn is_expired(peer: &Peer) -> bool {
-    peer.certificate.as_ref().is_some_and(|certificate| certificate.not_after_unix < now_secs().cast_signed())
+    peer.certificate
+        .as_ref()
+        .is_some_and(|certificate| certificate.not_after_unix < now_secs().cast_signed())
 }

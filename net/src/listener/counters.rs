@@ -27,7 +27,8 @@ pub struct ListenerCounters {
     pub accepted: Counter,
     /// Callers refused during the handshake.
     pub handshakes_failed: Counter,
-    /// Connections closed because a limit was reached: at once, or while pending to make room for another.
+    /// Connections closed because a limit was reached: at once, or while pending to make room for
+    /// another.
     pub refused_full: Counter,
     /// Connections cut because they were slow or stuck.
     pub cut: Counter,
@@ -48,19 +49,41 @@ impl ListenerCounters {
     }
 
     /// Sets the metrics of the listener with this name; for each scrape.
-    #[expect(clippy::cast_precision_loss, reason = "connections at one time are far fewer than 2^52")]
+    #[expect(
+        clippy::cast_precision_loss,
+        reason = "connections at one time are far fewer than 2^52"
+    )]
     pub fn record(&self, listener: &'static str) {
         let open = "consigner_door_connections_open";
-        describe_gauge!(open, "Connections open now, those in a handshake included, by door");
+        describe_gauge!(
+            open,
+            "Connections open now, those in a handshake included, by door"
+        );
         gauge!(open, "door" => listener).set(self.open() as f64);
         let set = |name: &'static str, counter: &Counter, help: &'static str| {
             describe_counter!(name, help);
             counter!(name, "door" => listener).absolute(counter.get());
         };
-        set("consigner_door_connections_total", &self.accepted, "Connections accepted, by door");
-        set("consigner_door_handshakes_failed_total", &self.handshakes_failed, "Handshakes refused, by door");
-        set("consigner_door_refused_full_total", &self.refused_full, "Connections refused at a limit, by door");
-        set("consigner_door_connections_cut_total", &self.cut, "Slow or stuck connections cut, by door");
+        set(
+            "consigner_door_connections_total",
+            &self.accepted,
+            "Connections accepted, by door",
+        );
+        set(
+            "consigner_door_handshakes_failed_total",
+            &self.handshakes_failed,
+            "Handshakes refused, by door",
+        );
+        set(
+            "consigner_door_refused_full_total",
+            &self.refused_full,
+            "Connections refused at a limit, by door",
+        );
+        set(
+            "consigner_door_connections_cut_total",
+            &self.cut,
+            "Slow or stuck connections cut, by door",
+        );
     }
 }
 

@@ -1,4 +1,5 @@
-//! Slots for established connections. When all are taken, the client that holds most gives up an idle one.
+//! Slots for established connections. When all are taken, the client that holds most gives up an
+//! idle one.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
@@ -35,7 +36,10 @@ pub(super) struct ConnectionSlot {
 
 impl ConnectionPool {
     pub(super) fn new(capacity: usize) -> Arc<Self> {
-        Arc::new(Self { capacity, table: Mutex::default() })
+        Arc::new(Self {
+            capacity,
+            table: Mutex::default(),
+        })
     }
 
     /// `None` if the pool is full and no connection may be evicted.
@@ -43,15 +47,24 @@ impl ConnectionPool {
         let owner = (source_of(peer.addr.ip()), peer.name());
         let mut table = self.table();
         if table.slots.len() >= self.capacity {
-            let (_, _, evicted) = table.victim_for(&owner).and_then(|id| table.slots.remove(&id))?;
+            let (_, _, evicted) = table
+                .victim_for(&owner)
+                .and_then(|id| table.slots.remove(&id))?;
             evicted.cancel();
         }
         table.next_id += 1;
         let id = table.next_id;
         let activity = Arc::<Activity>::default();
         let evicted = CancellationToken::new();
-        table.slots.insert(id, (owner, activity.clone(), evicted.clone()));
-        Some(ConnectionSlot { pool: self.clone(), id, activity, evicted })
+        table
+            .slots
+            .insert(id, (owner, activity.clone(), evicted.clone()));
+        Some(ConnectionSlot {
+            pool: self.clone(),
+            id,
+            activity,
+            evicted,
+        })
     }
 
     fn table(&self) -> MutexGuard<'_, Slots> {
@@ -60,9 +73,10 @@ impl ConnectionPool {
 }
 
 impl Slots {
-    /// The longest idle connection of the client that holds most, which may be the newcomer. Another client gives one up
-    /// only if it still holds at least as many as the newcomer afterwards. One that holds most of all slots
-    /// gives up a busy one too, or its slow requests would keep everybody out.
+    /// The longest idle connection of the client that holds most, which may be the newcomer.
+    /// Another client gives one up only if it still holds at least as many as the newcomer
+    /// afterwards. One that holds most of all slots gives up a busy one too, or its slow requests
+    /// would keep everybody out.
     fn victim_for(&self, newcomer: &Owner) -> Option<u64> {
         let mut held = HashMap::new();
         for (owner, ..) in self.slots.values() {
@@ -70,11 +84,20 @@ impl Slots {
         }
         let own = held.get(newcomer).copied().unwrap_or(0);
         let is_hoarding = |owner: &Owner| owner != newcomer && held[owner] * 2 > self.slots.len();
-        let spare = self.slots.iter().filter(|(_, (owner, activity, _))| activity.is_idle() || is_hoarding(owner));
-        let candidates = spare.filter(|(_, (owner, ..))| owner == newcomer || held[owner] > own + 1);
+        let spare = self
+            .slots
+            .iter()
+            .filter(|(_, (owner, activity, _))| activity.is_idle() || is_hoarding(owner));
+        let candidates =
+            spare.filter(|(_, (owner, ..))| owner == newcomer || held[owner] > own + 1);
         candidates
             .max_by_key(|(id, (owner, activity, _))| {
-                (held[owner], activity.is_idle(), activity.quiet(), u64::MAX - **id)
+                (
+                    held[owner],
+                    activity.is_idle(),
+                    activity.quiet(),
+                    u64::MAX - **id,
+                )
             })
             .map(|(id, _)| *id)
     }
@@ -98,7 +121,10 @@ mod tests {
     use super::*;
 
     fn peer(last: u8) -> Peer {
-        Peer { addr: ([127, 0, 0, last], 1).into(), certificate: None }
+        Peer {
+            addr: ([127, 0, 0, last], 1).into(),
+            certificate: None,
+        }
     }
 
     #[test]
@@ -119,16 +145,25 @@ mod tests {
         let greedy: Vec<ConnectionSlot> = (0..4).map(|_| pool.enter(&peer(1)).unwrap()).collect();
         let modest = pool.enter(&peer(2)).unwrap();
         greedy[0].activity.request_began();
-        greedy[2].activity.set_idle_time(std::time::Duration::from_secs(9));
+        greedy[2]
+            .activity
+            .set_idle_time(std::time::Duration::from_secs(9));
         let newcomer = pool.enter(&peer(3)).unwrap();
         assert!(greedy[2].evicted.is_cancelled(), "the longest idle");
         let again = pool.enter(&peer(1)).unwrap();
-        assert!(greedy[1].evicted.is_cancelled(), "also for itself, the oldest first");
+        assert!(
+            greedy[1].evicted.is_cancelled(),
+            "also for itself, the oldest first"
+        );
         let second = pool.enter(&peer(3)).unwrap();
         assert!(greedy[3].evicted.is_cancelled());
         let _moved = pool.enter(&peer(2)).unwrap();
         assert!(modest.evicted.is_cancelled(), "2, 2 and 1: only its own");
-        assert!(![&greedy[0], &newcomer, &again, &second].iter().any(|slot| slot.evicted.is_cancelled()));
+        assert!(
+            ![&greedy[0], &newcomer, &again, &second]
+                .iter()
+                .any(|slot| slot.evicted.is_cancelled())
+        );
         drop((greedy, again, second));
         let _fourth = pool.enter(&peer(4)).unwrap();
         let _fifth = pool.enter(&peer(5)).unwrap();

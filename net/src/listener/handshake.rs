@@ -1,4 +1,5 @@
-//! From an accepted connection to an identified peer: PROXY header, address, first byte, TLS handshake.
+//! From an accepted connection to an identified peer: PROXY header, address, first byte, TLS
+//! handshake.
 
 use std::io;
 use std::net::SocketAddr;
@@ -20,8 +21,9 @@ use crate::peer::{self, Peer, PeerCertificate};
 use crate::tls::trust::PRESENTED_LEAF;
 use crate::tls::{ClientAuth, ReloadableTls, capture};
 
-/// After a refusal the caller's bytes are read and dropped for this long. Closing a socket with unread bytes sends a reset,
-/// which can destroy the alert that tells the caller why (RFC 9112, 9.6).
+/// After a refusal the caller's bytes are read and dropped for this long. Closing a socket with
+/// unread bytes sends a reset, which can destroy the alert that tells the caller why (RFC 9112,
+/// 9.6).
 const LINGER: Duration = Duration::from_millis(500);
 
 const LINGER_BYTES_MAX: u64 = 64 << 10;
@@ -61,8 +63,16 @@ pub(super) async fn over_tcp(
     }
     waiting.mark_active();
     let Some(tls) = &shared.tls else {
-        let peer = Peer { addr: *addr, certificate: None };
-        return Ok(Established { io: Box::new(stream), peer, proof: None, is_http2: false });
+        let peer = Peer {
+            addr: *addr,
+            certificate: None,
+        };
+        return Ok(Established {
+            io: Box::new(stream),
+            peer,
+            proof: None,
+            is_http2: false,
+        });
     };
     let until = Instant::now() + limit;
     let handshaking = tokio::select! {
@@ -77,14 +87,18 @@ pub(super) async fn over_tcp(
     }
 }
 
-/// For a connection that a cluster member relays from `addr`. Its far end authenticates like any other caller.
+/// For a connection that a cluster member relays from `addr`. Its far end authenticates like any
+/// other caller.
 pub(super) async fn over_tunnel(
     shared: &Shared,
     tunnel: Tunnel,
     addr: SocketAddr,
     limit: Duration,
 ) -> Result<Established, Refused> {
-    let tls = shared.tls.as_ref().ok_or_else(|| Refused::because("no TLS here"))?;
+    let tls = shared
+        .tls
+        .as_ref()
+        .ok_or_else(|| Refused::because("no TLS here"))?;
     shared.check_source(addr)?;
     handshake(tunnel, addr, tls, Instant::now() + limit, limit).await
 }
@@ -96,9 +110,9 @@ async fn first_byte(stream: &TcpStream, limit: Duration) -> Result<(), Refused> 
         Err(_elapsed) => Err(Refused::because(format!("no byte within {limit:?}"))),
         // Closed, or reset as load balancers end their TCP health checks.
         Ok(Ok(0) | Err(_)) => Err(Refused::probe("closed before the first byte")),
-        Ok(Ok(_)) if first == [proxy::FIRST_BYTE] => {
-            Err(Refused::because("a PROXY header where none belongs: not from a configured balancer, or a second one"))
-        }
+        Ok(Ok(_)) if first == [proxy::FIRST_BYTE] => Err(Refused::because(
+            "a PROXY header where none belongs: not from a configured balancer, or a second one",
+        )),
         Ok(Ok(_)) => Ok(()),
     }
 }
@@ -113,11 +127,17 @@ async fn handshake(
 ) -> Result<Established, Refused> {
     // Before the configuration is taken, so that no reload after it is missed.
     let reloads = tls.generation.subscribe();
-    let accept = TlsAcceptor::from(tls.current()).accept(stream).into_fallible();
+    let accept = TlsAcceptor::from(tls.current())
+        .accept(stream)
+        .into_fallible();
     let (accepted, leaf) = capture::during(&PRESENTED_LEAF, timeout_at(until, accept)).await;
-    let refused =
-        |reason: String| Refused { certificate: leaf.as_ref().map(peer::describe), ..Refused::because(reason) };
-    let stream = match accepted.map_err(|_elapsed| refused(format!("handshake not finished within {limit:?}")))? {
+    let refused = |reason: String| Refused {
+        certificate: leaf.as_ref().map(peer::describe),
+        ..Refused::because(reason)
+    };
+    let stream = match accepted
+        .map_err(|_elapsed| refused(format!("handshake not finished within {limit:?}")))?
+    {
         Ok(stream) => stream,
         Err((error, stream)) => {
             linger(stream).await;
@@ -129,7 +149,8 @@ async fn handshake(
     let chain = session.peer_certificates().unwrap_or_default().to_vec();
     let certificate = match (chain.first(), tls.settings().client_auth) {
         (Some(leaf), _) => {
-            let mut certificate = PeerCertificate::parse(leaf).map_err(|why| refused(why.to_string()))?;
+            let mut certificate =
+                PeerCertificate::parse(leaf).map_err(|why| refused(why.to_string()))?;
             let verifier = &tls.in_use().side.clients;
             certificate.from_admin_ca = verifier.is_admin(&chain);
             // An administrator's rights come from the CA, and end with the certificate.
@@ -143,16 +164,27 @@ async fn handshake(
         (None, ClientAuth::Required) => return Err(refused("no client certificate".to_owned())),
     };
     let proof = Some(ClientProof { chain, reloads });
-    Ok(Established { io: Box::new(stream), peer: Peer { addr, certificate }, proof, is_http2 })
+    Ok(Established {
+        io: Box::new(stream),
+        peer: Peer { addr, certificate },
+        proof,
+        is_http2,
+    })
 }
 
 fn explain(error: &io::Error) -> String {
-    let tls = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
+    let tls = error
+        .get_ref()
+        .and_then(|inner| inner.downcast_ref::<rustls::Error>());
     match tls {
         Some(rustls::Error::NoCertificatesPresented) => "no client certificate".to_owned(),
-        Some(rustls::Error::InvalidMessage(_)) => format!("not a TLS handshake (plain HTTP on a TLS port?): {error}"),
+        Some(rustls::Error::InvalidMessage(_)) => {
+            format!("not a TLS handshake (plain HTTP on a TLS port?): {error}")
+        }
         Some(tls) => tls.to_string(),
-        None if error.kind() == io::ErrorKind::UnexpectedEof => "closed during the handshake".to_owned(),
+        None if error.kind() == io::ErrorKind::UnexpectedEof => {
+            "closed during the handshake".to_owned()
+        }
         None => error.to_string(),
     }
 }

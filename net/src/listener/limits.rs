@@ -4,19 +4,21 @@ use std::time::Duration;
 
 use rustix::process::{Resource, getrlimit};
 
-/// A handshake is not evicted for this long, two round trips between continents; after that it yields to a waiting one.
+/// A handshake is not evicted for this long, two round trips between continents; after that it
+/// yields to a waiting one.
 pub const HANDSHAKE_GRACE: Duration = Duration::from_millis(500);
 
-/// Limits of one listener. `Default` suits validator clients and operators, [`ListenerLimits::peer`] other nodes.
+/// Limits of one listener. `Default` suits validator clients and operators,
+/// [`ListenerLimits::peer`] other nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListenerLimits {
     /// Established connections. Beyond this, an idle one is evicted or the new one is closed.
     pub connections_max: usize,
-    /// Concurrent TLS handshakes, at most a quarter of them from one source. Further ones wait until one finishes, or
-    /// is older than [`HANDSHAKE_GRACE`] and is evicted.
+    /// Concurrent TLS handshakes, at most a quarter of them from one source. Further ones wait
+    /// until one finishes, or is older than [`HANDSHAKE_GRACE`] and is evicted.
     pub handshakes_max: usize,
-    /// Connections that have sent no byte yet, at most a quarter of them from one source. A further one evicts the
-    /// oldest.
+    /// Connections that have sent no byte yet, at most a quarter of them from one source. A further
+    /// one evicts the oldest.
     pub waiting_max: usize,
     /// From accept to the first byte.
     pub first_byte_timeout: Duration,
@@ -26,7 +28,8 @@ pub struct ListenerLimits {
     pub head_timeout: Duration,
     /// A connection without requests is closed gracefully after this.
     pub idle_timeout: Duration,
-    /// A connection with a request in flight is cut if no byte moves in either direction for this long.
+    /// A connection with a request in flight is cut if no byte moves in either direction for this
+    /// long.
     pub stall_timeout: Duration,
     /// How long requests in flight may take at shutdown before their connections are cut.
     pub drain_timeout: Duration,
@@ -38,7 +41,8 @@ pub struct ListenerLimits {
     pub http2_header_bytes: u32,
     /// HTTP/2: bytes of one body that a caller may send before we have read any.
     pub http2_stream_window: u32,
-    /// HTTP/2: bytes of all bodies together that a caller may send on one connection before we have read any.
+    /// HTTP/2: bytes of all bodies together that a caller may send on one connection before we have
+    /// read any.
     pub http2_connection_window: u32,
     /// HTTP/2: how often an idle caller is pinged, and how long it has to reply.
     pub http2_ping_interval: Duration,
@@ -47,27 +51,33 @@ pub struct ListenerLimits {
 impl Default for ListenerLimits {
     fn default() -> Self {
         Self {
-            // A few hundred validator clients with a small pool each; each costs a descriptor and up to 64 KiB.
+            // A few hundred validator clients with a small pool each; each costs a descriptor and
+            // up to 64 KiB.
             connections_max: 1024,
             // About 20 KiB each, and more would only slow each other down.
             handshakes_max: 256,
-            // A descriptor and about 2 KiB each. The more there are, the longer a flood of silent callers takes to push
-            // out an honest one, whose first byte follows within a millisecond.
+            // A descriptor and about 2 KiB each. The more there are, the longer a flood of silent
+            // callers takes to push out an honest one, whose first byte follows within a
+            // millisecond.
             waiting_max: 1024,
-            // A client on a busy machine may take seconds, and silent callers keep nobody out meanwhile.
+            // A client on a busy machine may take seconds, and silent callers keep nobody out
+            // meanwhile.
             first_byte_timeout: Duration::from_secs(10),
             // Two or three round trips and a lost packet on a far link.
             handshake_timeout: Duration::from_secs(5),
             // Heads are small; a caller that drips one holds a slot.
             head_timeout: Duration::from_secs(10),
-            // Clients keep idle connections for up to 90 s (reqwest, Go); closing earlier would race their next POST.
+            // Clients keep idle connections for up to 90 s (reqwest, Go); closing earlier would
+            // race their next POST.
             idle_timeout: Duration::from_secs(100),
             stall_timeout: Duration::from_secs(120),
             // The whole process has 10 s to stop.
             drain_timeout: Duration::from_secs(5),
-            // Room for every header a proxy may add; hyper's own default of about 400 KiB is far more than needed.
+            // Room for every header a proxy may add; hyper's own default of about 400 KiB is far
+            // more than needed.
             http1_buffer_bytes: 64 << 10,
-            // A client that signs for thousands of validators over one connection; more wait in its own queue.
+            // A client that signs for thousands of validators over one connection; more wait in its
+            // own queue.
             http2_streams_max: 256,
             http2_header_bytes: 32 << 10,
             // Most bodies are below 2 KiB, a full block 1 MiB or more.
@@ -85,10 +95,12 @@ const RESERVED_DESCRIPTORS: usize = 256;
 const POOL_MIN: usize = 16;
 
 impl ListenerLimits {
-    /// Lowers the limits of a process's listeners until they fit its limit on open files. A node that cannot open a file
-    /// has to stop.
+    /// Lowers the limits of a process's listeners until they fit its limit on open files. A node
+    /// that cannot open a file has to stop.
     pub fn fit_open_files(listeners: &mut [&mut Self]) {
-        let open_files = getrlimit(Resource::Nofile).current.and_then(|limit| usize::try_from(limit).ok());
+        let open_files = getrlimit(Resource::Nofile)
+            .current
+            .and_then(|limit| usize::try_from(limit).ok());
         let open_files = open_files.unwrap_or(usize::MAX);
 
         if !Self::fit(listeners, open_files.saturating_sub(RESERVED_DESCRIPTORS)) {
@@ -99,14 +111,20 @@ impl ListenerLimits {
         }
     }
 
-    /// Returns whether established connections keep their limits. They have priority over pending ones.
+    /// Returns whether established connections keep their limits. They have priority over pending
+    /// ones.
     fn fit(listeners: &mut [&mut Self], descriptors: usize) -> bool {
         let wanted: usize = listeners.iter().map(|limits| limits.connections_max).sum();
         let granted = wanted.min(descriptors / 4 * 3);
-        let wanted_pending: usize = listeners.iter().map(|limits| limits.waiting_max + limits.handshakes_max).sum();
+        let wanted_pending: usize = listeners
+            .iter()
+            .map(|limits| limits.waiting_max + limits.handshakes_max)
+            .sum();
         let granted_pending = wanted_pending.min(descriptors - granted);
 
-        let scale = |pool: usize, granted: usize, wanted: usize| (pool * granted / wanted).max(POOL_MIN.min(pool));
+        let scale = |pool: usize, granted: usize, wanted: usize| {
+            (pool * granted / wanted).max(POOL_MIN.min(pool))
+        };
         for limits in listeners {
             limits.connections_max = scale(limits.connections_max, granted, wanted);
             limits.waiting_max = scale(limits.waiting_max, granted_pending, wanted_pending);
@@ -139,13 +157,19 @@ mod tests {
     fn callers_get_only_the_descriptors_that_are_there() {
         for (descriptors, keeps_connections) in [(768, false), (2_000, true), (usize::MAX, true)] {
             let mut listeners = [ListenerLimits::default(), ListenerLimits::peer()];
-            assert_eq!(ListenerLimits::fit(&mut listeners.each_mut(), descriptors), keeps_connections);
+            assert_eq!(
+                ListenerLimits::fit(&mut listeners.each_mut(), descriptors),
+                keeps_connections
+            );
 
             let total: usize = listeners
                 .iter()
                 .map(|limits| limits.connections_max + limits.waiting_max + limits.handshakes_max)
                 .sum();
-            assert!(total.abs_diff(descriptors.min(2_912)) <= POOL_MIN, "{total} of {descriptors}");
+            assert!(
+                total.abs_diff(descriptors.min(2_912)) <= POOL_MIN,
+                "{total} of {descriptors}"
+            );
         }
     }
 }

@@ -5,8 +5,8 @@
 //!                \______ refused: closed, counted, one WARN line (at most 10 per second) ______/
 //! ```
 //!
-//! Each request carries its [`crate::Peer`] in its extensions. Body limits and request deadlines depend on the path, so they
-//! belong to the service.
+//! Each request carries its [`crate::Peer`] in its extensions. Body limits and request deadlines
+//! depend on the path, so they belong to the service.
 
 mod addresses;
 mod connection;
@@ -45,7 +45,8 @@ use counters::OpenGuard;
 use pending::PendingSlot;
 use shared::Shared;
 
-/// The pause after an accept error such as a lack of descriptors: trying again at once would burn a core.
+/// The pause after an accept error such as a lack of descriptors: trying again at once would burn a
+/// core.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// After connections were cut, how long to wait for their tasks to notice.
@@ -99,15 +100,30 @@ struct Tunnelled {
 impl TunnelAcceptor {
     /// Queues a tunnel that comes from `addr`; false if the queue is full.
     pub fn enter(&self, tunnel: Tunnel, addr: SocketAddr, handshake_timeout: Duration) -> bool {
-        self.0.try_send(Tunnelled { tunnel, addr, handshake_timeout }).is_ok()
+        self.0
+            .try_send(Tunnelled {
+                tunnel,
+                addr,
+                handshake_timeout,
+            })
+            .is_ok()
     }
 }
 
 impl HttpListener {
     /// Binds the socket; connections queue in the kernel until [`Self::serve`].
     pub async fn bind(config: ListenerOptions) -> Result<Self, BindError> {
-        let ListenerOptions { name, addr, tls, limits } = config;
-        let failed = |source| BindError { name: name.clone(), addr, source };
+        let ListenerOptions {
+            name,
+            addr,
+            tls,
+            limits,
+        } = config;
+        let failed = |source| BindError {
+            name: name.clone(),
+            addr,
+            source,
+        };
         let socket = TcpListener::bind(addr).await.map_err(failed)?;
         let addr = socket.local_addr().map_err(failed)?;
         let (sender, tunnels) = mpsc::channel(TUNNELS_MAX);
@@ -127,9 +143,9 @@ impl HttpListener {
         self
     }
 
-    /// Requires a PROXY header (version 2) from these addresses, and treats the client named in it as the caller: for
-    /// [`crate::Peer::addr`], the address rules and the share of open connections. A header from any other address is
-    /// refused.
+    /// Requires a PROXY header (version 2) from these addresses, and treats the client named in it
+    /// as the caller: for [`crate::Peer::addr`], the address rules and the share of open
+    /// connections. A header from any other address is refused.
     #[must_use]
     pub fn with_balancers(mut self, balancers: Option<Balancers>) -> Self {
         self.shared.balancers = balancers;
@@ -158,8 +174,9 @@ impl HttpListener {
         self.shared.counters.clone()
     }
 
-    /// Serves until `shutdown` is cancelled, then stops listening, lets requests in flight finish within
-    /// [`ListenerLimits::drain_timeout`], cuts the rest, and returns how many connections were cut.
+    /// Serves until `shutdown` is cancelled, then stops listening, lets requests in flight finish
+    /// within [`ListenerLimits::drain_timeout`], cuts the rest, and returns how many connections
+    /// were cut.
     pub async fn serve(mut self, service: impl HttpService, shutdown: CancellationToken) -> usize {
         self.shared.draining = shutdown;
         let shared = Arc::new(self.shared);
@@ -190,7 +207,14 @@ impl HttpListener {
             }
             // This pool has no grace period, so it never waits.
             let waiting = shared.waiting.enter(addr.ip()).await;
-            tasks.spawn(serve_tcp(shared.clone(), stream, addr, waiting, open, service.clone()));
+            tasks.spawn(serve_tcp(
+                shared.clone(),
+                stream,
+                addr,
+                waiting,
+                open,
+                service.clone(),
+            ));
         }
         drop(self.socket);
         drain(&shared, &tasks).await
@@ -208,17 +232,28 @@ async fn serve_tcp(
     // Fails only on a socket that is already gone, which the wait for a byte will notice.
     let _gone = stream.set_nodelay(true);
     let handshake = handshake::over_tcp(&shared, stream, &mut addr, waiting);
-    let Some(established) = shared.draining.run_until_cancelled(handshake).await else { return };
+    let Some(established) = shared.draining.run_until_cancelled(handshake).await else {
+        return;
+    };
     if let Err(refused) = async { connection::serve(&shared, established?, service).await }.await {
         shared.report(addr, &refused);
     }
 }
 
 async fn serve_tunnel(shared: Arc<Shared>, tunnelled: Tunnelled, service: impl HttpService) {
-    let Tunnelled { tunnel, addr, handshake_timeout } = tunnelled;
+    let Tunnelled {
+        tunnel,
+        addr,
+        handshake_timeout,
+    } = tunnelled;
     let handshake = handshake::over_tunnel(&shared, tunnel, addr, handshake_timeout);
-    let Some(established) = shared.draining.run_until_cancelled(handshake).await else { return };
-    let Err(refused) = async { connection::serve(&shared, established?, service).await }.await else { return };
+    let Some(established) = shared.draining.run_until_cancelled(handshake).await else {
+        return;
+    };
+    let Err(refused) = async { connection::serve(&shared, established?, service).await }.await
+    else {
+        return;
+    };
     if refused.certificate.is_none() && refused.kind != Some(RefusalKind::Address) {
         // A tunnel that was opened and never used is not a failed login.
         tracing::debug!(door = %shared.name, %addr, reason = refused.reason, "a tunnel ended");
@@ -229,7 +264,10 @@ async fn serve_tunnel(shared: Arc<Shared>, tunnelled: Tunnelled, service: impl H
 
 async fn accept_failed(shared: &Shared, error: &io::Error) {
     use io::ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset, Interrupted};
-    if matches!(error.kind(), ConnectionAborted | ConnectionRefused | ConnectionReset | Interrupted) {
+    if matches!(
+        error.kind(),
+        ConnectionAborted | ConnectionRefused | ConnectionReset | Interrupted
+    ) {
         return; // Only that caller is affected.
     }
     shared.counters.accept_errors.increment();
@@ -241,7 +279,10 @@ async fn accept_failed(shared: &Shared, error: &io::Error) {
 
 async fn drain(shared: &Shared, tasks: &TaskTracker) -> usize {
     tasks.close();
-    if timeout(shared.limits.drain_timeout, tasks.wait()).await.is_ok() {
+    if timeout(shared.limits.drain_timeout, tasks.wait())
+        .await
+        .is_ok()
+    {
         return 0;
     }
     let cut = tasks.len();

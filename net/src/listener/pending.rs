@@ -1,8 +1,9 @@
-//! Slots for connections that have not finished their handshake, shared so that nobody can keep the others out.
+//! Slots for connections that have not finished their handshake, shared so that nobody can keep the
+//! others out.
 //!
-//! A newcomer is never refused in favour of a silent caller: an honest client sends its first byte at once and finishes its
-//! handshake within milliseconds, so the oldest connection is evicted. One source holds at most a quarter of the slots;
-//! beyond that it evicts only its own connections.
+//! A newcomer is never refused in favour of a silent caller: an honest client sends its first byte
+//! at once and finishes its handshake within milliseconds, so the oldest connection is evicted. One
+//! source holds at most a quarter of the slots; beyond that it evicts only its own connections.
 
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,8 +12,8 @@ use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-/// One source holds at most this fraction of the slots: a few sources together cannot fill a pool, and a whole site
-/// behind one address still gets many.
+/// One source holds at most this fraction of the slots: a few sources together cannot fill a pool,
+/// and a whole site behind one address still gets many.
 const SOURCE_SHARE: usize = 4;
 
 /// A bounded set of pending connections.
@@ -24,7 +25,8 @@ pub(super) struct PendingPool {
     left: Notify,
 }
 
-/// In order of arrival. A scan of a thousand entries takes about a microsecond, an accept takes ten.
+/// In order of arrival. A scan of a thousand entries takes about a microsecond, an accept takes
+/// ten.
 #[derive(Default)]
 struct Entries {
     next_id: u64,
@@ -49,10 +51,16 @@ pub(super) struct PendingSlot {
 impl PendingPool {
     /// A `capacity` of zero counts as one. No connection is evicted within `grace` of entering.
     pub(super) fn new(capacity: usize, grace: Duration) -> Arc<Self> {
-        Arc::new(Self { capacity: capacity.max(1), grace, entries: Mutex::default(), left: Notify::new() })
+        Arc::new(Self {
+            capacity: capacity.max(1),
+            grace,
+            entries: Mutex::default(),
+            left: Notify::new(),
+        })
     }
 
-    /// Takes a free slot, or evicts a connection. Waits only while that connection is within its grace period.
+    /// Takes a free slot, or evicts a connection. Waits only while that connection is within its
+    /// grace period.
     pub(super) async fn enter(self: &Arc<Self>, addr: IpAddr) -> PendingSlot {
         loop {
             // Created before the check, so that no departure after it is missed.
@@ -68,7 +76,11 @@ impl PendingPool {
     }
 
     /// Fails with the time at which an eviction becomes possible.
-    pub(super) fn try_enter(self: &Arc<Self>, addr: IpAddr, now: Instant) -> Result<PendingSlot, Instant> {
+    pub(super) fn try_enter(
+        self: &Arc<Self>,
+        addr: IpAddr,
+        now: Instant,
+    ) -> Result<PendingSlot, Instant> {
         let source = source_of(addr);
         let mut entries = self.entries();
         if let Some(victim) = entries.victim_for(source, self.capacity) {
@@ -81,8 +93,18 @@ impl PendingPool {
         entries.next_id += 1;
         let id = entries.next_id;
         let evicted = CancellationToken::new();
-        entries.all.push(Entry { id, source, since: now, is_active: false, evicted: evicted.clone() });
-        Ok(PendingSlot { pool: self.clone(), id, evicted })
+        entries.all.push(Entry {
+            id,
+            source,
+            since: now,
+            is_active: false,
+            evicted: evicted.clone(),
+        });
+        Ok(PendingSlot {
+            pool: self.clone(),
+            id,
+            evicted,
+        })
     }
 
     fn entries(&self) -> MutexGuard<'_, Entries> {
@@ -96,8 +118,8 @@ impl PendingPool {
 }
 
 impl Entries {
-    /// The connection to evict, if one must go: of `source` itself if it has its share, else of the largest source.
-    /// Silent connections go first, and of those the oldest.
+    /// The connection to evict, if one must go: of `source` itself if it has its share, else of the
+    /// largest source. Silent connections go first, and of those the oldest.
     fn victim_for(&self, source: IpAddr, capacity: usize) -> Option<usize> {
         let part = (capacity / SOURCE_SHARE).max(1);
         let crowded = if self.held_by(source) >= part {
@@ -107,21 +129,36 @@ impl Entries {
         } else {
             return None;
         };
-        let of_crowded = self.all.iter().enumerate().filter(|(_, entry)| entry.source == crowded);
-        of_crowded.min_by_key(|(_, entry)| (entry.is_active, entry.id)).map(|(index, _)| index)
+        let of_crowded = self
+            .all
+            .iter()
+            .enumerate()
+            .filter(|(_, entry)| entry.source == crowded);
+        of_crowded
+            .min_by_key(|(_, entry)| (entry.is_active, entry.id))
+            .map(|(index, _)| index)
     }
 
     fn held_by(&self, source: IpAddr) -> usize {
-        self.all.iter().filter(|entry| entry.source == source).count()
+        self.all
+            .iter()
+            .filter(|entry| entry.source == source)
+            .count()
     }
 
     /// The source with most slots; among equals the one that came first.
     fn largest_source(&self) -> Option<IpAddr> {
         let mut counts = std::collections::HashMap::new();
         for entry in &self.all {
-            counts.entry(entry.source).or_insert((0_usize, std::cmp::Reverse(entry.id))).0 += 1;
+            counts
+                .entry(entry.source)
+                .or_insert((0_usize, std::cmp::Reverse(entry.id)))
+                .0 += 1;
         }
-        counts.into_iter().max_by_key(|(_, rank)| *rank).map(|(source, _)| source)
+        counts
+            .into_iter()
+            .max_by_key(|(_, rank)| *rank)
+            .map(|(source, _)| source)
     }
 }
 
@@ -133,7 +170,13 @@ impl PendingSlot {
 
     /// The caller sent a byte: silent connections are evicted before it.
     pub(super) fn mark_active(&self) {
-        if let Some(entry) = self.pool.entries().all.iter_mut().find(|entry| entry.id == self.id) {
+        if let Some(entry) = self
+            .pool
+            .entries()
+            .all
+            .iter_mut()
+            .find(|entry| entry.id == self.id)
+        {
             entry.is_active = true;
         }
     }
@@ -146,7 +189,8 @@ impl Drop for PendingSlot {
     }
 }
 
-/// The source that an address counts for: the owner of one IPv6 address has at least the whole /64 (RFC 6177).
+/// The source that an address counts for: the owner of one IPv6 address has at least the whole /64
+/// (RFC 6177).
 pub(super) fn source_of(addr: IpAddr) -> IpAddr {
     match addr.to_canonical() {
         IpAddr::V4(addr) => IpAddr::V4(addr),

@@ -4,8 +4,8 @@
 //! 12 bytes signature | 0x20 LOCAL or 0x21 PROXY | family | length, big endian | addresses, then extensions
 //! ```
 //!
-//! Source: <https://www.haproxy.org/download/3.2/doc/proxy-protocol.txt>, section 2.2. Strict: only TCP over IPv4 and
-//! IPv6 names a client. Version 1 (text) is refused, and extensions are skipped.
+//! Source: <https://www.haproxy.org/download/3.2/doc/proxy-protocol.txt>, section 2.2. Strict: only
+//! TCP over IPv4 and IPv6 names a client. Version 1 (text) is refused, and extensions are skipped.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -19,8 +19,8 @@ use super::refusal::Refused;
 /// The first byte of a header. No TLS handshake and no HTTP request begins with it.
 pub(super) const FIRST_BYTE: u8 = b'\r';
 
-/// A balancer sends its header with its first packet; the specification asks for at least 3 s, so that one packet may
-/// be lost.
+/// A balancer sends its header with its first packet; the specification asks for at least 3 s, so
+/// that one packet may be lost.
 pub(super) const HEADER_TIMEOUT: Duration = Duration::from_secs(3);
 
 const SIGNATURE: &[u8; 12] = b"\r\n\r\n\0\r\nQUIT\n";
@@ -28,8 +28,8 @@ const SIGNATURE: &[u8; 12] = b"\r\n\r\n\0\r\nQUIT\n";
 /// Signature, command, family, length.
 const HEAD_BYTES: usize = 16;
 
-/// The limit on the bytes after the head. Addresses take 36 bytes; extensions (host name, TLS details, a cloud's
-/// endpoint id) stay below 500 in practice.
+/// The limit on the bytes after the head. Addresses take 36 bytes; extensions (host name, TLS
+/// details, a cloud's endpoint id) stay below 500 in practice.
 const BODY_BYTES_MAX: usize = 2048;
 
 /// On whose behalf a balancer connects.
@@ -60,15 +60,19 @@ enum HeaderError {
     Address,
 }
 
-/// Reads exactly the header from a balancer's connection. Returns the client's address, or the balancer's own if it
-/// connects for itself.
+/// Reads exactly the header from a balancer's connection. Returns the client's address, or the
+/// balancer's own if it connects for itself.
 pub(super) async fn client_of(
     stream: &mut TcpStream,
     balancer: SocketAddr,
     timeout: Duration,
 ) -> Result<SocketAddr, Refused> {
     let origin = tokio::time::timeout(timeout, read(stream)).await;
-    match origin.unwrap_or_else(|_| Err(Refused::because(format!("no whole PROXY header within {timeout:?}"))))? {
+    match origin.unwrap_or_else(|_| {
+        Err(Refused::because(format!(
+            "no whole PROXY header within {timeout:?}"
+        )))
+    })? {
         Origin::Local => Ok(balancer),
         Origin::Client(client) => Ok(client),
     }
@@ -95,7 +99,11 @@ fn body_length(head: &[u8; HEAD_BYTES]) -> Result<usize, HeaderError> {
         return Err(HeaderError::Missing);
     }
     let length = usize::from(u16::from_be_bytes([head[14], head[15]]));
-    if length > BODY_BYTES_MAX { Err(HeaderError::TooLong) } else { Ok(length) }
+    if length > BODY_BYTES_MAX {
+        Err(HeaderError::TooLong)
+    } else {
+        Ok(length)
+    }
 }
 
 fn origin(head: &[u8; HEAD_BYTES], body: &[u8]) -> Result<Origin, HeaderError> {
@@ -108,15 +116,30 @@ fn origin(head: &[u8; HEAD_BYTES], body: &[u8]) -> Result<Origin, HeaderError> {
     let (client, extensions) = match head[13] {
         // TCP over IPv4: source and destination, 4 bytes each, then their ports.
         0x11 => {
-            let (addresses, rest) = body.split_first_chunk::<12>().ok_or(HeaderError::TooShort)?;
+            let (addresses, rest) = body
+                .split_first_chunk::<12>()
+                .ok_or(HeaderError::TooShort)?;
             let [a, b, c, d, _, _, _, _, port @ .., _, _] = *addresses;
-            (SocketAddr::from((Ipv4Addr::new(a, b, c, d), u16::from_be_bytes(port))), rest)
+            (
+                SocketAddr::from((Ipv4Addr::new(a, b, c, d), u16::from_be_bytes(port))),
+                rest,
+            )
         }
         // TCP over IPv6: 16 bytes each.
         0x21 => {
-            let (addresses, rest) = body.split_first_chunk::<36>().ok_or(HeaderError::TooShort)?;
-            let (source, others) = addresses.split_first_chunk::<16>().ok_or(HeaderError::TooShort)?;
-            (SocketAddr::from((Ipv6Addr::from(*source), u16::from_be_bytes([others[16], others[17]]))), rest)
+            let (addresses, rest) = body
+                .split_first_chunk::<36>()
+                .ok_or(HeaderError::TooShort)?;
+            let (source, others) = addresses
+                .split_first_chunk::<16>()
+                .ok_or(HeaderError::TooShort)?;
+            (
+                SocketAddr::from((
+                    Ipv6Addr::from(*source),
+                    u16::from_be_bytes([others[16], others[17]]),
+                )),
+                rest,
+            )
         }
         _other => return Err(HeaderError::Family),
     };
@@ -131,8 +154,12 @@ fn origin(head: &[u8; HEAD_BYTES], body: &[u8]) -> Result<Origin, HeaderError> {
 /// Each extension is a type, a two-byte length and a value; together they must fill `rest` exactly.
 fn check_extensions(mut rest: &[u8]) -> Result<(), HeaderError> {
     while !rest.is_empty() {
-        let ([_kind, length @ ..], value) = rest.split_first_chunk::<3>().ok_or(HeaderError::Extension)?;
-        rest = value.get(usize::from(u16::from_be_bytes(*length))..).ok_or(HeaderError::Extension)?;
+        let ([_kind, length @ ..], value) = rest
+            .split_first_chunk::<3>()
+            .ok_or(HeaderError::Extension)?;
+        rest = value
+            .get(usize::from(u16::from_be_bytes(*length))..)
+            .ok_or(HeaderError::Extension)?;
     }
     Ok(())
 }
@@ -153,8 +180,13 @@ fn broken(error: io::Error) -> Refused {
 /// Whether a header with these bytes would be accepted.
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) fn is_valid(bytes: &[u8]) -> bool {
-    let Some((head, body)) = bytes.split_first_chunk::<HEAD_BYTES>() else { return false };
-    body_length(head).is_ok_and(|length| body.get(..length).is_some_and(|body| origin(head, body).is_ok()))
+    let Some((head, body)) = bytes.split_first_chunk::<HEAD_BYTES>() else {
+        return false;
+    };
+    body_length(head).is_ok_and(|length| {
+        body.get(..length)
+            .is_some_and(|body| origin(head, body).is_ok())
+    })
 }
 
 #[cfg(test)]

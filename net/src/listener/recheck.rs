@@ -1,7 +1,8 @@
 //! Checks an open connection again after a TLS reload or a change of the address rules.
 //!
-//! Each connection watches for itself, so no register of connections is needed. A client that stops being an administrator
-//! is cut, with its requests in flight; one that becomes an administrator is one from its next request on.
+//! Each connection watches for itself, so no register of connections is needed. A client that stops
+//! being an administrator is cut, with its requests in flight; one that becomes an administrator is
+//! one from its next request on.
 
 use std::sync::Arc;
 
@@ -23,16 +24,32 @@ pub(super) struct ClientProof {
 }
 
 /// Waits until `peer` is no longer accepted, reports that, and returns the reason.
-pub(super) async fn revoked(shared: &Shared, peer: &ArcSwap<Peer>, proof: Option<ClientProof>) -> String {
+pub(super) async fn revoked(
+    shared: &Shared,
+    peer: &ArcSwap<Peer>,
+    proof: Option<ClientProof>,
+) -> String {
     let addr = peer.load().addr;
     let reason = tokio::select! {
         () = shared.addresses.denied(addr.ip()), if !shared.is_balancer(addr) => "address no longer allowed".to_owned(),
         Some(reason) = async { proof?.lost(peer).await } => reason,
         else => std::future::pending().await,
     };
-    let describe = |own: &PeerCertificate| format!("{} sha256:{}", own.name(), hex::encode(own.fingerprint_sha256));
+    let describe = |own: &PeerCertificate| {
+        format!(
+            "{} sha256:{}",
+            own.name(),
+            hex::encode(own.fingerprint_sha256)
+        )
+    };
     let certificate = peer.load().certificate.as_deref().map(describe);
-    shared.report(addr, &Refused { certificate, ..Refused::new(RefusalKind::Expelled, &reason) });
+    shared.report(
+        addr,
+        &Refused {
+            certificate,
+            ..Refused::new(RefusalKind::Expelled, &reason)
+        },
+    );
     reason
 }
 
@@ -48,14 +65,28 @@ impl ClientProof {
 
     fn verify_again(&self, peer: &ArcSwap<Peer>) -> Result<(), String> {
         let clients = self.reloads.borrow().side.clients.clone();
-        clients.verify_chain(&self.chain).map_err(|why| format!("certificate no longer accepted: {why}"))?;
-        let Peer { addr, certificate: Some(certificate) } = &*peer.load_full() else { return Ok(()) };
+        clients
+            .verify_chain(&self.chain)
+            .map_err(|why| format!("certificate no longer accepted: {why}"))?;
+        let Peer {
+            addr,
+            certificate: Some(certificate),
+        } = &*peer.load_full()
+        else {
+            return Ok(());
+        };
         let from_admin_ca = clients.is_admin(&self.chain);
         if certificate.from_admin_ca && !from_admin_ca {
             return Err("certificate no longer of an administrators' CA".to_owned());
         }
-        let certificate = Some(Arc::new(PeerCertificate { from_admin_ca, ..PeerCertificate::clone(certificate) }));
-        peer.store(Arc::new(Peer { addr: *addr, certificate }));
+        let certificate = Some(Arc::new(PeerCertificate {
+            from_admin_ca,
+            ..PeerCertificate::clone(certificate)
+        }));
+        peer.store(Arc::new(Peer {
+            addr: *addr,
+            certificate,
+        }));
         Ok(())
     }
 }

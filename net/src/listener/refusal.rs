@@ -10,8 +10,8 @@ pub struct Refusal<'a> {
     pub addr: SocketAddr,
     /// The reason as text.
     pub reason: &'a str,
-    /// Subject and fingerprint of the certificate that the caller presented, if it did. The subject is the caller's claim,
-    /// with control characters escaped.
+    /// Subject and fingerprint of the certificate that the caller presented, if it did. The subject
+    /// is the caller's claim, with control characters escaped.
     pub certificate: Option<&'a str>,
     /// The category of the reason.
     pub kind: RefusalKind,
@@ -30,8 +30,8 @@ pub enum RefusalKind {
     Expelled,
 }
 
-/// Called for every refusal. It runs on the accepting thread at a rate that callers control, so it must neither block
-/// nor use unbounded memory.
+/// Called for every refusal. It runs on the accepting thread at a rate that callers control, so it
+/// must neither block nor use unbounded memory.
 pub type OnRefusal = Arc<dyn Fn(&Refusal<'_>) + Send + Sync>;
 
 /// Why a connection does not get as far as HTTP, or is cut.
@@ -45,7 +45,11 @@ pub(super) struct Refused {
 
 impl Refused {
     pub(super) fn new(kind: RefusalKind, reason: impl Into<String>) -> Self {
-        Self { reason: reason.into(), certificate: None, kind: Some(kind) }
+        Self {
+            reason: reason.into(),
+            certificate: None,
+            kind: Some(kind),
+        }
     }
 
     pub(super) fn because(reason: impl Into<String>) -> Self {
@@ -53,6 +57,9 @@ impl Refused {
     }
 
     pub(super) fn probe(reason: &str) -> Self {
-        Self { kind: None, ..Self::because(reason) }
+        Self {
+            kind: None,
+            ..Self::because(reason)
+        }
     }
 }

@@ -1,4 +1,5 @@
-//! The state that all connections of a listener share, and the counting, logging and reporting of refusals.
+//! The state that all connections of a listener share, and the counting, logging and reporting of
+//! refusals.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -36,7 +37,11 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    pub(super) fn new(name: String, tls: Option<Arc<ReloadableTls>>, limits: ListenerLimits) -> Self {
+    pub(super) fn new(
+        name: String,
+        tls: Option<Arc<ReloadableTls>>,
+        limits: ListenerLimits,
+    ) -> Self {
         Self {
             addresses: AddressRules::new(IpAllowlist::default()),
             balancers: None,
@@ -56,11 +61,13 @@ impl Shared {
     }
 
     pub(super) fn is_balancer(&self, addr: SocketAddr) -> bool {
-        self.balancers.as_ref().is_some_and(|balancers| balancers.contains(addr.ip()))
+        self.balancers
+            .as_ref()
+            .is_some_and(|balancers| balancers.contains(addr.ip()))
     }
 
-    /// A balancer always passes: its client is what counts, and a list that shut out its health checks would take every
-    /// node out of service. See [`super::HealthOnly`].
+    /// A balancer always passes: its client is what counts, and a list that shut out its health
+    /// checks would take every node out of service. See [`super::HealthOnly`].
     pub(super) fn check_source(&self, addr: SocketAddr) -> Result<(), Refused> {
         if self.is_balancer(addr) || self.addresses.allows(addr.ip()) {
             return Ok(());
@@ -69,7 +76,11 @@ impl Shared {
     }
 
     pub(super) fn report(&self, addr: SocketAddr, refused: &Refused) {
-        let Refused { reason, certificate, kind } = refused;
+        let Refused {
+            reason,
+            certificate,
+            kind,
+        } = refused;
         let Some(kind) = *kind else {
             tracing::debug!(door = %self.name, peer = %addr, reason, "connection closed by the caller");
             return;
@@ -77,7 +88,12 @@ impl Shared {
         self.count(kind);
         self.log(addr, reason, certificate.as_deref().unwrap_or("none"), kind);
         if let Some(on_refusal) = &self.on_refusal {
-            on_refusal(&Refusal { addr, reason, certificate: certificate.as_deref(), kind });
+            on_refusal(&Refusal {
+                addr,
+                reason,
+                certificate: certificate.as_deref(),
+                kind,
+            });
         }
     }
 
@@ -91,7 +107,8 @@ impl Shared {
             }
             RefusalKind::Expelled => {
                 self.counters.expelled.increment();
-                metrics::counter!("consigner_door_expelled_total", "door" => self.name.clone()).increment(1);
+                metrics::counter!("consigner_door_expelled_total", "door" => self.name.clone())
+                    .increment(1);
             }
         }
     }
@@ -99,12 +116,21 @@ impl Shared {
     fn log(&self, addr: SocketAddr, reason: &str, certificate: &str, kind: RefusalKind) {
         if kind == RefusalKind::Full {
             if self.overflow_log.may_write() {
-                let ListenerLimits { connections_max, handshakes_max, waiting_max, .. } = self.limits;
+                let ListenerLimits {
+                    connections_max,
+                    handshakes_max,
+                    waiting_max,
+                    ..
+                } = self.limits;
                 tracing::warn!(door = %self.name, peer = %addr, reason, certificate, connections_max,
                     handshakes_max, waiting_max, "connection refused: the listener is full");
             }
         } else if self.refusal_log.may_write() {
-            let what = if kind == RefusalKind::Expelled { "cut" } else { "refused" };
+            let what = if kind == RefusalKind::Expelled {
+                "cut"
+            } else {
+                "refused"
+            };
             tracing::warn!(door = %self.name, peer = %addr, reason, certificate, "connection {what}");
         }
     }

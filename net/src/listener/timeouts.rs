@@ -1,8 +1,9 @@
 //! Decides when a connection is idle, slow or stuck.
 //!
-//! hyper's own header timeout is not used: it also runs while a kept-alive connection waits for its next request, so it
-//! cannot be short for a slowly sent head and long for an idle client. Here the socket counts bytes, the service counts
-//! requests, and a pure function checks both periodically. No clock is read per request.
+//! hyper's own header timeout is not used: it also runs while a kept-alive connection waits for its
+//! next request, so it cannot be short for a slowly sent head and long for an idle client. Here the
+//! socket counts bytes, the service counts requests, and a pure function checks both periodically.
+//! No clock is read per request.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -40,10 +41,12 @@ impl Activity {
     }
 
     pub(super) fn written(&self, bytes: usize) {
-        self.bytes_written.fetch_add(bytes as u64, Ordering::Relaxed);
+        self.bytes_written
+            .fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    /// HTTP/2 frames flow without requests (pings, window updates), so bytes say nothing about a head there.
+    /// HTTP/2 frames flow without requests (pings, window updates), so bytes say nothing about a
+    /// head there.
     pub(super) fn set_http2(&self) {
         self.http2.store(true, Ordering::Relaxed);
     }
@@ -54,7 +57,8 @@ impl Activity {
     }
 
     pub(super) fn request_ended(&self) {
-        self.read_before_head.store(self.bytes_read.load(Ordering::Relaxed), Ordering::Relaxed);
+        self.read_before_head
+            .store(self.bytes_read.load(Ordering::Relaxed), Ordering::Relaxed);
         self.in_flight.fetch_sub(1, Ordering::Relaxed);
     }
 
@@ -86,7 +90,10 @@ impl Activity {
     }
 
     pub(super) fn set_idle_time(&self, quiet: Duration) {
-        self.quiet_ms.store(u64::try_from(quiet.as_millis()).unwrap_or(u64::MAX), Ordering::Relaxed);
+        self.quiet_ms.store(
+            u64::try_from(quiet.as_millis()).unwrap_or(u64::MAX),
+            Ordering::Relaxed,
+        );
     }
 
     fn moved(&self) -> u64 {
@@ -95,7 +102,8 @@ impl Activity {
 
     fn head_began(&self) -> bool {
         !self.http2.load(Ordering::Relaxed)
-            && self.bytes_read.load(Ordering::Relaxed) > self.read_before_head.load(Ordering::Relaxed)
+            && self.bytes_read.load(Ordering::Relaxed)
+                > self.read_before_head.load(Ordering::Relaxed)
     }
 }
 
@@ -173,12 +181,20 @@ impl Timeouts {
 
     /// How often to check.
     pub(super) fn tick(limits: &ListenerLimits) -> Duration {
-        let shortest = limits.head_timeout.min(limits.idle_timeout).min(limits.stall_timeout);
+        let shortest = limits
+            .head_timeout
+            .min(limits.idle_timeout)
+            .min(limits.stall_timeout);
         (shortest / 4).clamp(TICK_MIN, TICK_MAX)
     }
 
     /// A timeout fires up to one tick late, never early.
-    pub(super) fn check(&mut self, now: Instant, activity: &Activity, limits: &ListenerLimits) -> Verdict {
+    pub(super) fn check(
+        &mut self,
+        now: Instant,
+        activity: &Activity,
+        limits: &ListenerLimits,
+    ) -> Verdict {
         let moved = activity.moved();
         let requests = activity.requests.load(Ordering::Relaxed);
         if moved != self.moved {
@@ -197,7 +213,11 @@ impl Timeouts {
         if is_busy {
             activity.set_idle_time(Duration::ZERO);
             let stuck = now.duration_since(self.still_since) >= limits.stall_timeout;
-            return if stuck { Verdict::Cut("no byte moved while a request was in flight") } else { Verdict::Keep };
+            return if stuck {
+                Verdict::Cut("no byte moved while a request was in flight")
+            } else {
+                Verdict::Keep
+            };
         }
         if activity.head_began() {
             let since = *self.head_since.get_or_insert(now);
@@ -207,11 +227,21 @@ impl Timeouts {
         }
         let quiet = now.duration_since(self.quiet_since);
         activity.set_idle_time(quiet);
-        if quiet >= limits.idle_timeout { Verdict::Close } else { Verdict::Keep }
+        if quiet >= limits.idle_timeout {
+            Verdict::Close
+        } else {
+            Verdict::Keep
+        }
     }
 
-    /// An HTTP/2 caller can close its window and keep sending pings: bytes move, but no response is consumed.
-    fn consumes_responses(&mut self, now: Instant, activity: &Activity, limits: &ListenerLimits) -> bool {
+    /// An HTTP/2 caller can close its window and keep sending pings: bytes move, but no response is
+    /// consumed.
+    fn consumes_responses(
+        &mut self,
+        now: Instant,
+        activity: &Activity,
+        limits: &ListenerLimits,
+    ) -> bool {
         let steps = activity.answer_steps.load(Ordering::Relaxed);
         if steps != self.answer_steps || activity.answers.load(Ordering::Relaxed) == 0 {
             self.answer_steps = steps;

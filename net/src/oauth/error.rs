@@ -5,10 +5,12 @@ use std::path::PathBuf;
 
 use crate::tls::TlsError;
 
-/// The longest token that is read. Tokens with hundreds of groups take 8 KiB; a listener's whole head may have 64 KiB.
+/// The longest token that is read. Tokens with hundreds of groups take 8 KiB; a listener's whole
+/// head may have 64 KiB.
 pub const TOKEN_BYTES_MAX: usize = 16 << 10;
 
-/// Why a token is not accepted. No message contains any part of the token, so all may be logged and sent back.
+/// Why a token is not accepted. No message contains any part of the token, so all may be logged and
+/// sent back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum JwtError {
     /// Longer than any token should be.
@@ -23,14 +25,18 @@ pub enum JwtError {
     /// A header that would change what the token means.
     #[error("the token's header has {0}, which is not supported")]
     Header(&'static str),
-    /// No key set has been fetched yet, or the last one is too old to be trusted. Not the caller's fault.
+    /// No key set has been fetched yet, or the last one is too old to be trusted. Not the caller's
+    /// fault.
     #[error("the issuer's keys are not available")]
     NoKeys,
     /// No key with this id (and of this algorithm) is in the issuer's set.
     #[error("the token is signed with a key that the issuer does not publish")]
     UnknownKey,
-    /// The key is not in the current set, and a newer set cannot be fetched: the issuer may have rotated its keys.
-    #[error("the token's key is not known here, and the issuer's keys are not available at present")]
+    /// The key is not in the current set, and a newer set cannot be fetched: the issuer may have
+    /// rotated its keys.
+    #[error(
+        "the token's key is not known here, and the issuer's keys are not available at present"
+    )]
     KeysOutdated,
     /// The token names no key, and the issuer has several.
     #[error("the token does not say which of the issuer's keys signed it")]
@@ -65,7 +71,8 @@ pub enum JwtError {
 }
 
 impl JwtError {
-    /// Whether the token may be valid but this node cannot check it, which means 503 instead of 401.
+    /// Whether the token may be valid but this node cannot check it, which means 503 instead of
+    /// 401.
     pub const fn is_unavailable(self) -> bool {
         matches!(self, Self::NoKeys | Self::KeysOutdated)
     }
@@ -73,7 +80,11 @@ impl JwtError {
     /// The metric label.
     pub const fn label(self) -> &'static str {
         match self {
-            Self::TooLong | Self::Malformed(_) | Self::Header(_) | Self::Missing(_) | Self::BadClaim(_) => "malformed",
+            Self::TooLong
+            | Self::Malformed(_)
+            | Self::Header(_)
+            | Self::Missing(_)
+            | Self::BadClaim(_) => "malformed",
             Self::Algorithm => "algorithm",
             Self::NoKeys | Self::KeysOutdated => "no_keys",
             Self::UnknownKey | Self::AmbiguousKey => "unknown_key",

@@ -27,17 +27,27 @@ pub(super) async fn fetch(source: KeySet) -> Result<Keys, Error> {
         KeySet::File(path) => return Ok(spawn_blocking(move || read(&path)).await??),
         KeySet::Url { url, ca } => (url, ca),
     };
-    let tls = spawn_blocking(move || anonymous_client(ca.as_deref())).await?.map_err(OAuthError::Tls)?;
+    let tls = spawn_blocking(move || anonymous_client(ca.as_deref()))
+        .await?
+        .map_err(OAuthError::Tls)?;
     // A connection per fetch: the next one comes minutes later.
     let client = HttpsClient::new(tls, 0).answer_bytes_max(KEY_SET_BYTES_MAX);
     let headers = [
-        (ACCEPT, HeaderValue::from_static("application/jwk-set+json, application/json")),
+        (
+            ACCEPT,
+            HeaderValue::from_static("application/jwk-set+json, application/json"),
+        ),
         (USER_AGENT, HeaderValue::from_static("consigner")),
     ];
-    let answer = client.request(Method::GET, &url, &headers, Bytes::new(), FETCH_DEADLINE).await;
+    let answer = client
+        .request(Method::GET, &url, &headers, Bytes::new(), FETCH_DEADLINE)
+        .await;
     let answer = answer.context("the key set was not fetched")?;
     if answer.status != StatusCode::OK {
-        bail!("the issuer's server answered {} instead of a key set", answer.status.as_u16());
+        bail!(
+            "the issuer's server answered {} instead of a key set",
+            answer.status.as_u16()
+        );
     }
     Ok(Keys::parse(&answer.body)?)
 }
@@ -45,5 +55,8 @@ pub(super) async fn fetch(source: KeySet) -> Result<Keys, Error> {
 /// The key set in a file.
 pub(super) fn read(path: &Path) -> Result<Keys, OAuthError> {
     let text = text::read(path, KEY_SET_BYTES_MAX as u64);
-    Keys::parse(text.map_err(|why| OAuthError::Read(path.into(), why))?.as_bytes())
+    Keys::parse(
+        text.map_err(|why| OAuthError::Read(path.into(), why))?
+            .as_bytes(),
+    )
 }

@@ -1,8 +1,8 @@
 //! JSON in which every name occurs at most once.
 //!
-//! serde_json keeps the last of two equal names, other parsers keep the first. An attacker who can add a second `sub`
-//! to a token or a second `kid` to a key set must not be able to choose which one counts. RFC 7519, 4: "reject JWTs
-//! with duplicate Claim Names".
+//! serde_json keeps the last of two equal names, other parsers keep the first. An attacker who can
+//! add a second `sub` to a token or a second `kid` to a key set must not be able to choose which
+//! one counts. RFC 7519, 4: "reject JWTs with duplicate Claim Names".
 
 use std::fmt;
 
@@ -88,15 +88,34 @@ mod tests {
 
     #[test]
     fn a_name_that_occurs_twice_is_refused_at_every_depth() {
-        for text in [r#"{"a":1,"a":1}"#, r#"{"a":[{"b":{"c":1,"c":2}}]}"#, r#"{"a":1,"\u0061":2}"#] {
-            assert_eq!(object(text.as_bytes()), Err("a name occurs twice"), "{text}");
+        for text in [
+            r#"{"a":1,"a":1}"#,
+            r#"{"a":[{"b":{"c":1,"c":2}}]}"#,
+            r#"{"a":1,"\u0061":2}"#,
+        ] {
+            assert_eq!(
+                object(text.as_bytes()),
+                Err("a name occurs twice"),
+                "{text}"
+            );
         }
         assert!(object(br#"{"a":{"a":1},"b":[{"a":1},{"a":1}]}"#).is_ok());
     }
 
     #[test]
     fn only_one_whole_object_is_read() {
-        for text in ["", "{", "{}x", "{} {}", "[1", "nul", r#"{"a":01}"#, r#"{"a":NaN}"#, "{'a':1}", "\u{feff}{}"] {
+        for text in [
+            "",
+            "{",
+            "{}x",
+            "{} {}",
+            "[1",
+            "nul",
+            r#"{"a":01}"#,
+            r#"{"a":NaN}"#,
+            "{'a':1}",
+            "\u{feff}{}",
+        ] {
             assert_eq!(object(text.as_bytes()), Err("not JSON"), "{text}");
         }
         for text in ["[]", "1", "null", r#""{}""#] {
@@ -108,10 +127,18 @@ mod tests {
 
     #[test]
     fn numbers_keep_their_value_or_say_that_they_cannot() {
-        let number = |text: &str| object(format!("{{\"n\":{text}}}").as_bytes()).map(|mut all| all.remove("n"));
+        let number = |text: &str| {
+            object(format!("{{\"n\":{text}}}").as_bytes()).map(|mut all| all.remove("n"))
+        };
         assert_eq!(number("-7"), Ok(Some(Value::from(-7))));
-        assert_eq!(number("9223372036854775807"), Ok(Some(Value::from(i64::MAX))));
-        assert_eq!(number("18446744073709551615"), Ok(Some(Value::from(u64::MAX))));
+        assert_eq!(
+            number("9223372036854775807"),
+            Ok(Some(Value::from(i64::MAX)))
+        );
+        assert_eq!(
+            number("18446744073709551615"),
+            Ok(Some(Value::from(u64::MAX)))
+        );
         assert_eq!(number("1e3"), Ok(Some(Value::from(1000.0))));
         assert!(number("1e999").is_err());
     }

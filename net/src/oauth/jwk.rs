@@ -1,11 +1,12 @@
 //! Parses the issuer's JWK set (RFC 7517) and verifies signatures with its keys.
 //!
-//! A key decides its algorithm (RFC 8725, 3.1); a token only says which one it means. Keys for other purposes are left
-//! out, as RFC 7517, 5 asks: "Implementations SHOULD ignore JWKs within a JWK Set that use "kty" values that are not
-//! understood by them".
+//! A key decides its algorithm (RFC 8725, 3.1); a token only says which one it means. Keys for
+//! other purposes are left out, as RFC 7517, 5 asks: "Implementations SHOULD ignore JWKs within a
+//! JWK Set that use "kty" values that are not understood by them".
 
 use aws_lc_rs::signature::{
-    ECDSA_P256_SHA256_FIXED, ED25519, ParsedPublicKey, RSA_PKCS1_2048_8192_SHA256, RsaPublicKeyComponents,
+    ECDSA_P256_SHA256_FIXED, ED25519, ParsedPublicKey, RSA_PKCS1_2048_8192_SHA256,
+    RsaPublicKeyComponents,
 };
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -17,7 +18,8 @@ use super::json::{self, Object};
 /// The most keys in one set; an issuer has two or three at a time.
 const KEYS_MAX: usize = 64;
 
-/// RFC 7518, 3.3: "A key of size 2048 bits or larger MUST be used"; longer than the upper bound is only slow.
+/// RFC 7518, 3.3: "A key of size 2048 bits or larger MUST be used"; longer than the upper bound is
+/// only slow.
 const RSA_MODULUS_BYTES: std::ops::RangeInclusive<usize> = 256..=1024;
 
 /// 2^33 is the largest exponent that libraries accept; a longer one only makes verification slow.
@@ -62,15 +64,21 @@ impl Keys {
     pub(crate) fn parse(bytes: &[u8]) -> Result<Self, OAuthError> {
         let refuse = |reason: &str| OAuthError::KeySet(reason.to_owned());
         let set = json::object(bytes).map_err(refuse)?;
-        let Some(Value::Array(all)) = set.get("keys") else { return Err(refuse("no list of keys")) };
+        let Some(Value::Array(all)) = set.get("keys") else {
+            return Err(refuse("no list of keys"));
+        };
         if all.len() > KEYS_MAX {
             return Err(refuse(&format!("more than {KEYS_MAX} keys")));
         }
         let mut keys = Vec::new();
         for key in all {
-            let Value::Object(key) = key else { return Err(refuse("a key that is not an object")) };
+            let Value::Object(key) = key else {
+                return Err(refuse("a key that is not an object"));
+            };
             if key.contains_key("d") {
-                return Err(refuse("a private key: whoever reads the set can make tokens"));
+                return Err(refuse(
+                    "a private key: whoever reads the set can make tokens",
+                ));
             }
             keys.extend(Key::parse(key));
         }
@@ -90,7 +98,8 @@ impl Keys {
         message: &[u8],
         signature: &[u8],
     ) -> Result<(), JwtError> {
-        let is_meant = |key: &&Key| key.algorithm == algorithm && (id.is_none() || key.id.as_deref() == id);
+        let is_meant =
+            |key: &&Key| key.algorithm == algorithm && (id.is_none() || key.id.as_deref() == id);
         let candidates: Vec<&Key> = self.keys.iter().filter(is_meant).collect();
         if candidates.is_empty() {
             return Err(JwtError::UnknownKey);
@@ -99,7 +108,11 @@ impl Keys {
             return Err(JwtError::AmbiguousKey);
         }
         let is_by = |key: &&Key| key.public.verify_sig(message, signature).is_ok();
-        candidates.iter().any(is_by).then_some(()).ok_or(JwtError::Signature)
+        candidates
+            .iter()
+            .any(is_by)
+            .then_some(())
+            .ok_or(JwtError::Signature)
     }
 }
 
@@ -108,10 +121,13 @@ impl Key {
     fn parse(key: &Object) -> Option<Self> {
         let text = |name: &str| key.get(name).and_then(Value::as_str);
         // A value of another type is not "absent".
-        let is_absent_or = |name: &str, good: &dyn Fn(&Value) -> bool| key.get(name).is_none_or(good);
+        let is_absent_or =
+            |name: &str, good: &dyn Fn(&Value) -> bool| key.get(name).is_none_or(good);
         let verifies = |operation: &Value| operation.as_str() == Some("verify");
         let is_verify = |operations: &Value| matches!(operations, Value::Array(all) if all.iter().any(verifies));
-        if !is_absent_or("use", &|usage| usage.as_str() == Some("sig")) || !is_absent_or("key_ops", &is_verify) {
+        if !is_absent_or("use", &|usage| usage.as_str() == Some("sig"))
+            || !is_absent_or("key_ops", &is_verify)
+        {
             return None;
         }
         let (algorithm, public) = match (text("kty")?, text("crv")) {
@@ -120,13 +136,19 @@ impl Key {
             ("OKP", Some("Ed25519")) => (Algorithm::EdDsa, ed25519(text("x")?)?),
             _other => return None,
         };
-        if !is_absent_or("alg", &|named| named.as_str().and_then(Algorithm::named) == Some(algorithm)) {
+        if !is_absent_or("alg", &|named| {
+            named.as_str().and_then(Algorithm::named) == Some(algorithm)
+        }) {
             return None;
         }
         if !is_absent_or("kid", &|id| id.as_str().is_some()) {
             return None;
         }
-        Some(Self { id: text("kid").map(str::to_owned), algorithm, public })
+        Some(Self {
+            id: text("kid").map(str::to_owned),
+            algorithm,
+            public,
+        })
     }
 }
 
@@ -136,8 +158,13 @@ fn rsa(modulus: &str, exponent: &str) -> Option<ParsedPublicKey> {
     if !RSA_MODULUS_BYTES.contains(&modulus.len()) || exponent.len() > RSA_EXPONENT_BYTES_MAX {
         return None;
     }
-    let components = RsaPublicKeyComponents { n: modulus, e: exponent };
-    components.to_parsed_public_key(&RSA_PKCS1_2048_8192_SHA256).ok()
+    let components = RsaPublicKeyComponents {
+        n: modulus,
+        e: exponent,
+    };
+    components
+        .to_parsed_public_key(&RSA_PKCS1_2048_8192_SHA256)
+        .ok()
 }
 
 fn p256(x: &str, y: &str) -> Option<ParsedPublicKey> {

@@ -1,4 +1,5 @@
-//! Verifies access tokens of an OAuth 2.0 or OpenID Connect issuer (JWT, RFC 7519 and 9068) with its published keys.
+//! Verifies access tokens of an OAuth 2.0 or OpenID Connect issuer (JWT, RFC 7519 and 9068) with
+//! its published keys.
 //!
 //! ```text
 //! key set: file (watched) or URL (refreshed) -> keys in use ------\
@@ -6,10 +7,12 @@
 //!                                     \-> unknown key id: the key set is fetched once more, rarely
 //! ```
 //!
-//! Strict: RS256, ES256 and Ed25519 only, the key decides the algorithm, no name occurs twice, every date is in range. HMAC
-//! is refused, because whoever can verify such a token can also forge one. No error contains any part of a token.
+//! Strict: RS256, ES256 and Ed25519 only, the key decides the algorithm, no name occurs twice,
+//! every date is in range. HMAC is refused, because whoever can verify such a token can also forge
+//! one. No error contains any part of a token.
 //!
-//! The crate `jsonwebtoken` is no substitute: it does not know the algorithm name `Ed25519` (RFC 9864).
+//! The crate `jsonwebtoken` is no substitute: it does not know the algorithm name `Ed25519` (RFC
+//! 9864).
 
 mod error;
 mod fetch;

@@ -22,13 +22,15 @@ pub const REFRESH_MAX: Duration = Duration::from_secs(86_400);
 pub struct OAuth {
     /// `iss` of every token, compared byte by byte.
     pub issuer: String,
-    /// A token must name one of these in its `aud`. Must not be empty, or tokens for other services would be accepted.
+    /// A token must name one of these in its `aud`. Must not be empty, or tokens for other services
+    /// would be accepted.
     pub audiences: Vec<String>,
     /// Where the issuer's public keys are.
     pub keys: KeySet,
     /// How far the issuer's clock may be off; at most [`LEEWAY_MAX`].
     pub leeway: Duration,
-    /// How often the URL is fetched, between [`REFRESH_MIN`] and [`REFRESH_MAX`]. A file is watched instead.
+    /// How often the URL is fetched, between [`REFRESH_MIN`] and [`REFRESH_MAX`]. A file is watched
+    /// instead.
     pub refresh: Duration,
 }
 
@@ -41,7 +43,8 @@ pub enum KeySet {
     Url {
         /// `https://`; plain `http://` of a loopback address only. Redirects are not followed.
         url: String,
-        /// CA bundle, PEM, that the server's certificate must come from; `None`: the system's roots.
+        /// CA bundle, PEM, that the server's certificate must come from; `None`: the system's
+        /// roots.
         ca: Option<PathBuf>,
     },
 }
@@ -49,7 +52,12 @@ pub enum KeySet {
 impl OAuth {
     /// Validates the settings without reading anything. The error names the setting.
     pub fn check(&self) -> Result<(), OAuthError> {
-        let refuse = |setting, reason: &str| Err(OAuthError::Setting { setting, reason: reason.to_owned() });
+        let refuse = |setting, reason: &str| {
+            Err(OAuthError::Setting {
+                setting,
+                reason: reason.to_owned(),
+            })
+        };
         if self.issuer.is_empty() {
             return refuse("issuer", "it is empty");
         }
@@ -60,7 +68,10 @@ impl OAuth {
             return refuse("leeway", &format!("more than {LEEWAY_MAX:?}"));
         }
         if !(REFRESH_MIN..=REFRESH_MAX).contains(&self.refresh) {
-            return refuse("refresh", &format!("not between {REFRESH_MIN:?} and {REFRESH_MAX:?}"));
+            return refuse(
+                "refresh",
+                &format!("not between {REFRESH_MIN:?} and {REFRESH_MAX:?}"),
+            );
         }
         match &self.keys {
             KeySet::File(_) => Ok(()),
@@ -79,9 +90,18 @@ fn check_url(url: &str) -> Result<(), &'static str> {
     if uri.scheme() == Some(&Scheme::HTTPS) {
         return Ok(());
     }
-    let host = authority.host().trim_start_matches('[').trim_end_matches(']');
-    let is_loopback = host.parse::<std::net::IpAddr>().is_ok_and(|addr| addr.is_loopback());
-    if uri.scheme() == Some(&Scheme::HTTP) && is_loopback { Ok(()) } else { Err("it must begin with https://") }
+    let host = authority
+        .host()
+        .trim_start_matches('[')
+        .trim_end_matches(']');
+    let is_loopback = host
+        .parse::<std::net::IpAddr>()
+        .is_ok_and(|addr| addr.is_loopback());
+    if uri.scheme() == Some(&Scheme::HTTP) && is_loopback {
+        Ok(())
+    } else {
+        Err("it must begin with https://")
+    }
 }
 
 #[cfg(test)]
@@ -92,7 +112,10 @@ mod tests {
         OAuth {
             issuer: "https://idp".to_owned(),
             audiences: vec!["consigner".to_owned()],
-            keys: KeySet::Url { url: url.to_owned(), ca: None },
+            keys: KeySet::Url {
+                url: url.to_owned(),
+                ca: None,
+            },
             leeway: Duration::from_secs(60),
             refresh: Duration::from_secs(600),
         }
@@ -100,11 +123,25 @@ mod tests {
 
     #[test]
     fn urls_are_https_or_on_this_machine() {
-        for good in ["https://idp/keys", "https://idp:8443/a?b", "http://127.0.0.1:80/keys", "http://[::1]:80/keys"] {
+        for good in [
+            "https://idp/keys",
+            "https://idp:8443/a?b",
+            "http://127.0.0.1:80/keys",
+            "http://[::1]:80/keys",
+        ] {
             assert!(of_url(good).check().is_ok(), "{good}");
         }
-        let all_bad = ["http://idp/keys", "http://localhost/keys", "http://10.0.0.1/keys", "http://127.0.0.1.idp/keys"];
-        for bad in all_bad.into_iter().chain(["ftp://idp/", "/keys", "", "https://u:p@idp/", "idp/keys"]) {
+        let all_bad = [
+            "http://idp/keys",
+            "http://localhost/keys",
+            "http://10.0.0.1/keys",
+            "http://127.0.0.1.idp/keys",
+        ];
+        for bad in
+            all_bad
+                .into_iter()
+                .chain(["ftp://idp/", "/keys", "", "https://u:p@idp/", "idp/keys"])
+        {
             assert!(of_url(bad).check().is_err(), "{bad:?}");
         }
     }
@@ -114,16 +151,26 @@ mod tests {
         let with = |change: &dyn Fn(&mut OAuth)| {
             let mut oauth = of_url("https://idp/keys");
             change(&mut oauth);
-            oauth.check().err().map(|why| why.to_string()).unwrap_or_default()
+            oauth
+                .check()
+                .err()
+                .map(|why| why.to_string())
+                .unwrap_or_default()
         };
         assert_eq!(with(&|_| {}), "");
         for (error, words) in [
             (with(&|o| o.issuer.clear()), "oauth issuer"),
             (with(&|o| o.audiences.clear()), "oauth audience"),
             (with(&|o| o.audiences.push(String::new())), "oauth audience"),
-            (with(&|o| o.leeway = LEEWAY_MAX + Duration::from_millis(1)), "oauth leeway"),
+            (
+                with(&|o| o.leeway = LEEWAY_MAX + Duration::from_millis(1)),
+                "oauth leeway",
+            ),
             (with(&|o| o.refresh = Duration::ZERO), "oauth refresh"),
-            (with(&|o| o.refresh = Duration::from_secs(90_000)), "oauth refresh"),
+            (
+                with(&|o| o.refresh = Duration::from_secs(90_000)),
+                "oauth refresh",
+            ),
         ] {
             assert!(error.contains(words), "{words:?} is missing in {error:?}");
         }

@@ -26,18 +26,24 @@ pub struct Claims {
     pub subject: String,
     /// `exp`, in seconds since 1970. The leeway is not in it.
     pub expires_unix: i64,
-    /// Every claim that is a string, a number, a boolean or a list of those, as strings by name. `scope` and `scp` are
-    /// split at spaces. More deeply nested claims are left out.
+    /// Every claim that is a string, a number, a boolean or a list of those, as strings by name.
+    /// `scope` and `scp` are split at spaces. More deeply nested claims are left out.
     pub values: BTreeMap<String, Vec<String>>,
 }
 
 /// Verifies a token at this time, in seconds since 1970.
-pub(crate) fn verify(token: &str, keys: &Keys, expected: &OAuth, now: i64) -> Result<Claims, JwtError> {
+pub(crate) fn verify(
+    token: &str,
+    keys: &Keys,
+    expected: &OAuth,
+    now: i64,
+) -> Result<Claims, JwtError> {
     if token.len() > TOKEN_BYTES_MAX {
         return Err(JwtError::TooLong);
     }
     let mut parts = token.split('.');
-    let (Some(header), Some(payload), Some(signature), None) = (parts.next(), parts.next(), parts.next(), parts.next())
+    let (Some(header), Some(payload), Some(signature), None) =
+        (parts.next(), parts.next(), parts.next(), parts.next())
     else {
         return Err(JwtError::Malformed("it does not have three parts"));
     };
@@ -52,10 +58,13 @@ pub(crate) fn verify(token: &str, keys: &Keys, expected: &OAuth, now: i64) -> Re
 /// The algorithm and the key id.
 fn read_header(bytes: &[u8]) -> Result<(Algorithm, Option<String>), JwtError> {
     let header = json::object(bytes).map_err(JwtError::Malformed)?;
-    let algorithm = header.get("alg").and_then(Value::as_str).ok_or(JwtError::Malformed("no algorithm"))?;
+    let algorithm = header
+        .get("alg")
+        .and_then(Value::as_str)
+        .ok_or(JwtError::Malformed("no algorithm"))?;
     let algorithm = Algorithm::named(algorithm).ok_or(JwtError::Algorithm)?;
-    // RFC 7515, 4.1.11: "If any of the listed extension Header Parameters are not understood and supported by the
-    // recipient, then the JWS is invalid." None is.
+    // RFC 7515, 4.1.11: "If any of the listed extension Header Parameters are not understood and
+    // supported by the recipient, then the JWS is invalid." None is.
     for unsupported in ["crit", "zip", "enc"] {
         if header.contains_key(unsupported) {
             return Err(JwtError::Header(unsupported));
@@ -72,10 +81,13 @@ fn read_header(bytes: &[u8]) -> Result<(Algorithm, Option<String>), JwtError> {
     Ok((algorithm, key_id))
 }
 
-/// RFC 9068, 2.1 and 4, and plain `JWT`, which most issuers still write. A logout token or a DPoP proof is neither.
+/// RFC 9068, 2.1 and 4, and plain `JWT`, which most issuers still write. A logout token or a DPoP
+/// proof is neither.
 fn is_access_token(kind: &Value) -> bool {
     kind.as_str().is_some_and(|kind| {
-        ["JWT", "at+jwt", "application/at+jwt"].into_iter().any(|good| good.eq_ignore_ascii_case(kind))
+        ["JWT", "at+jwt", "application/at+jwt"]
+            .into_iter()
+            .any(|good| good.eq_ignore_ascii_case(kind))
     })
 }
 
@@ -83,48 +95,96 @@ fn is_access_token(kind: &Value) -> bool {
 pub(crate) fn claims(payload: &[u8], expected: &OAuth, now: i64) -> Result<Claims, JwtError> {
     let claims = &json::object(payload).map_err(JwtError::Malformed)?;
     let leeway = expected.leeway.as_secs().cast_signed();
-    let issuer = claims.get("iss").ok_or(JwtError::Missing("issuer"))?.as_str().ok_or(JwtError::BadClaim("issuer"))?;
+    let issuer = claims
+        .get("iss")
+        .ok_or(JwtError::Missing("issuer"))?
+        .as_str()
+        .ok_or(JwtError::BadClaim("issuer"))?;
     if issuer != expected.issuer {
         return Err(JwtError::Issuer);
     }
-    check_audience(claims.get("aud").ok_or(JwtError::Missing("audience"))?, &expected.audiences)?;
-    let expires_unix = date(claims, "exp", f64::floor, "expiry")?.ok_or(JwtError::Missing("expiry"))?;
+    check_audience(
+        claims.get("aud").ok_or(JwtError::Missing("audience"))?,
+        &expected.audiences,
+    )?;
+    let expires_unix =
+        date(claims, "exp", f64::floor, "expiry")?.ok_or(JwtError::Missing("expiry"))?;
     // RFC 7519, 4.1.4: "on or after which the JWT MUST NOT be accepted".
     if now >= expires_unix + leeway {
-        return Err(JwtError::Expired { seconds: now - expires_unix });
+        return Err(JwtError::Expired {
+            seconds: now - expires_unix,
+        });
     }
     if let Some(begin) = date(claims, "nbf", f64::ceil, "begin")?
         && now < begin - leeway
     {
-        return Err(JwtError::NotYetValid { seconds: begin - now });
+        return Err(JwtError::NotYetValid {
+            seconds: begin - now,
+        });
     }
     date(claims, "iat", f64::floor, "date of issue")?;
-    let values = claims.iter().filter_map(|(name, value)| Some((name.clone(), values(name, value)?))).collect();
-    Ok(Claims { issuer: issuer.to_owned(), subject: subject(claims)?, expires_unix, values })
+    let values = claims
+        .iter()
+        .filter_map(|(name, value)| Some((name.clone(), values(name, value)?)))
+        .collect();
+    Ok(Claims {
+        issuer: issuer.to_owned(),
+        subject: subject(claims)?,
+        expires_unix,
+        values,
+    })
 }
 
 fn check_audience(audience: &Value, expected: &[String]) -> Result<(), JwtError> {
     let named: Option<Vec<&str>> = one_or_many(audience).iter().map(Value::as_str).collect();
     let is_ours = |named: &&str| expected.iter().any(|ours| ours == named);
-    if named.ok_or(JwtError::BadClaim("audience"))?.iter().any(is_ours) { Ok(()) } else { Err(JwtError::Audience) }
+    if named
+        .ok_or(JwtError::BadClaim("audience"))?
+        .iter()
+        .any(is_ours)
+    {
+        Ok(())
+    } else {
+        Err(JwtError::Audience)
+    }
 }
 
 fn one_or_many(value: &Value) -> &[Value] {
-    value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
+    value
+        .as_array()
+        .map_or(std::slice::from_ref(value), Vec::as_slice)
 }
 
 /// RFC 7519, 2: a number of seconds, fractions allowed. `round` rounds in the stricter direction.
-#[expect(clippy::cast_possible_truncation, reason = "checked to be in range before")]
-fn date(claims: &Object, name: &str, round: fn(f64) -> f64, what: &'static str) -> Result<Option<i64>, JwtError> {
-    let Some(value) = claims.get(name) else { return Ok(None) };
-    let seconds = value.as_f64().filter(|seconds| (0.0..=NUMERIC_DATE_MAX).contains(seconds));
+#[expect(
+    clippy::cast_possible_truncation,
+    reason = "checked to be in range before"
+)]
+fn date(
+    claims: &Object,
+    name: &str,
+    round: fn(f64) -> f64,
+    what: &'static str,
+) -> Result<Option<i64>, JwtError> {
+    let Some(value) = claims.get(name) else {
+        return Ok(None);
+    };
+    let seconds = value
+        .as_f64()
+        .filter(|seconds| (0.0..=NUMERIC_DATE_MAX).contains(seconds));
     Ok(Some(round(seconds.ok_or(JwtError::BadClaim(what))?) as i64))
 }
 
 fn subject(claims: &Object) -> Result<String, JwtError> {
-    let named = ["sub", "client_id", "azp"].into_iter().find_map(|name| claims.get(name));
-    let subject = named.ok_or(JwtError::Missing("subject"))?.as_str().ok_or(JwtError::BadClaim("subject"))?;
-    if subject.is_empty() || subject.len() > SUBJECT_BYTES_MAX || subject.contains(char::is_control) {
+    let named = ["sub", "client_id", "azp"]
+        .into_iter()
+        .find_map(|name| claims.get(name));
+    let subject = named
+        .ok_or(JwtError::Missing("subject"))?
+        .as_str()
+        .ok_or(JwtError::BadClaim("subject"))?;
+    if subject.is_empty() || subject.len() > SUBJECT_BYTES_MAX || subject.contains(char::is_control)
+    {
         return Err(JwtError::BadClaim("subject"));
     }
     Ok(subject.to_owned())
@@ -133,11 +193,17 @@ fn subject(claims: &Object) -> Result<String, JwtError> {
 fn values(name: &str, value: &Value) -> Option<Vec<String>> {
     match (name, value.as_str()) {
         // RFC 8693, 4.2: "a space-separated list of scopes".
-        ("scope", Some(scopes)) => Some(scopes.split_ascii_whitespace().map(str::to_owned).collect()),
-        // Entra ID's name for it. A policy may also name the whole text.
-        ("scp", Some(scopes)) if scopes.contains(' ') => {
-            Some(scopes.split_ascii_whitespace().chain([scopes]).map(str::to_owned).collect())
+        ("scope", Some(scopes)) => {
+            Some(scopes.split_ascii_whitespace().map(str::to_owned).collect())
         }
+        // Entra ID's name for it. A policy may also name the whole text.
+        ("scp", Some(scopes)) if scopes.contains(' ') => Some(
+            scopes
+                .split_ascii_whitespace()
+                .chain([scopes])
+                .map(str::to_owned)
+                .collect(),
+        ),
         _ => one_or_many(value).iter().map(scalar).collect(),
     }
 }
@@ -153,5 +219,7 @@ fn scalar(value: &Value) -> Option<String> {
 }
 
 fn decode(part: &str) -> Result<Vec<u8>, JwtError> {
-    URL_SAFE_NO_PAD.decode(part).map_err(|_| JwtError::Malformed("a part is not base64url"))
+    URL_SAFE_NO_PAD
+        .decode(part)
+        .map_err(|_| JwtError::Malformed("a part is not base64url"))
 }

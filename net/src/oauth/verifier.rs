@@ -18,8 +18,8 @@ use super::{JwtError, KeySet, OAuth, OAuthError};
 use crate::file_watch::FileWatch;
 use crate::tls::anonymous_client;
 
-/// How long the keys are accepted while the issuer is unreachable. An outage of over a day is rare, and an attacker who
-/// blocks the issuer must not keep a stolen, withdrawn key valid for ever.
+/// How long the keys are accepted while the issuer is unreachable. An outage of over a day is rare,
+/// and an attacker who blocks the issuer must not keep a stolen, withdrawn key valid for ever.
 pub const KEYS_AGE_MAX: Duration = Duration::from_secs(86_400);
 
 /// Tokens with unknown key ids trigger a fetch at most this often.
@@ -66,8 +66,8 @@ pub struct OAuthStatus {
 }
 
 impl TokenVerifier {
-    /// Validates the settings and reads the file; blocks. A URL is first fetched by [`Self::run`], because an
-    /// unreachable issuer must not keep a node from starting.
+    /// Validates the settings and reads the file; blocks. A URL is first fetched by [`Self::run`],
+    /// because an unreachable issuer must not keep a node from starting.
     pub fn new(settings: OAuth) -> Result<Arc<Self>, OAuthError> {
         settings.check()?;
         let current = match &settings.keys {
@@ -95,12 +95,14 @@ impl TokenVerifier {
         };
     }
 
-    /// Verifies a token (the text after `Bearer `). An unknown key triggers a new fetch, at most every 10 s for all
-    /// callers together; only then does this wait. The error contains no part of the token.
+    /// Verifies a token (the text after `Bearer `). An unknown key triggers a new fetch, at most
+    /// every 10 s for all callers together; only then does this wait. The error contains no part of
+    /// the token.
     pub async fn verify(&self, token: &str) -> Result<Claims, JwtError> {
         // Subscribed before the check, so that no fetch after it is missed.
         let mut fetches = self.fetches.subscribe();
-        // Read before the keys, which a fetch stores first: if a fetch succeeds in between, the token is not to blame.
+        // Read before the keys, which a fetch stores first: if a fetch succeeds in between, the
+        // token is not to blame.
         let mut is_outdated = lock(&self.error).is_some();
         let mut verdict = self.verify_now(token);
         if matches!(verdict, Err(JwtError::UnknownKey | JwtError::NoKeys)) && self.may_refetch() {
@@ -111,7 +113,9 @@ impl TokenVerifier {
         if is_outdated && verdict == Err(JwtError::UnknownKey) {
             verdict = Err(JwtError::KeysOutdated);
         }
-        let outcome = verdict.as_ref().map_or_else(|why| why.label(), |_claims| "accepted");
+        let outcome = verdict
+            .as_ref()
+            .map_or_else(|why| why.label(), |_claims| "accepted");
         metrics::counter!("consigner_oauth_tokens_total", "outcome" => outcome).increment(1);
         verdict
     }
@@ -123,19 +127,29 @@ impl TokenVerifier {
             keys: current.as_ref().map_or(0, |current| current.keys.len()),
             fetched_unix: current.as_ref().map(|current| current.fetched_unix),
             error: lock(&self.error).clone(),
-            is_usable: current.as_ref().is_some_and(|current| self.is_fresh(current, Instant::now())),
+            is_usable: current
+                .as_ref()
+                .is_some_and(|current| self.is_fresh(current, Instant::now())),
         }
     }
 
     fn verify_now(&self, token: &str) -> Result<Claims, JwtError> {
         let current = self.current.load();
-        let current = current.as_ref().filter(|current| self.is_fresh(current, Instant::now()));
-        token::verify(token, &current.ok_or(JwtError::NoKeys)?.keys, &self.settings, now_secs().cast_signed())
+        let current = current
+            .as_ref()
+            .filter(|current| self.is_fresh(current, Instant::now()));
+        token::verify(
+            token,
+            &current.ok_or(JwtError::NoKeys)?.keys,
+            &self.settings,
+            now_secs().cast_signed(),
+        )
     }
 
     /// Keys from a file never expire.
     fn is_fresh(&self, current: &Current, now: Instant) -> bool {
-        matches!(self.settings.keys, KeySet::File(_)) || now.duration_since(current.fetched) < KEYS_AGE_MAX
+        matches!(self.settings.keys, KeySet::File(_))
+            || now.duration_since(current.fetched) < KEYS_AGE_MAX
     }
 
     /// Whether a fetch triggered by a token is running, or may start now.
@@ -169,7 +183,9 @@ impl TokenVerifier {
     async fn watch(&self, path: &Path) {
         let mut file = FileWatch::new(vec![path.to_owned()]);
         loop {
-            let is_wanted = timeout(FILE_POLL_INTERVAL, self.wanted.notified()).await.is_ok();
+            let is_wanted = timeout(FILE_POLL_INTERVAL, self.wanted.notified())
+                .await
+                .is_ok();
             if file.poll() || is_wanted {
                 file.reading();
                 if !self.fetch().await {
@@ -193,7 +209,10 @@ impl TokenVerifier {
         is_ok
     }
 
-    #[expect(clippy::cast_precision_loss, reason = "seconds since 1970 are far below 2^52")]
+    #[expect(
+        clippy::cast_precision_loss,
+        reason = "seconds since 1970 are far below 2^52"
+    )]
     fn use_keys(&self, current: Current) {
         let keys = current.keys.len();
         let left_out = current.keys.left_out;
@@ -201,7 +220,11 @@ impl TokenVerifier {
         metrics::gauge!("consigner_oauth_keys_fetched_seconds").set(current.fetched_unix as f64);
         let issuer = &self.settings.issuer;
         if keys == 0 {
-            tracing::warn!(issuer, left_out, "the issuer's key set has no key that signs tokens: all are refused");
+            tracing::warn!(
+                issuer,
+                left_out,
+                "the issuer's key set has no key that signs tokens: all are refused"
+            );
         } else if lock(&self.error).is_some() || self.current.load().is_none() {
             tracing::info!(issuer, keys, left_out, "the issuer's keys are available");
         }
@@ -214,7 +237,12 @@ impl TokenVerifier {
         if last.as_ref() != Some(&reason) {
             let issuer = &self.settings.issuer;
             let is_usable = self.current.load().is_some();
-            tracing::warn!(issuer, reason, is_usable, "the issuer's keys were not renewed: the old ones stay in use");
+            tracing::warn!(
+                issuer,
+                reason,
+                is_usable,
+                "the issuer's keys were not renewed: the old ones stay in use"
+            );
         }
         *last = Some(reason);
     }
@@ -222,13 +250,19 @@ impl TokenVerifier {
 
 impl Current {
     fn now(keys: Keys) -> Self {
-        Self { keys, fetched: Instant::now(), fetched_unix: now_secs().cast_signed() }
+        Self {
+            keys,
+            fetched: Instant::now(),
+            fetched_unix: now_secs().cast_signed(),
+        }
     }
 }
 
 impl std::fmt::Debug for TokenVerifier {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("TokenVerifier").field("settings", &self.settings).finish_non_exhaustive()
+        f.debug_struct("TokenVerifier")
+            .field("settings", &self.settings)
+            .finish_non_exhaustive()
     }
 }
 
@@ -261,8 +295,16 @@ mod tests {
         let key = rcgen::KeyPair::generate().unwrap();
         let mut params = rcgen::CertificateParams::default();
         params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-        std::fs::write(ca.as_ref().unwrap(), params.self_signed(&key).unwrap().pem()).unwrap();
-        let of_url = TokenVerifier::new(oauth(KeySet::Url { url: "https://idp/keys".to_owned(), ca })).unwrap();
+        std::fs::write(
+            ca.as_ref().unwrap(),
+            params.self_signed(&key).unwrap().pem(),
+        )
+        .unwrap();
+        let of_url = TokenVerifier::new(oauth(KeySet::Url {
+            url: "https://idp/keys".to_owned(),
+            ca,
+        }))
+        .unwrap();
         assert!(of_url.is_fresh(&current, later - Duration::from_secs(2)));
         assert!(!of_url.is_fresh(&current, later));
     }

@@ -29,15 +29,21 @@ const CLOCK: &str = "consigner_clock_seconds";
 
 static RECORDER: OnceLock<PrometheusHandle> = OnceLock::new();
 
-/// Installs the recorder unless it is installed: there is one per process, also when tests run several nodes in one.
+/// Installs the recorder unless it is installed: there is one per process, also when tests run
+/// several nodes in one.
 pub fn recorder() -> &'static PrometheusHandle {
     RECORDER.get_or_init(|| {
         process::note_start();
         // Only an empty list is refused.
-        let recorder = PrometheusBuilder::new().set_quantiles(&QUANTILES).unwrap_or_default().build_recorder();
+        let recorder = PrometheusBuilder::new()
+            .set_quantiles(&QUANTILES)
+            .unwrap_or_default()
+            .build_recorder();
         let handle = recorder.handle();
         if metrics::set_global_recorder(recorder).is_err() {
-            tracing::warn!("another metrics recorder is installed already; metrics of this node are not served");
+            tracing::warn!(
+                "another metrics recorder is installed already; metrics of this node are not served"
+            );
         }
         handle
     })
@@ -53,8 +59,9 @@ pub async fn upkeep() {
     }
 }
 
-/// Serves `GET /metrics` to `hosts`, and the probes `/upcheck` and `/ready` to any host: the kubelet sends the pod's
-/// address. `before_scrape` sets gauges, and returns the series that the recorder does not hold.
+/// Serves `GET /metrics` to `hosts`, and the probes `/upcheck` and `/ready` to any host: the
+/// kubelet sends the pod's address. `before_scrape` sets gauges, and returns the series that the
+/// recorder does not hold.
 pub fn service(
     hosts: HostAllowlist,
     log_lines_dropped: fn() -> u64,
@@ -64,11 +71,16 @@ pub fn service(
     let answer = Arc::new(move |request: Request<Incoming>| {
         let is_allowed = hosts.allows(host(&request));
         match request.uri().path() {
-            "/upcheck" => get(&request, || response(StatusCode::OK, "text/plain; charset=utf-8", "OK".to_owned())),
+            "/upcheck" => get(&request, || {
+                response(StatusCode::OK, "text/plain; charset=utf-8", "OK".to_owned())
+            }),
             "/ready" => get(&request, || ready_response(readiness(), is_allowed)),
             _ if !is_allowed => error_response(StatusCode::FORBIDDEN, "Host not authorized."),
             "/metrics" => get(&request, || render(&before_scrape(), log_lines_dropped())),
-            _ => error_response(StatusCode::NOT_FOUND, "metrics are at /metrics, probes at /ready and /upcheck"),
+            _ => error_response(
+                StatusCode::NOT_FOUND,
+                "metrics are at /metrics, probes at /ready and /upcheck",
+            ),
         }
     });
     tower::service_fn(move |request| ready(Ok(answer(request))))
@@ -76,40 +88,72 @@ pub fn service(
 
 /// Answers every request as `/ready` does for this reason.
 pub fn unavailable(hosts: HostAllowlist, reason: fn() -> String) -> impl HttpService {
-    let answer =
-        Arc::new(move |request: Request<Incoming>| ready_response(Err(reason()), hosts.allows(host(&request))));
+    let answer = Arc::new(move |request: Request<Incoming>| {
+        ready_response(Err(reason()), hosts.allows(host(&request)))
+    });
     tower::service_fn(move |request| ready(Ok(answer(request))))
 }
 
 fn host(request: &Request<Incoming>) -> &str {
-    let header = request.headers().get(HOST).and_then(|host| host.to_str().ok());
-    header.or_else(|| request.uri().authority().map(http::uri::Authority::as_str)).unwrap_or_default()
+    let header = request
+        .headers()
+        .get(HOST)
+        .and_then(|host| host.to_str().ok());
+    header
+        .or_else(|| request.uri().authority().map(http::uri::Authority::as_str))
+        .unwrap_or_default()
 }
 
-fn get(request: &Request<Incoming>, answer: impl FnOnce() -> Response<Full<Bytes>>) -> Response<Full<Bytes>> {
+fn get(
+    request: &Request<Incoming>,
+    answer: impl FnOnce() -> Response<Full<Bytes>>,
+) -> Response<Full<Bytes>> {
     if matches!(*request.method(), Method::GET | Method::HEAD) {
         return answer();
     }
     let mut response = error_response(StatusCode::METHOD_NOT_ALLOWED, "only GET");
-    response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
+    response
+        .headers_mut()
+        .insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
     response
 }
 
 /// A reason may name members and key services, so only an allowed host gets it.
 fn ready_response(readiness: Result<(), String>, is_allowed: bool) -> Response<Full<Bytes>> {
     let Err(reason) = readiness else {
-        return response(StatusCode::OK, "application/json", json!({"ready": true}).to_string());
+        return response(
+            StatusCode::OK,
+            "application/json",
+            json!({"ready": true}).to_string(),
+        );
     };
-    let reason = if is_allowed { &reason } else { "only a host of metrics.host-allowlist is told why" };
+    let reason = if is_allowed {
+        &reason
+    } else {
+        "only a host of metrics.host-allowlist is told why"
+    };
     let status = StatusCode::SERVICE_UNAVAILABLE;
-    response(status, "application/json", error_body(status, json!({"ready": false, "error": reason})).to_string())
+    response(
+        status,
+        "application/json",
+        error_body(status, json!({"ready": false, "error": reason})).to_string(),
+    )
 }
 
 fn render(more_series: &str, log_lines_dropped: u64) -> Response<Full<Bytes>> {
     describe_counter!(LOG_DROPPED, "Log lines that standard error did not take");
     counter!(LOG_DROPPED).absolute(log_lines_dropped);
     describe_gauge!(CLOCK, "This machine's clock at the scrape, Unix time");
-    gauge!(CLOCK).set(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64());
+    gauge!(CLOCK).set(
+        SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default()
+            .as_secs_f64(),
+    );
     let text = recorder().render() + more_series + &process::render();
-    response(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", text)
+    response(
+        StatusCode::OK,
+        "text/plain; version=0.0.4; charset=utf-8",
+        text,
+    )
 }

@@ -15,28 +15,83 @@ pub(super) fn note_start() {
     LazyLock::force(&START);
 }
 
-/// Renders the series as text, because the recorder has no fractional counters. Unreadable values are left out.
+/// Renders the series as text, because the recorder has no fractional counters. Unreadable values
+/// are left out.
 pub(super) fn render() -> String {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let bytes = |field| number(&status, field).map(|kib| kib * 1024.0);
-    let open_fds = std::fs::read_dir("/proc/self/fd").ok().map(|fds| fds.count() as f64);
-    let max_fds = getrlimit(Resource::Nofile).current.map(|limit| limit as f64);
-    let start = START.duration_since(UNIX_EPOCH).ok().map(|since| since.as_secs_f64());
-    let release = concat!("process_release{version=\"consigner/v", env!("CARGO_PKG_VERSION"), "\"}");
+    let open_fds = std::fs::read_dir("/proc/self/fd")
+        .ok()
+        .map(|fds| fds.count() as f64);
+    let max_fds = getrlimit(Resource::Nofile)
+        .current
+        .map(|limit| limit as f64);
+    let start = START
+        .duration_since(UNIX_EPOCH)
+        .ok()
+        .map(|since| since.as_secs_f64());
+    let release = concat!(
+        "process_release{version=\"consigner/v",
+        env!("CARGO_PKG_VERSION"),
+        "\"}"
+    );
     let all = [
-        ("process_cpu_seconds_total", "counter", "User and system CPU time", cpu_seconds(&stat)),
-        ("process_resident_memory_bytes", "gauge", "Resident memory", bytes("VmRSS:")),
-        ("process_virtual_memory_bytes", "gauge", "Virtual memory", bytes("VmSize:")),
-        ("process_threads", "gauge", "Threads", number(&status, "Threads:")),
-        ("process_open_fds", "gauge", "Open file descriptors", open_fds),
-        ("process_max_fds", "gauge", "Limit of open file descriptors", max_fds),
-        ("process_start_time_seconds", "gauge", "Start of the process, Unix time", start),
-        (release, "gauge", "Always 1; the label names the release", Some(1.0)),
+        (
+            "process_cpu_seconds_total",
+            "counter",
+            "User and system CPU time",
+            cpu_seconds(&stat),
+        ),
+        (
+            "process_resident_memory_bytes",
+            "gauge",
+            "Resident memory",
+            bytes("VmRSS:"),
+        ),
+        (
+            "process_virtual_memory_bytes",
+            "gauge",
+            "Virtual memory",
+            bytes("VmSize:"),
+        ),
+        (
+            "process_threads",
+            "gauge",
+            "Threads",
+            number(&status, "Threads:"),
+        ),
+        (
+            "process_open_fds",
+            "gauge",
+            "Open file descriptors",
+            open_fds,
+        ),
+        (
+            "process_max_fds",
+            "gauge",
+            "Limit of open file descriptors",
+            max_fds,
+        ),
+        (
+            "process_start_time_seconds",
+            "gauge",
+            "Start of the process, Unix time",
+            start,
+        ),
+        (
+            release,
+            "gauge",
+            "Always 1; the label names the release",
+            Some(1.0),
+        ),
     ];
     let lines = |(series, kind, help, value): (&str, &str, &str, Option<f64>)| {
         let name = series.split('{').next()?;
-        Some(format!("# HELP {name} {help}\n# TYPE {name} {kind}\n{series} {}\n", value?))
+        Some(format!(
+            "# HELP {name} {help}\n# TYPE {name} {kind}\n{series} {}\n",
+            value?
+        ))
     };
     all.into_iter().filter_map(lines).collect()
 }
@@ -44,14 +99,23 @@ pub(super) fn render() -> String {
 /// Fields 14 and 15 of `stat`. Field 2, the program's name in parentheses, may hold any character.
 fn cpu_seconds(stat: &str) -> Option<f64> {
     let (_, from_third) = stat.rsplit_once(')')?;
-    let mut ticks = from_third.split_whitespace().skip(11).map(|field| field.parse::<f64>().ok());
+    let mut ticks = from_third
+        .split_whitespace()
+        .skip(11)
+        .map(|field| field.parse::<f64>().ok());
     let user = ticks.next()??;
     let system = ticks.next()??;
     Some((user + system) / TICKS_PER_SECOND)
 }
 
 fn number(status: &str, field: &str) -> Option<f64> {
-    status.lines().find_map(|line| line.strip_prefix(field))?.split_whitespace().next()?.parse().ok()
+    status
+        .lines()
+        .find_map(|line| line.strip_prefix(field))?
+        .split_whitespace()
+        .next()?
+        .parse()
+        .ok()
 }
 
 #[cfg(test)]
@@ -60,7 +124,8 @@ mod tests {
 
     #[test]
     fn cpu_time_is_found_behind_any_name() {
-        let stat = "71 (my (old) signer) S 1 71 71 0 -1 4194560 900 0 3 0 1200 50 7 7 20 0 9 0 4000";
+        let stat =
+            "71 (my (old) signer) S 1 71 71 0 -1 4194560 900 0 3 0 1200 50 7 7 20 0 9 0 4000";
         assert_eq!(cpu_seconds(stat), Some(12.5));
         assert_eq!(cpu_seconds(""), None);
     }

@@ -1,4 +1,5 @@
-//! Warns before certificates and revocation lists expire: always as a metric, once a day in the log.
+//! Warns before certificates and revocation lists expire: always as a metric, once a day in the
+//! log.
 
 use std::collections::HashMap;
 
@@ -37,12 +38,21 @@ pub(super) struct ExpiryAlarm {
 
 impl ExpiryAlarm {
     /// Sets the gauges, and writes the lines that are due.
-    #[expect(clippy::cast_precision_loss, reason = "seconds since 1970 are far below 2^52")]
+    #[expect(
+        clippy::cast_precision_loss,
+        reason = "seconds since 1970 are far below 2^52"
+    )]
     pub(super) fn check(&mut self, door: &str, ends: &[Expiry], now: i64) {
         for what in ExpiryKind::ALL {
-            if let Some(first) = ends.iter().filter(|end| end.what == what).map(|end| end.unix).min() {
+            if let Some(first) = ends
+                .iter()
+                .filter(|end| end.what == what)
+                .map(|end| end.unix)
+                .min()
+            {
                 let labels = [("door", door.to_owned()), ("what", what.label().to_owned())];
-                metrics::gauge!("consigner_tls_certificate_expiry_seconds", &labels).set(first as f64);
+                metrics::gauge!("consigner_tls_certificate_expiry_seconds", &labels)
+                    .set(first as f64);
             }
         }
         for (end, urgency) in self.due(ends, now) {
@@ -55,8 +65,13 @@ impl ExpiryAlarm {
         self.logged.retain(|end, _| ends.contains(end));
         let mut due = Vec::new();
         for end in ends {
-            let Some(urgency) = urgency(end.what, end.unix - now) else { continue };
-            let is_logged = self.logged.get(end).is_some_and(|(at, logged)| now - at < DAY && *logged >= urgency);
+            let Some(urgency) = urgency(end.what, end.unix - now) else {
+                continue;
+            };
+            let is_logged = self
+                .logged
+                .get(end)
+                .is_some_and(|(at, logged)| now - at < DAY && *logged >= urgency);
             if !is_logged {
                 self.logged.insert(end.clone(), (now, urgency));
                 due.push((end, urgency));
@@ -82,10 +97,18 @@ fn log_expiry(door: &str, end: &Expiry, urgency: Urgency, days: i64) {
     let subject = &end.subject;
     match urgency {
         Urgency::Over => tracing::error!(door = %door, what, subject, "has expired: renew it now"),
-        Urgency::Hour => tracing::warn!(door = %door, what, subject, "expires within an hour: fetch the next list"),
-        Urgency::Day => tracing::error!(door = %door, what, subject, days, "expires within a day: renew it now"),
-        Urgency::Week => tracing::warn!(door = %door, what, subject, days, "expires within a week: renew it"),
-        Urgency::Month => tracing::warn!(door = %door, what, subject, days, "expires within 30 days"),
+        Urgency::Hour => {
+            tracing::warn!(door = %door, what, subject, "expires within an hour: fetch the next list")
+        }
+        Urgency::Day => {
+            tracing::error!(door = %door, what, subject, days, "expires within a day: renew it now")
+        }
+        Urgency::Week => {
+            tracing::warn!(door = %door, what, subject, days, "expires within a week: renew it")
+        }
+        Urgency::Month => {
+            tracing::warn!(door = %door, what, subject, days, "expires within 30 days")
+        }
     }
 }
 
@@ -96,7 +119,11 @@ mod tests {
     const NOW: i64 = 1_800_000_000;
 
     fn end(days: i64) -> Expiry {
-        Expiry { what: ExpiryKind::Ca, subject: format!("CN=in {days} days"), unix: NOW + days * DAY }
+        Expiry {
+            what: ExpiryKind::Ca,
+            subject: format!("CN=in {days} days"),
+            unix: NOW + days * DAY,
+        }
     }
 
     #[test]
@@ -106,12 +133,19 @@ mod tests {
         let ends = [far.clone(), near.clone()];
         let mut alarm = ExpiryAlarm::default();
         let mut at = |seconds: i64| {
-            alarm.due(&ends, NOW + seconds).into_iter().map(|(end, near)| (end.clone(), near)).collect::<Vec<_>>()
+            alarm
+                .due(&ends, NOW + seconds)
+                .into_iter()
+                .map(|(end, near)| (end.clone(), near))
+                .collect::<Vec<_>>()
         };
         assert_eq!(at(0), [(near.clone(), Urgency::Month)]);
         assert_eq!(at(1), []);
         assert_eq!(at(DAY - 1), []);
-        assert_eq!(at(DAY), [(far.clone(), Urgency::Month), (near.clone(), Urgency::Week)]);
+        assert_eq!(
+            at(DAY),
+            [(far.clone(), Urgency::Month), (near.clone(), Urgency::Week)]
+        );
         assert_eq!(at(2 * DAY - 1), []);
         assert_eq!(at(7 * DAY)[1], (near.clone(), Urgency::Day));
         assert_eq!(at(8 * DAY)[1], (near.clone(), Urgency::Day));
@@ -120,11 +154,22 @@ mod tests {
 
     #[test]
     fn a_revocation_list_is_logged_only_when_it_is_late() {
-        let daily = [Expiry { what: ExpiryKind::Crl, ..end(1) }];
+        let daily = [Expiry {
+            what: ExpiryKind::Crl,
+            ..end(1)
+        }];
         let mut alarm = ExpiryAlarm::default();
-        let mut at = |seconds: i64| alarm.due(&daily, NOW + seconds).first().map(|(_, near)| *near);
+        let mut at = |seconds: i64| {
+            alarm
+                .due(&daily, NOW + seconds)
+                .first()
+                .map(|(_, near)| *near)
+        };
         assert_eq!([at(0), at(DAY - LIST_LATE_S)], [None, None]);
-        assert_eq!([at(DAY - 60), at(DAY + 1)], [Some(Urgency::Hour), Some(Urgency::Over)]);
+        assert_eq!(
+            [at(DAY - 60), at(DAY + 1)],
+            [Some(Urgency::Hour), Some(Urgency::Over)]
+        );
     }
 
     #[test]

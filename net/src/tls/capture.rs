@@ -1,5 +1,5 @@
-//! Passes a value from a certificate verifier, which rustls shares between connections, to the task that runs the
-//! handshake.
+//! Passes a value from a certificate verifier, which rustls shares between connections, to the task
+//! that runs the handshake.
 
 use std::cell::Cell;
 
@@ -9,8 +9,14 @@ use tokio::task::LocalKey;
 pub(crate) type Capture<T> = LocalKey<Cell<Option<T>>>;
 
 /// Runs a handshake, and also returns what its verifier [`put`] into the slot.
-pub(crate) async fn during<T, F: Future>(slot: &'static Capture<T>, handshake: F) -> (F::Output, Option<T>) {
-    slot.scope(Cell::new(None), async { (handshake.await, slot.with(Cell::take)) }).await
+pub(crate) async fn during<T, F: Future>(
+    slot: &'static Capture<T>,
+    handshake: F,
+) -> (F::Output, Option<T>) {
+    slot.scope(Cell::new(None), async {
+        (handshake.await, slot.with(Cell::take))
+    })
+    .await
 }
 
 /// Does nothing outside of [`during`].

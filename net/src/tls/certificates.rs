@@ -29,16 +29,29 @@ pub(crate) struct Authorities {
 impl Authorities {
     /// The trust anchors of two bundles.
     pub(super) fn and(mut self, other: &Self) -> Self {
-        Arc::make_mut(&mut self.store).roots.extend(other.store.roots.iter().cloned());
+        Arc::make_mut(&mut self.store)
+            .roots
+            .extend(other.store.roots.iter().cloned());
         self.certificates.extend(other.certificates.iter().cloned());
         self.expiries.extend(other.expiries.iter().cloned());
         self
     }
 }
 
-/// Loads a certificate chain and its key, and checks that they match and that the leaf is valid now.
-pub(super) fn certified_key(cert: &Path, key: &Path, provider: &CryptoProvider) -> Result<CertifiedKey, TlsError> {
-    checked_key(cert, key, pem::certificates(cert)?, pem::private_key(key)?, provider)
+/// Loads a certificate chain and its key, and checks that they match and that the leaf is valid
+/// now.
+pub(super) fn certified_key(
+    cert: &Path,
+    key: &Path,
+    provider: &CryptoProvider,
+) -> Result<CertifiedKey, TlsError> {
+    checked_key(
+        cert,
+        key,
+        pem::certificates(cert)?,
+        pem::private_key(key)?,
+        provider,
+    )
 }
 
 /// The same checks for a chain and key that are already loaded; the paths are for error messages.
@@ -51,13 +64,22 @@ pub(super) fn checked_key(
 ) -> Result<CertifiedKey, TlsError> {
     // First, since this wipes the bytes of the key.
     let signer = provider.key_provider.load_private_key(der);
-    let signer =
-        signer.map_err(|why| TlsError::unusable("the private key", key, format!("it must be {GOOD_KEYS}: {why}")))?;
+    let signer = signer.map_err(|why| {
+        TlsError::unusable(
+            "the private key",
+            key,
+            format!("it must be {GOOD_KEYS}: {why}"),
+        )
+    })?;
     let public = signer.public_key();
-    let is_own = |der| parse(cert, der).is_ok_and(|parsed| Some(parsed.public_key().raw) == public.as_deref());
+    let is_own = |der| {
+        parse(cert, der).is_ok_and(|parsed| Some(parsed.public_key().raw) == public.as_deref())
+    };
     if let Some(position @ 1..) = chain.iter().position(is_own) {
-        let why =
-            format!("the chain is in the wrong order: number {} belongs to the key and must be first", position + 1);
+        let why = format!(
+            "the chain is in the wrong order: number {} belongs to the key and must be first",
+            position + 1
+        );
         return Err(bad_certificate(cert, &why));
     }
     check_leaf(cert, &chain)?;
@@ -73,14 +95,17 @@ pub(super) fn checked_key(
     }
 }
 
-/// Loads the trust anchors of a bundle. Expired ones are left out with a warning (webpki does not check the dates of an
-/// anchor), and a bundle with no others is refused.
+/// Loads the trust anchors of a bundle. Expired ones are left out with a warning (webpki does not
+/// check the dates of an anchor), and a bundle with no others is refused.
 pub(super) fn authorities(path: &Path) -> Result<Authorities, TlsError> {
     authorities_in(path, pem::certificates(path)?)
 }
 
 /// Like [`authorities`], for certificates that are already loaded.
-pub(crate) fn authorities_in(path: &Path, certificates: Vec<CertificateDer<'static>>) -> Result<Authorities, TlsError> {
+pub(crate) fn authorities_in(
+    path: &Path,
+    certificates: Vec<CertificateDer<'static>>,
+) -> Result<Authorities, TlsError> {
     let mut store = RootCertStore::empty();
     let mut kept = Vec::new();
     let mut expiries = Vec::new();
@@ -90,7 +115,8 @@ pub(crate) fn authorities_in(path: &Path, certificates: Vec<CertificateDer<'stat
         let subject = parsed.subject().to_string();
         if !parsed.is_ca() {
             // As a trust anchor it could issue certificates itself.
-            let why = format!("certificate {subject} in CA bundle {bundle} is not a CA certificate");
+            let why =
+                format!("certificate {subject} in CA bundle {bundle} is not a CA certificate");
             return Err(TlsError::Unusable(why));
         }
         if !parsed.validity().is_valid() {
@@ -101,28 +127,49 @@ pub(crate) fn authorities_in(path: &Path, certificates: Vec<CertificateDer<'stat
         if !has_good_key(&parsed) {
             tracing::warn!(%bundle, subject, "this CA's key is weak or unsupported, so its certificates are refused: use {GOOD_KEYS}");
         }
-        expiries.push(Expiry { what: ExpiryKind::Ca, subject, unix: parsed.validity().not_after.timestamp() });
-        store.add(der.clone()).map_err(|why| bad_certificate(path, &why))?;
+        expiries.push(Expiry {
+            what: ExpiryKind::Ca,
+            subject,
+            unix: parsed.validity().not_after.timestamp(),
+        });
+        store
+            .add(der.clone())
+            .map_err(|why| bad_certificate(path, &why))?;
         kept.push(der);
     }
     if store.is_empty() {
-        return Err(TlsError::OutsideValidity(format!("every CA certificate in {bundle} is expired or not valid yet")));
+        return Err(TlsError::OutsideValidity(format!(
+            "every CA certificate in {bundle} is expired or not valid yet"
+        )));
     }
-    Ok(Authorities { store: Arc::new(store), certificates: kept, expiries })
+    Ok(Authorities {
+        store: Arc::new(store),
+        certificates: kept,
+        expiries,
+    })
 }
 
 /// The expiry of each certificate in our own chain.
-pub(crate) fn chain_expiries(path: &Path, chain: &[CertificateDer<'_>]) -> Result<Vec<Expiry>, TlsError> {
+pub(crate) fn chain_expiries(
+    path: &Path,
+    chain: &[CertificateDer<'_>],
+) -> Result<Vec<Expiry>, TlsError> {
     let expiry = |der| {
         let parsed = parse(path, der)?;
         let unix = parsed.validity().not_after.timestamp();
-        Ok(Expiry { what: ExpiryKind::Certificate, subject: parsed.subject().to_string(), unix })
+        Ok(Expiry {
+            what: ExpiryKind::Certificate,
+            subject: parsed.subject().to_string(),
+            unix,
+        })
     };
     chain.iter().map(expiry).collect()
 }
 
 fn check_leaf(path: &Path, chain: &[CertificateDer<'_>]) -> Result<(), TlsError> {
-    let Some(leaf) = chain.first() else { return Err(bad_certificate(path, &"the key has none")) };
+    let Some(leaf) = chain.first() else {
+        return Err(bad_certificate(path, &"the key has none"));
+    };
     let parsed = parse(path, leaf)?;
     if parsed.version() != X509Version::V3 {
         let why = "it is of X.509 version 1, which has no subjectAltName: issue one of version 3 \
@@ -133,16 +180,27 @@ fn check_leaf(path: &Path, chain: &[CertificateDer<'_>]) -> Result<(), TlsError>
     let validity = parsed.validity();
     let now = x509_parser::time::ASN1Time::now();
     if now > validity.not_after {
-        return Err(TlsError::OutsideValidity(format!("{which} expired on {}", validity.not_after)));
+        return Err(TlsError::OutsideValidity(format!(
+            "{which} expired on {}",
+            validity.not_after
+        )));
     }
     if now < validity.not_before {
-        return Err(TlsError::OutsideValidity(format!("{which} is not valid before {}", validity.not_before)));
+        return Err(TlsError::OutsideValidity(format!(
+            "{which} is not valid before {}",
+            validity.not_before
+        )));
     }
     Ok(())
 }
 
-pub(super) fn parse<'der>(path: &Path, der: &'der CertificateDer<'_>) -> Result<X509Certificate<'der>, TlsError> {
-    X509Certificate::from_der(der).map(|(_, parsed)| parsed).map_err(|why| bad_certificate(path, &why))
+pub(super) fn parse<'der>(
+    path: &Path,
+    der: &'der CertificateDer<'_>,
+) -> Result<X509Certificate<'der>, TlsError> {
+    X509Certificate::from_der(der)
+        .map(|(_, parsed)| parsed)
+        .map_err(|why| bad_certificate(path, &why))
 }
 
 pub(super) fn bad_certificate(path: &Path, why: &dyn std::fmt::Display) -> TlsError {

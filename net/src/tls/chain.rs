@@ -25,7 +25,9 @@ pub fn verify_chain(chain: &Path, ca: &Path, side: Side) -> Result<(), TlsError>
     let provider = provider(TlsVersions::default(), &CipherSuites::default())?;
     let roots = authorities(ca)?.store;
     let certificates = pem::certificates(chain)?;
-    let (leaf, intermediates) = certificates.split_first().ok_or_else(|| bad_certificate(chain, &"it is empty"))?;
+    let (leaf, intermediates) = certificates
+        .split_first()
+        .ok_or_else(|| bad_certificate(chain, &"it is empty"))?;
     let now = UnixTime::now();
     let verdict = match side {
         Side::Server => ParsedCertificate::try_from(leaf).and_then(|leaf| {
@@ -34,9 +36,18 @@ pub fn verify_chain(chain: &Path, ca: &Path, side: Side) -> Result<(), TlsError>
         }),
         Side::Client => {
             let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider).build();
-            verifier.map_err(|why| bad_certificate(ca, &why))?.verify_client_cert(leaf, intermediates, now).map(drop)
+            verifier
+                .map_err(|why| bad_certificate(ca, &why))?
+                .verify_client_cert(leaf, intermediates, now)
+                .map(drop)
         }
     };
-    let refused = |why| format!("whoever trusts {} refuses {} ({why})", ca.display(), chain.display());
+    let refused = |why| {
+        format!(
+            "whoever trusts {} refuses {} ({why})",
+            ca.display(),
+            chain.display()
+        )
+    };
     verdict.map_err(|why| TlsError::Unusable(refused(why)))
 }

@@ -35,13 +35,19 @@ impl LoadedClient {
             .with_protocol_versions(TlsVersions::default().supported())?
             .with_root_certificates(authorities.store)
             .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
-        Ok(Self { config: finish_client(config, alpn), expiries })
+        Ok(Self {
+            config: finish_client(config, alpn),
+            expiries,
+        })
     }
 
     /// See [`anonymous_client`].
     pub fn anonymous(ca: &Path) -> Result<Self, TlsError> {
         let authorities = certificates::authorities(ca)?;
-        Ok(Self { config: trusting(authorities.store)?, expiries: authorities.expiries })
+        Ok(Self {
+            config: trusting(authorities.store)?,
+            expiries: authorities.expiries,
+        })
     }
 }
 
@@ -50,7 +56,8 @@ pub fn client_config(tls: &ClientTls, alpn: &[&[u8]]) -> Result<Arc<ClientConfig
     Ok(LoadedClient::with_certificate(tls, alpn)?.config)
 }
 
-/// Presents no certificate and trusts the given CA bundle only; without one, the roots of the system.
+/// Presents no certificate and trusts the given CA bundle only; without one, the roots of the
+/// system.
 pub fn anonymous_client(ca: Option<&Path>) -> Result<Arc<ClientConfig>, TlsError> {
     match ca {
         Some(ca) => Ok(LoadedClient::anonymous(ca)?.config),
@@ -60,25 +67,37 @@ pub fn anonymous_client(ca: Option<&Path>) -> Result<Arc<ClientConfig>, TlsError
 
 /// Presents no certificate and trusts these roots.
 pub(crate) fn trusting(roots: Arc<RootCertStore>) -> Result<Arc<ClientConfig>, TlsError> {
-    let config = ClientConfig::builder_with_provider(provider(TlsVersions::default(), &CipherSuites::default())?)
-        .with_protocol_versions(TlsVersions::default().supported())?
-        .with_root_certificates(roots)
-        .with_no_client_auth();
+    let config = ClientConfig::builder_with_provider(provider(
+        TlsVersions::default(),
+        &CipherSuites::default(),
+    )?)
+    .with_protocol_versions(TlsVersions::default().supported())?
+    .with_root_certificates(roots)
+    .with_no_client_auth();
     Ok(finish_client(config, &[b"http/1.1"]))
 }
 
 fn system_roots() -> Result<Arc<RootCertStore>, TlsError> {
     let mut roots = RootCertStore::empty();
-    let (_usable, _exotic) = roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+    let (_usable, _exotic) =
+        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     if roots.is_empty() {
-        return Err(TlsError::Unusable("the system has no usable CA certificate: name a bundle".to_owned()));
+        return Err(TlsError::Unusable(
+            "the system has no usable CA certificate: name a bundle".to_owned(),
+        ));
     }
     Ok(Arc::new(roots))
 }
 
 /// The last steps of every client configuration.
-pub(super) fn finish_client(mut config: ClientConfig, alpn: &[impl AsRef<[u8]>]) -> Arc<ClientConfig> {
+pub(super) fn finish_client(
+    mut config: ClientConfig,
+    alpn: &[impl AsRef<[u8]>],
+) -> Arc<ClientConfig> {
     config.resumption = Resumption::disabled();
-    config.alpn_protocols = alpn.iter().map(|protocol| protocol.as_ref().to_vec()).collect();
+    config.alpn_protocols = alpn
+        .iter()
+        .map(|protocol| protocol.as_ref().to_vec())
+        .collect();
     Arc::new(config)
 }

@@ -1,11 +1,11 @@
 //! Loads revocation lists from PEM files and validates them as far as possible before use.
 //!
-//! webpki checks a list's signature only when it verifies a certificate of that issuer, so a damaged list would load
-//! and then lock everybody out. A list whose issuer is one of the listener's CAs must therefore have a valid signature
-//! at load time.
+//! webpki checks a list's signature only when it verifies a certificate of that issuer, so a
+//! damaged list would load and then lock everybody out. A list whose issuer is one of the
+//! listener's CAs must therefore have a valid signature at load time.
 //!
-//! A list belongs to the key that signed it, because a CA may be renewed with a new key under its old name. Of all
-//! lists with the same key and scope, only the newest counts.
+//! A list belongs to the key that signed it, because a CA may be renewed with a new key under its
+//! old name. Of all lists with the same key and scope, only the newest counts.
 
 use std::cmp::Reverse;
 use std::collections::HashSet;
@@ -61,7 +61,8 @@ pub(crate) struct Crl {
 enum Signer {
     /// A trusted CA, by its public key.
     Trusted(Vec<u8>),
-    /// A CA that is in no bundle, by the list's authority key identifier. webpki checks the signature later.
+    /// A CA that is in no bundle, by the list's authority key identifier. webpki checks the
+    /// signature later.
     Intermediate(Option<Vec<u8>>),
     /// Has the name of a trusted CA, but a different key.
     UnknownKey,
@@ -73,10 +74,15 @@ impl Crls {
         let mut named = HashSet::new();
         for der in self.choices.iter().flatten() {
             // `load` has rejected every list that fails to parse.
-            let Ok((_, list)) = CertificateRevocationList::from_der(der) else { continue };
+            let Ok((_, list)) = CertificateRevocationList::from_der(der) else {
+                continue;
+            };
             let issuer: Arc<[u8]> = list.tbs_cert_list.issuer.as_raw().into();
             let of_issuer = |serial: &[u8]| (issuer.clone(), significant(serial).into());
-            named.extend(list.iter_revoked_certificates().map(|revoked| of_issuer(revoked.raw_serial())));
+            named.extend(
+                list.iter_revoked_certificates()
+                    .map(|revoked| of_issuer(revoked.raw_serial())),
+            );
         }
         RevokedSerials(named)
     }
@@ -85,8 +91,8 @@ impl Crls {
 /// Raw name of the issuer, and serial number without leading zeros.
 type IssuerAndSerial = (Arc<[u8]>, Box<[u8]>);
 
-/// The revoked certificates, looked up without a chain, so the intermediates that a client sends or omits do not
-/// matter.
+/// The revoked certificates, looked up without a chain, so the intermediates that a client sends or
+/// omits do not matter.
 #[derive(Debug)]
 pub(super) struct RevokedSerials(HashSet<IssuerAndSerial>);
 
@@ -95,7 +101,8 @@ impl RevokedSerials {
     pub(super) fn has(&self, leaf: &CertificateDer<'_>) -> bool {
         X509Certificate::from_der(leaf).is_ok_and(|(_, parsed)| {
             let serial = significant(parsed.tbs_certificate.raw_serial());
-            self.0.contains(&(parsed.issuer().as_raw().into(), serial.into()))
+            self.0
+                .contains(&(parsed.issuer().as_raw().into(), serial.into()))
         })
     }
 }
@@ -124,13 +131,20 @@ pub(super) fn load(
     let counting = newest(without_replaced_keys(found));
     let choices = choices(&counting);
     let ends = counting.into_iter().filter_map(|list| list.end.transpose());
-    Ok(Crls { choices, expiries: ends.collect::<Result<_, _>>()? })
+    Ok(Crls {
+        choices,
+        expiries: ends.collect::<Result<_, _>>()?,
+    })
 }
 
 /// A CA's key may leave the bundle before its list leaves the files.
 fn without_replaced_keys(mut lists: Vec<Crl>) -> Vec<Crl> {
     let is_trusted = |list: &&Crl| matches!(list.signer, Signer::Trusted(_));
-    let trusted: HashSet<Vec<u8>> = lists.iter().filter(is_trusted).map(|list| list.issuer.clone()).collect();
+    let trusted: HashSet<Vec<u8>> = lists
+        .iter()
+        .filter(is_trusted)
+        .map(|list| list.issuer.clone())
+        .collect();
     lists.retain(|list| match &list.end {
         Err(why) if list.signer == Signer::UnknownKey && trusted.contains(&list.issuer) => {
             tracing::warn!(%why, "left out: no trusted CA has its key, and the one of this name has another list");
@@ -141,15 +155,17 @@ fn without_replaced_keys(mut lists: Vec<Crl>) -> Vec<Crl> {
     lists
 }
 
-/// The newest list of each key and scope; of equal ones, the last. Sorted newest first, because webpki uses the first
-/// match.
+/// The newest list of each key and scope; of equal ones, the last. Sorted newest first, because
+/// webpki uses the first match.
 fn newest(mut lists: Vec<Crl>) -> Vec<Crl> {
     lists.reverse();
     lists.sort_by_key(|list| Reverse(list.version.clone()));
     let mut newest: Vec<Crl> = Vec::new();
     for list in lists {
         let replaces = |newer: &Crl| {
-            let is_alike = newer.issuer == list.issuer && newer.signer == list.signer && newer.scope == list.scope;
+            let is_alike = newer.issuer == list.issuer
+                && newer.signer == list.signer
+                && newer.scope == list.scope;
             is_alike && (newer.is_early <= list.is_early || list.end.is_err())
         };
         if !newest.iter().any(replaces) {
@@ -161,25 +177,39 @@ fn newest(mut lists: Vec<Crl>) -> Vec<Crl> {
 
 /// Splits the lists into sets, one per verifier.
 ///
-/// webpki checks a certificate against the first list with its issuer's name, and refuses it if another key signed that
-/// list. So where several keys share a name, each key's lists get their own verifier. Full and partial lists, and lists
-/// dated in the future, are separated too: the first match may omit a certificate that another list revokes. Lists of
-/// trusted and of intermediate CAs are combined in every pairing, because a chain may need one of each.
+/// webpki checks a certificate against the first list with its issuer's name, and refuses it if
+/// another key signed that list. So where several keys share a name, each key's lists get their own
+/// verifier. Full and partial lists, and lists dated in the future, are separated too: the first
+/// match may omit a certificate that another list revokes. Lists of trusted and of intermediate CAs
+/// are combined in every pairing, because a chain may need one of each.
 fn choices(lists: &[Crl]) -> Vec<Vec<CertificateRevocationListDer<'static>>> {
     let is_trusted = |list: &Crl| !matches!(list.signer, Signer::Intermediate(_));
     let turns = |of_trusted: bool| {
         let alike = lists.iter().filter(|list| is_trusted(list) == of_trusted);
-        alike.map(|list| groups(lists, &list.issuer).len()).max().unwrap_or(1)
+        alike
+            .map(|list| groups(lists, &list.issuer).len())
+            .max()
+            .unwrap_or(1)
     };
     let mut choices = Vec::new();
     for trusted in 0..turns(true) {
         for intermediate in 0..turns(false) {
             let has_turn = |list: &&Crl| {
                 let groups = groups(lists, &list.issuer);
-                let turn = if is_trusted(list) { trusted } else { intermediate };
+                let turn = if is_trusted(list) {
+                    trusted
+                } else {
+                    intermediate
+                };
                 groups.get(turn % groups.len()) == Some(&list.group())
             };
-            choices.push(lists.iter().filter(has_turn).map(|list| list.der.clone()).collect());
+            choices.push(
+                lists
+                    .iter()
+                    .filter(has_turn)
+                    .map(|list| list.der.clone())
+                    .collect(),
+            );
         }
     }
     choices
@@ -195,7 +225,11 @@ impl Crl {
 /// The different groups of this issuer's lists.
 fn groups<'l>(lists: &'l [Crl], issuer: &[u8]) -> Vec<(&'l Signer, bool, bool)> {
     let mut groups = Vec::new();
-    for group in lists.iter().filter(|list| list.issuer == issuer).map(Crl::group) {
+    for group in lists
+        .iter()
+        .filter(|list| list.issuer == issuer)
+        .map(Crl::group)
+    {
         if !groups.contains(&group) {
             groups.push(group);
         }
@@ -212,20 +246,28 @@ pub(crate) fn check(
     provider: &Arc<CryptoProvider>,
 ) -> Result<Crl, TlsError> {
     let bad = |reason: String| TlsError::unusable("revocation list", path, reason);
-    let (rest, parsed) = CertificateRevocationList::from_der(der).map_err(|why| bad(why.to_string()))?;
+    let (rest, parsed) =
+        CertificateRevocationList::from_der(der).map_err(|why| bad(why.to_string()))?;
     if !rest.is_empty() {
         return Err(bad("bytes behind its end".to_owned()));
     }
-    // Let webpki decide which kinds of list it can use (no delta lists, no unknown critical extensions).
+    // Let webpki decide which kinds of list it can use (no delta lists, no unknown critical
+    // extensions).
     WebPkiClientVerifier::builder_with_provider(authorities.store.clone(), provider.clone())
         .with_crls([der.clone()])
         .build()
         .map_err(|why| bad(why.to_string()))?;
     let unsigned = || bad(format!("the signature is not that of {}", parsed.issuer()));
     let signer = signer(&parsed, authorities, provider).ok_or_else(unsigned)?;
-    let end = if signer == Signer::UnknownKey { Err(unsigned()) } else { end(path, &parsed, stale) };
+    let end = if signer == Signer::UnknownKey {
+        Err(unsigned())
+    } else {
+        end(path, &parsed, stale)
+    };
     let issued = parsed.last_update().timestamp();
-    let scope = parsed.tbs_cert_list.find_extension(&OID_X509_EXT_ISSUER_DISTRIBUTION_POINT);
+    let scope = parsed
+        .tbs_cert_list
+        .find_extension(&OID_X509_EXT_ISSUER_DISTRIBUTION_POINT);
     Ok(Crl {
         der: der.clone(),
         issuer: parsed.issuer().as_raw().to_vec(),
@@ -237,7 +279,11 @@ pub(crate) fn check(
     })
 }
 
-fn end(path: &Path, list: &CertificateRevocationList<'_>, stale: StaleCrl) -> Result<Option<Expiry>, TlsError> {
+fn end(
+    path: &Path,
+    list: &CertificateRevocationList<'_>,
+    stale: StaleCrl,
+) -> Result<Option<Expiry>, TlsError> {
     let issuer = list.issuer().to_string();
     let Some(until) = list.next_update() else {
         if stale == StaleCrl::Refuse {
@@ -247,21 +293,33 @@ fn end(path: &Path, list: &CertificateRevocationList<'_>, stale: StaleCrl) -> Re
         return Ok(None);
     };
     if stale == StaleCrl::Refuse && x509_parser::time::ASN1Time::now() > until {
-        let why = format!("the revocation list of {issuer} in {} expired on {until}", path.display());
+        let why = format!(
+            "the revocation list of {issuer} in {} expired on {until}",
+            path.display()
+        );
         return Err(TlsError::OutsideValidity(why));
     }
-    Ok(Some(Expiry { what: ExpiryKind::Crl, subject: issuer, unix: until.timestamp() }))
+    Ok(Some(Expiry {
+        what: ExpiryKind::Crl,
+        subject: issuer,
+        unix: until.timestamp(),
+    }))
 }
 
-/// `None` if the list names no key or a trusted CA's key, but no trusted CA signed it. It is then damaged, and an older
-/// list must not replace it unnoticed.
+/// `None` if the list names no key or a trusted CA's key, but no trusted CA signed it. It is then
+/// damaged, and an older list must not replace it unnoticed.
 fn signer(
     list: &CertificateRevocationList<'_>,
     authorities: &Authorities,
     provider: &CryptoProvider,
 ) -> Option<Signer> {
-    let trusted = authorities.certificates.iter().filter_map(|ca| X509Certificate::from_der(ca).ok());
-    let of_this_name = trusted.map(|(_, ca)| ca).filter(|ca| ca.subject().as_raw() == list.issuer().as_raw());
+    let trusted = authorities
+        .certificates
+        .iter()
+        .filter_map(|ca| X509Certificate::from_der(ca).ok());
+    let of_this_name = trusted
+        .map(|(_, ca)| ca)
+        .filter(|ca| ca.subject().as_raw() == list.issuer().as_raw());
     let namesakes: Vec<_> = of_this_name.collect();
     let key = list.extensions().iter().find_map(issuer_key);
     if namesakes.is_empty() {
@@ -270,29 +328,42 @@ fn signer(
     if let Some(ca) = namesakes.iter().find(|ca| is_signed_by(list, ca, provider)) {
         return Some(Signer::Trusted(public_key(ca)));
     }
-    let is_theirs = namesakes.iter().any(|ca| ca.extensions().iter().find_map(own_key) == key);
+    let is_theirs = namesakes
+        .iter()
+        .any(|ca| ca.extensions().iter().find_map(own_key) == key);
     (key.is_some() && !is_theirs).then_some(Signer::UnknownKey)
 }
 
 /// The authority key identifier, if this is that extension.
 fn issuer_key<'d>(extension: &X509Extension<'d>) -> Option<&'d [u8]> {
-    let ParsedExtension::AuthorityKeyIdentifier(issuer) = extension.parsed_extension() else { return None };
+    let ParsedExtension::AuthorityKeyIdentifier(issuer) = extension.parsed_extension() else {
+        return None;
+    };
     issuer.key_identifier.as_ref().map(|key| key.0)
 }
 
 /// The subject key identifier, if this is that extension.
 pub(super) fn own_key<'d>(extension: &X509Extension<'d>) -> Option<&'d [u8]> {
-    let ParsedExtension::SubjectKeyIdentifier(key) = extension.parsed_extension() else { return None };
+    let ParsedExtension::SubjectKeyIdentifier(key) = extension.parsed_extension() else {
+        return None;
+    };
     Some(key.0)
 }
 
-fn is_signed_by(list: &CertificateRevocationList<'_>, ca: &X509Certificate<'_>, provider: &CryptoProvider) -> bool {
+fn is_signed_by(
+    list: &CertificateRevocationList<'_>,
+    ca: &X509Certificate<'_>,
+    provider: &CryptoProvider,
+) -> bool {
     let key = public_key(ca);
     let message = list.tbs_cert_list.as_ref();
     let signature = &list.signature_value.data;
-    // An algorithm for another key type rejects the key as malformed, which also counts as a mismatch.
+    // An algorithm for another key type rejects the key as malformed, which also counts as a
+    // mismatch.
     let algorithms = provider.signature_verification_algorithms.all;
-    algorithms.iter().any(|algorithm| algorithm.verify_signature(&key, message, signature).is_ok())
+    algorithms
+        .iter()
+        .any(|algorithm| algorithm.verify_signature(&key, message, signature).is_ok())
 }
 
 fn public_key(ca: &X509Certificate<'_>) -> Vec<u8> {
@@ -301,9 +372,14 @@ fn public_key(ca: &X509Certificate<'_>) -> Vec<u8> {
 
 fn warn_of_uncovered(authorities: &Authorities, lists: &[Crl]) {
     for ca in &authorities.certificates {
-        let Ok((_, parsed)) = X509Certificate::from_der(ca) else { continue };
+        let Ok((_, parsed)) = X509Certificate::from_der(ca) else {
+            continue;
+        };
         let signer = Signer::Trusted(public_key(&parsed));
-        if !lists.iter().any(|list| list.signer == signer && list.issuer == parsed.subject().as_raw()) {
+        if !lists
+            .iter()
+            .any(|list| list.signer == signer && list.issuer == parsed.subject().as_raw())
+        {
             let subject = parsed.subject().to_string();
             tracing::warn!(
                 subject,
@@ -313,7 +389,8 @@ fn warn_of_uncovered(authorities: &Authorities, lists: &[Crl]) {
     }
 }
 
-/// webpki does not say for which CA of a chain it lacks a list. Other errors are returned as they are.
+/// webpki does not say for which CA of a chain it lacks a list. Other errors are returned as they
+/// are.
 pub(super) fn name_missing_lists<'c>(
     error: Error,
     chain: impl Iterator<Item = &'c CertificateDer<'c>>,
@@ -323,9 +400,14 @@ pub(super) fn name_missing_lists<'c>(
         return error;
     }
 
-    let mut issuers = chain.filter_map(|der| Some(X509Certificate::from_der(der).ok()?.1.issuer().to_string()));
-    issuers.find(|issuer| !list_issuers.contains(issuer)).map_or(error, |issuer| {
-        let reason = Invalid(format!("no revocation list of {issuer}: add it to the listener's `crl`"));
-        CertificateError::Other(OtherError(Arc::new(reason))).into()
-    })
+    let mut issuers =
+        chain.filter_map(|der| Some(X509Certificate::from_der(der).ok()?.1.issuer().to_string()));
+    issuers
+        .find(|issuer| !list_issuers.contains(issuer))
+        .map_or(error, |issuer| {
+            let reason = Invalid(format!(
+                "no revocation list of {issuer}: add it to the listener's `crl`"
+            ));
+            CertificateError::Other(OtherError(Arc::new(reason))).into()
+        })
 }

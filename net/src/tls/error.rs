@@ -44,6 +44,9 @@ impl TlsError {
 
     /// `what` is a certificate, a key or a revocation list.
     pub(super) fn unusable(what: &str, path: &Path, why: impl Display) -> Self {
-        Self::Unusable(format!("{what} in {} cannot be used: {why}", path.display()))
+        Self::Unusable(format!(
+            "{what} in {} cannot be used: {why}",
+            path.display()
+        ))
     }
 }

@@ -3,8 +3,8 @@
 use x509_parser::certificate::X509Certificate;
 use x509_parser::public_key::PublicKey;
 
-/// The signature algorithms that both rustls and the validator clients' libraries verify: RSA-PSS, RSA and ECDSA with
-/// SHA-256 to SHA-512, Ed25519.
+/// The signature algorithms that both rustls and the validator clients' libraries verify: RSA-PSS,
+/// RSA and ECDSA with SHA-256 to SHA-512, Ed25519.
 const SIGNATURES: &[&str] = &[
     "1.2.840.113549.1.1.10",
     "1.2.840.113549.1.1.11",
@@ -17,12 +17,17 @@ const SIGNATURES: &[&str] = &[
 ];
 const ED25519: &str = "1.3.101.112";
 /// One identifier for key and signature.
-const ML_DSA: &[&str] = &["2.16.840.1.101.3.4.3.17", "2.16.840.1.101.3.4.3.18", "2.16.840.1.101.3.4.3.19"];
+const ML_DSA: &[&str] = &[
+    "2.16.840.1.101.3.4.3.17",
+    "2.16.840.1.101.3.4.3.18",
+    "2.16.840.1.101.3.4.3.19",
+];
 /// P-256, P-384, P-521.
 const CURVES: &[&str] = &["1.2.840.10045.3.1.7", "1.3.132.0.34", "1.3.132.0.35"];
 
 /// The keys that work, for messages.
-pub(super) const GOOD_KEYS: &str = "RSA of 2048 to 8192 bits, ECDSA with P-256, P-384 or P-521, or Ed25519";
+pub(super) const GOOD_KEYS: &str =
+    "RSA of 2048 to 8192 bits, ECDSA with P-256, P-384 or P-521, or Ed25519";
 
 /// One sentence for each flaw of a chain that a listener shows, leaf first.
 pub(super) fn of_chain(chain: &[X509Certificate<'_>]) -> Vec<String> {
@@ -38,7 +43,11 @@ pub(super) fn of_chain(chain: &[X509Certificate<'_>]) -> Vec<String> {
             found.extend(of_signature(certificate));
             found.extend(of_order(chain, position));
         }
-        flaws.extend(found.iter().map(|flaw| format!("the certificate {} {flaw}", subject(certificate))));
+        flaws.extend(
+            found
+                .iter()
+                .map(|flaw| format!("the certificate {} {flaw}", subject(certificate))),
+        );
     }
     flaws
 }
@@ -50,7 +59,11 @@ pub(super) fn is_self_issued(certificate: &X509Certificate<'_>) -> bool {
 /// Whether signatures of its key can be verified.
 pub(super) fn has_good_key(certificate: &X509Certificate<'_>) -> bool {
     let key = certificate.public_key();
-    let curve = key.algorithm.parameters.as_ref().and_then(|parameters| parameters.as_oid().ok());
+    let curve = key
+        .algorithm
+        .parameters
+        .as_ref()
+        .and_then(|parameters| parameters.as_oid().ok());
     if let Ok(PublicKey::RSA(rsa)) = key.parsed() {
         let bytes = rsa.modulus.iter().skip_while(|byte| **byte == 0).count();
         return (2048..=8192).contains(&(bytes * 8));
@@ -73,7 +86,12 @@ fn of_leaf(leaf: &X509Certificate<'_>) -> Vec<String> {
              with basicConstraints=CA:FALSE",
         );
     }
-    if leaf.key_usage().ok().flatten().is_some_and(|usage| !usage.value.digital_signature()) {
+    if leaf
+        .key_usage()
+        .ok()
+        .flatten()
+        .is_some_and(|usage| !usage.value.digital_signature())
+    {
         flaws.push(
             "lacks digitalSignature in its key usage, so clients such as Teku refuse it: issue it with \
              keyUsage=digitalSignature",
@@ -85,18 +103,33 @@ fn of_leaf(leaf: &X509Certificate<'_>) -> Vec<String> {
 fn of_intermediate(ca: &X509Certificate<'_>) -> Vec<String> {
     let mut flaws = Vec::new();
     if !ca.is_ca() {
-        flaws.push("stands in the chain, but is no CA: remove it, or have it issued with CA:TRUE".to_owned());
+        flaws.push(
+            "stands in the chain, but is no CA: remove it, or have it issued with CA:TRUE"
+                .to_owned(),
+        );
     }
     if !ca.validity().is_valid() {
         let validity = ca.validity();
         let period = format!("from {} to {}", validity.not_before, validity.not_after);
-        flaws.push(format!("of the chain is valid only {period}: replace it with the CA's current one"));
+        flaws.push(format!(
+            "of the chain is valid only {period}: replace it with the CA's current one"
+        ));
     }
-    if ca.extended_key_usage().ok().flatten().is_some_and(|usage| !usage.value.server_auth) {
-        flaws.push("of the chain lacks serverAuth in its extended key usage: use a CA for servers".to_owned());
+    if ca
+        .extended_key_usage()
+        .ok()
+        .flatten()
+        .is_some_and(|usage| !usage.value.server_auth)
+    {
+        flaws.push(
+            "of the chain lacks serverAuth in its extended key usage: use a CA for servers"
+                .to_owned(),
+        );
     }
     if !has_good_key(ca) {
-        flaws.push(format!("of the chain has a weak or unsupported key: use a CA with {GOOD_KEYS}"));
+        flaws.push(format!(
+            "of the chain has a weak or unsupported key: use a CA with {GOOD_KEYS}"
+        ));
     }
     flaws
 }
@@ -115,7 +148,10 @@ fn of_order(chain: &[X509Certificate<'_>], position: usize) -> Option<String> {
     let name = issuer.to_string().escape_debug().to_string();
     if next.is_some_and(is_issuer) {
         None
-    } else if chain.iter().any(|other| is_issuer(other) && !is_self_issued(other)) {
+    } else if chain
+        .iter()
+        .any(|other| is_issuer(other) && !is_self_issued(other))
+    {
         Some(format!(
             "is not followed by its issuer {name}, and strict clients refuse a chain in the wrong order: sort it"
         ))

@@ -30,19 +30,34 @@ impl TlsSettings for ListenerTls {
     fn files(&self) -> Vec<PathBuf> {
         let identity = match &self.identity {
             ServerIdentity::Pem { cert, key } => [cert, key],
-            ServerIdentity::Pkcs12 { file, password_file } => [file, password_file],
+            ServerIdentity::Pkcs12 {
+                file,
+                password_file,
+            } => [file, password_file],
         };
-        let trust = [self.trust.ca(), self.admin_ca.as_ref(), self.trust.known_clients()];
-        identity.into_iter().chain(trust.into_iter().flatten()).chain(&self.crls).cloned().collect()
+        let trust = [
+            self.trust.ca(),
+            self.admin_ca.as_ref(),
+            self.trust.known_clients(),
+        ];
+        identity
+            .into_iter()
+            .chain(trust.into_iter().flatten())
+            .chain(&self.crls)
+            .cloned()
+            .collect()
     }
 
     fn read(&self, alpn: &[Vec<u8>]) -> Result<Generation<ServerSide>, TlsError> {
         let provider = provider(self.versions, &self.suites)?;
         let (key, path) = match &self.identity {
-            ServerIdentity::Pem { cert, key } => (certificates::certified_key(cert, key, &provider)?, cert),
-            ServerIdentity::Pkcs12 { file, password_file } => {
-                (pkcs12::certified_key(file, password_file, &provider)?, file)
+            ServerIdentity::Pem { cert, key } => {
+                (certificates::certified_key(cert, key, &provider)?, cert)
             }
+            ServerIdentity::Pkcs12 {
+                file,
+                password_file,
+            } => (pkcs12::certified_key(file, password_file, &provider)?, file),
         };
         let certificate = OwnCertificate::of(path, &key, &provider.cipher_suites)?;
         let mut expiries = certificates::chain_expiries(path, &key.cert)?;
@@ -51,14 +66,21 @@ impl TlsSettings for ListenerTls {
             .with_protocol_versions(self.versions.supported())?
             .with_client_cert_verifier(clients.clone())
             .with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
-        // A resumed session skips the verification of the client certificate. So: no session ids, no TLS 1.2 tickets (the
-        // default ticketer makes none), no TLS 1.3 tickets.
+        // A resumed session skips the verification of the client certificate. So: no session ids,
+        // no TLS 1.2 tickets (the default ticketer makes none), no TLS 1.3 tickets.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         config.alpn_protocols = alpn.to_vec();
         // An explicit list of suites also sets their order.
         config.ignore_client_order = self.suites.are_chosen();
-        Ok(Generation { side: ServerSide { config: Arc::new(config), clients }, certificate, expiries })
+        Ok(Generation {
+            side: ServerSide {
+                config: Arc::new(config),
+                clients,
+            },
+            certificate,
+            expiries,
+        })
     }
 
     fn check_renewal(old: &OwnCertificate, new: &OwnCertificate) -> Result<(), TlsError> {
@@ -78,16 +100,29 @@ impl ReloadableTls {
         self.in_use().side.config.clone()
     }
 
-    /// Why this listener would refuse its own certificate from a client, if it would: nodes are clients of each other.
+    /// Why this listener would refuse its own certificate from a client, if it would: nodes are
+    /// clients of each other.
     pub fn rejection_of_own_certificate(&self) -> Option<String> {
         let in_use = self.in_use();
-        let why = in_use.side.clients.verify_chain(&in_use.certificate.chain).err()?.to_string();
+        let why = in_use
+            .side
+            .clients
+            .verify_chain(&in_use.certificate.chain)
+            .err()?
+            .to_string();
         // Some reasons go on to list every algorithm, in bytes.
-        Some(why.split_once("Context {").map_or(why.as_str(), |(reason, _)| reason).to_owned())
+        Some(
+            why.split_once("Context {")
+                .map_or(why.as_str(), |(reason, _)| reason)
+                .to_owned(),
+        )
     }
 
     /// Whether a revocation list of this listener names the certificate.
     pub fn revokes(&self, certificate: &OwnCertificate) -> bool {
-        certificate.chain.first().is_some_and(|leaf| self.in_use().side.clients.revoked.has(leaf))
+        certificate
+            .chain
+            .first()
+            .is_some_and(|leaf| self.in_use().side.clients.revoked.has(leaf))
     }
 }

@@ -39,7 +39,11 @@ impl CertificateInfo {
     #[must_use]
     pub fn parse(der: &[u8]) -> Option<Self> {
         let (_, parsed) = X509Certificate::from_der(der).ok()?;
-        let name = parsed.subject().iter_common_name().next().and_then(|name| name.as_str().ok());
+        let name = parsed
+            .subject()
+            .iter_common_name()
+            .next()
+            .and_then(|name| name.as_str().ok());
         Some(Self {
             name: name.unwrap_or("without a name").to_owned(),
             hosts: hosts(&parsed),
@@ -48,9 +52,15 @@ impl CertificateInfo {
             subject: parsed.subject().as_raw().to_vec(),
             issuer: parsed.issuer().as_raw().to_vec(),
             may_issue: parsed.is_ca()
-                && parsed.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign())),
+                && parsed
+                    .key_usage()
+                    .is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign())),
             serial: parsed.raw_serial().to_vec(),
-            key_id: parsed.extensions().iter().find_map(own_key).map(<[u8]>::to_vec),
+            key_id: parsed
+                .extensions()
+                .iter()
+                .find_map(own_key)
+                .map(<[u8]>::to_vec),
             der: der.to_vec(),
         })
     }
@@ -76,12 +86,22 @@ pub(super) fn hosts(certificate: &X509Certificate<'_>) -> Vec<String> {
         if let GeneralName::DNSName(name) = name {
             return Some((*name).to_owned());
         }
-        let GeneralName::IPAddress(bytes) = name else { return None };
+        let GeneralName::IPAddress(bytes) = name else {
+            return None;
+        };
         let ipv4 = <[u8; 4]>::try_from(*bytes).map(IpAddr::from);
-        Some(ipv4.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from)).ok()?.to_string())
+        Some(
+            ipv4.or_else(|_| <[u8; 16]>::try_from(*bytes).map(IpAddr::from))
+                .ok()?
+                .to_string(),
+        )
     };
     let names = certificate.subject_alternative_name().ok().flatten();
-    names.iter().flat_map(|names| &names.value.general_names).filter_map(host).collect()
+    names
+        .iter()
+        .flat_map(|names| &names.value.general_names)
+        .filter_map(host)
+        .collect()
 }
 
 #[cfg(test)]
@@ -98,9 +118,18 @@ mod tests {
         params.not_after = date_time_ymd(2051, 1, 1);
         let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
         let info = CertificateInfo::parse(certificate.der()).unwrap();
-        assert_eq!((info.name.as_str(), info.not_before, info.not_after), ("node1", 1_709_164_800, 2_556_144_000));
+        assert_eq!(
+            (info.name.as_str(), info.not_before, info.not_after),
+            ("node1", 1_709_164_800, 2_556_144_000)
+        );
         assert_eq!(info.hosts, hosts);
-        for host in ["node1.example", "NODE1.example", "a.nodes.example", "127.0.0.1", "[::1]"] {
+        for host in [
+            "node1.example",
+            "NODE1.example",
+            "a.nodes.example",
+            "127.0.0.1",
+            "[::1]",
+        ] {
             assert!(info.is_for(host), "{host}");
         }
         for host in ["a.b.nodes.example", "nodes.example", "127.0.0.2", "node1"] {

@@ -1,12 +1,13 @@
-//! Web3Signer's known-clients file: one client per line, common name and SHA-256 fingerprint of its certificate.
+//! Web3Signer's known-clients file: one client per line, common name and SHA-256 fingerprint of its
+//! certificate.
 //!
 //! ```text
 //! # a comment
 //! teku1 8E:E0:85:9F:FC:2E:2F:21:31:46:0B:82:4C:A6:88:AB:30:34:9A:C6:EA:4F:04:31:ED:0F:69:A7:B5:C2:2F:A7
 //! ```
 //!
-//! The fingerprint names one certificate, so it needs no CA. As in Web3Signer, only the common name is checked
-//! beside it: not its dates, its purpose or its X.509 version.
+//! The fingerprint names one certificate, so it needs no CA. As in Web3Signer, only the common name
+//! is checked beside it: not its dates, its purpose or its X.509 version.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -42,7 +43,8 @@ struct Pinned {
 struct Unusable(&'static str);
 
 impl KnownClients {
-    /// Reads the file. One without any client is valid and admits nobody. An error names the bad line.
+    /// Reads the file. One without any client is valid and admits nobody. An error names the bad
+    /// line.
     pub(super) fn load(path: &Path) -> Result<Self, TlsError> {
         Self::parse(path, &certificates::read(path, FILE_BYTES_MAX)?)
     }
@@ -51,9 +53,12 @@ impl KnownClients {
     pub(crate) fn parse(path: &Path, bytes: &[u8]) -> Result<Self, TlsError> {
         let bad = |index: usize, reason: &str| {
             let place = format!("{}, line {}", path.display(), index + 1);
-            TlsError::Unusable(format!("{place}: {reason}; expected: COMMON-NAME AA:BB:.. (SHA-256)"))
+            TlsError::Unusable(format!(
+                "{place}: {reason}; expected: COMMON-NAME AA:BB:.. (SHA-256)"
+            ))
         };
-        let text = text::decode(bytes).map_err(|why| bad(why.line - 1, "not text: save the file as UTF-8"))?;
+        let text = text::decode(bytes)
+            .map_err(|why| bad(why.line - 1, "not text: save the file as UTF-8"))?;
         let mut pinned = Vec::new();
         for (number, line) in text.lines().flat_map(|line| line.split('\r')).enumerate() {
             // Concatenated files have byte-order marks in the middle.
@@ -61,10 +66,17 @@ impl KnownClients {
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }
-            // A name may contain `#`, so the line is first tried as a whole, then without its comment.
-            let uncommented =
-                |reason| line.split_once(" #").map_or(Err(reason), |(line, _)| Pinned::parse(line.trim_end()));
-            pinned.push(Pinned::parse(line).or_else(uncommented).map_err(|reason| bad(number, reason))?);
+            // A name may contain `#`, so the line is first tried as a whole, then without its
+            // comment.
+            let uncommented = |reason| {
+                line.split_once(" #")
+                    .map_or(Err(reason), |(line, _)| Pinned::parse(line.trim_end()))
+            };
+            pinned.push(
+                Pinned::parse(line)
+                    .or_else(uncommented)
+                    .map_err(|reason| bad(number, reason))?,
+            );
         }
         if pinned.is_empty() {
             tracing::warn!(file = %path.display(), "the known-clients file names no client");
@@ -75,11 +87,18 @@ impl KnownClients {
     /// Whether this certificate is pinned under its own name.
     pub(crate) fn check(&self, leaf: &CertificateDer<'_>) -> Result<(), Error> {
         let fingerprint: [u8; 32] = Sha256::digest(leaf).into();
-        let mut same = self.pinned.iter().filter(|pinned| pinned.fingerprint == fingerprint).peekable();
+        let mut same = self
+            .pinned
+            .iter()
+            .filter(|pinned| pinned.fingerprint == fingerprint)
+            .peekable();
         if same.peek().is_none() {
-            return Err(Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure));
+            return Err(Error::InvalidCertificate(
+                CertificateError::ApplicationVerificationFailure,
+            ));
         }
-        let (_, parsed) = X509Certificate::from_der(leaf).map_err(|_| CertificateError::BadEncoding)?;
+        let (_, parsed) =
+            X509Certificate::from_der(leaf).map_err(|_| CertificateError::BadEncoding)?;
         let own = common_name(&parsed).ok().flatten();
         if !own.is_some_and(|own| same.any(|pinned| pinned.common_name == comparable(&own))) {
             return Err(unusable("listed under another common name"));
@@ -91,25 +110,32 @@ impl KnownClients {
 impl Pinned {
     /// The last word is the fingerprint, so that a common name may have spaces.
     fn parse(line: &str) -> Result<Self, &'static str> {
-        let (name, fingerprint) =
-            line.rsplit_once(char::is_whitespace).ok_or("a common name and a fingerprint are needed")?;
-        if name
-            .split_whitespace()
-            .skip(1)
-            .any(|word| digits(word).get(..64).is_some_and(|start| hex::decode(start).is_ok()))
-        {
+        let (name, fingerprint) = line
+            .rsplit_once(char::is_whitespace)
+            .ok_or("a common name and a fingerprint are needed")?;
+        if name.split_whitespace().skip(1).any(|word| {
+            digits(word)
+                .get(..64)
+                .is_some_and(|start| hex::decode(start).is_ok())
+        }) {
             return Err("two clients on one line");
         }
         let fingerprint: [u8; 32] = hex::decode(digits(fingerprint))
             .map_err(|_| "the fingerprint is not hexadecimal")?
             .try_into()
             .map_err(|_| "the fingerprint is not SHA-256 (32 bytes)")?;
-        Ok(Self { common_name: comparable(name), fingerprint })
+        Ok(Self {
+            common_name: comparable(name),
+            fingerprint,
+        })
     }
 }
 
 fn digits(fingerprint: &str) -> String {
-    fingerprint.strip_prefix("0x").unwrap_or(fingerprint).replace(':', "")
+    fingerprint
+        .strip_prefix("0x")
+        .unwrap_or(fingerprint)
+        .replace(':', "")
 }
 
 /// People put a name with spaces in quotes.
@@ -118,5 +144,7 @@ fn comparable(name: &str) -> String {
 }
 
 fn unusable(reason: &'static str) -> Error {
-    Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(Unusable(reason)))))
+    Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(Unusable(
+        reason,
+    )))))
 }

@@ -5,11 +5,12 @@
 //!   ^------ watch: polled, SIGHUP, /reload ------'   all of it or nothing       \-> live connections verified again
 //! ```
 //!
-//! The aws-lc-rs provider is passed explicitly, so no process-wide default is needed. TLS 1.2 stays on beside 1.3 because
-//! Teku pins `TLSv1.2` and Nimbus offers nothing newer.
+//! The aws-lc-rs provider is passed explicitly, so no process-wide default is needed. TLS 1.2 stays
+//! on beside 1.3 because Teku pins `TLSv1.2` and Nimbus offers nothing newer.
 //!
-//! **Session resumption is off** on both sides. rustls copies the client chain of the first handshake
-//! into a resumed session without verifying it again, so a resumed session would outlive a certificate check.
+//! **Session resumption is off** on both sides. rustls copies the client chain of the first
+//! handshake into a resumed session without verifying it again, so a resumed session would outlive
+//! a certificate check.
 
 mod alarm;
 pub(crate) mod capture;
@@ -45,7 +46,10 @@ pub use protocol::{CipherSuites, TlsVersion, TlsVersions};
 pub use reload::{Reloadable, TlsSettings};
 /// So that other crates can hold a configuration without naming rustls.
 pub use rustls::{ClientConfig, ServerConfig};
-pub use settings::{ClientAuth, ClientTls, ClientTrust, ListenerTls, OutgoingTls, ServerIdentity, ServerTls, StaleCrl};
+pub use settings::{
+    ClientAuth, ClientTls, ClientTrust, ListenerTls, OutgoingTls, ServerIdentity, ServerTls,
+    StaleCrl,
+};
 pub use watch::{TLS_POLL_INTERVAL, TlsHandle, TlsReload, TlsWatcher};
 
 /// ALPN for listeners that speak to validator clients and operators: HTTP/2 or HTTP/1.1.

@@ -1,4 +1,5 @@
-//! A client configuration that follows reloads, and the check that ends a connection to a server no longer trusted.
+//! A client configuration that follows reloads, and the check that ends a connection to a server no
+//! longer trusted.
 //!
 //! One [`ClientConfig`] is handed out; each handshake uses the current generation.
 
@@ -12,7 +13,9 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::client::{ResolvesClientCert, WebPkiServerVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::sign::CertifiedKey;
-use rustls::{ClientConfig, ConfigBuilder, DigitallySignedStruct, Error, SignatureScheme, WantsVerifier};
+use rustls::{
+    ClientConfig, ConfigBuilder, DigitallySignedStruct, Error, SignatureScheme, WantsVerifier,
+};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio::sync::watch;
 
@@ -25,7 +28,8 @@ use super::settings::{ClientTls, OutgoingTls, StaleCrl};
 use super::trust::combine_verdicts;
 use super::{capture, certificates, crl};
 
-/// Certificates expire without a reload, so an open connection verifies its server again this often.
+/// Certificates expire without a reload, so an open connection verifies its server again this
+/// often.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(600);
 
 tokio::task_local! {
@@ -50,7 +54,11 @@ impl TlsSettings for OutgoingTls {
 
     fn files(&self) -> Vec<PathBuf> {
         let ClientTls { cert, key, ca } = &self.files;
-        [cert, key, ca].into_iter().chain(&self.crls).cloned().collect()
+        [cert, key, ca]
+            .into_iter()
+            .chain(&self.crls)
+            .cloned()
+            .collect()
     }
 
     fn read(&self, _alpn: &[Vec<u8>]) -> Result<Generation<ClientSide>, TlsError> {
@@ -63,7 +71,10 @@ impl TlsSettings for OutgoingTls {
         let crls = crl::load(&self.crls, self.stale_crl, &authorities, &provider)?;
         let mut verifiers = Vec::with_capacity(crls.choices.len());
         for lists in crls.choices {
-            let mut verifier = WebPkiServerVerifier::builder_with_provider(authorities.store.clone(), provider.clone());
+            let mut verifier = WebPkiServerVerifier::builder_with_provider(
+                authorities.store.clone(),
+                provider.clone(),
+            );
             if self.stale_crl == StaleCrl::Refuse {
                 verifier = verifier.enforce_revocation_expiration();
             }
@@ -71,13 +82,26 @@ impl TlsSettings for OutgoingTls {
         }
         expiries.extend(authorities.expiries.into_iter().chain(crls.expiries));
         let algorithms = provider.signature_verification_algorithms;
-        let builder =
-            ClientConfig::builder_with_provider(provider).with_protocol_versions(self.versions.supported())?;
-        Ok(Generation { side: ClientSide { builder, key, verifiers, algorithms }, certificate, expiries })
+        let builder = ClientConfig::builder_with_provider(provider)
+            .with_protocol_versions(self.versions.supported())?;
+        Ok(Generation {
+            side: ClientSide {
+                builder,
+                key,
+                verifiers,
+                algorithms,
+            },
+            certificate,
+            expiries,
+        })
     }
 
     fn check_renewal(old: &OwnCertificate, new: &OwnCertificate) -> Result<(), TlsError> {
-        if old.may_call && !new.may_call { Err(usage_lost(new, "clientAuth")) } else { Ok(()) }
+        if old.may_call && !new.may_call {
+            Err(usage_lost(new, "clientAuth"))
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -86,7 +110,9 @@ impl ReloadableClientTls {
     pub fn config(&self) -> Arc<ClientConfig> {
         let in_use = Arc::new(InUse(self.generation.clone()));
         let builder = self.in_use().side.builder.clone();
-        let builder = builder.dangerous().with_custom_certificate_verifier(in_use.clone());
+        let builder = builder
+            .dangerous()
+            .with_custom_certificate_verifier(in_use.clone());
         finish_client(builder.with_client_cert_resolver(in_use), &self.alpn)
     }
 }
@@ -105,7 +131,8 @@ impl ServerProof {
     pub(crate) async fn lost(mut self) -> Error {
         loop {
             // `in_use` holds the sender, so the channel cannot close.
-            let _reloaded_or_due = tokio::time::timeout(RECHECK_INTERVAL, self.reloads.changed()).await;
+            let _reloaded_or_due =
+                tokio::time::timeout(RECHECK_INTERVAL, self.reloads.changed()).await;
             if let Err(why) = self.verify(UnixTime::now()) {
                 return why;
             }
@@ -113,11 +140,18 @@ impl ServerProof {
     }
 
     fn verify(&self, now: UnixTime) -> Result<ServerCertVerified, Error> {
-        let Self { end_entity, intermediates, name, .. } = self;
+        let Self {
+            end_entity,
+            intermediates,
+            name,
+            ..
+        } = self;
         let generation = self.in_use.now();
         let verifiers = generation.side.verifiers.iter();
         combine_verdicts(
-            verifiers.map(|verifier| verifier.verify_server_cert(end_entity, intermediates, name, &[], now)),
+            verifiers.map(|verifier| {
+                verifier.verify_server_cert(end_entity, intermediates, name, &[], now)
+            }),
         )
     }
 }
@@ -162,7 +196,10 @@ impl ServerCertVerifier for InUse {
             // Before the verification, so that no reload after it is missed.
             reloads: self.0.subscribe(),
             end_entity: end_entity.clone().into_owned(),
-            intermediates: intermediates.iter().map(|der| der.clone().into_owned()).collect(),
+            intermediates: intermediates
+                .iter()
+                .map(|der| der.clone().into_owned())
+                .collect(),
             name: server_name.to_owned(),
         };
         let verified = proof.verify(now)?;

@@ -40,13 +40,26 @@ impl OwnCertificate {
         suites: &[SupportedCipherSuite],
     ) -> Result<Self, TlsError> {
         let leaf = key.end_entity_cert()?;
-        let seen = PeerCertificate::parse(leaf).map_err(|why| certificates::bad_certificate(path, &why))?;
+        let seen = PeerCertificate::parse(leaf)
+            .map_err(|why| certificates::bad_certificate(path, &why))?;
         let parsed = certificates::parse(path, leaf)?;
         // Without the extension every use is allowed.
-        let usage = parsed.extended_key_usage().ok().flatten().map(|usage| usage.value);
-        let old: Vec<_> = suites.iter().filter(|suite| suite.tls13().is_none()).collect();
-        let fits = old.iter().any(|suite| suite.usable_for_signature_algorithm(key.key.algorithm()));
-        let chain = key.cert.iter().filter_map(|der| X509Certificate::from_der(der).ok());
+        let usage = parsed
+            .extended_key_usage()
+            .ok()
+            .flatten()
+            .map(|usage| usage.value);
+        let old: Vec<_> = suites
+            .iter()
+            .filter(|suite| suite.tls13().is_none())
+            .collect();
+        let fits = old
+            .iter()
+            .any(|suite| suite.usable_for_signature_algorithm(key.key.algorithm()));
+        let chain = key
+            .cert
+            .iter()
+            .filter_map(|der| X509Certificate::from_der(der).ok());
         let chain: Vec<_> = chain.map(|(_, parsed)| parsed).collect();
         let is_alone = chain.len() == 1 && !flaws::is_self_issued(&parsed);
         Ok(Self {
@@ -64,6 +77,8 @@ impl OwnCertificate {
 
     /// Whether a client that connects to this name or address accepts it.
     pub fn is_for(&self, host: &str) -> bool {
-        self.chain.first().is_some_and(|leaf| info::is_for(leaf, host))
+        self.chain
+            .first()
+            .is_some_and(|leaf| info::is_for(leaf, host))
     }
 }

@@ -1,7 +1,9 @@
-//! Loads a server identity from a PKCS#12 file, as Web3Signer's users have it (`--tls-keystore-file`).
+//! Loads a server identity from a PKCS#12 file, as Web3Signer's users have it
+//! (`--tls-keystore-file`).
 //!
-//! The password is the first line of a separate file. The PKCS#12 file must hold exactly one key. The library frees a
-//! copy of the key without wiping it; rustls keeps the key in memory as long as the listener is open anyway.
+//! The password is the first line of a separate file. The PKCS#12 file must hold exactly one key.
+//! The library frees a copy of the key without wiping it; rustls keeps the key in memory as long as
+//! the listener is open anyway.
 
 use std::path::Path;
 
@@ -27,19 +29,27 @@ pub(super) fn certified_key(
 ) -> Result<CertifiedKey, TlsError> {
     let bytes = certificates::read(file, FILE_BYTES_MAX)?;
     let saved = certificates::read(password_file, PASSWORD_FILE_BYTES_MAX)?;
-    let text = text::decode(&saved).map_err(|why| TlsError::Read(password_file.into(), why.into()))?;
+    let text =
+        text::decode(&saved).map_err(|why| TlsError::Read(password_file.into(), why.into()))?;
     let typed = text.split(['\r', '\n']).next().unwrap_or_default();
     let opened = certified_key_in(file, &bytes, typed, provider);
     if !matches!(opened, Err(TlsError::Pkcs12(..))) {
         return opened;
     }
-    // A tool such as openssl that read this same password file took its byte-order mark or carriage return as part of
-    // the password; `echo` on Windows adds a space.
+    // A tool such as openssl that read this same password file took its byte-order mark or carriage
+    // return as part of the password; `echo` on Windows adds a space.
     let raw = std::str::from_utf8(&saved).unwrap_or(typed);
-    let marked = "the byte-order mark or carriage return of this file is part of the password: keep it";
+    let marked =
+        "the byte-order mark or carriage return of this file is part of the password: keep it";
     let padded = "the spaces around the password in this file are no part of it: remove them";
-    for (other, how) in [(raw.lines().next(), marked), (raw.split('\n').next(), marked), (Some(typed.trim()), padded)] {
-        let Some(other) = other.filter(|other| *other != typed) else { continue };
+    for (other, how) in [
+        (raw.lines().next(), marked),
+        (raw.split('\n').next(), marked),
+        (Some(typed.trim()), padded),
+    ] {
+        let Some(other) = other.filter(|other| *other != typed) else {
+            continue;
+        };
         let opened = certified_key_in(file, &bytes, other, provider);
         if !matches!(opened, Err(TlsError::Pkcs12(..))) {
             tracing::warn!(file = %password_file.display(), "{how}");
@@ -57,15 +67,21 @@ pub(crate) fn certified_key_in(
     provider: &CryptoProvider,
 ) -> Result<CertifiedKey, TlsError> {
     let bad = |reason: &str| TlsError::Pkcs12(file.into(), reason.to_owned());
-    let store = KeyStore::from_pkcs12(bytes, password, Pkcs12ImportPolicy::Strict).map_err(|why| {
-        if matches!(why, p12_keystore::error::Error::MacError(_)) {
-            return bad("wrong password (the first line of its file counts), or the file is damaged");
-        }
-        bad(&why.to_string())
-    })?;
+    let store =
+        KeyStore::from_pkcs12(bytes, password, Pkcs12ImportPolicy::Strict).map_err(|why| {
+            if matches!(why, p12_keystore::error::Error::MacError(_)) {
+                return bad(
+                    "wrong password (the first line of its file counts), or the file is damaged",
+                );
+            }
+            bad(&why.to_string())
+        })?;
     let chain = only_key(&store).map_err(bad)?;
-    let certificates: Vec<CertificateDer<'static>> =
-        chain.certs().iter().map(|certificate| certificate.as_der().to_vec().into()).collect();
+    let certificates: Vec<CertificateDer<'static>> = chain
+        .certs()
+        .iter()
+        .map(|certificate| certificate.as_der().to_vec().into())
+        .collect();
     let key = PrivatePkcs8KeyDer::from(chain.key().as_der().to_vec());
     certificates::checked_key(file, file, certificates, key.into(), provider)
 }

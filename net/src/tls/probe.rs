@@ -1,4 +1,5 @@
-//! A TLS handshake without a client certificate, for `doctor`. The connection is never used or handed out.
+//! A TLS handshake without a client certificate, for `doctor`. The connection is never used or
+//! handed out.
 
 use super::info::CertificateInfo;
 use super::protocol::TlsVersion;
@@ -17,30 +18,55 @@ use tokio_rustls::TlsConnector;
 pub struct Handshake {
     /// The server's certificate, if it speaks the version.
     pub certificate: Option<CertificateInfo>,
-    /// Whether the server finished it. In TLS 1.3 it does so before it has seen the client's certificate.
+    /// Whether the server finished it. In TLS 1.3 it does so before it has seen the client's
+    /// certificate.
     pub completed: bool,
 }
 
 /// Offers one version of TLS.
-pub async fn anonymous(address: &str, host: &str, version: TlsVersion, deadline: Duration) -> Handshake {
-    let version = if version == TlsVersion::Tls12 { &TLS12 } else { &TLS13 };
+pub async fn anonymous(
+    address: &str,
+    host: &str,
+    version: TlsVersion,
+    deadline: Duration,
+) -> Handshake {
+    let version = if version == TlsVersion::Tls12 {
+        &TLS12
+    } else {
+        &TLS13
+    };
     let recorder = Arc::new(Recorder::default());
     let handshake = async {
-        let builder = ClientConfig::builder_with_provider(default_provider().into()).with_protocol_versions(&[version]);
-        let config = builder.ok()?.dangerous().with_custom_certificate_verifier(recorder.clone()).with_no_client_auth();
+        let builder = ClientConfig::builder_with_provider(default_provider().into())
+            .with_protocol_versions(&[version]);
+        let config = builder
+            .ok()?
+            .dangerous()
+            .with_custom_certificate_verifier(recorder.clone())
+            .with_no_client_auth();
         let stream = dial::tcp(address).await.ok()?;
-        let name = ServerName::try_from(host.to_owned()).unwrap_or(stream.peer_addr().ok()?.ip().into());
-        TlsConnector::from(Arc::new(config)).connect(name, stream).await.ok()
+        let name =
+            ServerName::try_from(host.to_owned()).unwrap_or(stream.peer_addr().ok()?.ip().into());
+        TlsConnector::from(Arc::new(config))
+            .connect(name, stream)
+            .await
+            .ok()
     };
     match tokio::time::timeout(deadline, handshake).await {
-        Ok(stream) => Handshake { certificate: recorder.0.get().cloned(), completed: stream.is_some() },
+        Ok(stream) => Handshake {
+            certificate: recorder.0.get().cloned(),
+            completed: stream.is_some(),
+        },
         // A timeout does not mean that the version was refused.
-        Err(_) => Handshake { certificate: None, completed: false },
+        Err(_) => Handshake {
+            certificate: None,
+            completed: false,
+        },
     }
 }
 
-/// Records the server's certificate and accepts it unverified: the probe does not know the peers' CA, and trusts the
-/// connection with nothing.
+/// Records the server's certificate and accepts it unverified: the probe does not know the peers'
+/// CA, and trusts the connection with nothing.
 #[derive(Debug, Default)]
 struct Recorder(OnceLock<CertificateInfo>);
 
@@ -55,19 +81,32 @@ impl ServerCertVerifier for Recorder {
         _: &[u8],
         _: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.0.get_or_init(|| CertificateInfo::parse(leaf).unwrap_or_default());
+        self.0
+            .get_or_init(|| CertificateInfo::parse(leaf).unwrap_or_default());
         Ok(ServerCertVerified::assertion())
     }
 
-    fn verify_tls12_signature(&self, _: &[u8], _: &CertificateDer<'_>, _: &DigitallySignedStruct) -> Signature {
+    fn verify_tls12_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Signature {
         Ok(HandshakeSignatureValid::assertion())
     }
 
-    fn verify_tls13_signature(&self, _: &[u8], _: &CertificateDer<'_>, _: &DigitallySignedStruct) -> Signature {
+    fn verify_tls13_signature(
+        &self,
+        _: &[u8],
+        _: &CertificateDer<'_>,
+        _: &DigitallySignedStruct,
+    ) -> Signature {
         Ok(HandshakeSignatureValid::assertion())
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        default_provider().signature_verification_algorithms.supported_schemes()
+        default_provider()
+            .signature_verification_algorithms
+            .supported_schemes()
     }
 }

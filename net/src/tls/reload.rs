@@ -1,4 +1,5 @@
-//! TLS files that can be read again while they are in use, for listeners and for outgoing connections.
+//! TLS files that can be read again while they are in use, for listeners and for outgoing
+//! connections.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -35,8 +36,8 @@ pub struct Generation<Side> {
 
 /// The generation in use. A reload takes all files or none.
 ///
-/// Open connections keep the keys that they began with, but verify the other side again, and are cut if the new
-/// generation would refuse it.
+/// Open connections keep the keys that they began with, but verify the other side again, and are
+/// cut if the new generation would refuse it.
 pub struct Reloadable<S: TlsSettings> {
     settings: S,
     pub(super) alpn: Vec<Vec<u8>>,
@@ -55,12 +56,21 @@ impl<S: TlsSettings> Reloadable<S> {
         let mut files = FileWatch::new(settings.files());
         files.reading();
         let generation = watch::Sender::new(Arc::new(settings.read(&alpn)?));
-        Ok(Arc::new(Self { settings, alpn, generation, files, reloading: Mutex::default() }))
+        Ok(Arc::new(Self {
+            settings,
+            alpn,
+            generation,
+            files,
+            reloading: Mutex::default(),
+        }))
     }
 
     /// Reads the files again; after an error the generation in use stays. Blocks.
     pub fn reload(&self) -> Result<(), TlsError> {
-        let _one_at_a_time = self.reloading.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one_at_a_time = self
+            .reloading
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         let next = self.settings.read(&self.alpn)?;
         S::check_renewal(&self.in_use().certificate, &next.certificate)?;
         self.generation.send_replace(Arc::new(next));

@@ -20,8 +20,8 @@ pub struct ServerTls {
 pub enum ClientAuth {
     /// The handshake fails without a valid certificate.
     Required,
-    /// A client may present none and is then anonymous until it authenticates otherwise (with a token). A certificate
-    /// that is presented must be valid.
+    /// A client may present none and is then anonymous until it authenticates otherwise (with a
+    /// token). A certificate that is presented must be valid.
     Optional,
 }
 
@@ -36,7 +36,8 @@ pub struct ClientTls {
     pub ca: PathBuf,
 }
 
-/// All TLS settings of a listener. Build it from [`ServerTls`] and override fields: `ListenerTls { crls, ..files.into() }`.
+/// All TLS settings of a listener. Build it from [`ServerTls`] and override fields:
+/// `ListenerTls { crls, ..files.into() }`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ListenerTls {
     /// The certificate that the listener shows.
@@ -44,13 +45,15 @@ pub struct ListenerTls {
     /// Which client certificates are accepted.
     pub trust: ClientTrust,
     /// A second CA bundle, PEM, whose certificates are accepted as administrators:
-    /// [`crate::PeerCertificate::from_admin_ca`]. A CA that is in both bundles makes all its clients administrators.
+    /// [`crate::PeerCertificate::from_admin_ca`]. A CA that is in both bundles makes all its
+    /// clients administrators.
     pub admin_ca: Option<PathBuf>,
     /// Whether a client certificate is required.
     pub client_auth: ClientAuth,
-    /// Revocation lists of all client CAs, PEM, one or more per file. If there are none, nothing is revoked. Otherwise
-    /// the clients of a CA without a list are refused (their status is unknown). The newest list of each CA counts; a
-    /// CA that was renewed with a new key needs one for each key.
+    /// Revocation lists of all client CAs, PEM, one or more per file. If there are none, nothing is
+    /// revoked. Otherwise the clients of a CA without a list are refused (their status is unknown).
+    /// The newest list of each CA counts; a CA that was renewed with a new key needs one for each
+    /// key.
     pub crls: Vec<PathBuf>,
     /// What an expired list means.
     pub stale_crl: StaleCrl,
@@ -84,8 +87,8 @@ pub enum ServerIdentity {
 pub enum ClientTrust {
     /// Those issued by a CA in this PEM bundle. Only these: no system store.
     Ca(PathBuf),
-    /// Those named in this file, by common name and SHA-256 fingerprint, whoever issued them (Web3Signer's
-    /// `--tls-known-clients-file`).
+    /// Those named in this file, by common name and SHA-256 fingerprint, whoever issued them
+    /// (Web3Signer's `--tls-known-clients-file`).
     KnownClients(PathBuf),
     /// Either way. A certificate that a list of its CA revokes is refused even if it is named.
     Both {
@@ -99,15 +102,17 @@ pub enum ClientTrust {
 /// What happens when a revocation list is past its `nextUpdate`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum StaleCrl {
-    /// The list stays in force, and an ERROR is logged daily. This is the default: a late list says nothing new about
-    /// any client, and locking out every validator client costs duties.
+    /// The list stays in force, and an ERROR is logged daily. This is the default: a late list says
+    /// nothing new about any client, and locking out every validator client costs duties.
     #[default]
     Warn,
-    /// Every client of its CA is refused until a new list comes; an expired list is refused when it is loaded.
+    /// Every client of its CA is refused until a new list comes; an expired list is refused when it
+    /// is loaded.
     Refuse,
 }
 
-/// All TLS settings of outgoing connections. Built from [`ClientTls`] as [`ListenerTls`] is from [`ServerTls`].
+/// All TLS settings of outgoing connections. Built from [`ClientTls`] as [`ListenerTls`] is from
+/// [`ServerTls`].
 #[derive(Debug, Clone, PartialEq)]
 pub struct OutgoingTls {
     /// Own certificate and key, CA bundle of the servers.
@@ -123,7 +128,13 @@ pub struct OutgoingTls {
 }
 
 impl From<ServerTls> for ListenerTls {
-    fn from(ServerTls { cert, key, client_ca }: ServerTls) -> Self {
+    fn from(
+        ServerTls {
+            cert,
+            key,
+            client_ca,
+        }: ServerTls,
+    ) -> Self {
         Self {
             identity: ServerIdentity::Pem { cert, key },
             trust: ClientTrust::Ca(client_ca),
@@ -161,7 +172,9 @@ impl ClientTrust {
     /// The known-clients file, if there is one.
     pub const fn known_clients(&self) -> Option<&PathBuf> {
         match self {
-            Self::KnownClients(known_clients) | Self::Both { known_clients, .. } => Some(known_clients),
+            Self::KnownClients(known_clients) | Self::Both { known_clients, .. } => {
+                Some(known_clients)
+            }
             Self::Ca(_) => None,
         }
     }

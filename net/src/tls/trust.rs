@@ -1,5 +1,5 @@
-//! Verifies client certificates by CA and revocation list, by pinned fingerprint, or by either, and identifies
-//! administrators.
+//! Verifies client certificates by CA and revocation list, by pinned fingerprint, or by either, and
+//! identifies administrators.
 //!
 //! ```text
 //! client CA --\
@@ -7,9 +7,9 @@
 //! known clients/
 //! ```
 //!
-//! A pin counts only if no revocation list names the certificate. That is looked up by issuer and serial number,
-//! because the caller chooses the chain and with it the first error that webpki finds. Revoking an intermediate CA does
-//! not affect a pin: the caller need not send that CA.
+//! A pin counts only if no revocation list names the certificate. That is looked up by issuer and
+//! serial number, because the caller chooses the chain and with it the first error that webpki
+//! finds. Revoking an intermediate CA does not affect a pin: the caller need not send that CA.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -23,7 +23,8 @@ use rustls::crypto::{
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
-    CertRevocationListError, CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme,
+    CertRevocationListError, CertificateError, DigitallySignedStruct, DistinguishedName, Error,
+    SignatureScheme,
 };
 use rustls_pki_types::{CertificateDer, UnixTime};
 
@@ -35,7 +36,8 @@ use super::known_clients::KnownClients;
 use super::{ClientAuth, ListenerTls, StaleCrl, TlsError};
 
 tokio::task_local! {
-    /// rustls drops a refused certificate before the accepting task sees the error, and the log should name it.
+    /// rustls drops a refused certificate before the accepting task sees the error, and the log
+    /// should name it.
     pub(crate) static PRESENTED_LEAF: Cell<Option<CertificateDer<'static>>>;
 }
 
@@ -48,8 +50,8 @@ pub(crate) struct ClientVerifier {
     pub(super) revoked: RevokedSerials,
     /// The names of the CAs that have a revocation list.
     list_issuers: Vec<String>,
-    /// Empty if certificates are pinned: a client that is sent CA names may withhold a certificate of another issuer
-    /// (Java does).
+    /// Empty if certificates are pinned: a client that is sent CA names may withhold a certificate
+    /// of another issuer (Java does).
     hints: Vec<DistinguishedName>,
     client_auth: ClientAuth,
     algorithms: WebPkiSupportedAlgorithms,
@@ -62,8 +64,16 @@ impl ClientVerifier {
         provider: &Arc<CryptoProvider>,
         expiries: &mut Vec<Expiry>,
     ) -> Result<Self, TlsError> {
-        let clients = tls.trust.ca().map(|ca| certificates::authorities(ca)).transpose()?;
-        let admins = tls.admin_ca.as_deref().map(certificates::authorities).transpose()?;
+        let clients = tls
+            .trust
+            .ca()
+            .map(|ca| certificates::authorities(ca))
+            .transpose()?;
+        let admins = tls
+            .admin_ca
+            .as_deref()
+            .map(certificates::authorities)
+            .transpose()?;
         let all = match (&clients, &admins) {
             (Some(clients), Some(admins)) => {
                 warn_of_shared(clients, admins);
@@ -79,42 +89,69 @@ impl ClientVerifier {
                 return Err(TlsError::Unusable(why.to_owned()));
             }
         };
-        expiries.extend(all.iter().flat_map(|all| &all.expiries).chain(&crls.expiries).cloned());
+        expiries.extend(
+            all.iter()
+                .flat_map(|all| &all.expiries)
+                .chain(&crls.expiries)
+                .cloned(),
+        );
         let verifiers = |of: Authorities| ca_verifiers(&of, &crls, tls.stale_crl, provider);
         let known_clients = tls.trust.known_clients();
         Ok(Self {
             clients: clients.map(verifiers).transpose()?.unwrap_or_default(),
             admins: admins.map(verifiers).transpose()?.unwrap_or_default(),
-            known: known_clients.map(|path| KnownClients::load(path)).transpose()?,
+            known: known_clients
+                .map(|path| KnownClients::load(path))
+                .transpose()?,
             revoked: crls.named(),
-            list_issuers: crls.expiries.iter().map(|list| list.subject.clone()).collect(),
-            hints: all.filter(|_| known_clients.is_none()).map(|all| all.store.subjects()).unwrap_or_default(),
+            list_issuers: crls
+                .expiries
+                .iter()
+                .map(|list| list.subject.clone())
+                .collect(),
+            hints: all
+                .filter(|_| known_clients.is_none())
+                .map(|all| all.store.subjects())
+                .unwrap_or_default(),
             client_auth: tls.client_auth,
             algorithms: provider.signature_verification_algorithms,
         })
     }
 
-    /// Verifies the chain of an open connection, leaf first. An empty chain passes, since there is nothing to revoke.
+    /// Verifies the chain of an open connection, leaf first. An empty chain passes, since there is
+    /// nothing to revoke.
     pub(crate) fn verify_chain(&self, chain: &[CertificateDer<'_>]) -> Result<(), Error> {
-        let Some((leaf, intermediates)) = chain.split_first() else { return Ok(()) };
-        self.verify_client_cert(leaf, intermediates, UnixTime::now()).map(drop)
+        let Some((leaf, intermediates)) = chain.split_first() else {
+            return Ok(());
+        };
+        self.verify_client_cert(leaf, intermediates, UnixTime::now())
+            .map(drop)
     }
 
     /// Whether the known-clients file names this certificate.
     pub(crate) fn is_pinned(&self, leaf: &CertificateDer<'_>) -> bool {
-        self.known.as_ref().is_some_and(|known| known.check(leaf).is_ok())
+        self.known
+            .as_ref()
+            .is_some_and(|known| known.check(leaf).is_ok())
     }
 
-    /// The bare key of a pinned certificate: webpki cannot read one of version 1 or with an unknown critical extension.
+    /// The bare key of a pinned certificate: webpki cannot read one of version 1 or with an unknown
+    /// critical extension.
     fn pinned_key<'c>(&self, leaf: &'c CertificateDer<'_>) -> Option<PublicKey<'c>> {
         PublicKey::of(leaf).filter(|_| self.is_pinned(leaf))
     }
 
     /// Whether a CA of the administrators issued this chain, and has not revoked it.
     pub(crate) fn is_admin(&self, chain: &[CertificateDer<'_>]) -> bool {
-        let Some((leaf, intermediates)) = chain.split_first() else { return false };
-        combine_verdicts(self.admins.iter().map(|ca| ca.verify_client_cert(leaf, intermediates, UnixTime::now())))
-            .is_ok()
+        let Some((leaf, intermediates)) = chain.split_first() else {
+            return false;
+        };
+        combine_verdicts(
+            self.admins
+                .iter()
+                .map(|ca| ca.verify_client_cert(leaf, intermediates, UnixTime::now())),
+        )
+        .is_ok()
     }
 }
 
@@ -127,8 +164,11 @@ fn ca_verifiers(
 ) -> Result<Vec<Arc<dyn ClientCertVerifier>>, TlsError> {
     let mut verifiers = Vec::with_capacity(crls.choices.len());
     for lists in &crls.choices {
-        let mut verifier = WebPkiClientVerifier::builder_with_provider(authorities.store.clone(), provider.clone())
-            .with_crls(lists.iter().cloned());
+        let mut verifier = WebPkiClientVerifier::builder_with_provider(
+            authorities.store.clone(),
+            provider.clone(),
+        )
+        .with_crls(lists.iter().cloned());
         if stale == StaleCrl::Refuse {
             verifier = verifier.enforce_revocation_expiration();
         }
@@ -138,9 +178,16 @@ fn ca_verifiers(
 }
 
 fn warn_of_shared(clients: &Authorities, admins: &Authorities) {
-    for shared in clients.certificates.iter().filter(|ca| admins.certificates.contains(ca)) {
+    for shared in clients
+        .certificates
+        .iter()
+        .filter(|ca| admins.certificates.contains(ca))
+    {
         let ca = crate::peer::describe(shared);
-        tracing::warn!(ca, "this CA is in both bundles: every client that it certifies is an administrator");
+        tracing::warn!(
+            ca,
+            "this CA is in both bundles: every client that it certifies is an administrator"
+        );
     }
 }
 
@@ -161,20 +208,31 @@ impl ClientCertVerifier for ClientVerifier {
     ) -> Result<ClientCertVerified, Error> {
         capture::put(&PRESENTED_LEAF, || end_entity.clone().into_owned());
         let all = self.clients.iter().chain(&self.admins);
-        let by_ca = combine_verdicts(all.map(|ca| ca.verify_client_cert(end_entity, intermediates, now)));
-        let Err(why) = by_ca else { return Ok(ClientCertVerified::assertion()) };
-        let why = crl::name_missing_lists(why, [end_entity].into_iter().chain(intermediates), &self.list_issuers);
-        let Some(known) = &self.known else { return Err(why) };
-        // The caller can choose why the CAs refused: an expired junk intermediate hides a revocation. So look it up
-        // directly, but only after the CAs' verdicts, because this lookup goes by issuer name and two CAs may share
-        // one.
+        let by_ca =
+            combine_verdicts(all.map(|ca| ca.verify_client_cert(end_entity, intermediates, now)));
+        let Err(why) = by_ca else {
+            return Ok(ClientCertVerified::assertion());
+        };
+        let why = crl::name_missing_lists(
+            why,
+            [end_entity].into_iter().chain(intermediates),
+            &self.list_issuers,
+        );
+        let Some(known) = &self.known else {
+            return Err(why);
+        };
+        // The caller can choose why the CAs refused: an expired junk intermediate hides a
+        // revocation. So look it up directly, but only after the CAs' verdicts, because this lookup
+        // goes by issuer name and two CAs may share one.
         if is_revoked(&why) || self.revoked.has(end_entity) {
             return Err(CertificateError::Revoked.into());
         }
         match known.check(end_entity) {
             Ok(()) => Ok(ClientCertVerified::assertion()),
             // Not pinned, so the CA's error is the more useful one.
-            Err(Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure)) => Err(why),
+            Err(Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure)) => {
+                Err(why)
+            }
             Err(error) => Err(error),
         }
     }
@@ -190,8 +248,14 @@ impl ClientCertVerifier for ClientVerifier {
         };
 
         // In TLS 1.2 a scheme does not name the curve, so it stands for several algorithms.
-        let scheme = self.algorithms.mapping.iter().find(|(scheme, _)| *scheme == dss.scheme);
-        if scheme.is_some_and(|(_, algorithms)| key.has_signed(message, dss.signature(), algorithms)) {
+        let scheme = self
+            .algorithms
+            .mapping
+            .iter()
+            .find(|(scheme, _)| *scheme == dss.scheme);
+        if scheme
+            .is_some_and(|(_, algorithms)| key.has_signed(message, dss.signature(), algorithms))
+        {
             Ok(HandshakeSignatureValid::assertion())
         } else {
             Err(CertificateError::BadSignature.into())
@@ -205,7 +269,9 @@ impl ClientCertVerifier for ClientVerifier {
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         match self.pinned_key(cert) {
-            Some(key) => verify_tls13_signature_with_raw_key(message, &key.info, dss, &self.algorithms),
+            Some(key) => {
+                verify_tls13_signature_with_raw_key(message, &key.info, dss, &self.algorithms)
+            }
             None => verify_tls13_signature(message, cert, dss, &self.algorithms),
         }
     }
@@ -215,9 +281,11 @@ impl ClientCertVerifier for ClientVerifier {
     }
 }
 
-/// Combines the verdicts of several verifiers. A revocation wins, even if another verifier accepts the certificate or
-/// it is still in the known-clients file.
-pub(super) fn combine_verdicts<V>(verdicts: impl Iterator<Item = Result<V, Error>>) -> Result<V, Error> {
+/// Combines the verdicts of several verifiers. A revocation wins, even if another verifier accepts
+/// the certificate or it is still in the known-clients file.
+pub(super) fn combine_verdicts<V>(
+    verdicts: impl Iterator<Item = Result<V, Error>>,
+) -> Result<V, Error> {
     let mut accepted = None;
     let mut errors = Vec::new();
     for verdict in verdicts {
@@ -234,15 +302,20 @@ fn is_revoked(error: &Error) -> bool {
     matches!(error, Error::InvalidCertificate(CertificateError::Revoked))
 }
 
-/// Prefers an error from the issuing CA to one that only says that another CA did not issue the certificate, or that a
-/// list was signed by another key.
+/// Prefers an error from the issuing CA to one that only says that another CA did not issue the
+/// certificate, or that a list was signed by another key.
 fn most_specific(errors: impl Iterator<Item = Error>) -> Error {
     let is_foreign = |error: &Error| {
         matches!(
             error,
-            Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature)
-                | Error::InvalidCertRevocationList(CertRevocationListError::BadSignature)
+            Error::InvalidCertificate(
+                CertificateError::UnknownIssuer | CertificateError::BadSignature
+            ) | Error::InvalidCertRevocationList(CertRevocationListError::BadSignature)
         )
     };
-    errors.min_by_key(is_foreign).unwrap_or(Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure))
+    errors
+        .min_by_key(is_foreign)
+        .unwrap_or(Error::InvalidCertificate(
+            CertificateError::ApplicationVerificationFailure,
+        ))
 }

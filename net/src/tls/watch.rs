@@ -1,4 +1,5 @@
-//! Reloads TLS files when they change and on request (SIGHUP, `POST /reload`), with a log line and metrics for each.
+//! Reloads TLS files when they change and on request (SIGHUP, `POST /reload`), with a log line and
+//! metrics for each.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -15,8 +16,8 @@ use super::expiry::{Expiry, ExpiryKind};
 use super::reload::{Reloadable, TlsSettings};
 use crate::file_watch::FileWatch;
 
-/// A revoked client must be cut within 2 s, which covers two polls and closing its connections. A poll costs one system
-/// call per file.
+/// A revoked client must be cut within 2 s, which covers two polls and closing its connections. A
+/// poll costs one system call per file.
 pub const TLS_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The TLS files of a listener or of outgoing connections.
@@ -27,8 +28,9 @@ pub struct TlsHandle {
 }
 
 impl TlsHandle {
-    /// For a client that builds its own configuration. `load` reads the files, now and whenever they change, and returns
-    /// that configuration with its expiry dates. The receiver holds the newest that could be read.
+    /// For a client that builds its own configuration. `load` reads the files, now and whenever
+    /// they change, and returns that configuration with its expiry dates. The receiver holds the
+    /// newest that could be read.
     pub fn follow<T: Send + Sync + 'static>(
         files: Vec<PathBuf>,
         load: impl Fn() -> Result<(T, Vec<Expiry>), Error> + Send + 'static,
@@ -46,7 +48,14 @@ impl TlsHandle {
             renewed.store(expiries.into());
             Ok(())
         });
-        Ok((Self { files, reload, expiries: Box::new(move || expiries.load().to_vec()) }, receiver))
+        Ok((
+            Self {
+                files,
+                reload,
+                expiries: Box::new(move || expiries.load().to_vec()),
+            },
+            receiver,
+        ))
     }
 }
 
@@ -85,10 +94,24 @@ struct Watched {
 }
 
 impl TlsWatcher {
-    /// `on_reload` is called for every reload, except a retry that fails for the same reason. It may block.
-    pub fn new(handles: Vec<(String, TlsHandle)>, on_reload: impl Fn(&TlsReload) + Send + Sync + 'static) -> Arc<Self> {
-        let watched = |(name, tls)| Mutex::new(Watched { name, tls, error: None, alarm: ExpiryAlarm::default() });
-        Arc::new(Self { watched: handles.into_iter().map(watched).collect(), on_reload: Box::new(on_reload) })
+    /// `on_reload` is called for every reload, except a retry that fails for the same reason. It
+    /// may block.
+    pub fn new(
+        handles: Vec<(String, TlsHandle)>,
+        on_reload: impl Fn(&TlsReload) + Send + Sync + 'static,
+    ) -> Arc<Self> {
+        let watched = |(name, tls)| {
+            Mutex::new(Watched {
+                name,
+                tls,
+                error: None,
+                alarm: ExpiryAlarm::default(),
+            })
+        };
+        Arc::new(Self {
+            watched: handles.into_iter().map(watched).collect(),
+            on_reload: Box::new(on_reload),
+        })
     }
 
     /// Polls the files and their expiry dates until cancelled.
@@ -105,28 +128,46 @@ impl TlsWatcher {
     }
 
     async fn check_all(self: Arc<Self>, is_forced: bool) -> Vec<TlsReload> {
-        let check_all = move || self.watched.iter().filter_map(|watched| self.check(watched, is_forced)).collect();
-        tokio::task::spawn_blocking(check_all).await.unwrap_or_else(|error| {
-            tracing::error!(%error, "the check of the TLS files was aborted");
-            Vec::new()
-        })
+        let check_all = move || {
+            self.watched
+                .iter()
+                .filter_map(|watched| self.check(watched, is_forced))
+                .collect()
+        };
+        tokio::task::spawn_blocking(check_all)
+            .await
+            .unwrap_or_else(|error| {
+                tracing::error!(%error, "the check of the TLS files was aborted");
+                Vec::new()
+            })
     }
 
     fn check(&self, watched: &Mutex<Watched>, is_forced: bool) -> Option<TlsReload> {
         let watched = &mut *watched.lock().unwrap_or_else(PoisonError::into_inner);
         let now = now_secs().cast_signed();
         let reload = (is_forced || watched.is_due(now)).then(|| self.reload(watched, is_forced));
-        watched.alarm.check(&watched.name, &(watched.tls.expiries)(), now);
+        watched
+            .alarm
+            .check(&watched.name, &(watched.tls.expiries)(), now);
         record_failure(&watched.name, watched.error.is_some());
         reload
     }
 
     fn reload(&self, watched: &mut Watched, is_forced: bool) -> TlsReload {
-        let Watched { name, tls, error, .. } = watched;
+        let Watched {
+            name, tls, error, ..
+        } = watched;
         let is_retry = !is_forced && !tls.files.has_changed();
         tls.files.reading();
-        let reload = TlsReload { listener: name.clone(), result: (tls.reload)() };
-        let outcome = if reload.result.is_ok() { "reloaded" } else { "failed" };
+        let reload = TlsReload {
+            listener: name.clone(),
+            result: (tls.reload)(),
+        };
+        let outcome = if reload.result.is_ok() {
+            "reloaded"
+        } else {
+            "failed"
+        };
         metrics::counter!("consigner_tls_reloads_total", "door" => name.clone(), "outcome" => outcome).increment(1);
         record_failure(name, reload.result.is_err());
         let previous = std::mem::replace(error, reload.result.clone().err());
@@ -145,13 +186,17 @@ impl TlsWatcher {
 }
 
 fn record_failure(name: &str, has_failed: bool) {
-    metrics::gauge!("consigner_tls_reload_failed", "door" => name.to_owned()).set(f64::from(has_failed));
+    metrics::gauge!("consigner_tls_reload_failed", "door" => name.to_owned())
+        .set(f64::from(has_failed));
 }
 
 impl Watched {
     fn is_due(&mut self, now: i64) -> bool {
         // webpki does not check the dates of a CA; a reload drops the one that has just expired.
-        let has_expired_ca = (self.tls.expiries)().iter().any(|end| end.what == ExpiryKind::Ca && end.unix < now);
-        self.tls.files.poll() || (has_expired_ca && self.error.is_none() && !self.tls.files.has_changed())
+        let has_expired_ca = (self.tls.expiries)()
+            .iter()
+            .any(|end| end.what == ExpiryKind::Ca && end.unix < now);
+        self.tls.files.poll()
+            || (has_expired_ca && self.error.is_none() && !self.tls.files.has_changed())
     }
 }

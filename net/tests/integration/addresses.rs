@@ -29,17 +29,26 @@ fn rules(entries: &[&str]) -> Arc<AddressRules> {
 /// The reported refusals: kind, address, reason.
 type Told = Arc<Mutex<Vec<(RefusalKind, SocketAddr, String)>>>;
 
-async fn open(config: ListenerOptions, rules: Arc<AddressRules>, balancers: &[&str]) -> (Open, Told) {
+async fn open(
+    config: ListenerOptions,
+    rules: Arc<AddressRules>,
+    balancers: &[&str],
+) -> (Open, Told) {
     let told = Told::default();
     let listener = {
         let told = told.clone();
         Arc::new(move |refusal: &Refusal<'_>| {
-            told.lock().unwrap().push((refusal.kind, refusal.addr, refusal.reason.to_owned()));
+            told.lock()
+                .unwrap()
+                .push((refusal.kind, refusal.addr, refusal.reason.to_owned()));
         })
     };
     let balancers = (!balancers.is_empty()).then(|| Balancers::parse(balancers).unwrap());
     let build = |server: consigner_net::HttpListener| {
-        server.with_addresses(rules).on_refusal(listener).with_balancers(balancers)
+        server
+            .with_addresses(rules)
+            .on_refusal(listener)
+            .with_balancers(balancers)
     };
     (open_built(config, build, echo).await, told)
 }
@@ -66,22 +75,43 @@ async fn closed_after(mut stream: TcpStream, says: &[u8]) -> Vec<u8> {
     // A listener that has closed already may answer with a reset.
     let _closed = stream.write_all(says).await;
     let mut heard = Vec::new();
-    let _reset = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut heard)).await.expect("left open");
+    let _reset = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut heard))
+        .await
+        .expect("left open");
     heard
 }
 
 #[tokio::test]
 async fn a_stranger_is_closed_before_the_handshake_counted_logged_and_told() {
     let pki = Pki::new();
-    let (server, told) = open(config("strangers", pki.server()), rules(&["127.0.0.2", "10.0.0.0/8"]), &[]).await;
+    let (server, told) = open(
+        config("strangers", pki.server()),
+        rules(&["127.0.0.2", "10.0.0.0/8"]),
+        &[],
+    )
+    .await;
     let stranger = TcpStream::connect(server.addr).await.unwrap();
     let from = stranger.local_addr().unwrap();
-    assert!(closed_after(stranger, b"\x16\x03\x01").await.is_empty(), "not even a TLS alert");
-    assert_eq!(told.lock().unwrap().clone(), [(RefusalKind::Address, from, "address not allowed".to_owned())]);
-    assert_eq!((server.counters.address_refused.get(), server.counters.handshakes_failed.get()), (1, 0));
+    assert!(
+        closed_after(stranger, b"\x16\x03\x01").await.is_empty(),
+        "not even a TLS alert"
+    );
+    assert_eq!(
+        told.lock().unwrap().clone(),
+        [(RefusalKind::Address, from, "address not allowed".to_owned())]
+    );
+    assert_eq!(
+        (
+            server.counters.address_refused.get(),
+            server.counters.handshakes_failed.get()
+        ),
+        (1, 0)
+    );
     assert!(logs::warnings("strangers")[0].contains("address not allowed"));
     let client = pki.raw_client(Some(&pki.issue("alice")), &[&TLS13]);
-    let (answer, ..) = visit_over(connect_from([127, 0, 0, 2], server.addr).await, client).await.unwrap();
+    let (answer, ..) = visit_over(connect_from([127, 0, 0, 2], server.addr).await, client)
+        .await
+        .unwrap();
     assert!(answer.contains("address: 127.0.0.2:"), "{answer}");
     until("both to be gone", async || server.counters.open() == 0).await;
 }
@@ -90,18 +120,27 @@ async fn a_stranger_is_closed_before_the_handshake_counted_logged_and_told() {
 #[ignore = "needs IPv6"]
 async fn an_ipv4_client_of_an_ipv6_socket_is_told_as_ipv4() {
     let pki = Pki::new();
-    let config = ListenerOptions { addr: (Ipv6Addr::UNSPECIFIED, 0).into(), ..config("dual-stack", pki.server()) };
+    let config = ListenerOptions {
+        addr: (Ipv6Addr::UNSPECIFIED, 0).into(),
+        ..config("dual-stack", pki.server())
+    };
     if let Err(error) = std::net::TcpListener::bind(config.addr) {
         need::missing("ipv6", error);
     }
     let (server, told) = open(config, rules(&["::1"]), &[]).await;
     let stranger = match TcpStream::connect((Ipv4Addr::LOCALHOST, server.addr.port())).await {
         Ok(stranger) => stranger,
-        Err(error) => need::missing("ipv6", format!("an IPv6 socket takes no IPv4 here: {error}")),
+        Err(error) => need::missing(
+            "ipv6",
+            format!("an IPv6 socket takes no IPv4 here: {error}"),
+        ),
     };
     let from = stranger.local_addr().unwrap();
     closed_after(stranger, b"").await;
-    assert_eq!(told.lock().unwrap().clone(), [(RefusalKind::Address, from, "address not allowed".to_owned())]);
+    assert_eq!(
+        told.lock().unwrap().clone(),
+        [(RefusalKind::Address, from, "address not allowed".to_owned())]
+    );
 }
 
 #[tokio::test]
@@ -112,8 +151,19 @@ async fn a_flood_of_strangers_writes_few_lines() {
     for _ in 0..FLOOD {
         closed_after(TcpStream::connect(server.addr).await.unwrap(), b"").await;
     }
-    assert_eq!((server.counters.address_refused.get(), told.lock().unwrap().len()), (FLOOD as u64, FLOOD));
-    let single = || logs::warnings("stranger-flood").iter().filter(|line| !line.contains("count=")).count();
+    assert_eq!(
+        (
+            server.counters.address_refused.get(),
+            told.lock().unwrap().len()
+        ),
+        (FLOOD as u64, FLOOD)
+    );
+    let single = || {
+        logs::warnings("stranger-flood")
+            .iter()
+            .filter(|line| !line.contains("count="))
+            .count()
+    };
     assert!(single() < FLOOD, "{} lines", single());
 }
 
@@ -126,17 +176,35 @@ async fn a_policy_narrows_and_cuts_those_it_no_longer_allows() {
     let ask = || {
         let client = client.clone();
         let url = server.url("/");
-        async move { client.request(Method::GET, &url, &[], Bytes::new(), LONG).await }
+        async move {
+            client
+                .request(Method::GET, &url, &[], Bytes::new(), LONG)
+                .await
+        }
     };
     ask().await.unwrap();
     rules.set_policy(list(&["127.0.0.0/8", "192.0.2.0/24"]));
     ask().await.unwrap();
-    assert_eq!((server.counters.accepted.get(), server.counters.expelled.get()), (1, 0), "still the first connection");
+    assert_eq!(
+        (
+            server.counters.accepted.get(),
+            server.counters.expelled.get()
+        ),
+        (1, 0),
+        "still the first connection"
+    );
     rules.set_policy(list(&["192.0.2.0/24"]));
-    until("the connection to be cut", async || server.counters.expelled.get() == 1 && server.counters.open() == 0)
-        .await;
+    until("the connection to be cut", async || {
+        server.counters.expelled.get() == 1 && server.counters.open() == 0
+    })
+    .await;
     ask().await.expect_err("not from here");
-    let kinds: Vec<RefusalKind> = told.lock().unwrap().iter().map(|(kind, ..)| *kind).collect();
+    let kinds: Vec<RefusalKind> = told
+        .lock()
+        .unwrap()
+        .iter()
+        .map(|(kind, ..)| *kind)
+        .collect();
     assert_eq!(kinds, [RefusalKind::Expelled, RefusalKind::Address]);
     rules.set_policy(IpAllowlist::default());
     ask().await.unwrap();
@@ -163,15 +231,39 @@ async fn a_balancer_names_its_client() {
     let (answer, ..) = visit_over(stream, client()).await.unwrap();
     assert!(answer.contains("address: 192.0.2.8:443\r\n"), "{answer}");
 
-    let (answer, ..) = visit_over(connect_from([127, 0, 0, 3], server.addr).await, client()).await.unwrap();
-    assert!(answer.contains("address: 127.0.0.3:"), "who comes directly needs no header: {answer}");
+    let (answer, ..) = visit_over(connect_from([127, 0, 0, 3], server.addr).await, client())
+        .await
+        .unwrap();
+    assert!(
+        answer.contains("address: 127.0.0.3:"),
+        "who comes directly needs no header: {answer}"
+    );
 
-    assert!(closed_after(connect_from(BALANCER, server.addr).await, &header([198, 51, 100, 1])).await.is_empty());
-    let outside = ("198.51.100.1:443".parse().unwrap(), "address not allowed".to_owned());
+    assert!(
+        closed_after(
+            connect_from(BALANCER, server.addr).await,
+            &header([198, 51, 100, 1])
+        )
+        .await
+        .is_empty()
+    );
+    let outside = (
+        "198.51.100.1:443".parse().unwrap(),
+        "address not allowed".to_owned(),
+    );
     until("the refusal", async || !told.lock().unwrap().is_empty()).await;
-    assert_eq!(told.lock().unwrap().clone(), [(RefusalKind::Address, outside.0, outside.1)]);
-    assert!(logs::warnings("behind")[0].contains("peer=198.51.100.1:443"), "{:?}", logs::warnings("behind"));
-    visit(server.addr, client()).await.expect_err("127.0.0.1 is neither allowed nor a balancer");
+    assert_eq!(
+        told.lock().unwrap().clone(),
+        [(RefusalKind::Address, outside.0, outside.1)]
+    );
+    assert!(
+        logs::warnings("behind")[0].contains("peer=198.51.100.1:443"),
+        "{:?}",
+        logs::warnings("behind")
+    );
+    visit(server.addr, client())
+        .await
+        .expect_err("127.0.0.1 is neither allowed nor a balancer");
 }
 
 #[tokio::test]
@@ -187,9 +279,21 @@ async fn headers_are_required_of_balancers_and_refused_from_others() {
     let long = b"\r\n\r\n\0\r\nQUIT\n\x21\x11\xff\xff".to_vec();
     for (source, says, reason) in [
         (BALANCER, b"\x16\x03\x01\x02\0".to_vec(), "no PROXY header"),
-        (BALANCER, b"GET / HTTP/1.1\r\n\r\n".to_vec(), "no PROXY header"),
-        (BALANCER, b"PROXY TCP4 192.0.2.7 10.0.0.1 1 2\r\n".to_vec(), "no PROXY header"),
-        (BALANCER, whole[..20].to_vec(), "no whole PROXY header within"),
+        (
+            BALANCER,
+            b"GET / HTTP/1.1\r\n\r\n".to_vec(),
+            "no PROXY header",
+        ),
+        (
+            BALANCER,
+            b"PROXY TCP4 192.0.2.7 10.0.0.1 1 2\r\n".to_vec(),
+            "no PROXY header",
+        ),
+        (
+            BALANCER,
+            whole[..20].to_vec(),
+            "no whole PROXY header within",
+        ),
         (BALANCER, Vec::new(), "no whole PROXY header within"),
         (BALANCER, long, "longer than 2048 bytes"),
         (BALANCER, twice, "a PROXY header where none belongs"),
@@ -200,12 +304,22 @@ async fn headers_are_required_of_balancers_and_refused_from_others() {
         closed_after(connect_from(source, server.addr).await, &says).await;
         until("the refusal", async || told.lock().unwrap().len() > before).await;
         let (kind, _, said) = told.lock().unwrap().last().unwrap().clone();
-        assert!(kind == RefusalKind::Unproved && said.contains(reason), "{reason:?} is missing in {said:?}");
+        assert!(
+            kind == RefusalKind::Unproved && said.contains(reason),
+            "{reason:?} is missing in {said:?}"
+        );
     }
     let failed = server.counters.handshakes_failed.get();
     drop(connect_from(BALANCER, server.addr).await);
-    until("the health check to be gone", async || server.counters.open() == 0).await;
-    assert_eq!(server.counters.handshakes_failed.get(), failed, "a balancer that only looks is no refusal");
+    until("the health check to be gone", async || {
+        server.counters.open() == 0
+    })
+    .await;
+    assert_eq!(
+        server.counters.handshakes_failed.get(),
+        failed,
+        "a balancer that only looks is no refusal"
+    );
 }
 
 #[tokio::test]
@@ -217,17 +331,46 @@ async fn no_list_shuts_out_the_health_checks_of_a_balancer() {
     let answer_to = async |header: &[u8]| {
         let mut stream = connect_from(BALANCER, server.addr).await;
         stream.write_all(header).await.unwrap();
-        visit_over(stream, pki.raw_client(Some(&pki.issue("checker")), &[&TLS13])).await.unwrap().0
+        visit_over(
+            stream,
+            pki.raw_client(Some(&pki.issue("checker")), &[&TLS13]),
+        )
+        .await
+        .unwrap()
+        .0
     };
     let answer = answer_to(LOCAL).await;
-    assert!(answer.contains("address: 127.0.0.9:") && !answer.contains("health-only"), "{answer}");
+    assert!(
+        answer.contains("address: 127.0.0.9:") && !answer.contains("health-only"),
+        "{answer}"
+    );
     rules.set_policy(list(&["192.0.2.0/24"]));
     // Some balancers name themselves as the client of a check.
     for header in [LOCAL, &header(BALANCER)] {
         let answer = answer_to(header).await;
-        assert!(answer.contains("address: 127.0.0.9:") && answer.contains("health-only"), "{answer}");
+        assert!(
+            answer.contains("address: 127.0.0.9:") && answer.contains("health-only"),
+            "{answer}"
+        );
     }
-    assert!(!answer_to(&header([192, 0, 2, 7])).await.contains("health-only"));
-    assert!(closed_after(connect_from(BALANCER, server.addr).await, &header([198, 51, 100, 1])).await.is_empty());
-    until("the refusal", async || told.lock().unwrap().iter().any(|(kind, ..)| *kind == RefusalKind::Address)).await;
+    assert!(
+        !answer_to(&header([192, 0, 2, 7]))
+            .await
+            .contains("health-only")
+    );
+    assert!(
+        closed_after(
+            connect_from(BALANCER, server.addr).await,
+            &header([198, 51, 100, 1])
+        )
+        .await
+        .is_empty()
+    );
+    until("the refusal", async || {
+        told.lock()
+            .unwrap()
+            .iter()
+            .any(|(kind, ..)| *kind == RefusalKind::Address)
+    })
+    .await;
 }

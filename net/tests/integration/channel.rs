@@ -12,7 +12,9 @@ use crate::support::{Open, config, echo, open, open_with};
 use bytes::Bytes;
 use consigner_base::error::one_line;
 use consigner_net::tls::ALPN_PEER;
-use consigner_net::{ChannelError, Detour, ListenerLimits, ListenerOptions, Peer, PeerChannel, ReloadableTls};
+use consigner_net::{
+    ChannelError, Detour, ListenerLimits, ListenerOptions, Peer, PeerChannel, ReloadableTls,
+};
 use futures::FutureExt as _;
 use http::{HeaderName, HeaderValue, Request, StatusCode};
 use hyper::body::Incoming;
@@ -22,11 +24,19 @@ const LIMIT: usize = 4 << 20;
 
 fn peer_listener(name: &str, pki: &Pki) -> ListenerOptions {
     let tls = ReloadableTls::load(pki.server_files(), ALPN_PEER).unwrap();
-    ListenerOptions { limits: ListenerLimits::peer(), ..config(name, Some(tls)) }
+    ListenerOptions {
+        limits: ListenerLimits::peer(),
+        ..config(name, Some(tls))
+    }
 }
 
-async fn call(channel: &PeerChannel, body: &'static [u8]) -> Result<(StatusCode, Bytes), ChannelError> {
-    channel.call("/raft", &[], Bytes::from_static(body), LONG, LIMIT).await
+async fn call(
+    channel: &PeerChannel,
+    body: &'static [u8],
+) -> Result<(StatusCode, Bytes), ChannelError> {
+    channel
+        .call("/raft", &[], Bytes::from_static(body), LONG, LIMIT)
+        .await
 }
 
 /// A listener where `/never` gets no answer and everything else an echo, `/far` a late one.
@@ -45,20 +55,41 @@ async fn open_with_silence(config: ListenerOptions) -> Open {
 #[tokio::test]
 async fn a_call_carries_path_headers_and_body_both_ways() {
     let pki = Pki::new();
-    let server = open_with(peer_listener("call", &pki), |request: Request<Incoming>| async move {
-        assert_eq!(request.extensions().get::<Peer>().unwrap().name(), "node2");
-        assert_eq!((request.method().as_str(), request.uri().path()), ("POST", "/raft/append"));
-        assert_eq!(request.headers()["cluster"], "abc");
-        let mut response = echo(request).await;
-        *response.status_mut() = StatusCode::CONFLICT;
-        response
-    })
+    let server = open_with(
+        peer_listener("call", &pki),
+        |request: Request<Incoming>| async move {
+            assert_eq!(request.extensions().get::<Peer>().unwrap().name(), "node2");
+            assert_eq!(
+                (request.method().as_str(), request.uri().path()),
+                ("POST", "/raft/append")
+            );
+            assert_eq!(request.headers()["cluster"], "abc");
+            let mut response = echo(request).await;
+            *response.status_mut() = StatusCode::CONFLICT;
+            response
+        },
+    )
     .await;
     let channel = pki.channel("node2", &server.host_port());
     assert!(!channel.is_connected(), "connects at the first call");
-    let headers = [(HeaderName::from_static("cluster"), HeaderValue::from_static("abc"))];
-    let answer = channel.call("/raft/append", &headers, Bytes::from_static(b"entries"), LONG, LIMIT).await.unwrap();
-    assert_eq!(answer, (StatusCode::CONFLICT, Bytes::from_static(b"entries")));
+    let headers = [(
+        HeaderName::from_static("cluster"),
+        HeaderValue::from_static("abc"),
+    )];
+    let answer = channel
+        .call(
+            "/raft/append",
+            &headers,
+            Bytes::from_static(b"entries"),
+            LONG,
+            LIMIT,
+        )
+        .await
+        .unwrap();
+    assert_eq!(
+        answer,
+        (StatusCode::CONFLICT, Bytes::from_static(b"entries"))
+    );
     assert!(channel.is_connected());
 }
 
@@ -72,9 +103,16 @@ async fn hundreds_of_concurrent_calls_share_one_connection() {
         let channel = channel.clone();
         calls.spawn(async move {
             // Sizes from nothing to 1 MiB, most of them small.
-            let size = if number % 50 == 0 { 1 << 20 } else { number * 10 };
+            let size = if number % 50 == 0 {
+                1 << 20
+            } else {
+                number * 10
+            };
             let body = Bytes::from(vec![number as u8; size]);
-            let (status, echoed) = channel.call("/", &[], body.clone(), LONG, LIMIT).await.unwrap();
+            let (status, echoed) = channel
+                .call("/", &[], body.clone(), LONG, LIMIT)
+                .await
+                .unwrap();
             assert_eq!(status, StatusCode::OK);
             assert!(echoed == body, "call {number} got another answer");
         });
@@ -97,10 +135,16 @@ async fn a_restarted_server_is_found_again() {
     assert_eq!(server.close().await, 0);
 
     let error = call(&channel, b"down").await.expect_err("nobody listens");
-    assert!(matches!(error, ChannelError::ConnectRefused { .. }), "{error:?}");
+    assert!(
+        matches!(error, ChannelError::ConnectRefused { .. }),
+        "{error:?}"
+    );
     assert!(error.is_unreachable() && error.source().is_some());
     // A dead peer is not hammered: calls in the pause get the last failure, those who can wait do.
-    let impatient = channel.call("/", &[], Bytes::new(), Duration::ZERO, LIMIT).await.expect_err("nobody listens");
+    let impatient = channel
+        .call("/", &[], Bytes::new(), Duration::ZERO, LIMIT)
+        .await
+        .expect_err("nobody listens");
     assert!(impatient.is_unreachable(), "{impatient:?}");
 
     let mut again = peer_listener("restarted", &pki);
@@ -109,7 +153,11 @@ async fn a_restarted_server_is_found_again() {
     let began = Instant::now();
     let (_, body) = call(&channel, b"again").await.unwrap();
     assert_eq!(body.as_ref(), b"again");
-    assert!(began.elapsed() < PATIENCE, "found after {:?}", began.elapsed());
+    assert!(
+        began.elapsed() < PATIENCE,
+        "found after {:?}",
+        began.elapsed()
+    );
     assert_eq!(server.counters.accepted.get(), 1);
 }
 
@@ -118,7 +166,10 @@ async fn the_end_of_a_connection_is_noticed_without_a_call() {
     let pki = Pki::new();
     let server = open(peer_listener("closed", &pki)).await;
     let channel = pki.channel("node2", &server.host_port());
-    assert!(channel.closed().now_or_never().is_some(), "there is no connection yet");
+    assert!(
+        channel.closed().now_or_never().is_some(),
+        "there is no connection yet"
+    );
 
     call(&channel, b"up").await.unwrap();
     let mut closed = std::pin::pin!(channel.closed());
@@ -139,9 +190,15 @@ async fn a_deadline_ends_the_call_and_a_silent_connection_is_replaced() {
         call(&channel, b"warm").await.unwrap();
         let before = server.counters.accepted.get();
         let began = Instant::now();
-        let error = channel.call("/never", &[], Bytes::new(), short, LIMIT).await.expect_err("no answer");
+        let error = channel
+            .call("/never", &[], Bytes::new(), short, LIMIT)
+            .await
+            .expect_err("no answer");
         let took = began.elapsed();
-        assert!(matches!(error, ChannelError::Deadline { sent: true, .. }), "{error:?}");
+        assert!(
+            matches!(error, ChannelError::Deadline { sent: true, .. }),
+            "{error:?}"
+        );
         assert!(!error.is_unreachable(), "it may have been processed");
         call(&channel, b"still").await.unwrap();
         (took, server.counters.accepted.get() == before)
@@ -150,23 +207,33 @@ async fn a_deadline_ends_the_call_and_a_silent_connection_is_replaced() {
 
     let before = server.counters.accepted.get();
     let long = Duration::from_millis(300);
-    channel.call("/never", &[], Bytes::new(), long, LIMIT).await.expect_err("no answer");
+    channel
+        .call("/never", &[], Bytes::new(), long, LIMIT)
+        .await
+        .expect_err("no answer");
     assert!(channel.fell_silent());
     call(&channel, b"fresh").await.unwrap();
     assert!(!channel.fell_silent());
-    assert_eq!(server.counters.accepted.get(), before + 1, "a connection without any answer is given up");
+    assert_eq!(
+        server.counters.accepted.get(),
+        before + 1,
+        "a connection without any answer is given up"
+    );
 }
 
 /// A silence of less than this is no reason to give a connection up.
 const SILENCE: Duration = Duration::from_millis(200);
 
-/// Runs an attempt that must keep the connection unless it was silent for long. An attempt during which the machine
-/// itself stalled that long proves nothing and is repeated.
+/// Runs an attempt that must keep the connection unless it was silent for long. An attempt during
+/// which the machine itself stalled that long proves nothing and is repeated.
 async fn unless_held_up(attempt: impl AsyncFn() -> (Duration, bool)) {
     for _ in 0..50 {
         let (silence, is_kept) = attempt().await;
         if silence < SILENCE {
-            return assert!(is_kept, "a silence of {silence:?} is no reason to reconnect");
+            return assert!(
+                is_kept,
+                "a silence of {silence:?} is no reason to reconnect"
+            );
         }
     }
     panic!("this machine is held up for {SILENCE:?} again and again");
@@ -182,7 +249,17 @@ async fn a_slow_answer_among_others_does_not_cost_the_connection() {
         let before = server.counters.accepted.get();
         let slow = tokio::spawn({
             let channel = channel.clone();
-            async move { channel.call("/never", &[], Bytes::new(), Duration::from_millis(400), LIMIT).await }
+            async move {
+                channel
+                    .call(
+                        "/never",
+                        &[],
+                        Bytes::new(),
+                        Duration::from_millis(400),
+                        LIMIT,
+                    )
+                    .await
+            }
         });
         let mut longest = Duration::ZERO;
         while !slow.is_finished() {
@@ -205,8 +282,14 @@ async fn a_frozen_server_costs_only_the_callers_deadline() {
     let channel = pki.channel("node2", &frozen.local_addr().unwrap().to_string());
     let began = Instant::now();
     let deadline = Duration::from_millis(100);
-    let error = channel.call("/", &[], Bytes::new(), deadline, LIMIT).await.expect_err("frozen");
-    assert!(matches!(error, ChannelError::Deadline { sent: false, .. }), "{error:?}");
+    let error = channel
+        .call("/", &[], Bytes::new(), deadline, LIMIT)
+        .await
+        .expect_err("frozen");
+    assert!(
+        matches!(error, ChannelError::Deadline { sent: false, .. }),
+        "{error:?}"
+    );
     assert!(error.is_unreachable());
     assert!(began.elapsed() < PATIENCE, "took {:?}", began.elapsed());
 }
@@ -217,8 +300,20 @@ async fn an_oversized_answer_is_refused_without_losing_the_connection() {
     let server = open(peer_listener("oversized", &pki)).await;
     let channel = pki.channel("node2", &server.host_port());
     let body = Bytes::from(vec![7; 1 << 20]);
-    let error = channel.call("/", &[], body.clone(), LONG, (1 << 20) - 1).await.expect_err("one byte too long");
-    assert!(matches!(error, ChannelError::TooLarge { limit: 1_048_575, .. }), "{error:?}");
+    let error = channel
+        .call("/", &[], body.clone(), LONG, (1 << 20) - 1)
+        .await
+        .expect_err("one byte too long");
+    assert!(
+        matches!(
+            error,
+            ChannelError::TooLarge {
+                limit: 1_048_575,
+                ..
+            }
+        ),
+        "{error:?}"
+    );
     let (_, whole) = channel.call("/", &[], body, LONG, 1 << 20).await.unwrap();
     assert_eq!((whole.len(), server.counters.accepted.get()), (1 << 20, 1));
 }
@@ -233,7 +328,8 @@ async fn dropped_calls_reset_only_themselves() {
         let mut calls = JoinSet::new();
         for _ in 0..300 {
             let channel = channel.clone();
-            calls.spawn(async move { channel.call("/never", &[], Bytes::new(), LONG, LIMIT).await });
+            calls
+                .spawn(async move { channel.call("/never", &[], Bytes::new(), LONG, LIMIT).await });
         }
         tokio::task::yield_now().await;
         calls.shutdown().await;
@@ -247,7 +343,10 @@ async fn one_attempt_serves_all_who_wait_and_survives_those_who_leave() {
     let pki = Pki::new();
     let server = open(peer_listener("single-flight", &pki)).await;
     let channel = pki.channel("node2", &server.host_port());
-    let impatient = channel.call("/", &[], Bytes::new(), Duration::ZERO, LIMIT).await.expect_err("no time to connect");
+    let impatient = channel
+        .call("/", &[], Bytes::new(), Duration::ZERO, LIMIT)
+        .await
+        .expect_err("no time to connect");
     assert!(impatient.is_unreachable(), "{impatient:?}");
     let mut calls = JoinSet::new();
     for _ in 0..50 {
@@ -265,26 +364,57 @@ async fn distrust_on_either_side_is_a_tls_error_and_means_not_processed() {
     let addr = server.host_port();
 
     let unknown_to_us = foreign.channel("node2", &addr);
-    let error = call(&unknown_to_us, b"").await.expect_err("we do not trust the server");
+    let error = call(&unknown_to_us, b"")
+        .await
+        .expect_err("we do not trust the server");
     assert!(matches!(error, ChannelError::Tls { .. }), "{error:?}");
 
     let identity = foreign.issue("node2");
-    let files = consigner_net::ClientTls { cert: identity.cert, key: identity.key, ca: pki.ca_file.clone() };
+    let files = consigner_net::ClientTls {
+        cert: identity.cert,
+        key: identity.key,
+        ca: pki.ca_file.clone(),
+    };
     let tls = consigner_net::tls::client_config(&files, ALPN_PEER).unwrap();
     let unknown_to_them = PeerChannel::new(addr.clone(), "localhost".to_owned(), tls).unwrap();
-    let error = call(&unknown_to_them, b"").await.expect_err("the server does not trust us");
-    assert!(matches!(error, ChannelError::Tls { .. }) && error.is_unreachable(), "{error:?}");
+    let error = call(&unknown_to_them, b"")
+        .await
+        .expect_err("the server does not trust us");
+    assert!(
+        matches!(error, ChannelError::Tls { .. }) && error.is_unreachable(),
+        "{error:?}"
+    );
 
-    let wrong_name = PeerChannel::new(addr.clone(), "node9.example".to_owned(), pki.client_tls("node2")).unwrap();
-    let error = call(&wrong_name, b"").await.expect_err("another node answers there");
+    let wrong_name = PeerChannel::new(
+        addr.clone(),
+        "node9.example".to_owned(),
+        pki.client_tls("node2"),
+    )
+    .unwrap();
+    let error = call(&wrong_name, b"")
+        .await
+        .expect_err("another node answers there");
     assert!(matches!(error, ChannelError::Tls { .. }), "{error:?}");
 
-    let forged = pki.issue_with("stranger", |params| params.distinguished_name.push(rcgen::DnType::CommonName, "a\nb"));
-    let files = consigner_net::ClientTls { cert: forged.cert, key: forged.key, ca: pki.ca_file.clone() };
+    let forged = pki.issue_with("stranger", |params| {
+        params
+            .distinguished_name
+            .push(rcgen::DnType::CommonName, "a\nb")
+    });
+    let files = consigner_net::ClientTls {
+        cert: forged.cert,
+        key: forged.key,
+        ca: pki.ca_file.clone(),
+    };
     let tls = consigner_net::tls::client_config(&files, ALPN_PEER).unwrap();
     let stranger = PeerChannel::new(addr.clone(), "localhost".to_owned(), tls).unwrap();
-    let error = call(&stranger, b"").await.expect_err("its name is refused after the handshake");
-    assert!(matches!(error, ChannelError::Connect { .. }) && error.is_unreachable(), "{error:?}");
+    let error = call(&stranger, b"")
+        .await
+        .expect_err("its name is refused after the handshake");
+    assert!(
+        matches!(error, ChannelError::Connect { .. }) && error.is_unreachable(),
+        "{error:?}"
+    );
     call(&pki.channel("node2", &addr), b"").await.unwrap();
 }
 
@@ -313,13 +443,22 @@ async fn a_server_that_dies_under_a_call_is_closed_not_unreachable() {
 #[test]
 fn malformed_addresses_are_refused_at_once() {
     let pki = Pki::new();
-    for (addr, name) in [("localhost", "localhost"), ("", "localhost"), ("a b:1", "localhost"), ("localhost:1", "")] {
+    for (addr, name) in [
+        ("localhost", "localhost"),
+        ("", "localhost"),
+        ("a b:1", "localhost"),
+        ("localhost:1", ""),
+    ] {
         let error = PeerChannel::new(addr.to_owned(), name.to_owned(), pki.client_tls("node2"));
-        assert!(matches!(error, Err(ChannelError::Address { .. })), "{addr:?} {name:?}");
+        assert!(
+            matches!(error, Err(ChannelError::Address { .. })),
+            "{addr:?} {name:?}"
+        );
     }
 }
 
-/// A switched-off machine: the kernel drops what does not fit into the queue of a socket that nobody accepts from.
+/// A switched-off machine: the kernel drops what does not fit into the queue of a socket that
+/// nobody accepts from.
 #[tokio::test]
 async fn an_address_that_swallows_everything_is_given_up_with_and_without_a_detour() {
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
@@ -328,17 +467,24 @@ async fn an_address_that_swallows_everything_is_given_up_with_and_without_a_deto
     let addr = silent.local_addr().unwrap();
     let mut waiting = JoinSet::new();
     for _ in 0..4 {
-        waiting.spawn(tokio::time::timeout(LONG, tokio::net::TcpStream::connect(addr)));
+        waiting.spawn(tokio::time::timeout(
+            LONG,
+            tokio::net::TcpStream::connect(addr),
+        ));
     }
     // The first connections are established; the rest keep retrying, as a caller would.
     let _stands = waiting.join_next().await;
     let channel = Pki::new().channel("node1", &addr.to_string());
-    let nowhere: Detour = Arc::new(|| Box::pin(async { Err(std::io::ErrorKind::HostUnreachable.into()) }));
+    let nowhere: Detour =
+        Arc::new(|| Box::pin(async { Err(std::io::ErrorKind::HostUnreachable.into()) }));
     for channel in [channel.clone(), channel.with_detour(nowhere)] {
         for _ in 0..2 {
             let error = call(&channel, b"").await.unwrap_err();
             assert!(matches!(error, ChannelError::Connect { .. }), "{error:?}");
-            assert!(one_line(&error).contains("TCP connect took too long"), "{error:?}");
+            assert!(
+                one_line(&error).contains("TCP connect took too long"),
+                "{error:?}"
+            );
         }
     }
 }
@@ -369,13 +515,24 @@ async fn a_busy_connection_outlasts_a_stall_that_is_shorter_than_connecting() {
     let mut calls = tokio::task::JoinSet::new();
     for _ in 0..200 {
         let channel = channel.clone();
-        calls.spawn(async move { channel.call("/far", &[], Bytes::new(), LONG, LIMIT).await.unwrap() });
+        calls.spawn(async move {
+            channel
+                .call("/far", &[], Bytes::new(), LONG, LIMIT)
+                .await
+                .unwrap()
+        });
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     calls.join_all().await;
-    channel.call("/never", &[], Bytes::new(), SILENCE * 2, LIMIT).await.expect_err("no answer");
+    channel
+        .call("/never", &[], Bytes::new(), SILENCE * 2, LIMIT)
+        .await
+        .expect_err("no answer");
     assert!(channel.is_connected());
-    channel.call("/never", &[], Bytes::new(), SILENCE * 8, LIMIT).await.expect_err("no answer");
+    channel
+        .call("/never", &[], Bytes::new(), SILENCE * 8, LIMIT)
+        .await
+        .expect_err("no answer");
     assert!(channel.fell_silent());
 }
 
@@ -387,5 +544,8 @@ async fn a_node_too_far_for_the_usual_attempts_is_reached_in_the_end() {
     let channel = slow_to_connect(&pki, &server, Duration::from_millis(2_500)).await;
     let answered = async { while call(&channel, b"").await.is_err() {} };
     tokio::time::timeout(LONG, answered).await.unwrap();
-    assert!(channel.is_connected(), "a quick attempt that fails afterwards leaves the connection alone");
+    assert!(
+        channel.is_connected(),
+        "a quick attempt that fails afterwards leaves the connection alone"
+    );
 }

@@ -17,7 +17,8 @@ use tokio_util::task::AbortOnDropHandle;
 /// Honest callers that come one after another while the flood goes on.
 const HONEST: usize = 10;
 
-/// On a busy machine the flood may evict an honest caller before its first byte, but not this many times in a row.
+/// On a busy machine the flood may evict an honest caller before its first byte, but not this many
+/// times in a row.
 const TRIES: usize = 10;
 
 /// Sockets that are opened again as soon as they are closed.
@@ -33,14 +34,19 @@ impl Flood {
             let opened = opened.clone();
             AbortOnDropHandle::new(tokio::spawn(async move {
                 loop {
-                    let Ok(mut stream) = TcpStream::connect(addr).await else { continue };
+                    let Ok(mut stream) = TcpStream::connect(addr).await else {
+                        continue;
+                    };
                     opened.fetch_add(1, Ordering::Relaxed);
                     let _closed = stream.write_all(says).await;
                     let _closed = stream.read_to_end(&mut Vec::new()).await;
                 }
             }))
         };
-        Self { _callers: (0..callers).map(caller).collect(), opened }
+        Self {
+            _callers: (0..callers).map(caller).collect(),
+            opened,
+        }
     }
 
     fn opened(&self) -> u64 {
@@ -53,7 +59,10 @@ async fn serves(server: &Open, pki: &Pki) {
         let mut refusals = Vec::new();
         while refusals.len() < TRIES {
             let honest = pki.https("honest");
-            match honest.request(Method::GET, &server.url("/"), &[], Bytes::new(), LONG).await {
+            match honest
+                .request(Method::GET, &server.url("/"), &[], Bytes::new(), LONG)
+                .await
+            {
                 Ok(answer) => {
                     assert_eq!(answer.status, StatusCode::OK);
                     break;
@@ -61,7 +70,10 @@ async fn serves(server: &Open, pki: &Pki) {
                 Err(why) => refusals.push(why),
             }
         }
-        assert!(refusals.len() < TRIES, "honest caller {round} was kept out: {refusals:?}");
+        assert!(
+            refusals.len() < TRIES,
+            "honest caller {round} was kept out: {refusals:?}"
+        );
     }
 }
 
@@ -73,15 +85,26 @@ async fn silent_flood(name: &str, limits: ListenerLimits) {
     config.limits = limits;
     let server = open(config).await;
     let flood = Flood::new(server.addr, callers, b"");
-    until("the flood to be displaced", async || server.counters.refused_full.get() > 0).await;
+    until("the flood to be displaced", async || {
+        server.counters.refused_full.get() > 0
+    })
+    .await;
     let before = flood.opened();
     serves(&server, &pki).await;
-    until("the flood to come again", async || flood.opened() > before + callers as u64).await;
+    until("the flood to come again", async || {
+        flood.opened() > before + callers as u64
+    })
+    .await;
     let open = server.counters.open() as usize;
     assert!(open < callers + HONEST, "{open} are open");
     // Those that were not evicted ran into their deadline.
     let lines = logs::warnings(name);
-    assert!(lines.iter().any(|line| line.contains("silent, and others waited")), "{lines:#?}");
+    assert!(
+        lines
+            .iter()
+            .any(|line| line.contains("silent, and others waited")),
+        "{lines:#?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -99,14 +122,20 @@ async fn silent_callers_below_the_cap_hold_no_handshake() {
     let pki = Pki::new();
     let mut config = config("below", pki.server());
     // None of them ends by itself before an honest caller gives up.
-    (config.limits.handshakes_max, config.limits.first_byte_timeout) = (1, 4 * LONG);
+    (
+        config.limits.handshakes_max,
+        config.limits.first_byte_timeout,
+    ) = (1, 4 * LONG);
     config.limits.handshake_timeout = 4 * LONG;
     let server = open(config).await;
     let mut silent = Vec::new();
     for _ in 0..60 {
         silent.push(TcpStream::connect(server.addr).await.unwrap());
     }
-    until("all of them to be in", async || server.counters.open() == 60).await;
+    until("all of them to be in", async || {
+        server.counters.open() == 60
+    })
+    .await;
     serves(&server, &pki).await;
     assert_eq!(server.counters.refused_full.get(), 0);
 }
@@ -116,15 +145,24 @@ async fn who_stops_in_its_handshake_makes_room() {
     const HALF_A_HELLO: &[u8] = &[22, 3, 1, 2, 0, 1];
     let pki = Pki::new();
     let mut config = config("halfway", pki.server());
-    (config.limits.handshakes_max, config.limits.handshake_timeout) = (4, 4 * LONG);
+    (
+        config.limits.handshakes_max,
+        config.limits.handshake_timeout,
+    ) = (4, 4 * LONG);
     let server = open(config).await;
     let mut halfway = TcpStream::connect(server.addr).await.unwrap();
     halfway.write_all(HALF_A_HELLO).await.unwrap();
     until("it to be in", async || server.counters.open() == 1).await;
     // One source may hold one of the four slots.
     let honest = pki.https("honest");
-    let answer = honest.request(Method::GET, &server.url("/"), &[], Bytes::new(), LONG).await;
+    let answer = honest
+        .request(Method::GET, &server.url("/"), &[], Bytes::new(), LONG)
+        .await;
     assert_eq!(answer.unwrap().status, StatusCode::OK);
     assert_eq!(server.counters.refused_full.get(), 1);
-    assert!(logs::warnings("halfway")[0].contains("slow in its handshake"), "{:?}", logs::warnings("halfway"));
+    assert!(
+        logs::warnings("halfway")[0].contains("slow in its handshake"),
+        "{:?}",
+        logs::warnings("halfway")
+    );
 }

@@ -1,5 +1,11 @@
-//! Listeners, TLS and clients over real sockets. Tests that change the whole process are programs of their own.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
+//! Listeners, TLS and clients over real sockets. Tests that change the whole process are programs
+//! of their own.
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "tests"
+)]
 
 #[path = "../support/mod.rs"]
 mod support;

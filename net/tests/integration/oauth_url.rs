@@ -11,7 +11,9 @@ use crate::support::pki::Pki;
 use crate::support::{Open, config, open_with, status};
 use bytes::Bytes;
 use consigner_net::ReloadableTls;
-use consigner_net::oauth::{JwtError, KeySet, OAuth, OAuthError, OAuthStatus, REFRESH_MAX, REFRESH_MIN, TokenVerifier};
+use consigner_net::oauth::{
+    JwtError, KeySet, OAuth, OAuthError, OAuthStatus, REFRESH_MAX, REFRESH_MIN, TokenVerifier,
+};
 use consigner_net::tls::{ALPN_API, ClientAuth};
 use http::{Response, StatusCode};
 use http_body_util::Full;
@@ -38,7 +40,10 @@ impl Server {
     async fn open(name: &str, pki: Option<&Pki>, says: Says) -> Self {
         let tls = pki.map(|pki| {
             ReloadableTls::load(
-                consigner_net::tls::ListenerTls { client_auth: ClientAuth::Optional, ..pki.server_files().into() },
+                consigner_net::tls::ListenerTls {
+                    client_auth: ClientAuth::Optional,
+                    ..pki.server_files().into()
+                },
                 ALPN_API,
             )
             .unwrap()
@@ -54,7 +59,9 @@ impl Server {
                     Says::Status(code) => status(code),
                     Says::RedirectTo(url) => {
                         let mut answer = status(StatusCode::TEMPORARY_REDIRECT);
-                        answer.headers_mut().insert("location", url.parse().unwrap());
+                        answer
+                            .headers_mut()
+                            .insert("location", url.parse().unwrap());
                         answer
                     }
                     Says::Nothing => std::future::pending().await,
@@ -62,7 +69,11 @@ impl Server {
             }
         })
         .await;
-        Self { says, asked, listener }
+        Self {
+            says,
+            asked,
+            listener,
+        }
     }
 
     fn says(&self, says: Says) {
@@ -88,7 +99,10 @@ impl Verifier {
         let verifier = TokenVerifier::new(oauth(url, ca, refresh)).unwrap();
         let stop = CancellationToken::new();
         tokio::spawn(verifier.clone().run(stop.clone()));
-        Self { verifier, _running: stop.drop_guard() }
+        Self {
+            verifier,
+            _running: stop.drop_guard(),
+        }
     }
 
     async fn verify(&self, token: &str) -> Result<(), JwtError> {
@@ -100,11 +114,19 @@ impl Verifier {
     }
 
     async fn fails_with(&self, words: &str) {
-        until(words, async || self.status().error.is_some_and(|error| error.contains(words))).await;
+        until(words, async || {
+            self.status()
+                .error
+                .is_some_and(|error| error.contains(words))
+        })
+        .await;
     }
 
     async fn is_ready(&self) {
-        until("the keys", async || self.status().is_usable && self.status().error.is_none()).await;
+        until("the keys", async || {
+            self.status().is_usable && self.status().error.is_none()
+        })
+        .await;
     }
 }
 
@@ -122,7 +144,11 @@ fn oauth(url: String, ca: Option<PathBuf>, refresh: Duration) -> OAuth {
 async fn keys_come_over_tls_from_a_server_of_the_configured_ca_only() {
     let (pki, foreign, signer) = (Pki::new(), Pki::named("foreign"), Signer::ec("one"));
     let server = Server::open("idp-tls", Some(&pki), Says::Set(set(&[&signer]))).await;
-    let good = Verifier::of(server.listener.url("/keys"), Some(pki.ca_file.clone()), REFRESH_MAX);
+    let good = Verifier::of(
+        server.listener.url("/keys"),
+        Some(pki.ca_file.clone()),
+        REFRESH_MAX,
+    );
     good.is_ready().await;
     good.verify(&signer.token(&claims(""))).await.unwrap();
     assert_eq!(good.status().keys, 1);
@@ -133,7 +159,10 @@ async fn keys_come_over_tls_from_a_server_of_the_configured_ca_only() {
         // Of no CA that this machine trusts by itself.
         (server.listener.url("/keys"), None),
         // Of another name.
-        (server.listener.url("/keys").replace("localhost", "[::1]"), Some(pki.ca_file.clone())),
+        (
+            server.listener.url("/keys").replace("localhost", "[::1]"),
+            Some(pki.ca_file.clone()),
+        ),
     ] {
         let Ok(verifier) = TokenVerifier::new(oauth(url, ca.clone(), REFRESH_MAX)) else {
             assert_eq!(ca, None, "a machine without roots says so");
@@ -142,11 +171,18 @@ async fn keys_come_over_tls_from_a_server_of_the_configured_ca_only() {
         let stop = CancellationToken::new();
         let running = tokio::spawn(verifier.clone().run(stop.clone()));
         until("the failure", async || verifier.status().error.is_some()).await;
-        assert_eq!(verifier.verify(&signer.token(&claims(""))).await, Err(JwtError::NoKeys));
+        assert_eq!(
+            verifier.verify(&signer.token(&claims(""))).await,
+            Err(JwtError::NoKeys)
+        );
         stop.cancel();
         running.await.unwrap();
     }
-    assert_eq!(server.asked(), asked, "no request was sent to a server that did not prove itself");
+    assert_eq!(
+        server.asked(),
+        asked,
+        "no request was sent to a server that did not prove itself"
+    );
 }
 
 #[tokio::test]
@@ -164,16 +200,27 @@ async fn an_unknown_key_is_looked_for_once_and_a_flood_of_them_is_not() {
     let verdicts = futures_of((0..20).map(|_| verifier.verify(&token))).await;
     assert!(verdicts.iter().all(Result::is_ok), "{verdicts:?}");
     assert_eq!(server.asked(), 2, "one fetch for all");
-    assert_eq!(verifier.verify(&old.token(&claims(""))).await, Err(JwtError::UnknownKey), "withdrawn");
+    assert_eq!(
+        verifier.verify(&old.token(&claims(""))).await,
+        Err(JwtError::UnknownKey),
+        "withdrawn"
+    );
 
     let begun = Instant::now();
     for round in 0..200 {
         let stranger = Signer::ed(&format!("nobody-{round}"));
-        assert_eq!(verifier.verify(&stranger.token(&claims(""))).await, Err(JwtError::UnknownKey));
+        assert_eq!(
+            verifier.verify(&stranger.token(&claims(""))).await,
+            Err(JwtError::UnknownKey)
+        );
     }
     // One more per 10 s at most, however long this machine took.
     let allowed = 2 + begun.elapsed().as_secs() as usize / 10 + 1;
-    assert!(server.asked() <= allowed, "{} fetches, {allowed} allowed", server.asked());
+    assert!(
+        server.asked() <= allowed,
+        "{} fetches, {allowed} allowed",
+        server.asked()
+    );
 }
 
 async fn futures_of<F: Future>(all: impl Iterator<Item = F>) -> Vec<F::Output> {
@@ -187,7 +234,11 @@ async fn futures_of<F: Future>(all: impl Iterator<Item = F>) -> Vec<F::Output> {
                 *output = Some(ready);
             }
         }
-        if outputs.iter().all(Option::is_some) { std::task::Poll::Ready(()) } else { std::task::Poll::Pending }
+        if outputs.iter().all(Option::is_some) {
+            std::task::Poll::Ready(())
+        } else {
+            std::task::Poll::Pending
+        }
     })
     .await;
     outputs.into_iter().flatten().collect()
@@ -218,10 +269,19 @@ async fn keys_stay_in_use_while_the_server_is_away_or_talks_nonsense() {
     let private = set(&[&thief]).replacen("\"kty\"", "\"d\":\"AA\",\"kty\"", 1);
     let mut cases = Vec::new();
     for (then, words) in [
-        (Some(Says::Status(StatusCode::SERVICE_UNAVAILABLE)), "answered 503"),
+        (
+            Some(Says::Status(StatusCode::SERVICE_UNAVAILABLE)),
+            "answered 503",
+        ),
         (Some(Says::Status(StatusCode::NO_CONTENT)), "answered 204"),
-        (Some(Says::RedirectTo(elsewhere.plain_url())), "answered 307"),
-        (Some(Says::Set("<html>sign in</html>".to_owned())), "not JSON"),
+        (
+            Some(Says::RedirectTo(elsewhere.plain_url())),
+            "answered 307",
+        ),
+        (
+            Some(Says::Set("<html>sign in</html>".to_owned())),
+            "not JSON",
+        ),
         (Some(Says::Set("x".repeat(300 << 10))), "longer than"),
         (Some(Says::Set(private)), "a private key"),
         (Some(Says::Nothing), "no answer within 5s"),
@@ -244,15 +304,24 @@ async fn a_new_key_that_cannot_be_fetched_is_not_the_callers_fault() {
     // The first has the set fetched; the others come too soon for another fetch.
     for _ in 0..3 {
         let why = verifier.verify(&new.token(&claims(""))).await.unwrap_err();
-        assert!(why == JwtError::KeysOutdated && why.is_unavailable(), "{why}");
+        assert!(
+            why == JwtError::KeysOutdated && why.is_unavailable(),
+            "{why}"
+        );
     }
     verifier.verify(&old.token(&claims(""))).await.unwrap();
-    assert_eq!(verifier.verify(&Signer::ed("old").token(&claims(""))).await, Err(JwtError::Signature));
+    assert_eq!(
+        verifier.verify(&Signer::ed("old").token(&claims(""))).await,
+        Err(JwtError::Signature)
+    );
 
     server.says(Says::Set(set(&[&new])));
     verifier.is_ready().await;
     verifier.verify(&new.token(&claims(""))).await.unwrap();
-    assert_eq!(verifier.verify(&old.token(&claims(""))).await, Err(JwtError::UnknownKey));
+    assert_eq!(
+        verifier.verify(&old.token(&claims(""))).await,
+        Err(JwtError::UnknownKey)
+    );
 }
 
 #[tokio::test]
@@ -263,9 +332,20 @@ async fn both_names_of_ed25519_count_in_keys_and_tokens() {
         let server = Server::open(of_key, None, Says::Set(keys)).await;
         let verifier = Verifier::of(server.plain_url(), None, REFRESH_MAX);
         verifier.is_ready().await;
-        for (of_token, verdict) in [("EdDSA", Ok(())), ("Ed25519", Ok(())), ("Ed448", Err(JwtError::Algorithm))] {
-            let token = signer.token_of(&format!(r#"{{"alg":"{of_token}","kid":"one"}}"#), &claims(""));
-            assert_eq!(verifier.verify(&token).await, verdict, "{of_key} {of_token}");
+        for (of_token, verdict) in [
+            ("EdDSA", Ok(())),
+            ("Ed25519", Ok(())),
+            ("Ed448", Err(JwtError::Algorithm)),
+        ] {
+            let token = signer.token_of(
+                &format!(r#"{{"alg":"{of_token}","kid":"one"}}"#),
+                &claims(""),
+            );
+            assert_eq!(
+                verifier.verify(&token).await,
+                verdict,
+                "{of_key} {of_token}"
+            );
         }
     }
 }
@@ -273,12 +353,27 @@ async fn both_names_of_ed25519_count_in_keys_and_tokens() {
 #[tokio::test]
 async fn a_server_that_is_away_at_the_start_keeps_nobody_from_starting() {
     let signer = Signer::ed("one");
-    let server = Server::open("idp-late", None, Says::Status(StatusCode::SERVICE_UNAVAILABLE)).await;
+    let server = Server::open(
+        "idp-late",
+        None,
+        Says::Status(StatusCode::SERVICE_UNAVAILABLE),
+    )
+    .await;
     let verifier = Verifier::of(server.plain_url(), None, REFRESH_MAX);
     verifier.fails_with("answered 503").await;
-    let why = verifier.verify(&signer.token(&claims(""))).await.expect_err("no keys yet");
+    let why = verifier
+        .verify(&signer.token(&claims("")))
+        .await
+        .expect_err("no keys yet");
     assert!(why == JwtError::NoKeys && why.is_unavailable());
-    assert_eq!(verifier.status(), OAuthStatus { keys: 0, fetched_unix: None, ..verifier.status() });
+    assert_eq!(
+        verifier.status(),
+        OAuthStatus {
+            keys: 0,
+            fetched_unix: None,
+            ..verifier.status()
+        }
+    );
     assert!(!verifier.status().is_usable);
     server.says(Says::Set(set(&[&signer])));
     verifier.is_ready().await;
@@ -294,16 +389,44 @@ async fn an_issuer_that_withdraws_all_its_keys_is_obeyed() {
     server.says(Says::Set(set(&[])));
     // An unknown key has the set fetched.
     let stranger = Signer::ed("stranger");
-    assert_eq!(verifier.verify(&stranger.token(&claims(""))).await, Err(JwtError::UnknownKey));
-    assert_eq!(verifier.verify(&signer.token(&claims(""))).await, Err(JwtError::UnknownKey));
+    assert_eq!(
+        verifier.verify(&stranger.token(&claims(""))).await,
+        Err(JwtError::UnknownKey)
+    );
+    assert_eq!(
+        verifier.verify(&signer.token(&claims(""))).await,
+        Err(JwtError::UnknownKey)
+    );
 }
 
 #[test]
 fn a_url_or_bundle_that_cannot_be_used_is_refused_at_the_start() {
-    let error = TokenVerifier::new(oauth("http://idp.example/keys".to_owned(), None, REFRESH_MAX)).unwrap_err();
-    assert!(matches!(error, OAuthError::Setting { setting: "jwks-url", .. }), "{error}");
+    let error = TokenVerifier::new(oauth(
+        "http://idp.example/keys".to_owned(),
+        None,
+        REFRESH_MAX,
+    ))
+    .unwrap_err();
+    assert!(
+        matches!(
+            error,
+            OAuthError::Setting {
+                setting: "jwks-url",
+                ..
+            }
+        ),
+        "{error}"
+    );
     let missing = Some(PathBuf::from("/nowhere/ca.pem"));
-    let error = TokenVerifier::new(oauth("https://idp.example/keys".to_owned(), missing, REFRESH_MAX)).unwrap_err();
+    let error = TokenVerifier::new(oauth(
+        "https://idp.example/keys".to_owned(),
+        missing,
+        REFRESH_MAX,
+    ))
+    .unwrap_err();
     assert!(matches!(error, OAuthError::Tls(_)), "{error}");
-    assert!(consigner_base::error::one_line(&error).contains("/nowhere/ca.pem"), "{error:?}");
+    assert!(
+        consigner_base::error::one_line(&error).contains("/nowhere/ca.pem"),
+        "{error:?}"
+    );
 }

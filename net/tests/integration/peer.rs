@@ -16,7 +16,11 @@ fn leaf(change: impl FnOnce(&mut CertificateParams)) -> CertificateDer<'static> 
 
 fn name(certificate: PeerCertificate) -> String {
     let addr = SocketAddr::from(([127, 0, 0, 1], 1));
-    Peer { addr, certificate: Some(Arc::new(certificate)) }.name()
+    Peer {
+        addr,
+        certificate: Some(Arc::new(certificate)),
+    }
+    .name()
 }
 
 #[test]
@@ -39,19 +43,43 @@ fn names_fingerprint_and_end_are_read() {
 fn without_a_common_name_the_fingerprint_is_the_name() {
     let der = leaf(|params| params.distinguished_name = DistinguishedName::new());
     let read = PeerCertificate::parse(&der).unwrap();
-    assert_eq!((read.common_name.clone(), name(read)), (None, hex::encode(Sha256::digest(&der))));
+    assert_eq!(
+        (read.common_name.clone(), name(read)),
+        (None, hex::encode(Sha256::digest(&der)))
+    );
 }
 
 #[test]
 fn names_that_could_deceive_are_refused() {
-    let forged = leaf(|params| params.distinguished_name.push(DnType::CommonName, "a\nWARN b"));
-    assert!(PeerCertificate::parse(&forged).unwrap_err().to_string().starts_with("control character"));
-    let two = leaf(|params| {
-        params.distinguished_name.push(DnType::CustomDnType(vec![2, 5, 4, 3]), "node2");
+    let forged = leaf(|params| {
+        params
+            .distinguished_name
+            .push(DnType::CommonName, "a\nWARN b")
     });
-    assert!(PeerCertificate::parse(&two).unwrap_err().to_string().starts_with("more than one common name"));
+    assert!(
+        PeerCertificate::parse(&forged)
+            .unwrap_err()
+            .to_string()
+            .starts_with("control character")
+    );
+    let two = leaf(|params| {
+        params
+            .distinguished_name
+            .push(DnType::CustomDnType(vec![2, 5, 4, 3]), "node2");
+    });
+    assert!(
+        PeerCertificate::parse(&two)
+            .unwrap_err()
+            .to_string()
+            .starts_with("more than one common name")
+    );
     let malformed = CertificateDer::from(vec![0x30, 0x03, 1, 2, 3]);
-    assert!(PeerCertificate::parse(&malformed).unwrap_err().to_string().starts_with("malformed certificate"));
+    assert!(
+        PeerCertificate::parse(&malformed)
+            .unwrap_err()
+            .to_string()
+            .starts_with("malformed certificate")
+    );
 }
 
 #[test]

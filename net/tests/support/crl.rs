@@ -20,7 +20,13 @@ pub struct List {
 
 impl List {
     pub fn of(revoked: &[u64]) -> Self {
-        Self { revoked: revoked.to_vec(), since: 2020, until: 2400, number: 1, scope: None }
+        Self {
+            revoked: revoked.to_vec(),
+            since: 2020,
+            until: 2400,
+            number: 1,
+            scope: None,
+        }
     }
 
     pub fn since(mut self, year: i32) -> Self {
@@ -36,13 +42,24 @@ impl List {
 
 impl Pki {
     /// A list of this CA, as PEM.
-    pub fn crl_pem(&self, List { revoked, since, until, number, scope }: &List) -> String {
+    pub fn crl_pem(
+        &self,
+        List {
+            revoked,
+            since,
+            until,
+            number,
+            scope,
+        }: &List,
+    ) -> String {
         self.ca.revoked_with(revoked, |params| {
             params.this_update = rcgen::date_time_ymd(*since, 1, 1);
             params.next_update = rcgen::date_time_ymd(*until, 1, 1);
             params.crl_number = SerialNumber::from(*number);
             params.issuing_distribution_point = scope.map(|uri| CrlIssuingDistributionPoint {
-                distribution_point: CrlDistributionPoint { uris: vec![uri.to_owned()] },
+                distribution_point: CrlDistributionPoint {
+                    uris: vec![uri.to_owned()],
+                },
                 scope: None,
             });
         })

@@ -66,7 +66,10 @@ impl Hostile {
         config.alpn_protocols = vec![b"h2".to_vec()];
         let tcp = TcpStream::connect(server.addr).await.unwrap();
         let name = ServerName::try_from("localhost").unwrap();
-        let stream = TlsConnector::from(Arc::new(config)).connect(name, tcp).await.unwrap();
+        let stream = TlsConnector::from(Arc::new(config))
+            .connect(name, tcp)
+            .await
+            .unwrap();
         let (reader, writer) = tokio::io::split(stream);
         Self { reader, writer }
     }
@@ -75,7 +78,9 @@ impl Hostile {
     pub async fn greeted(pki: &Pki, server: &Open, settings: &[(u16, u32)]) -> Self {
         let mut hostile = Self::connect(pki, server).await;
         let mut hello = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
-        let payload = settings.iter().flat_map(|(id, value)| [&id.to_be_bytes()[..], &value.to_be_bytes()].concat());
+        let payload = settings
+            .iter()
+            .flat_map(|(id, value)| [&id.to_be_bytes()[..], &value.to_be_bytes()].concat());
         hello.extend(frame(SETTINGS, 0, 0, &payload.collect::<Vec<_>>()));
         hostile.writer.write_all(&hello).await.unwrap();
         hostile
@@ -105,7 +110,9 @@ impl Hostile {
                 frames.push(frame);
             }
         };
-        timeout(PATIENCE, reading).await.expect("the listener should have closed the connection");
+        timeout(PATIENCE, reading)
+            .await
+            .expect("the listener should have closed the connection");
         frames
     }
 
@@ -115,7 +122,12 @@ impl Hostile {
         let [a, b, c, kind, flags, stream @ ..] = head;
         let mut payload = vec![0; u32::from_be_bytes([0, a, b, c]) as usize];
         self.reader.read_exact(&mut payload).await?;
-        Ok(Frame { kind, flags, stream: u32::from_be_bytes(stream), payload })
+        Ok(Frame {
+            kind,
+            flags,
+            stream: u32::from_be_bytes(stream),
+            payload,
+        })
     }
 }
 

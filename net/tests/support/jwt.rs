@@ -6,7 +6,8 @@ use aws_lc_rs::encoding::AsDer as _;
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::rsa::KeySize;
 use aws_lc_rs::signature::{
-    ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, Ed25519KeyPair, KeyPair as _, RSA_PKCS1_SHA256, RsaKeyPair,
+    ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, Ed25519KeyPair, KeyPair as _, RSA_PKCS1_SHA256,
+    RsaKeyPair,
 };
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -28,15 +29,24 @@ pub enum Key {
 
 impl Signer {
     pub fn rsa(id: &str) -> Self {
-        Self { id: id.to_owned(), key: Key::Rsa(Box::new(RsaKeyPair::generate(KeySize::Rsa2048).unwrap())) }
+        Self {
+            id: id.to_owned(),
+            key: Key::Rsa(Box::new(RsaKeyPair::generate(KeySize::Rsa2048).unwrap())),
+        }
     }
 
     pub fn ec(id: &str) -> Self {
-        Self { id: id.to_owned(), key: Key::Ec(EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).unwrap()) }
+        Self {
+            id: id.to_owned(),
+            key: Key::Ec(EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).unwrap()),
+        }
     }
 
     pub fn ed(id: &str) -> Self {
-        Self { id: id.to_owned(), key: Key::Ed(Ed25519KeyPair::generate().unwrap()) }
+        Self {
+            id: id.to_owned(),
+            key: Key::Ed(Ed25519KeyPair::generate().unwrap()),
+        }
     }
 
     pub fn algorithm(&self) -> &'static str {
@@ -60,7 +70,10 @@ impl Signer {
                 let (x, y) = (encode(&point[1..33]), encode(&point[33..]));
                 format!(r#""kty":"EC","crv":"P-256","x":"{x}","y":"{y}""#)
             }
-            Key::Ed(key) => format!(r#""kty":"OKP","crv":"Ed25519","x":"{}""#, encode(key.public_key().as_ref())),
+            Key::Ed(key) => format!(
+                r#""kty":"OKP","crv":"Ed25519","x":"{}""#,
+                encode(key.public_key().as_ref())
+            ),
         };
         format!(r#"{{"kid":"{}","use":"sig",{parameters}}}"#, self.id)
     }
@@ -70,11 +83,17 @@ impl Signer {
         match &self.key {
             Key::Rsa(key) => vec![
                 key.public_key().as_ref().to_vec(),
-                key.public_key().modulus().big_endian_without_leading_zero().to_vec(),
+                key.public_key()
+                    .modulus()
+                    .big_endian_without_leading_zero()
+                    .to_vec(),
                 key.public_key().as_der().unwrap().as_ref().to_vec(),
             ],
             Key::Ec(key) => {
-                vec![key.public_key().as_ref().to_vec(), key.public_key().as_der().unwrap().as_ref().to_vec()]
+                vec![
+                    key.public_key().as_ref().to_vec(),
+                    key.public_key().as_der().unwrap().as_ref().to_vec(),
+                ]
             }
             Key::Ed(key) => vec![key.public_key().as_ref().to_vec()],
         }
@@ -84,23 +103,41 @@ impl Signer {
         match &self.key {
             Key::Rsa(key) => {
                 let mut signature = vec![0; key.public_modulus_len()];
-                key.sign(&RSA_PKCS1_SHA256, &SystemRandom::new(), message, &mut signature).unwrap();
+                key.sign(
+                    &RSA_PKCS1_SHA256,
+                    &SystemRandom::new(),
+                    message,
+                    &mut signature,
+                )
+                .unwrap();
                 signature
             }
-            Key::Ec(key) => key.sign(&SystemRandom::new(), message).unwrap().as_ref().to_vec(),
+            Key::Ec(key) => key
+                .sign(&SystemRandom::new(), message)
+                .unwrap()
+                .as_ref()
+                .to_vec(),
             Key::Ed(key) => key.sign(message).as_ref().to_vec(),
         }
     }
 
     /// A token with exactly this header and these claims.
     pub fn token_of(&self, header: &str, claims: &str) -> String {
-        let message = format!("{}.{}", encode(header.as_bytes()), encode(claims.as_bytes()));
+        let message = format!(
+            "{}.{}",
+            encode(header.as_bytes()),
+            encode(claims.as_bytes())
+        );
         let signature = encode(&self.sign(message.as_bytes()));
         format!("{message}.{signature}")
     }
 
     pub fn header(&self) -> String {
-        format!(r#"{{"alg":"{}","typ":"JWT","kid":"{}"}}"#, self.algorithm(), self.id)
+        format!(
+            r#"{{"alg":"{}","typ":"JWT","kid":"{}"}}"#,
+            self.algorithm(),
+            self.id
+        )
     }
 
     /// A token with a usual header.
@@ -130,7 +167,13 @@ pub fn claims_with(from: &str, to: &str) -> String {
 
 /// Seconds since 1970.
 pub fn now() -> i64 {
-    i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs()).unwrap()
+    i64::try_from(
+        SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap()
+            .as_secs(),
+    )
+    .unwrap()
 }
 
 pub fn encode(bytes: &[u8]) -> String {

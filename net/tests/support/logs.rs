@@ -43,5 +43,8 @@ fn of_level(level: &str, listener: &str) -> Vec<String> {
     let text = LINES.lock().unwrap().clone();
     let mark = format!("door={listener} ");
     let text = String::from_utf8(text).unwrap();
-    text.lines().filter(|line| line.contains(level) && line.contains(&mark)).map(str::to_owned).collect()
+    text.lines()
+        .filter(|line| line.contains(level) && line.contains(&mark))
+        .map(str::to_owned)
+        .collect()
 }

@@ -1,7 +1,12 @@
 //! Real certificates, real listeners, and the log lines they write.
 
 #![allow(dead_code, reason = "each test binary uses a part")]
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "tests"
+)]
 
 pub mod crl;
 pub mod h2;
@@ -17,7 +22,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use consigner_net::{HttpListener, ListenerCounters, ListenerLimits, ListenerOptions, Peer, ReloadableTls};
+use consigner_net::{
+    HttpListener, ListenerCounters, ListenerLimits, ListenerOptions, Peer, ReloadableTls,
+};
 use http::{Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
@@ -57,7 +64,12 @@ pub fn config(name: &str, tls: Option<Arc<ReloadableTls>>) -> ListenerOptions {
     logs::capture();
     raise_open_file_limit();
     let addr = SocketAddr::from(([127, 0, 0, 1], 0));
-    ListenerOptions { name: name.to_owned(), addr, tls, limits: ListenerLimits::default() }
+    ListenerOptions {
+        name: name.to_owned(),
+        addr,
+        tls,
+        limits: ListenerLimits::default(),
+    }
 }
 
 /// An address to which a listener can come back.
@@ -94,7 +106,13 @@ where
         async move { Ok::<_, Infallible>(answer.await) }
     });
     let served = tokio::spawn(server.serve(service, shutdown.clone()));
-    Open { name, addr, counters, shutdown, served }
+    Open {
+        name,
+        addr,
+        counters,
+        shutdown,
+        served,
+    }
 }
 
 /// Opens a listener that echoes bodies, and says who called in the header `peer`.
@@ -103,16 +121,32 @@ pub async fn open(config: ListenerOptions) -> Open {
 }
 
 pub async fn echo(request: Request<Incoming>) -> Response<Full<Bytes>> {
-    let peer = request.extensions().get::<Peer>().expect("every request carries its peer").clone();
-    let (host, path) = (request.headers().get("host").cloned(), request.uri().path().to_owned());
-    let is_health_only = request.extensions().get::<consigner_net::HealthOnly>().is_some();
+    let peer = request
+        .extensions()
+        .get::<Peer>()
+        .expect("every request carries its peer")
+        .clone();
+    let (host, path) = (
+        request.headers().get("host").cloned(),
+        request.uri().path().to_owned(),
+    );
+    let is_health_only = request
+        .extensions()
+        .get::<consigner_net::HealthOnly>()
+        .is_some();
     let body = request.into_body().collect().await.unwrap().to_bytes();
     let mut response = Response::new(Full::new(body));
-    response.headers_mut().insert("peer", peer.name().parse().unwrap());
-    response.headers_mut().insert("address", peer.addr.to_string().parse().unwrap());
+    response
+        .headers_mut()
+        .insert("peer", peer.name().parse().unwrap());
+    response
+        .headers_mut()
+        .insert("address", peer.addr.to_string().parse().unwrap());
     response.headers_mut().insert("path", path.parse().unwrap());
     if is_health_only {
-        response.headers_mut().insert("health-only", "yes".parse().unwrap());
+        response
+            .headers_mut()
+            .insert("health-only", "yes".parse().unwrap());
     }
     if let Some(host) = host {
         response.headers_mut().insert("host-seen", host);
@@ -126,7 +160,8 @@ pub fn status(status: StatusCode) -> Response<Full<Bytes>> {
     response
 }
 
-/// One whole request over a connection of its own: what the server said, protocol version, kind of handshake.
+/// One whole request over a connection of its own: what the server said, protocol version, kind of
+/// handshake.
 pub async fn visit(
     addr: SocketAddr,
     config: Arc<ClientConfig>,
@@ -141,7 +176,9 @@ pub async fn visit_over(
 ) -> io::Result<(String, Option<ProtocolVersion>, Option<HandshakeKind>)> {
     let name = ServerName::try_from("localhost").unwrap();
     let mut stream = TlsConnector::from(config).connect(name, stream).await?;
-    stream.write_all(b"GET / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").await?;
+    stream
+        .write_all(b"GET / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
+        .await?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await?;
     let session = stream.get_ref().1;
@@ -158,5 +195,9 @@ pub fn resident_mib() -> usize {
 /// A text as editors save it: UTF-8 without and with a byte-order mark, and UTF-16.
 pub fn encodings(text: &str) -> [Vec<u8>; 3] {
     let marked = format!("\u{feff}{text}");
-    [text.into(), marked.clone().into(), marked.encode_utf16().flat_map(u16::to_le_bytes).collect()]
+    [
+        text.into(),
+        marked.clone().into(),
+        marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+    ]
 }

@@ -41,7 +41,12 @@ impl Pki {
     pub fn of(ca: Authority) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let ca_file = ca.write(dir.path(), "ca");
-        Self { dir, ca, ca_file, chain: String::new() }
+        Self {
+            dir,
+            ca,
+            ca_file,
+            chain: String::new(),
+        }
     }
 
     pub fn issue(&self, name: &str) -> Identity {
@@ -49,7 +54,10 @@ impl Pki {
     }
 
     pub fn issue_with(&self, name: &str, change: impl FnOnce(&mut CertificateParams)) -> Identity {
-        let subject = Subject::named(name).dns("localhost").dns("127.0.0.1").uri(&format!("spiffe://test/{name}"));
+        let subject = Subject::named(name)
+            .dns("localhost")
+            .dns("127.0.0.1")
+            .uri(&format!("spiffe://test/{name}"));
         let mut leaf = self.ca.issue_with(&subject, change);
         leaf.cert.push_str(&self.chain);
         leaf.write(self.dir.path(), name)
@@ -57,7 +65,8 @@ impl Pki {
 
     /// Of no CA at all.
     pub fn self_signed(&self, name: &str, change: impl FnOnce(&mut CertificateParams)) -> Identity {
-        Leaf::self_signed(&Subject::named(name), change).write(self.dir.path(), &format!("{name}-self"))
+        Leaf::self_signed(&Subject::named(name), change)
+            .write(self.dir.path(), &format!("{name}-self"))
     }
 
     /// With a serial number, by which it can be revoked.
@@ -74,7 +83,11 @@ impl Pki {
 
     pub fn server_files(&self) -> ServerTls {
         let Identity { cert, key } = self.issue_numbered("server", SERVER_SERIAL);
-        ServerTls { cert, key, client_ca: self.ca_file.clone() }
+        ServerTls {
+            cert,
+            key,
+            client_ca: self.ca_file.clone(),
+        }
     }
 
     /// Server side, HTTP/1.1 and HTTP/2.
@@ -84,7 +97,15 @@ impl Pki {
 
     pub fn client_tls(&self, name: &str) -> Arc<ClientConfig> {
         let Identity { cert, key } = self.issue(name);
-        client_config(&ClientTls { cert, key, ca: self.ca_file.clone() }, ALPN_PEER).unwrap()
+        client_config(
+            &ClientTls {
+                cert,
+                key,
+                ca: self.ca_file.clone(),
+            },
+            ALPN_PEER,
+        )
+        .unwrap()
     }
 
     pub fn https(&self, name: &str) -> HttpsClient {
@@ -92,18 +113,25 @@ impl Pki {
     }
 
     pub fn channel(&self, name: &str, addr: &str) -> PeerChannel {
-        PeerChannel::new(addr.to_owned(), "localhost".to_owned(), self.client_tls(name)).unwrap()
+        PeerChannel::new(
+            addr.to_owned(),
+            "localhost".to_owned(),
+            self.client_tls(name),
+        )
+        .unwrap()
     }
 
-    /// A configuration that our own code would not build: chosen versions, any or no certificate, with the client's
-    /// default session cache.
+    /// A configuration that our own code would not build: chosen versions, any or no certificate,
+    /// with the client's default session cache.
     pub fn raw_client(
         &self,
         identity: Option<&Identity>,
         versions: &[&'static SupportedProtocolVersion],
     ) -> Arc<ClientConfig> {
         let mut roots = rustls::RootCertStore::empty();
-        roots.add(CertificateDer::from_pem_file(&self.ca_file).unwrap()).unwrap();
+        roots
+            .add(CertificateDer::from_pem_file(&self.ca_file).unwrap())
+            .unwrap();
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let builder = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(versions)
@@ -112,8 +140,13 @@ impl Pki {
         Arc::new(match identity {
             None => builder.with_no_client_auth(),
             Some(Identity { cert, key }) => {
-                let chain = CertificateDer::pem_file_iter(cert).unwrap().map(Result::unwrap).collect();
-                builder.with_client_auth_cert(chain, PrivateKeyDer::from_pem_file(key).unwrap()).unwrap()
+                let chain = CertificateDer::pem_file_iter(cert)
+                    .unwrap()
+                    .map(Result::unwrap)
+                    .collect();
+                builder
+                    .with_client_auth_cert(chain, PrivateKeyDer::from_pem_file(key).unwrap())
+                    .unwrap()
             }
         })
     }

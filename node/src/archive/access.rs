@@ -47,7 +47,10 @@ pub struct DatabaseArchive {
 }
 
 /// Returns the archive, and the future that exports to it until it is dropped.
-pub fn start(config: &PostgresConfig, cluster: Cluster) -> (Arc<DatabaseArchive>, impl Future<Output = ()> + use<>) {
+pub fn start(
+    config: &PostgresConfig,
+    cluster: Cluster,
+) -> (Arc<DatabaseArchive>, impl Future<Output = ()> + use<>) {
     let insecure = config.database.server == ServerProof::None;
     if insecure {
         tracing::warn!(
@@ -66,19 +69,33 @@ pub fn start(config: &PostgresConfig, cluster: Cluster) -> (Arc<DatabaseArchive>
         status: status.clone(),
         requests,
     };
-    let reader = ArchiveDb { application: READER, ..config.database.clone() };
-    let archive = DatabaseArchive { cluster, reader, status, requests: sender };
+    let reader = ArchiveDb {
+        application: READER,
+        ..config.database.clone()
+    };
+    let archive = DatabaseArchive {
+        cluster,
+        reader,
+        status,
+        requests: sender,
+    };
     (Arc::new(archive), supervise(exporter))
 }
 
 /// Restarts the exporter after a panic, which must not take the node down.
 async fn supervise(exporter: Exporter) {
     let status = exporter.status.clone();
-    let _lag = AbortOnDropHandle::new(tokio::spawn(measure_lag(status.clone(), exporter.cluster.clone())));
+    let _lag = AbortOnDropHandle::new(tokio::spawn(measure_lag(
+        status.clone(),
+        exporter.cluster.clone(),
+    )));
     let exporter = Arc::new(Mutex::new(exporter));
     loop {
         let running = exporter.clone();
-        let running = AbortOnDropHandle::new(tokio::spawn(async move { running.lock().await.run().await }));
+        let running =
+            AbortOnDropHandle::new(tokio::spawn(
+                async move { running.lock().await.run().await },
+            ));
         if let Err(panic) = running.await {
             let reason = format!("a bug in this program: {panic}");
             tracing::error!(reason, "the exporter crashed and will restart");
@@ -95,11 +112,17 @@ async fn measure_lag(status: Arc<SharedStatus>, cluster: Cluster) {
         tick.tick().await;
 
         let cursor = cluster.archive_cursor().map_or(0, |cursor| cursor.index);
-        if let Ok(oldest) = read_outbox(&cluster, move |cluster| cluster.recorded_after(cursor, 1)).await {
+        if let Ok(oldest) =
+            read_outbox(&cluster, move |cluster| cluster.recorded_after(cursor, 1)).await
+        {
             let (entries, seconds) = oldest.first().map_or((0, 0), |oldest| {
-                // The outbox's count is up to a second old: it may include archived rows, or miss this one.
+                // The outbox's count is up to a second old: it may include archived rows, or miss
+                // this one.
                 let behind = cluster.applied_index().saturating_sub(cursor);
-                (cluster.outbox_status().rows.clamp(1, behind.max(1)), waited(now_ms(), oldest.proposed_at_ms))
+                (
+                    cluster.outbox_status().rows.clamp(1, behind.max(1)),
+                    waited(now_ms(), oldest.proposed_at_ms),
+                )
             });
             status.lag(cursor, entries, seconds);
         }
@@ -122,15 +145,22 @@ impl DatabaseArchive {
 
     /// Connects, and fails unless the database holds everything up to this cluster's cursor.
     async fn connect_complete(&self) -> Result<(Archive, ArchivedCluster), ArchiveAccessError> {
-        let cluster_id = self.cluster.read(|state| state.identity().map(|identity| identity.cluster_id));
-        let cluster_id =
-            cluster_id.ok_or_else(|| ArchiveAccessError::Refused("the cluster is not initialised yet".to_owned()))?;
-        // Read before the head, or a cursor that moves meanwhile would make the database look behind.
+        let cluster_id = self
+            .cluster
+            .read(|state| state.identity().map(|identity| identity.cluster_id));
+        let cluster_id = cluster_id.ok_or_else(|| {
+            ArchiveAccessError::Refused("the cluster is not initialised yet".to_owned())
+        })?;
+        // Read before the head, or a cursor that moves meanwhile would make the database look
+        // behind.
         let cursor = self.cluster.archive_cursor();
         let (mut archive, clusters) = self.connect().await.map_err(away)?;
-        let archived = clusters.into_iter().find(|archived| archived.cluster_id == cluster_id);
-        let archived = archived
-            .ok_or_else(|| ArchiveAccessError::Away("the database holds nothing of this cluster".to_owned()))?;
+        let archived = clusters
+            .into_iter()
+            .find(|archived| archived.cluster_id == cluster_id);
+        let archived = archived.ok_or_else(|| {
+            ArchiveAccessError::Away("the database holds nothing of this cluster".to_owned())
+        })?;
         if let Some(cursor) = cursor {
             let head = archive.head(&archived).await.map_err(away)?;
             holds(&cursor, head.as_ref()).map_err(ArchiveAccessError::Away)?;
@@ -149,16 +179,31 @@ fn holds(cursor: &ArchiveCursor, head: Option<&ArchiveCursor>) -> Result<(), Str
             cursor.index
         ));
     }
-    let is_other = head.is_some_and(|head| head.index == cursor.index && head.chain != cursor.chain);
-    if is_other { Err("the database holds another content than was written to it".to_owned()) } else { Ok(()) }
+    let is_other =
+        head.is_some_and(|head| head.index == cursor.index && head.chain != cursor.chain);
+    if is_other {
+        Err("the database holds another content than was written to it".to_owned())
+    } else {
+        Ok(())
+    }
 }
 
 /// Groups rows by entry.
 fn add_entries(entries: &mut Vec<Recorded>, rows: Vec<ArchiveRow>) {
-    for ArchiveRow { index, proposed_at_ms, change, .. } in rows {
+    for ArchiveRow {
+        index,
+        proposed_at_ms,
+        change,
+        ..
+    } in rows
+    {
         match entries.last_mut() {
             Some(entry) if entry.index == index => entry.changes.push(change),
-            Some(_) | None => entries.push(Recorded { index, proposed_at_ms, changes: vec![change] }),
+            Some(_) | None => entries.push(Recorded {
+                index,
+                proposed_at_ms,
+                changes: vec![change],
+            }),
         }
     }
 }
@@ -174,7 +219,10 @@ impl ArchiveAccess for DatabaseArchive {
             let mut entries = Vec::new();
             let mut read = 0;
             while read < rows && after < upto {
-                let found = archive.rows_after(&archived, after, upto, READ_ROWS).await.map_err(away)?;
+                let found = archive
+                    .rows_after(&archived, after, upto, READ_ROWS)
+                    .await
+                    .map_err(away)?;
                 let Some(last) = found.last() else { break };
                 after = last.index;
                 read += found.len();
@@ -184,7 +232,12 @@ impl ArchiveAccess for DatabaseArchive {
         })
     }
 
-    fn of_duty(&self, key: PublicKey, slots: RangeInclusive<Slot>, epoch: Epoch) -> ArchiveCall<'_, Vec<Recorded>> {
+    fn of_duty(
+        &self,
+        key: PublicKey,
+        slots: RangeInclusive<Slot>,
+        epoch: Epoch,
+    ) -> ArchiveCall<'_, Vec<Recorded>> {
         Box::pin(async move {
             let filter = RowFilter {
                 public_key: Some(key),
@@ -197,7 +250,10 @@ impl ArchiveAccess for DatabaseArchive {
             let (mut archive, _) = self.connect_complete().await?;
             let mut entries = Vec::new();
             for cluster in archive.clusters().await.map_err(away)? {
-                add_entries(&mut entries, archive.show(&cluster, &filter).await.map_err(away)?);
+                add_entries(
+                    &mut entries,
+                    archive.show(&cluster, &filter).await.map_err(away)?,
+                );
             }
             Ok(entries)
         })
@@ -214,7 +270,10 @@ impl ArchiveAccess for DatabaseArchive {
     fn signed_at_most<'a>(&'a self, keys: &'a [PublicKey]) -> ArchiveCall<'a, Vec<HistoryImport>> {
         Box::pin(async {
             let (mut archive, clusters) = self.connect().await.map_err(away)?;
-            if let Some(own) = self.cluster.read(|state| Some(state.identity()?.genesis_validators_root)) {
+            if let Some(own) = self
+                .cluster
+                .read(|state| Some(state.identity()?.genesis_validators_root))
+            {
                 check_network(&clusters, own).map_err(away)?;
             }
             archive.maxima_of(keys).await.map_err(away)
@@ -225,9 +284,15 @@ impl ArchiveAccess for DatabaseArchive {
         Box::pin(async move {
             check_leads(&self.cluster)?;
             let (answer, outcome) = oneshot::channel();
-            let sent = self.requests.try_send(BackfillRequest { accept_gap, answer });
-            sent.map_err(|_| ArchiveAccessError::Refused("another backfill is running on this node".to_owned()))?;
-            outcome.await.unwrap_or_else(|_| Err(ArchiveAccessError::Away("the node is stopping".to_owned())))
+            let sent = self
+                .requests
+                .try_send(BackfillRequest { accept_gap, answer });
+            sent.map_err(|_| {
+                ArchiveAccessError::Refused("another backfill is running on this node".to_owned())
+            })?;
+            outcome.await.unwrap_or_else(|_| {
+                Err(ArchiveAccessError::Away("the node is stopping".to_owned()))
+            })
         })
     }
 }
@@ -250,18 +315,38 @@ mod tests {
             "the proposer's was ahead, or this one was set back"
         );
         assert_eq!((waited(0, u64::MAX), waited(u64::MAX, u64::MAX)), (0, 0));
-        assert_eq!(waited(1_700_000_000_000, 0), 1_700_000_000, "a clock without a battery: that is said as it is");
+        assert_eq!(
+            waited(1_700_000_000_000, 0),
+            1_700_000_000,
+            "a clock without a battery: that is said as it is"
+        );
     }
 
     #[test]
     fn a_database_that_lost_rows_is_not_read_as_if_it_had_them() {
-        let cursor = ArchiveCursor { index: 100, rows: 7, ..ArchiveCursor::begin(&ClusterId([1; 16])) };
+        let cursor = ArchiveCursor {
+            index: 100,
+            rows: 7,
+            ..ArchiveCursor::begin(&ClusterId([1; 16]))
+        };
         let at = |index| ArchiveCursor { index, ..cursor };
-        let other = ArchiveCursor { index: 100, rows: 7, ..ArchiveCursor::begin(&ClusterId([2; 16])) };
+        let other = ArchiveCursor {
+            index: 100,
+            rows: 7,
+            ..ArchiveCursor::begin(&ClusterId([2; 16]))
+        };
         assert_eq!(holds(&cursor, Some(&at(100))), Ok(()));
         assert_eq!(holds(&cursor, Some(&at(101))), Ok(()), "the cursor follows");
-        assert!(holds(&cursor, Some(&at(99))).unwrap_err().contains("up to log index 99 only"));
+        assert!(
+            holds(&cursor, Some(&at(99)))
+                .unwrap_err()
+                .contains("up to log index 99 only")
+        );
         assert!(holds(&cursor, None).is_err());
-        assert!(holds(&cursor, Some(&other)).unwrap_err().contains("another content"));
+        assert!(
+            holds(&cursor, Some(&other))
+                .unwrap_err()
+                .contains("another content")
+        );
     }
 }

@@ -1,9 +1,9 @@
-//! Reconciles the database with the cursor: after a failover, a restore, or a leader that died between writing a batch
-//! and moving the cursor.
+//! Reconciles the database with the cursor: after a failover, a restore, or a leader that died
+//! between writing a batch and moving the cursor.
 //!
-//! The database's newest rows are compared, missing rows are copied from any member that has them, and the rest becomes
-//! a gap. Without a gap the rows must lead to the chain that the cluster agreed on; after a gap the cursor follows the
-//! database's chain.
+//! The database's newest rows are compared, missing rows are copied from any member that has them,
+//! and the rest becomes a gap. Without a gap the rows must lead to the chain that the cluster
+//! agreed on; after a gap the cursor follows the database's chain.
 
 use super::batch::read_outbox;
 use super::compare::Comparison;
@@ -14,12 +14,14 @@ use consigner_raft::{Cluster, PeerAnswers};
 use consigner_rules::archive::ArchiveCursor;
 use consigner_storage::archive::{ArchiveError, ErrorKind, Gap};
 
-/// How many entries before the head are compared before the export goes on; older ones follow beside it.
+/// How many entries before the head are compared before the export goes on; older ones follow
+/// beside it.
 const COMPARED_ENTRIES: u64 = 1_024;
 
 /// Returns the cursor at which database and cluster now agree, and what was done.
 ///
-/// `accept_gap` is set if an operator asked. Then the newest rows are compared even if head and cursor agree.
+/// `accept_gap` is set if an operator asked. Then the newest rows are compared even if head and
+/// cursor agree.
 pub(super) async fn backfill(
     writer: &mut Writer<'_>,
     accept_gap: Option<bool>,
@@ -28,7 +30,10 @@ pub(super) async fn backfill(
     let head = writer.archive.head(&writer.archived).await?;
     writer.check_successor().await?;
     let gaps = writer.archive.gaps(&writer.archived).await?;
-    let mut report = BackfillReport { before: head.as_ref().map(CursorView::from), ..BackfillReport::default() };
+    let mut report = BackfillReport {
+        before: head.as_ref().map(CursorView::from),
+        ..BackfillReport::default()
+    };
     writer.status.lock().head.clone_from(&report.before);
     writer.status.lock().gaps = gaps.iter().map(|gap| (gap.after, gap.upto)).collect();
     let begin = ArchiveCursor::begin(&writer.archived.cluster_id);
@@ -40,8 +45,14 @@ pub(super) async fn backfill(
         check_not_ahead(&head, cluster.applied_index())?;
         let plan = plan_recovery(writer, &head, &cursor, &gaps, accept_gap == Some(true)).await?;
         report.unheard = plan.answers.unheard();
-        let after = head.index.min(cursor.index).saturating_sub(COMPARED_ENTRIES);
-        let mut newest = Comparison { after, upto: head.index };
+        let after = head
+            .index
+            .min(cursor.index)
+            .saturating_sub(COMPARED_ENTRIES);
+        let mut newest = Comparison {
+            after,
+            upto: head.index,
+        };
         while !newest.is_done() {
             newest.step(writer, &head).await?;
         }
@@ -54,7 +65,8 @@ pub(super) async fn backfill(
             at = recover(writer, head, plan, &cursor, &mut report).await?;
         }
     }
-    // Rows that are not archived yet become a gap only if every member answered, whatever an operator accepts.
+    // Rows that are not archived yet become a gap only if every member answered, whatever an
+    // operator accepts.
     if let Some(upto) = hole_end(cluster, at.index).await? {
         let plan = RecoveryPlan::make(cluster, at, upto).await;
         if !plan.is_uncertain() {
@@ -63,8 +75,8 @@ pub(super) async fn backfill(
     }
     if at != cursor {
         if at.index <= cursor.index {
-            // The cursor only moves forward. The entry that set it comes after it, so there is always one more to
-            // write.
+            // The cursor only moves forward. The entry that set it comes after it, so there is
+            // always one more to write.
             let batch = writer.read(at, cluster.applied_index()).await?;
             writer.write(&batch).await?;
             report.rows += batch.rows.len() as u64;
@@ -73,13 +85,16 @@ pub(super) async fn backfill(
         writer.advance(&cursor, at).await?;
     }
     if head.index < cursor.index {
-        writer.status.backfilled(head.index, cursor.index, report.rows);
+        writer
+            .status
+            .backfilled(head.index, cursor.index, report.rows);
     }
     report.after = (at.index > 0).then(|| CursorView::from(&at));
     Ok((at, report))
 }
 
-/// Asks the members for the rows between head and cursor, and fails unless the export may continue from the head.
+/// Asks the members for the rows between head and cursor, and fails unless the export may continue
+/// from the head.
 async fn plan_recovery(
     writer: &Writer<'_>,
     head: &ArchiveCursor,
@@ -93,7 +108,11 @@ async fn plan_recovery(
     match check_plan(head, cursor, &plan, gaps, accept_gap) {
         Err(error) if error.kind == ErrorKind::Conflict => {
             let chain = if is_ahead { head } else { &plan.reached };
-            if is_own_chain(writer, chain).await { Ok(plan) } else { Err(error) }
+            if is_own_chain(writer, chain).await {
+                Ok(plan)
+            } else {
+                Err(error)
+            }
         }
         checked => checked.map(|()| plan),
     }
@@ -117,22 +136,33 @@ fn check_plan(
         return Ok(());
     }
     // An earlier backfill wrote a gap and died before it moved the cursor.
-    if gaps.iter().any(|gap| gap.reason.ends_with(&agreed_on(cursor))) {
+    if gaps
+        .iter()
+        .any(|gap| gap.reason.ends_with(&agreed_on(cursor)))
+    {
         return Ok(());
     }
     // A backup from before a gap has more rows than the cursor counts, but so may a forged one.
     let has_more_rows = !is_ahead && plan.reached.rows > cursor.rows;
-    if has_more_rows && accept_gap { Ok(()) } else { Err(forked(expected, plan, has_more_rows)) }
+    if has_more_rows && accept_gap {
+        Ok(())
+    } else {
+        Err(forked(expected, plan, has_more_rows))
+    }
 }
 
 /// Whether this node's own outbox leads to `chain`.
 ///
-/// A gap changes the cluster's cursor, but not the chain that runs through a node's segments. That chain tells a backup
-/// from before the gap from a forged one.
+/// A gap changes the cluster's cursor, but not the chain that runs through a node's segments. That
+/// chain tells a backup from before the gap from a forged one.
 async fn is_own_chain(writer: &Writer<'_>, chain: &ArchiveCursor) -> bool {
-    let Ok(mut own) = read_outbox(writer.cluster, Cluster::recorded_base).await else { return false };
+    let Ok(mut own) = read_outbox(writer.cluster, Cluster::recorded_base).await else {
+        return false;
+    };
     while own.index < chain.index {
-        let Ok(batch) = writer.read(own, chain.index).await else { return false };
+        let Ok(batch) = writer.read(own, chain.index).await else {
+            return false;
+        };
         own = batch.after;
     }
     own == *chain
@@ -150,14 +180,21 @@ async fn recover(
         let before = copy_rows(writer, at, after, &mut plan.answers, report).await?;
         at = before;
         at.skip(upto);
-        let reason = format!("neither the database nor a member that answered had it {}", agreed_on(cursor));
+        let reason = format!(
+            "neither the database nor a member that answered had it {}",
+            agreed_on(cursor)
+        );
         report.baseline = writer.write_gap(&before, &at, &reason).await?;
         report.gaps.push((after, upto));
     }
     at = copy_rows(writer, at, plan.reached.index, &mut plan.answers, report).await?;
     report.unheard.extend(plan.answers.unheard());
     // The rows were fetched a second time, and the cursor must only follow those that were checked.
-    if at == plan.reached { Ok(at) } else { Err(forked(&at, &plan, false)) }
+    if at == plan.reached {
+        Ok(at)
+    } else {
+        Err(forked(&at, &plan, false))
+    }
 }
 
 /// Copies the rows after `at`, up to log index `upto`, from the members to the database.
@@ -171,7 +208,10 @@ async fn copy_rows(
     while at.index < upto {
         let page = writer.cluster.fetch_rows(at.index, upto, answers).await;
         let Some(page) = page.filter(|page| page.after == at.index) else {
-            let message = format!("rows after log index {} went away while they were copied", at.index);
+            let message = format!(
+                "rows after log index {} went away while they were copied",
+                at.index
+            );
             return Err(ErrorKind::Hole.error(message));
         };
         let rows_before = at.rows;
@@ -181,7 +221,12 @@ async fn copy_rows(
         }
         add_given(
             report,
-            RecoveredRange { nodes: page.nodes, after: page.after, upto: page.upto, rows: at.rows - rows_before },
+            RecoveredRange {
+                nodes: page.nodes,
+                after: page.after,
+                upto: page.upto,
+                rows: at.rows - rows_before,
+            },
         );
     }
     Ok(at)
@@ -199,16 +244,22 @@ fn add_given(report: &mut BackfillReport, given: RecoveredRange) {
     }
 }
 
-/// The end of the hole in this node's outbox that begins right after log index `after`, if there is one.
+/// The end of the hole in this node's outbox that begins right after log index `after`, if there is
+/// one.
 async fn hole_end(cluster: &Cluster, after: u64) -> Result<Option<u64>, ArchiveError> {
     let range = read_outbox(cluster, move |cluster| cluster.recorded_range(after)).await?;
-    Ok(range.map(|(since, _)| since.min(cluster.applied_index())).filter(|end| *end > after))
+    Ok(range
+        .map(|(since, _)| since.min(cluster.applied_index()))
+        .filter(|end| *end > after))
 }
 
-/// The suffix of every gap's reason; it distinguishes an interrupted backfill from foreign content. Stored in the
-/// database.
+/// The suffix of every gap's reason; it distinguishes an interrupted backfill from foreign content.
+/// Stored in the database.
 fn agreed_on(cursor: &ArchiveCursor) -> String {
-    format!("when the cluster had agreed on log index {} with chain {}", cursor.index, cursor.chain)
+    format!(
+        "when the cluster had agreed on log index {} with chain {}",
+        cursor.index, cursor.chain
+    )
 }
 
 fn check_not_ahead(head: &ArchiveCursor, applied: u64) -> Result<(), ArchiveError> {
@@ -222,9 +273,20 @@ fn check_not_ahead(head: &ArchiveCursor, applied: u64) -> Result<(), ArchiveErro
     )))
 }
 
-fn waits_for_members(head: &ArchiveCursor, cursor: &ArchiveCursor, plan: &RecoveryPlan) -> ArchiveError {
-    let lost: Vec<String> = plan.lost.iter().map(|(after, upto)| format!("({after}, {upto}]")).collect();
-    let unheard = plan.unheard.iter().map(|(node, why)| format!("; node {node} may have some: {why}"));
+fn waits_for_members(
+    head: &ArchiveCursor,
+    cursor: &ArchiveCursor,
+    plan: &RecoveryPlan,
+) -> ArchiveError {
+    let lost: Vec<String> = plan
+        .lost
+        .iter()
+        .map(|(after, upto)| format!("({after}, {upto}]"))
+        .collect();
+    let unheard = plan
+        .unheard
+        .iter()
+        .map(|(node, why)| format!("; node {node} may have some: {why}"));
     ErrorKind::Behind.error(format!(
         "the archive is at log index {}, the cluster's cursor at {}, and no member that answers has the records of the log \
          indexes {}{}; the export goes on when all members answer, or at once and with a gap after `consigner archive \
@@ -248,7 +310,10 @@ fn forked(expected: &ArchiveCursor, plan: &RecoveryPlan, has_more_rows: bool) ->
                           --accept-gap` goes on from it";
     } else if !plan.sources.is_empty() {
         let sources: Vec<String> = plan.sources.iter().map(ToString::to_string).collect();
-        error.message += &format!("; or the rows on these nodes are not those recorded: {}", sources.join(", "));
+        error.message += &format!(
+            "; or the rows on these nodes are not those recorded: {}",
+            sources.join(", ")
+        );
     }
     error
 }
@@ -259,22 +324,41 @@ mod tests {
     use consigner_rules::Root;
 
     fn at(index: u64, rows: u64, chain: u8) -> ArchiveCursor {
-        ArchiveCursor { index, rows, chain: Root([chain; 32]) }
+        ArchiveCursor {
+            index,
+            rows,
+            chain: Root([chain; 32]),
+        }
     }
 
     #[test]
     fn a_gap_waits_until_every_member_has_answered() {
         let head = at(40, 4, 1);
         let cursor = at(100, 10, 2);
-        let mut partly = RecoveryPlan { lost: vec![(40, 60)], ..RecoveryPlan::new(at(100, 8, 3)) };
+        let mut partly = RecoveryPlan {
+            lost: vec![(40, 60)],
+            ..RecoveryPlan::new(at(100, 8, 3))
+        };
         assert_eq!(check_plan(&head, &cursor, &partly, &[], false), Ok(()));
         partly.unheard.insert(3, "connection refused".to_owned());
         let error = check_plan(&head, &cursor, &partly, &[], false).unwrap_err();
         assert_eq!(error.class(), "behind");
-        assert!(error.message.contains("(40, 60]; node 3 may have some: connection refused"), "{error}");
+        assert!(
+            error
+                .message
+                .contains("(40, 60]; node 3 may have some: connection refused"),
+            "{error}"
+        );
         assert_eq!(check_plan(&head, &cursor, &partly, &[], true), Ok(()));
-        let whole = RecoveryPlan { unheard: partly.unheard, ..RecoveryPlan::new(cursor) };
-        assert_eq!(check_plan(&head, &cursor, &whole, &[], false), Ok(()), "the others have everything");
+        let whole = RecoveryPlan {
+            unheard: partly.unheard,
+            ..RecoveryPlan::new(cursor)
+        };
+        assert_eq!(
+            check_plan(&head, &cursor, &whole, &[], false),
+            Ok(()),
+            "the others have everything"
+        );
     }
 
     #[test]
@@ -282,21 +366,46 @@ mod tests {
         let cursor = at(100, 10, 2);
         let gap = |cursor| {
             let reason = format!("lost {}", agreed_on(&cursor));
-            [Gap { after: 0, upto: 20, reason, node: 1, written_at_ms: 0, baseline: 1 }]
+            [Gap {
+                after: 0,
+                upto: 20,
+                reason,
+                node: 1,
+                written_at_ms: 0,
+                baseline: 1,
+            }]
         };
-        for (head, reached) in
-            [(at(40, 4, 1), at(100, 10, 3)), (at(100, 10, 3), at(100, 10, 3)), (at(120, 12, 4), at(120, 12, 5))]
-        {
+        for (head, reached) in [
+            (at(40, 4, 1), at(100, 10, 3)),
+            (at(100, 10, 3), at(100, 10, 3)),
+            (at(120, 12, 4), at(120, 12, 5)),
+        ] {
             let check = |gaps: &[Gap], accept_gap| {
-                check_plan(&head, &cursor, &RecoveryPlan::new(reached), gaps, accept_gap).map_err(|error| error.class())
+                check_plan(
+                    &head,
+                    &cursor,
+                    &RecoveryPlan::new(reached),
+                    gaps,
+                    accept_gap,
+                )
+                .map_err(|error| error.class())
             };
             assert_eq!(check(&[], true), Err("conflict"), "{head:?}");
-            assert_eq!(check(&gap(at(30, 3, 9)), false), Err("conflict"), "an old gap");
+            assert_eq!(
+                check(&gap(at(30, 3, 9)), false),
+                Err("conflict"),
+                "an old gap"
+            );
             assert_eq!(check(&gap(cursor), false), Ok(()));
         }
         let head = at(40, 9, 1);
         let more_rows = RecoveryPlan::new(at(100, 15, 3));
-        assert!(check_plan(&head, &cursor, &more_rows, &[], false).unwrap_err().message.contains("--accept-gap"));
+        assert!(
+            check_plan(&head, &cursor, &more_rows, &[], false)
+                .unwrap_err()
+                .message
+                .contains("--accept-gap")
+        );
         assert_eq!(check_plan(&head, &cursor, &more_rows, &[], true), Ok(()));
     }
 
@@ -304,19 +413,36 @@ mod tests {
     fn a_database_ahead_of_the_log_is_a_conflict() {
         assert_eq!(check_not_ahead(&at(20, 7, 1), 20), Ok(()));
         let error = check_not_ahead(&at(99, 7, 1), 20).unwrap_err();
-        assert!(error.class() == "conflict" && error.message.contains("ahead of the cluster"), "{error}");
+        assert!(
+            error.class() == "conflict" && error.message.contains("ahead of the cluster"),
+            "{error}"
+        );
     }
 
     #[test]
     fn adjacent_pages_from_the_same_members_are_reported_as_one() {
         let mut report = BackfillReport::default();
-        for (nodes, after, upto, rows) in
-            [(vec![3], 10, 20, 4), (vec![3], 20, 30, 1), (vec![3], 40, 50, 2), (vec![2, 3], 50, 60, 3)]
-        {
-            add_given(&mut report, RecoveredRange { nodes, after, upto, rows });
+        for (nodes, after, upto, rows) in [
+            (vec![3], 10, 20, 4),
+            (vec![3], 20, 30, 1),
+            (vec![3], 40, 50, 2),
+            (vec![2, 3], 50, 60, 3),
+        ] {
+            add_given(
+                &mut report,
+                RecoveredRange {
+                    nodes,
+                    after,
+                    upto,
+                    rows,
+                },
+            );
         }
-        let given: Vec<_> =
-            report.given.iter().map(|part| (part.nodes.len(), part.after, part.upto, part.rows)).collect();
+        let given: Vec<_> = report
+            .given
+            .iter()
+            .map(|part| (part.nodes.len(), part.after, part.upto, part.rows))
+            .collect();
         assert_eq!(given, [(1, 10, 30, 5), (1, 40, 50, 2), (2, 50, 60, 3)]);
         assert_eq!(report.rows, 10);
     }

@@ -1,4 +1,5 @@
-//! The rows that go into one transaction. An entry is never split, because the cursor only counts entries.
+//! The rows that go into one transaction. An entry is never split, because the cursor only counts
+//! entries.
 
 use consigner_base::error::one_line;
 use consigner_raft::{Cluster, Recorded, RecordedError};
@@ -24,18 +25,26 @@ pub(super) struct Batch {
 
 impl Batch {
     pub(super) const fn new(before: ArchiveCursor) -> Self {
-        Self { before, rows: Vec::new(), after: before, bytes: 0 }
+        Self {
+            before,
+            rows: Vec::new(),
+            after: before,
+            bytes: 0,
+        }
     }
 
-    /// Reads about `rows` rows after `from` out of this node's outbox, stopping at log index `upto` or before a hole.
-    /// Fails if the hole comes first.
+    /// Reads about `rows` rows after `from` out of this node's outbox, stopping at log index `upto`
+    /// or before a hole. Fails if the hole comes first.
     pub(super) async fn read(
         cluster: &Cluster,
         from: ArchiveCursor,
         upto: u64,
         rows: usize,
     ) -> Result<Self, ArchiveError> {
-        let batch = read_outbox(cluster, move |cluster| Self::read_blocking(cluster, from, upto, rows)).await?;
+        let batch = read_outbox(cluster, move |cluster| {
+            Self::read_blocking(cluster, from, upto, rows)
+        })
+        .await?;
         batch.ok_or_else(|| {
             ErrorKind::Hole.error(format!(
                 "this node lacks records after log index {}; the other members are asked for them, and all must answer \
@@ -51,7 +60,9 @@ impl Batch {
         upto: u64,
         rows: usize,
     ) -> Result<Option<Self>, RecordedError> {
-        let Some(upto) = complete_upto(cluster, from.index)?.map(|end| end.min(upto)) else { return Ok(None) };
+        let Some(upto) = complete_upto(cluster, from.index)?.map(|end| end.min(upto)) else {
+            return Ok(None);
+        };
         let mut batch = Self::new(from);
         let mut is_read = false;
         while !is_read && !batch.is_full(rows) {
@@ -67,7 +78,9 @@ impl Batch {
             is_read |= batch.after.index >= upto;
         }
         // Checked again: reading may have found damage, which must not be skipped.
-        Ok(batch.close(complete_upto(cluster, from.index)?, upto, is_read).then_some(batch))
+        Ok(batch
+            .close(complete_upto(cluster, from.index)?, upto, is_read)
+            .then_some(batch))
     }
 
     pub(super) fn push(&mut self, entry: Recorded) {
@@ -78,11 +91,13 @@ impl Batch {
         }
     }
 
-    /// Returns `false` if the batch spans a hole. If everything up to `upto` was read, extends the batch over the
-    /// trailing entries that have no rows.
+    /// Returns `false` if the batch spans a hole. If everything up to `upto` was read, extends the
+    /// batch over the trailing entries that have no rows.
     #[must_use]
     fn close(&mut self, complete_upto: Option<u64>, upto: u64, is_read: bool) -> bool {
-        let Some(edge) = complete_upto.map(|end| end.min(upto)) else { return false };
+        let Some(edge) = complete_upto.map(|end| end.min(upto)) else {
+            return false;
+        };
         // Without a bound, the batch ends with its last row.
         if is_read && edge != u64::MAX && self.after.index <= edge {
             self.after.pass(edge);
@@ -95,9 +110,13 @@ impl Batch {
     }
 }
 
-/// Up to which log index no row after `after` is missing here; `None` if the very next entry lies in a hole.
+/// Up to which log index no row after `after` is missing here; `None` if the very next entry lies
+/// in a hole.
 fn complete_upto(cluster: &Cluster, after: u64) -> Result<Option<u64>, RecordedError> {
-    Ok(cluster.recorded_range(after)?.filter(|(since, _)| *since == after).map(|(_, upto)| upto))
+    Ok(cluster
+        .recorded_range(after)?
+        .filter(|(since, _)| *since == after)
+        .map(|(_, upto)| upto))
 }
 
 /// Runs `read` on a thread that may block.
@@ -111,7 +130,8 @@ pub(super) async fn read_outbox<T: Send + 'static>(
     result.map_err(|error| ErrorKind::Other.error(one_line(&error)))
 }
 
-/// How many rows go into a batch: as configured, or fewer while the database is too slow for so many.
+/// How many rows go into a batch: as configured, or fewer while the database is too slow for so
+/// many.
 #[derive(Debug)]
 pub(super) struct BatchSize {
     configured: usize,
@@ -120,7 +140,10 @@ pub(super) struct BatchSize {
 
 impl BatchSize {
     pub(super) const fn new(configured: usize) -> Self {
-        Self { configured, rows: configured }
+        Self {
+            configured,
+            rows: configured,
+        }
     }
 
     pub(super) const fn rows(&self) -> usize {
@@ -147,10 +170,17 @@ mod tests {
     use consigner_rules::primitives::{ClusterId, PublicKey};
 
     fn batch(entries: &[u64]) -> Batch {
-        let mut batch = Batch::new(ArchiveCursor { index: 100, ..ArchiveCursor::begin(&ClusterId([1; 16])) });
+        let mut batch = Batch::new(ArchiveCursor {
+            index: 100,
+            ..ArchiveCursor::begin(&ClusterId([1; 16]))
+        });
         for &index in entries {
             let changes = vec![Change::KeyAdded(PublicKey([1; 48]))];
-            batch.push(Recorded { index, proposed_at_ms: 1, changes });
+            batch.push(Recorded {
+                index,
+                proposed_at_ms: 1,
+                changes,
+            });
         }
         batch
     }
@@ -158,7 +188,9 @@ mod tests {
     /// The batch's last log index, if it may be written.
     fn closed(entries: &[u64], reach: Option<u64>, upto: u64, is_read: bool) -> Option<u64> {
         let mut batch = batch(entries);
-        batch.close(reach, upto, is_read).then_some(batch.after.index)
+        batch
+            .close(reach, upto, is_read)
+            .then_some(batch.after.index)
     }
 
     #[test]
@@ -184,14 +216,38 @@ mod tests {
         const END: u64 = u64::MAX;
         // Nothing is missing.
         assert_eq!(closed(&[120, 140], Some(END), END, true), Some(140));
-        assert_eq!(closed(&[], Some(END), END, true), Some(100), "nothing is there yet");
-        assert_eq!(closed(&[120], Some(END), 150, true), Some(150), "up to a hole that is known");
-        assert_eq!(closed(&[120], Some(END), 150, false), Some(120), "full: what follows comes next");
+        assert_eq!(
+            closed(&[], Some(END), END, true),
+            Some(100),
+            "nothing is there yet"
+        );
+        assert_eq!(
+            closed(&[120], Some(END), 150, true),
+            Some(150),
+            "up to a hole that is known"
+        );
+        assert_eq!(
+            closed(&[120], Some(END), 150, false),
+            Some(120),
+            "full: what follows comes next"
+        );
         // A hole that is known, and another one below it that is not.
-        assert_eq!(closed(&[], None, 500, true), None, "right behind the cursor");
+        assert_eq!(
+            closed(&[], None, 500, true),
+            None,
+            "right behind the cursor"
+        );
         assert_eq!(closed(&[301, 400], None, 500, true), None);
-        assert_eq!(closed(&[120, 301], Some(130), 500, true), None, "among the rows");
-        assert_eq!(closed(&[120], Some(130), 500, true), Some(130), "as far as nothing is missing");
+        assert_eq!(
+            closed(&[120, 301], Some(130), 500, true),
+            None,
+            "among the rows"
+        );
+        assert_eq!(
+            closed(&[120], Some(130), 500, true),
+            Some(130),
+            "as far as nothing is missing"
+        );
         assert_eq!(closed(&[], Some(130), END, true), Some(130));
     }
 }

@@ -19,19 +19,38 @@ impl Comparison {
         self.after >= self.upto
     }
 
-    /// Compares one batch with a database whose chain ends at `head`. After a conflict, the next call takes the next
-    /// batch; after any other error, the same one.
-    pub(super) async fn step(&mut self, writer: &mut Writer<'_>, head: &ArchiveCursor) -> Result<(), ArchiveError> {
+    /// Compares one batch with a database whose chain ends at `head`. After a conflict, the next
+    /// call takes the next batch; after any other error, the same one.
+    pub(super) async fn step(
+        &mut self,
+        writer: &mut Writer<'_>,
+        head: &ArchiveCursor,
+    ) -> Result<(), ArchiveError> {
         let since = read_outbox(writer.cluster, Cluster::recorded_since).await?;
         // The chain has no place for rows in a gap, even if this node has them.
         let gaps = writer.archive.gaps(&writer.archived).await?;
-        self.after = gaps.iter().map(|gap| gap.upto).fold(self.after.max(since), u64::max);
+        self.after = gaps
+            .iter()
+            .map(|gap| gap.upto)
+            .fold(self.after.max(since), u64::max);
         if self.is_done() {
             return Ok(());
         }
-        let batch = writer.read(ArchiveCursor { index: self.after, ..*head }, self.upto).await?;
+        let batch = writer
+            .read(
+                ArchiveCursor {
+                    index: self.after,
+                    ..*head
+                },
+                self.upto,
+            )
+            .await?;
         let refilled = writer.refill(head, &batch).await;
-        if refilled.as_ref().err().is_none_or(|error| error.kind == ErrorKind::Conflict) {
+        if refilled
+            .as_ref()
+            .err()
+            .is_none_or(|error| error.kind == ErrorKind::Conflict)
+        {
             self.after = batch.after.index;
         }
         refilled

@@ -1,7 +1,8 @@
-//! The exporter's loop. While this node leads: connect, backfill, then repeatedly write a batch and move the cursor.
-//! Between batches, the older rows are compared.
+//! The exporter's loop. While this node leads: connect, backfill, then repeatedly write a batch and
+//! move the cursor. Between batches, the older rows are compared.
 //!
-//! Every failure is handled alike: drop the connection, pause, and start again from the database's head.
+//! Every failure is handled alike: drop the connection, pause, and start again from the database's
+//! head.
 
 use super::backfill::backfill;
 use super::batch::BatchSize;
@@ -22,13 +23,16 @@ use tokio::time::Instant;
 /// How often a sleeping exporter checks whether this node leads.
 const LEADER_POLL: Duration = Duration::from_millis(250);
 
-/// A restarted database is back within seconds, and an operator who fixed something should see it within a minute.
+/// A restarted database is back within seconds, and an operator who fixed something should see it
+/// within a minute.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
-/// How often the comparison starts again while nothing fails: within the default of `keep-confirmed`.
+/// How often the comparison starts again while nothing fails: within the default of
+/// `keep-confirmed`.
 const COMPARISON_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// After each step the comparison rests this many times as long, so that signing and the database hardly feel it.
+/// After each step the comparison rests this many times as long, so that signing and the database
+/// hardly feel it.
 const COMPARISON_REST: u32 = 9;
 
 /// An operator's `archive backfill`.
@@ -53,7 +57,9 @@ impl Exporter {
         let mut older = Comparison { after: 0, upto: 0 };
         loop {
             if let Ok(request) = self.requests.try_recv() {
-                let _caller_left = request.answer.send(self.backfill_on_request(request.accept_gap).await);
+                let _caller_left = request
+                    .answer
+                    .send(self.backfill_on_request(request.accept_gap).await);
             }
             if !leads(&self.cluster) {
                 failures = 0;
@@ -61,31 +67,56 @@ impl Exporter {
                 sleep(&self.cluster, &self.requests, LEADER_POLL).await;
             } else if let Err(error) = self.export(&mut failures, &mut older).await {
                 failures += 1;
-                // These are normal when leadership has just moved, and the next backfill usually resolves them.
-                let is_routine = matches!(error.kind, ErrorKind::Behind | ErrorKind::Hole | ErrorKind::Cluster);
+                // These are normal when leadership has just moved, and the next backfill usually
+                // resolves them.
+                let is_routine = matches!(
+                    error.kind,
+                    ErrorKind::Behind | ErrorKind::Hole | ErrorKind::Cluster
+                );
                 if failures > 1 || !is_routine {
                     self.status.failed(&error, now_ms());
-                    sleep(&self.cluster, &self.requests, jitter(BACKOFF.pause_after(failures))).await;
+                    sleep(
+                        &self.cluster,
+                        &self.requests,
+                        jitter(BACKOFF.pause_after(failures)),
+                    )
+                    .await;
                 }
             }
         }
     }
 
-    /// Exports until something fails, this node stops leading, or a backfill or a new comparison is due.
+    /// Exports until something fails, this node stops leading, or a backfill or a new comparison is
+    /// due.
     ///
-    /// A comparison takes hours, so an interrupted one is finished before this connection's own begins.
-    async fn export(&mut self, failures: &mut u32, older: &mut Comparison) -> Result<(), ArchiveError> {
-        let mut writer = Writer::connect(&self.database, &self.cluster, &self.status, &mut self.batch_size).await?;
+    /// A comparison takes hours, so an interrupted one is finished before this connection's own
+    /// begins.
+    async fn export(
+        &mut self,
+        failures: &mut u32,
+        older: &mut Comparison,
+    ) -> Result<(), ArchiveError> {
+        let mut writer = Writer::connect(
+            &self.database,
+            &self.cluster,
+            &self.status,
+            &mut self.batch_size,
+        )
+        .await?;
         let (mut cursor, _) = backfill(&mut writer, None).await?;
         let connected = Instant::now();
-        let mut next = Some(Comparison { after: 0, upto: cursor.index });
+        let mut next = Some(Comparison {
+            after: 0,
+            upto: cursor.index,
+        });
         let mut next_step = connected;
         let mut is_first = true;
         while leads(&self.cluster) && self.requests.is_empty() {
             writer.check_successor().await?;
             let batch = writer.read(cursor, u64::MAX).await?;
             if batch.after == cursor {
-                // Behind a pooler the connection survives a failover, and without a write nothing would notice lost rows.
+                // Behind a pooler the connection survives a failover, and without a write nothing
+                // would notice lost rows.
                 writer.archive.check_head(&writer.archived, &cursor).await?;
             } else {
                 writer.write(&batch).await?;
@@ -120,10 +151,21 @@ impl Exporter {
         Ok(())
     }
 
-    async fn backfill_on_request(&mut self, accept_gap: bool) -> Result<BackfillReport, ArchiveAccessError> {
+    async fn backfill_on_request(
+        &mut self,
+        accept_gap: bool,
+    ) -> Result<BackfillReport, ArchiveAccessError> {
         check_leads(&self.cluster)?;
-        let writer = Writer::connect(&self.database, &self.cluster, &self.status, &mut self.batch_size).await;
-        let (_, report) = backfill(&mut writer.map_err(fault)?, Some(accept_gap)).await.map_err(fault)?;
+        let writer = Writer::connect(
+            &self.database,
+            &self.cluster,
+            &self.status,
+            &mut self.batch_size,
+        )
+        .await;
+        let (_, report) = backfill(&mut writer.map_err(fault)?, Some(accept_gap))
+            .await
+            .map_err(fault)?;
         Ok(report)
     }
 }

@@ -6,7 +6,8 @@ use consigner_rules::primitives::ClusterId;
 use consigner_storage::archive::{ArchiveError, ErrorKind, OtherWriter};
 use std::time::Duration;
 
-/// A newer cluster that has not written for this long has stopped: every validator votes once per epoch.
+/// A newer cluster that has not written for this long has stopped: every validator votes once per
+/// epoch.
 pub const SUCCESSOR_SILENT: Duration = Duration::from_secs(15 * 60);
 
 pub(super) fn superseded(newer: &ClusterId) -> ArchiveError {
@@ -20,7 +21,12 @@ pub(super) fn superseded(newer: &ClusterId) -> ArchiveError {
 
 /// Describes the cluster that wrote last, and the risk of running both.
 pub fn one_must_stop(other: &OtherWriter) -> String {
-    let OtherWriter { cluster_id, written_ms, keys, .. } = other;
+    let OtherWriter {
+        cluster_id,
+        written_ms,
+        keys,
+        ..
+    } = other;
     let written = format_ms(*written_ms);
     let wrote = format!("cluster {cluster_id} wrote to this archive last, at {written}");
     if keys.is_empty() {
@@ -37,7 +43,11 @@ pub fn one_must_stop(other: &OtherWriter) -> String {
 /// Lists the first three keys.
 pub fn first_few<'k>(keys: impl IntoIterator<Item = &'k PublicKey>) -> String {
     const NAMED_MAX: usize = 3;
-    let mut named: Vec<String> = keys.into_iter().take(NAMED_MAX + 1).map(ToString::to_string).collect();
+    let mut named: Vec<String> = keys
+        .into_iter()
+        .take(NAMED_MAX + 1)
+        .map(ToString::to_string)
+        .collect();
     if named.len() > NAMED_MAX {
         named.truncate(NAMED_MAX);
         named.push("..".to_owned());

@@ -1,7 +1,8 @@
 //! A dry run over the rows that the members have of a log range.
 //!
-//! It shows what is lost, and whether the rest leads to the agreed chain, before anything is written. The rows are not
-//! kept, but fetched again for writing, so that only one page is in memory at a time.
+//! It shows what is lost, and whether the rest leads to the agreed chain, before anything is
+//! written. The rows are not kept, but fetched again for writing, so that only one page is in
+//! memory at a time.
 
 use super::batch::Batch;
 use consigner_raft::{Cluster, PeerAnswers, PeerRows};
@@ -25,7 +26,9 @@ impl RecoveryPlan {
     pub(super) async fn make(cluster: &Cluster, from: ArchiveCursor, upto: u64) -> Self {
         let mut plan = Self::new(from);
         while plan.reached.index < upto {
-            let page = cluster.fetch_rows(plan.reached.index, upto, &mut plan.answers).await;
+            let page = cluster
+                .fetch_rows(plan.reached.index, upto, &mut plan.answers)
+                .await;
             plan.add(page, upto);
         }
         plan.unheard = plan.answers.unheard();
@@ -49,7 +52,9 @@ impl RecoveryPlan {
             self.reached.skip(begin);
         }
         if let Some(page) = page {
-            self.reached = batches(self.reached, &page, usize::MAX).last().map_or(self.reached, |batch| batch.after);
+            self.reached = batches(self.reached, &page, usize::MAX)
+                .last()
+                .map_or(self.reached, |batch| batch.after);
             self.sources.extend(page.nodes);
         }
     }
@@ -89,16 +94,36 @@ mod tests {
 
     /// Entries with two changes each.
     fn page(nodes: &[u64], after: u64, upto: u64, entries: &[u64]) -> PeerRows {
-        let changes = || (0..2).map(|number| Change::KeyAdded(PublicKey([number; 48]))).collect();
-        let rows = entries.iter().map(|&index| Recorded { index, proposed_at_ms: 9, changes: changes() });
-        PeerRows { nodes: nodes.to_vec(), after, upto, entries: rows.collect(), encoded: Vec::new() }
+        let changes = || {
+            (0..2)
+                .map(|number| Change::KeyAdded(PublicKey([number; 48])))
+                .collect()
+        };
+        let rows = entries.iter().map(|&index| Recorded {
+            index,
+            proposed_at_ms: 9,
+            changes: changes(),
+        });
+        PeerRows {
+            nodes: nodes.to_vec(),
+            after,
+            upto,
+            entries: rows.collect(),
+            encoded: Vec::new(),
+        }
     }
 
     #[test]
     fn fetched_and_lost_ranges_form_one_chain() {
-        let pages = [page(&[3], 10, 20, &[12, 20]), page(&[2, 3], 20, 30, &[]), page(&[2], 40, 50, &[41])];
+        let pages = [
+            page(&[3], 10, 20, &[12, 20]),
+            page(&[2, 3], 20, 30, &[]),
+            page(&[2], 40, 50, &[41]),
+        ];
         let mut plan = RecoveryPlan::new(begin());
-        pages.iter().for_each(|page| plan.add(Some(page.clone()), 60));
+        pages
+            .iter()
+            .for_each(|page| plan.add(Some(page.clone()), 60));
         plan.add(None, 60);
         assert_eq!(plan.sources, [2, 3].into());
         assert_eq!(plan.lost, [(0, 10), (30, 40), (50, 60)]);
@@ -106,13 +131,20 @@ mod tests {
         chain.skip(10);
         for (page, end) in pages.iter().zip([40, 40, 60]) {
             for batch in batches(chain, page, 2) {
-                assert_eq!((batch.before, batch.rows.len() <= 2), (chain, true), "one entry each");
+                assert_eq!(
+                    (batch.before, batch.rows.len() <= 2),
+                    (chain, true),
+                    "one entry each"
+                );
                 chain = batch.after;
             }
             if page.upto >= 30 {
                 chain.skip(end);
             }
         }
-        assert_eq!((plan.reached, plan.reached.index, plan.reached.rows), (chain, 60, 6));
+        assert_eq!(
+            (plan.reached, plan.reached.index, plan.reached.rows),
+            (chain, 60, 6)
+        );
     }
 }

@@ -25,21 +25,47 @@ const FOLLOWS: &str = "another node leads, and exports";
 fn describe() {
     describe_gauge!(LAG_ENTRIES, "Entries of the log that wait for the archive");
     describe_gauge!(LAG_SECONDS, "How long the oldest of them has waited");
-    describe_gauge!(CURSOR_INDEX, "Log index up to which the cluster has agreed that everything is archived");
+    describe_gauge!(
+        CURSOR_INDEX,
+        "Log index up to which the cluster has agreed that everything is archived"
+    );
     describe_counter!(ROWS, "Rows that this node wrote to the archive");
     describe_histogram!(BATCH_ROWS, "Rows per batch");
     describe_histogram!(WRITE_SECONDS, "Time to write a batch");
     describe_counter!(ERRORS, "Failures of the export, by class");
     // An alert on an increase would miss the first failure of a class that did not start at 0.
-    let of_database = ["address", "tls", "auth", "read_only", "schema", "foreign", "conflict", "behind", "full"];
-    for class in of_database.into_iter().chain(["deadline", "hole", "cluster", "superseded", "other"]) {
+    let of_database = [
+        "address",
+        "tls",
+        "auth",
+        "read_only",
+        "schema",
+        "foreign",
+        "conflict",
+        "behind",
+        "full",
+    ];
+    for class in
+        of_database
+            .into_iter()
+            .chain(["deadline", "hole", "cluster", "superseded", "other"])
+    {
         counter!(ERRORS, "class" => class).increment(0);
     }
-    describe_counter!(BACKFILLED, "Rows that this node wrote again because the database had lost them");
-    describe_counter!(GAPS, "Gaps that this node wrote: rows that neither the database nor a member had any more");
+    describe_counter!(
+        BACKFILLED,
+        "Rows that this node wrote again because the database had lost them"
+    );
+    describe_counter!(
+        GAPS,
+        "Gaps that this node wrote: rows that neither the database nor a member had any more"
+    );
     counter!(BACKFILLED).increment(0);
     counter!(GAPS).increment(0);
-    describe_gauge!(STATE, "0: another node exports, 1: this one does, 2: it waits, 3: something is wrong");
+    describe_gauge!(
+        STATE,
+        "0: another node exports, 1: this one does, 2: it waits, 3: something is wrong"
+    );
 }
 
 /// The status that the exporter updates and the admin API reads.
@@ -48,7 +74,12 @@ pub(super) struct SharedStatus(Mutex<ExporterStatus>);
 impl SharedStatus {
     pub(super) fn new(database: String, insecure: bool) -> Self {
         describe();
-        Self(Mutex::new(ExporterStatus { reason: Some(FOLLOWS.to_owned()), database, insecure, ..Default::default() }))
+        Self(Mutex::new(ExporterStatus {
+            reason: Some(FOLLOWS.to_owned()),
+            database,
+            insecure,
+            ..Default::default()
+        }))
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, ExporterStatus> {
@@ -60,7 +91,11 @@ impl SharedStatus {
         // Only the leader reads these from the database.
         status.head = None;
         status.gaps.clear();
-        enter(&mut status, ExporterState::Following, Some(FOLLOWS.to_owned()));
+        enter(
+            &mut status,
+            ExporterState::Following,
+            Some(FOLLOWS.to_owned()),
+        );
     }
 
     pub(super) fn exporting(&self) {
@@ -81,17 +116,39 @@ impl SharedStatus {
         counter!(ERRORS, "class" => class).increment(1);
         if error.kind == ErrorKind::Superseded {
             // Logged on every try: it must not go unnoticed.
-            tracing::error!(class, reason, "another cluster has taken this one's place in the archive");
-        } else if status.trouble.as_ref().is_none_or(|known| known.reason != reason) {
-            tracing::warn!(class, reason, "the archive takes no records; signing goes on, they wait in the outbox");
+            tracing::error!(
+                class,
+                reason,
+                "another cluster has taken this one's place in the archive"
+            );
+        } else if status
+            .trouble
+            .as_ref()
+            .is_none_or(|known| known.reason != reason)
+        {
+            tracing::warn!(
+                class,
+                reason,
+                "the archive takes no records; signing goes on, they wait in the outbox"
+            );
         }
         let series = status.trouble.take_if(|known| known.class == class);
-        let (since_ms, times) = series.map_or((now_ms, 1), |known| (known.since_ms, known.times + 1));
+        let (since_ms, times) =
+            series.map_or((now_ms, 1), |known| (known.since_ms, known.times + 1));
         enter(&mut status, ExporterState::Paused, Some(reason.clone()));
-        status.trouble = Some(ExportFailure { class: class.to_owned(), reason, since_ms, last_ms: now_ms, times });
+        status.trouble = Some(ExportFailure {
+            class: class.to_owned(),
+            reason,
+            since_ms,
+            last_ms: now_ms,
+            times,
+        });
     }
 
-    #[expect(clippy::cast_precision_loss, reason = "a batch has at most 60,000 rows")]
+    #[expect(
+        clippy::cast_precision_loss,
+        reason = "a batch has at most 60,000 rows"
+    )]
     pub(super) fn wrote(&self, rows: usize, took: Duration, head: &ArchiveCursor) {
         counter!(ROWS).increment(rows as u64);
         histogram!(BATCH_ROWS).record(rows as f64);
@@ -102,32 +159,41 @@ impl SharedStatus {
     pub(super) fn wrote_gap(&self, after: u64, head: &ArchiveCursor) {
         counter!(GAPS).increment(1);
         let upto = head.index;
-        tracing::error!(after, upto, "the archive has a gap: no member has these records any more; the export goes on");
+        tracing::error!(
+            after,
+            upto,
+            "the archive has a gap: no member has these records any more; the export goes on"
+        );
         let mut status = self.lock();
         status.gaps.push((after, upto));
         status.head = Some(CursorView::from(head));
     }
 
-    /// A database that had fallen back from `cursor` to `head` is up to date again. This stays visible as a past failure.
+    /// A database that had fallen back from `cursor` to `head` is up to date again. This stays
+    /// visible as a past failure.
     pub(super) fn backfilled(&self, head: u64, cursor: u64, rows: u64) {
         counter!(BACKFILLED).increment(rows);
-        let reason =
-            format!("the database had fallen back from log index {cursor} to {head}; {rows} rows were written again");
+        let reason = format!(
+            "the database had fallen back from log index {cursor} to {head}; {rows} rows were written again"
+        );
         tracing::info!(reason, "the archive takes records again");
         let mut status = self.lock();
         enter(&mut status, ExporterState::Exporting, None);
         status.last_trouble = Some(failure("behind", reason));
     }
 
-    /// Rows were missing from the middle of the archive. No failover or restore does that, so it counts as a conflict.
+    /// Rows were missing from the middle of the archive. No failover or restore does that, so it
+    /// counts as a conflict.
     pub(super) fn refilled(&self, (after, upto): (u64, u64), rows: u64) {
         counter!(BACKFILLED).increment(rows);
-        let reason =
-            format!("{rows} rows of the log indexes ({after}, {upto}] had been deleted, and were written again");
+        let reason = format!(
+            "{rows} rows of the log indexes ({after}, {upto}] had been deleted, and were written again"
+        );
         self.lock().last_trouble = Some(conflict(reason));
     }
 
-    /// An old row differs. The export goes on, and this stays the current failure until the next connection.
+    /// An old row differs. The export goes on, and this stays the current failure until the next
+    /// connection.
     pub(super) fn altered(&self, error: ArchiveError) {
         self.lock().trouble = Some(conflict(error.message));
     }
@@ -146,13 +212,22 @@ impl SharedStatus {
 /// Counts and logs a conflict that does not stop the export.
 fn conflict(reason: String) -> ExportFailure {
     counter!(ERRORS, "class" => "conflict").increment(1);
-    tracing::error!(reason, "rows of the archive were changed after they were written");
+    tracing::error!(
+        reason,
+        "rows of the archive were changed after they were written"
+    );
     failure("conflict", reason)
 }
 
 fn failure(class: &str, reason: String) -> ExportFailure {
     let now_ms = now_ms();
-    ExportFailure { class: class.to_owned(), reason, since_ms: now_ms, last_ms: now_ms, times: 1 }
+    ExportFailure {
+        class: class.to_owned(),
+        reason,
+        since_ms: now_ms,
+        last_ms: now_ms,
+        times: 1,
+    }
 }
 
 /// Changes the state; the current failure, if any, becomes the last one.
@@ -180,16 +255,33 @@ mod tests {
         shared.failed(&ErrorKind::Tls.error("expired still"), 20);
         let status = shared.lock().clone();
         let trouble = status.trouble.unwrap();
-        assert_eq!((trouble.since_ms, trouble.last_ms, trouble.times), (10, 20, 2));
-        assert_eq!((status.state, status.reason.as_deref()), (ExporterState::Paused, Some("expired still")));
+        assert_eq!(
+            (trouble.since_ms, trouble.last_ms, trouble.times),
+            (10, 20, 2)
+        );
+        assert_eq!(
+            (status.state, status.reason.as_deref()),
+            (ExporterState::Paused, Some("expired still"))
+        );
         shared.failed(&ErrorKind::Auth.error("password"), 30);
         assert_eq!(shared.lock().clone().last_trouble.unwrap().class, "tls");
         shared.exporting();
         let status = shared.lock().clone();
-        assert_eq!((status.state, status.trouble, status.reason), (ExporterState::Exporting, None, None));
-        assert_eq!(status.last_trouble.unwrap().class, "auth", "it stays to be seen");
+        assert_eq!(
+            (status.state, status.trouble, status.reason),
+            (ExporterState::Exporting, None, None)
+        );
+        assert_eq!(
+            status.last_trouble.unwrap().class,
+            "auth",
+            "it stays to be seen"
+        );
         shared.failed(&ErrorKind::NotReady.error("older rules"), 40);
         let status = shared.lock().clone();
-        assert_eq!((status.state, status.trouble), (ExporterState::Waiting, None), "nobody's fault");
+        assert_eq!(
+            (status.state, status.trouble),
+            (ExporterState::Waiting, None),
+            "nobody's fault"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! The exporter's connection: writes batches and gaps to the database, and moves the cluster's cursor after them.
+//! The exporter's connection: writes batches and gaps to the database, and moves the cluster's
+//! cursor after them.
 
 use super::batch::{Batch, BatchSize};
 use super::other_cluster::{SUCCESSOR_SILENT, one_must_stop, superseded};
@@ -25,7 +26,8 @@ pub(super) struct Writer<'a> {
 }
 
 impl<'a> Writer<'a> {
-    /// Waits until this node is up to date, connects to the primary, and checks that this cluster may write there.
+    /// Waits until this node is up to date, connects to the primary, and checks that this cluster
+    /// may write there.
     pub(super) async fn connect(
         database: &ArchiveDb,
         cluster: &'a Cluster,
@@ -33,18 +35,33 @@ impl<'a> Writer<'a> {
         batch_size: &'a mut BatchSize,
     ) -> Result<Self, ArchiveError> {
         let identity = cluster.read(|state| state.identity().cloned());
-        let identity = identity.ok_or_else(|| ErrorKind::NotReady.error("the cluster is not initialised yet"))?;
-        cluster.barrier(BARRIER_DEADLINE).await.map_err(|error| ErrorKind::Cluster.error(error.to_string()))?;
+        let identity = identity
+            .ok_or_else(|| ErrorKind::NotReady.error("the cluster is not initialised yet"))?;
+        cluster
+            .barrier(BARRIER_DEADLINE)
+            .await
+            .map_err(|error| ErrorKind::Cluster.error(error.to_string()))?;
         check_rules(cluster).await?;
         let mut archive = database.connect_to_primary().await?;
         archive.ensure_schema().await?;
         let archived = enter(&mut archive, cluster, &identity).await?;
-        Ok(Self { cluster, status, batch_size, archive, archived, deadline: database.deadline })
+        Ok(Self {
+            cluster,
+            status,
+            batch_size,
+            archive,
+            archived,
+            deadline: database.deadline,
+        })
     }
 
-    /// Fails if a newer cluster writes here. It can start at any time, so this runs before every batch.
+    /// Fails if a newer cluster writes here. It can start at any time, so this runs before every
+    /// batch.
     pub(super) async fn check_successor(&mut self) -> Result<(), ArchiveError> {
-        let newer = self.archive.successor(&self.archived, SUCCESSOR_SILENT).await?;
+        let newer = self
+            .archive
+            .successor(&self.archived, SUCCESSOR_SILENT)
+            .await?;
         newer.map_or(Ok(()), |newer| Err(superseded(&newer)))
     }
 
@@ -55,18 +72,35 @@ impl<'a> Writer<'a> {
 
     pub(super) async fn write(&mut self, batch: &Batch) -> Result<(), ArchiveError> {
         let begun = Instant::now();
-        let Batch { before, rows, after, .. } = batch;
-        let written = self.archive.write(&self.archived, before, rows, after, self.cluster.node_id()).await;
+        let Batch {
+            before,
+            rows,
+            after,
+            ..
+        } = batch;
+        let written = self
+            .archive
+            .write(&self.archived, before, rows, after, self.cluster.node_id())
+            .await;
         written.inspect_err(|error| self.shrink_if_late(error, batch))?;
-        self.batch_size.took(rows.len(), begun.elapsed(), self.deadline);
+        self.batch_size
+            .took(rows.len(), begun.elapsed(), self.deadline);
         self.status.wrote(rows.len(), begun.elapsed(), after);
         Ok(())
     }
 
-    /// Inserts the rows of a batch that the database has lost from the middle of the chain that ends at `head`.
-    pub(super) async fn refill(&mut self, head: &ArchiveCursor, batch: &Batch) -> Result<(), ArchiveError> {
+    /// Inserts the rows of a batch that the database has lost from the middle of the chain that
+    /// ends at `head`.
+    pub(super) async fn refill(
+        &mut self,
+        head: &ArchiveCursor,
+        batch: &Batch,
+    ) -> Result<(), ArchiveError> {
         let range = (batch.before.index, batch.after.index);
-        let refilled = self.archive.refill(&self.archived, head, range, &batch.rows).await;
+        let refilled = self
+            .archive
+            .refill(&self.archived, head, range, &batch.rows)
+            .await;
         let rows = refilled.inspect_err(|error| self.shrink_if_late(error, batch))?;
         if rows > 0 {
             self.status.refilled(range, rows);
@@ -80,7 +114,8 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Records that the rows between the two cursors are lost. Returns how many validators' maxima stand in for them.
+    /// Records that the rows between the two cursors are lost. Returns how many validators' maxima
+    /// stand in for them.
     pub(super) async fn write_gap(
         &mut self,
         before: &ArchiveCursor,
@@ -88,22 +123,47 @@ impl<'a> Writer<'a> {
         reason: &str,
     ) -> Result<u64, ArchiveError> {
         let baseline: Vec<_> = self.cluster.read(|state| state.histories().collect());
-        self.archive.write_gap(&self.archived, before, after, &baseline, reason, self.cluster.node_id()).await?;
+        self.archive
+            .write_gap(
+                &self.archived,
+                before,
+                after,
+                &baseline,
+                reason,
+                self.cluster.node_id(),
+            )
+            .await?;
         self.status.wrote_gap(before.index, after);
         Ok(baseline.len() as u64)
     }
 
-    /// Moves the cluster's cursor. Nodes may delete rows up to it, so the database must have confirmed `to` before.
-    pub(super) async fn advance(&self, from: &ArchiveCursor, to: ArchiveCursor) -> Result<(), ArchiveError> {
-        self.cluster.advance_archive(from.index, to).await.map_err(|error| {
-            let needs_rules = matches!(error, AdvanceError::Propose(ProposeError::NeedsRules { .. }));
-            let kind = if needs_rules { ErrorKind::NotReady } else { ErrorKind::Cluster };
-            kind.error(one_line(&error))
-        })
+    /// Moves the cluster's cursor. Nodes may delete rows up to it, so the database must have
+    /// confirmed `to` before.
+    pub(super) async fn advance(
+        &self,
+        from: &ArchiveCursor,
+        to: ArchiveCursor,
+    ) -> Result<(), ArchiveError> {
+        self.cluster
+            .advance_archive(from.index, to)
+            .await
+            .map_err(|error| {
+                let needs_rules = matches!(
+                    error,
+                    AdvanceError::Propose(ProposeError::NeedsRules { .. })
+                );
+                let kind = if needs_rules {
+                    ErrorKind::NotReady
+                } else {
+                    ErrorKind::Cluster
+                };
+                kind.error(one_line(&error))
+            })
     }
 }
 
-/// Finds this cluster in the archive. If the archive is another cluster's, the error names the keys that both hold.
+/// Finds this cluster in the archive. If the archive is another cluster's, the error names the keys
+/// that both hold.
 async fn enter(
     archive: &mut Archive,
     cluster: &Cluster,
@@ -113,8 +173,12 @@ async fn enter(
         Err(error) if error.kind == ErrorKind::Foreign => error,
         entered => return entered,
     };
-    let keys: Vec<PublicKey> = cluster.read(|state| state.keys().map(|sealed| sealed.public_key).collect());
-    if let Ok(Some(other)) = archive.other_writer(&identity.cluster_id, Some(&keys)).await {
+    let keys: Vec<PublicKey> =
+        cluster.read(|state| state.keys().map(|sealed| sealed.public_key).collect());
+    if let Ok(Some(other)) = archive
+        .other_writer(&identity.cluster_id, Some(&keys))
+        .await
+    {
         error.message += &format!("; {}", one_must_stop(&other));
     }
     Err(error)
@@ -123,7 +187,11 @@ async fn enter(
 /// Moving the cursor needs newer rules than a cluster starts with.
 async fn check_rules(cluster: &Cluster) -> Result<(), ArchiveError> {
     let cursor = ArchiveCursor::begin(&cluster.cluster_id());
-    let needed = Command::AdvanceArchive { after: 0, mark: cursor }.rules_needed();
+    let needed = Command::AdvanceArchive {
+        after: 0,
+        mark: cursor,
+    }
+    .rules_needed();
     let current = cluster.read(|state| state.rules_version());
     if current >= needed {
         return Ok(());
@@ -133,7 +201,11 @@ async fn check_rules(cluster: &Cluster) -> Result<(), ArchiveError> {
     let reason = format!(
         "the cluster runs version {current} of its rules, the archive needs {needed}; nodes that do not know it or \
          do not answer: {}",
-        if lacking.is_empty() { "none, it is about to be raised".to_owned() } else { lacking.join(", ") }
+        if lacking.is_empty() {
+            "none, it is about to be raised".to_owned()
+        } else {
+            lacking.join(", ")
+        }
     );
     Err(ErrorKind::NotReady.error(reason))
 }

@@ -8,10 +8,12 @@ use consigner_net::oauth::{KeySet, OAuth, OAuthError};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Each connection costs a task, buffers and a file descriptor; systems allow about a million descriptors.
+/// Each connection costs a task, buffers and a file descriptor; systems allow about a million
+/// descriptors.
 const CONNECTIONS_MAX: u64 = 1_000_000;
 
-/// A stop ends within 10 s, and requests in flight and the leadership transfer need their share of that.
+/// A stop ends within 10 s, and requests in flight and the leadership transfer need their share of
+/// that.
 const DRAIN_DELAY_MAX: Duration = Duration::from_secs(4);
 
 /// Smaller audit files would hold only a few lines each.
@@ -96,9 +98,17 @@ impl Resolver<'_> {
             token_file: self.path("keymanager.token-file"),
             rate: self.rate("keymanager.rate"),
         };
-        if self.settings.text(CERTIFICATE).is_some_and(|word| word.eq_ignore_ascii_case("optional")) {
+        if self
+            .settings
+            .text(CERTIFICATE)
+            .is_some_and(|word| word.eq_ignore_ascii_case("optional"))
+        {
             let what = "may be optional only with keymanager.token-file or oauth.issuer: callers must prove something";
-            self.require(keymanager.token_file.is_some() || self.is_set("oauth.issuer"), CERTIFICATE, what);
+            self.require(
+                keymanager.token_file.is_some() || self.is_set("oauth.issuer"),
+                CERTIFICATE,
+                what,
+            );
         }
         self.switch("keymanager.enabled").then_some(keymanager)
     }
@@ -112,7 +122,11 @@ impl Resolver<'_> {
         let leeway = self.duration("oauth.leeway");
         let refresh = self.duration("oauth.refresh");
         if !self.is_set("oauth.issuer") {
-            self.unused(|path| path.starts_with("oauth."), "oauth.issuer", "no token would count");
+            self.unused(
+                |path| path.starts_with("oauth."),
+                "oauth.issuer",
+                "no token would count",
+            );
             return None;
         }
         if audiences.as_ref().is_some_and(Vec::is_empty) {
@@ -122,22 +136,41 @@ impl Resolver<'_> {
             );
             return None;
         }
-        self.excludes("oauth.jwks-url", "oauth.jwks-file", "the keys come from one place");
+        self.excludes(
+            "oauth.jwks-url",
+            "oauth.jwks-file",
+            "the keys come from one place",
+        );
         let keys = match (file, url) {
             (_, Some(url)) => KeySet::Url { url, ca },
             (Some(file), None) => {
-                self.require(ca.is_none(), "oauth.ca", "set without oauth.jwks-url: a file is fetched from nowhere");
+                self.require(
+                    ca.is_none(),
+                    "oauth.ca",
+                    "set without oauth.jwks-url: a file is fetched from nowhere",
+                );
                 KeySet::File(file)
             }
             (None, None) => {
-                self.needs("oauth.jwks-url", "oauth.issuer is set, which needs its keys here or in oauth.jwks-file");
+                self.needs(
+                    "oauth.jwks-url",
+                    "oauth.issuer is set, which needs its keys here or in oauth.jwks-file",
+                );
                 return None;
             }
         };
-        let oauth = OAuth { issuer: issuer?, audiences: audiences?, keys, leeway, refresh };
+        let oauth = OAuth {
+            issuer: issuer?,
+            audiences: audiences?,
+            keys,
+            leeway,
+            refresh,
+        };
         match oauth.check() {
             Ok(()) => {}
-            Err(OAuthError::Setting { setting, reason }) => self.complain(&format!("oauth.{setting}"), reason),
+            Err(OAuthError::Setting { setting, reason }) => {
+                self.complain(&format!("oauth.{setting}"), reason)
+            }
             Err(error) => self.complain("oauth.issuer", error.to_string()),
         }
         Some(oauth)
@@ -150,7 +183,11 @@ impl Resolver<'_> {
             longest: self.duration("limits.failed-credentials.pause-max"),
         };
         let what = "must be at least limits.failed-credentials.pause";
-        self.require(back_off.longest >= back_off.first, "limits.failed-credentials.pause-max", what);
+        self.require(
+            back_off.longest >= back_off.first,
+            "limits.failed-credentials.pause-max",
+            what,
+        );
         Limits {
             sign_requests_max: self.number("api.sign-requests-max"),
             per_identity: self.rate("limits.identity"),
@@ -174,7 +211,9 @@ impl Resolver<'_> {
 
     pub(super) fn audit(&mut self, data_dir: &Path) -> Option<AuditConfig> {
         let audit = AuditConfig {
-            dir: self.path("audit.dir").unwrap_or_else(|| data_dir.join("audit")),
+            dir: self
+                .path("audit.dir")
+                .unwrap_or_else(|| data_dir.join("audit")),
             rotate_bytes: self.value("audit.rotate-size", values::bytes),
             files_max: self.number("audit.files-max"),
             attestation_sample: self.number("audit.attestation-sample"),
@@ -183,8 +222,13 @@ impl Resolver<'_> {
             anchor_interval: self.duration("audit.anchor-interval"),
         };
         let what = format!("must be at least {} KiB", ROTATE_BYTES_MIN >> 10);
-        self.require(audit.rotate_bytes >= ROTATE_BYTES_MIN, "audit.rotate-size", what);
-        let what = "must be 0 (all are kept) or at least 2: the file before the one being written stays";
+        self.require(
+            audit.rotate_bytes >= ROTATE_BYTES_MIN,
+            "audit.rotate-size",
+            what,
+        );
+        let what =
+            "must be 0 (all are kept) or at least 2: the file before the one being written stays";
         self.require(audit.files_max != 1, "audit.files-max", what);
         self.switch("audit.enabled").then_some(audit)
     }

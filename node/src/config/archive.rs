@@ -1,4 +1,5 @@
-//! `archive.*`: the outbox's share of the disk, how long records are kept, and the database, if there is one.
+//! `archive.*`: the outbox's share of the disk, how long records are kept, and the database, if
+//! there is one.
 
 use super::resolve::Resolver;
 use super::values;
@@ -34,7 +35,8 @@ pub struct PostgresConfig {
 /// A larger share would leave no room for the log and the snapshots.
 const SHARE_PERCENT_MAX: u64 = 80;
 
-/// A transaction of about a second, with some ten megabytes of parameters; `storage` may add one more entry.
+/// A transaction of about a second, with some ten megabytes of parameters; `storage` may add one
+/// more entry.
 const BATCH_ROWS_MAX: u64 = 50_000;
 
 /// With less, a TLS connection with a slow password exchange never completes.
@@ -54,17 +56,28 @@ impl Resolver<'_> {
     pub(super) fn archive(&mut self) -> ArchiveConfig {
         // Minutes that were meant as months must not delete the archive.
         let retention = self.time_span(RETENTION, "days", DAY);
-        self.require(retention.is_none_or(|age| age >= DAY), RETENTION, "must be at least 1d");
+        self.require(
+            retention.is_none_or(|age| age >= DAY),
+            RETENTION,
+            "must be at least 1d",
+        );
 
         let archive = ArchiveConfig {
-            outbox_share_percent: self.number_up_to("archive.outbox-share-percent", SHARE_PERCENT_MAX),
+            outbox_share_percent: self
+                .number_up_to("archive.outbox-share-percent", SHARE_PERCENT_MAX),
             retention,
             retention_bytes: self.optional("archive.retention-bytes", values::bytes),
             keep_confirmed: self.time_span(KEEP, "hours", HOUR).unwrap_or_default(),
             postgres: self.postgres(),
         };
-        for key in [RETENTION, "archive.retention-days", "archive.retention-bytes"] {
-            let what = format!("set beside {URL}: rows leave the nodes when the database has them, after {KEEP}");
+        for key in [
+            RETENTION,
+            "archive.retention-days",
+            "archive.retention-bytes",
+        ] {
+            let what = format!(
+                "set beside {URL}: rows leave the nodes when the database has them, after {KEEP}"
+            );
             self.require(!(self.is_set(URL) && self.is_set(key)), key, what);
         }
         archive
@@ -77,7 +90,11 @@ impl Resolver<'_> {
             return self.optional(path, values::time_span);
         }
 
-        self.require(!self.is_set(path), &former, format!("set beside {path}, which replaces it: remove it"));
+        self.require(
+            !self.is_set(path),
+            &former,
+            format!("set beside {path}, which replaces it: remove it"),
+        );
         let count = u32::try_from(self.number::<u64>(&former)).unwrap_or(u32::MAX);
         // Zero days have been reported as wrong already.
         Some(unit * count).filter(|span| path == KEEP || !span.is_zero())
@@ -85,31 +102,58 @@ impl Resolver<'_> {
 
     fn postgres(&mut self) -> Option<PostgresConfig> {
         if !self.is_set(URL) {
-            self.unused(|path| path.starts_with("archive.postgres."), URL, "it would mean nothing");
+            self.unused(
+                |path| path.starts_with("archive.postgres."),
+                URL,
+                "it would mean nothing",
+            );
             return None;
         }
         self.needs_feature(URL, "postgres", cfg!(feature = "postgres"));
         let server = self.postgres_server();
         let password = self.postgres_password();
         let strictest = ChannelBinding::strictest(&server, &password);
-        let binding = |word| if word == "require" { ChannelBinding::Require } else { ChannelBinding::Prefer };
-        let channel_binding = self.word("archive.postgres.channel-binding").map_or(strictest, binding);
+        let binding = |word| {
+            if word == "require" {
+                ChannelBinding::Require
+            } else {
+                ChannelBinding::Prefer
+            }
+        };
+        let channel_binding = self
+            .word("archive.postgres.channel-binding")
+            .map_or(strictest, binding);
         let batch_rows = self.number_up_to("archive.postgres.batch-rows", BATCH_ROWS_MAX);
         let flush_interval = self.duration("archive.postgres.flush-interval");
         let deadline = self.duration("archive.postgres.deadline");
         let url = self.text(URL)?;
-        let is_possible = channel_binding == ChannelBinding::Prefer || strictest == ChannelBinding::Require;
+        let is_possible =
+            channel_binding == ChannelBinding::Prefer || strictest == ChannelBinding::Require;
         let what = "require needs TLS and a password: there is nothing to bind, and no connection would come about";
         self.require(is_possible, "archive.postgres.channel-binding", what);
         let what = format!("must lie between {DEADLINE_MIN:?} and {DEADLINE_MAX:?}");
-        self.require((DEADLINE_MIN..=DEADLINE_MAX).contains(&deadline), "archive.postgres.deadline", what);
-        let database =
-            ArchiveDb { url, password, server, channel_binding, deadline, application: ArchiveDb::APPLICATION };
+        self.require(
+            (DEADLINE_MIN..=DEADLINE_MAX).contains(&deadline),
+            "archive.postgres.deadline",
+            what,
+        );
+        let database = ArchiveDb {
+            url,
+            password,
+            server,
+            channel_binding,
+            deadline,
+            application: ArchiveDb::APPLICATION,
+        };
         #[cfg(feature = "postgres")]
         if let Err(error) = database.check_url() {
             self.complain(URL, error.to_string());
         }
-        Some(PostgresConfig { database, batch_rows, flush_interval })
+        Some(PostgresConfig {
+            database,
+            batch_rows,
+            flush_interval,
+        })
     }
 
     fn postgres_server(&mut self) -> ServerProof {
@@ -131,14 +175,22 @@ impl Resolver<'_> {
         let why = "the CAs that may issue the server's certificate (only archive.postgres.insecure-no-tls: true does \
                    without, for a database on this machine)";
         self.needs(CA, why);
-        ServerProof::Tls { ca: self.path(CA).unwrap_or_default(), identity: self.path(CERT).zip(self.path(KEY)) }
+        ServerProof::Tls {
+            ca: self.path(CA).unwrap_or_default(),
+            identity: self.path(CERT).zip(self.path(KEY)),
+        }
     }
 
     fn postgres_password(&mut self) -> PasswordSource {
         const FILE: &str = "archive.postgres.password-file";
         const VARIABLE: &str = "archive.postgres.password-env";
         self.excludes(VARIABLE, FILE, "the password is in one place");
-        let variable = self.optional(VARIABLE, values::variable).map(PasswordSource::Env);
-        self.path(FILE).map(PasswordSource::File).or(variable).unwrap_or(PasswordSource::None)
+        let variable = self
+            .optional(VARIABLE, values::variable)
+            .map(PasswordSource::Env);
+        self.path(FILE)
+            .map(PasswordSource::File)
+            .or(variable)
+            .unwrap_or(PasswordSource::None)
     }
 }

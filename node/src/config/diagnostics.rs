@@ -22,7 +22,11 @@ impl<'s> Diagnostics<'s> {
     /// An empty collection.
     #[must_use]
     pub const fn new(settings: &'s Settings) -> Self {
-        Self { settings, problems: Vec::new(), warnings: Vec::new() }
+        Self {
+            settings,
+            problems: Vec::new(),
+            warnings: Vec::new(),
+        }
     }
 
     /// Adds a warning; the node still starts.
@@ -35,12 +39,16 @@ impl<'s> Diagnostics<'s> {
 
     /// The node does not start until somebody fixes this.
     pub fn refuse(&mut self, key: &str, what: impl Into<String>) {
-        self.problems.push(Problem::new(self.settings.origin(key), key, what.into()));
+        self.problems
+            .push(Problem::new(self.settings.origin(key), key, what.into()));
     }
 
     /// The node does not start now, but may later.
     pub fn refuse_transient(&mut self, key: &str, what: impl Into<String>) {
-        self.problems.push(Problem { is_transient: true, ..Problem::new(self.settings.origin(key), key, what.into()) });
+        self.problems.push(Problem {
+            is_transient: true,
+            ..Problem::new(self.settings.origin(key), key, what.into())
+        });
     }
 
     /// The node does not start: for now if a file could not be read, else until it is fixed.
@@ -57,6 +65,10 @@ impl<'s> Diagnostics<'s> {
 
     /// The warnings, or the problems if there are any.
     pub fn finish(self) -> Result<Vec<String>, ConfigError> {
-        if self.problems.is_empty() { Ok(self.warnings) } else { Err(ConfigError(self.problems)) }
+        if self.problems.is_empty() {
+            Ok(self.warnings)
+        } else {
+            Err(ConfigError(self.problems))
+        }
     }
 }

@@ -23,7 +23,10 @@ pub enum Origin {
 
 impl Origin {
     /// The command line as a whole, where there is no file.
-    pub const COMMAND_LINE: Self = Self::File { file: PathBuf::new(), line: 0 };
+    pub const COMMAND_LINE: Self = Self::File {
+        file: PathBuf::new(),
+        line: 0,
+    };
 }
 
 /// One problem with a configuration.
@@ -35,7 +38,8 @@ pub struct Problem {
     pub key: String,
     /// The message.
     pub what: String,
-    /// Whether it may go away by itself: a file arrives, the clock is set, a certificate is renewed.
+    /// Whether it may go away by itself: a file arrives, the clock is set, a certificate is
+    /// renewed.
     pub is_transient: bool,
 }
 
@@ -43,7 +47,12 @@ impl Problem {
     /// A problem that stays until somebody fixes it.
     #[must_use]
     pub fn new(origin: Origin, key: &str, what: String) -> Self {
-        Self { origin, key: key.to_owned(), what, is_transient: false }
+        Self {
+            origin,
+            key: key.to_owned(),
+            what,
+            is_transient: false,
+        }
     }
 }
 
@@ -61,7 +70,10 @@ impl ConfigError {
 
 /// Whether a file could not be reached, which may change, rather than having the wrong content.
 pub(super) fn is_transient(error: &io::Error) -> bool {
-    !matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::FileTooLarge)
+    !matches!(
+        error.kind(),
+        io::ErrorKind::InvalidData | io::ErrorKind::FileTooLarge
+    )
 }
 
 impl std::error::Error for ConfigError {}
@@ -91,6 +103,13 @@ impl fmt::Display for Problem {
 
 impl fmt::Display for ConfigError {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str(&self.0.iter().map(Problem::to_string).collect::<Vec<_>>().join("\n"))
+        out.write_str(
+            &self
+                .0
+                .iter()
+                .map(Problem::to_string)
+                .collect::<Vec<_>>()
+                .join("\n"),
+        )
     }
 }

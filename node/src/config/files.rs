@@ -1,4 +1,5 @@
-//! The files that a configuration names, and the check that each is there and, if it is a secret, private.
+//! The files that a configuration names, and the check that each is there and, if it is a secret,
+//! private.
 
 use super::diagnostics::Diagnostics;
 use super::error::ConfigError;
@@ -49,8 +50,17 @@ pub struct SecretFile {
 struct Files<'c>(Vec<(String, &'c Path, Kind)>);
 
 impl<'c> Files<'c> {
-    fn add<P: AsRef<Path> + 'c>(&mut self, key: &str, files: impl IntoIterator<Item = &'c P>, kind: Kind) {
-        self.0.extend(files.into_iter().map(|file| (key.to_owned(), file.as_ref(), kind)));
+    fn add<P: AsRef<Path> + 'c>(
+        &mut self,
+        key: &str,
+        files: impl IntoIterator<Item = &'c P>,
+        kind: Kind,
+    ) {
+        self.0.extend(
+            files
+                .into_iter()
+                .map(|file| (key.to_owned(), file.as_ref(), kind)),
+        );
     }
 
     fn add_vault(&mut self, section: &str, access: &'c VaultConfig) {
@@ -59,13 +69,21 @@ impl<'c> Files<'c> {
         match &access.auth {
             VaultAuth::Token { file } => self.add(&key("token-file"), file, SECRET),
             VaultAuth::TokenText(_) => {}
-            VaultAuth::AppRole { role_id_file, secret_id_file, .. } => {
+            VaultAuth::AppRole {
+                role_id_file,
+                secret_id_file,
+                ..
+            } => {
                 self.add(&key("role-id-file"), [role_id_file], Kind::Public);
                 self.add(&key("secret-id-file"), [secret_id_file], SECRET);
             }
             // Kubernetes sets the mode of a projected token.
-            VaultAuth::Kubernetes { jwt_file, .. } => self.add(&key("jwt-file"), [jwt_file], Kind::Public),
-            VaultAuth::Certificate { cert, key: private, .. } => {
+            VaultAuth::Kubernetes { jwt_file, .. } => {
+                self.add(&key("jwt-file"), [jwt_file], Kind::Public)
+            }
+            VaultAuth::Certificate {
+                cert, key: private, ..
+            } => {
                 self.add(&key("cert"), [cert], Kind::Public);
                 self.add(&key("cert-key"), [private], SECRET);
             }
@@ -83,8 +101,8 @@ impl Config {
         diagnostics.finish()
     }
 
-    /// Refuses files that `user` cannot read, and secrets that others can. A missing key source or database file is only
-    /// a warning: the node starts and signs without them.
+    /// Refuses files that `user` cannot read, and secrets that others can. A missing key source or
+    /// database file is only a warning: the node starts and signs without them.
     pub fn check_file_access(&self, user: &User, diagnostics: &mut Diagnostics<'_>) {
         for (files, is_needed) in [(self.needed_files(), true), (self.other_files(), false)] {
             for (key, file, kind) in files.0 {
@@ -92,31 +110,43 @@ impl Config {
                     Ok(None) => {}
                     Err(Fault::Unsafe(what)) if !is_empty(file) => diagnostics.refuse(&key, what),
                     Err(Fault::Unsafe(what)) => diagnostics.refuse_transient(&key, what),
-                    Err(Fault::Unreadable(what)) if is_needed => diagnostics.refuse_transient(&key, what),
+                    Err(Fault::Unreadable(what)) if is_needed => {
+                        diagnostics.refuse_transient(&key, what)
+                    }
                     Err(Fault::Unreadable(what)) | Ok(Some(what)) => diagnostics.warn(&key, what),
                 }
             }
         }
     }
 
-    /// Whether a file of this key or section is empty: whatever delivers it may not have written it yet.
+    /// Whether a file of this key or section is empty: whatever delivers it may not have written it
+    /// yet.
     #[must_use]
     pub fn has_empty_file(&self, section: &str) -> bool {
-        self.needed_files().0.iter().any(|(key, file, _)| key.starts_with(section) && is_empty(file))
+        self.needed_files()
+            .0
+            .iter()
+            .any(|(key, file, _)| key.starts_with(section) && is_empty(file))
     }
 
     /// Every file that holds a secret.
     #[must_use]
     pub fn secret_files(&self) -> Vec<SecretFile> {
-        let all = self.needed_files().0.into_iter().chain(self.other_files().0);
+        let all = self
+            .needed_files()
+            .0
+            .into_iter()
+            .chain(self.other_files().0);
         // A missing key has an empty path.
-        all.filter(|(_, path, kind)| matches!(kind, Kind::Secret(_) | Kind::SealerSecret) && *path != Path::new(""))
-            .map(|(key, path, kind)| SecretFile {
-                key,
-                path: path.to_owned(),
-                is_master_key: kind == Kind::SealerSecret,
-            })
-            .collect()
+        all.filter(|(_, path, kind)| {
+            matches!(kind, Kind::Secret(_) | Kind::SealerSecret) && *path != Path::new("")
+        })
+        .map(|(key, path, kind)| SecretFile {
+            key,
+            path: path.to_owned(),
+            is_master_key: kind == Kind::SealerSecret,
+        })
+        .collect()
     }
 
     /// The files without which the node does not start.
@@ -125,13 +155,19 @@ impl Config {
         let api = self.api.listener.tls_files();
         for listener in self.listeners() {
             let inherits = !matches!(listener.section, ListenerName::Api | ListenerName::Peer);
-            for (word, file) in listener.tls_files().into_iter().filter(|file| !(inherits && api.contains(file))) {
+            for (word, file) in listener
+                .tls_files()
+                .into_iter()
+                .filter(|file| !(inherits && api.contains(file)))
+            {
                 let kind = match word {
                     "pkcs12-password-file" => SECRET,
                     "key" | "pkcs12" => PRIVATE_KEY,
                     _ => Kind::Public,
                 };
-                files.0.push((format!("{}.tls.{word}", listener.section), file, kind));
+                files
+                    .0
+                    .push((format!("{}.tls.{word}", listener.section), file, kind));
             }
         }
         match self.oauth.as_ref().map(|oauth| &oauth.keys) {
@@ -139,7 +175,11 @@ impl Config {
             Some(KeySet::Url { ca, .. }) => files.add("oauth.ca", ca, Kind::Public),
             None => {}
         }
-        files.add("keys.import.raw-keys-file", &self.keys.import.raw_keys_file, Kind::Secret(self.keys.import.loose));
+        files.add(
+            "keys.import.raw-keys-file",
+            &self.keys.import.raw_keys_file,
+            Kind::Secret(self.keys.import.loose),
+        );
         if !NETWORKS.contains(&self.network.name_or_file.as_str()) {
             files.add("network", [&self.network.name_or_file], Kind::Public);
         }
@@ -150,7 +190,12 @@ impl Config {
             files.add("traces.ca", &traces.ca, Kind::Public);
             files.add("traces.headers-file", &traces.headers_file, SECRET);
         }
-        if let Some(enclave) = self.keys.keyholder.as_ref().and_then(|keyholder| keyholder.enclave.as_ref()) {
+        if let Some(enclave) = self
+            .keys
+            .keyholder
+            .as_ref()
+            .and_then(|keyholder| keyholder.enclave.as_ref())
+        {
             files.add("keys.keyholder.root-ca", &enclave.root_ca, Kind::Public);
         }
         if let Some(local) = &self.keys.sealer.local {
@@ -159,7 +204,11 @@ impl Config {
                 LocalSecret::PassphraseFile(file) => ("keys.sealer.local.passphrase-file", file),
             };
             files.add(key, [file], Kind::SealerSecret);
-            files.add("keys.sealer.local.previous-key-files", &local.previous_key_files, Kind::SealerSecret);
+            files.add(
+                "keys.sealer.local.previous-key-files",
+                &local.previous_key_files,
+                Kind::SealerSecret,
+            );
             files.add(
                 "keys.sealer.local.previous-passphrase-files",
                 &local.previous_passphrase_files,
@@ -176,16 +225,30 @@ impl Config {
     fn other_files(&self) -> Files<'_> {
         let mut files = Files::default();
         let source = &self.keys.source;
-        files.add("keys.source.key-config-path", &source.key_config, Kind::Directory);
+        files.add(
+            "keys.source.key-config-path",
+            &source.key_config,
+            Kind::Directory,
+        );
         if let Some(keystores) = &source.keystores {
-            files.add("keys.source.keystores-path", [&keystores.keystores], Kind::Directory);
+            files.add(
+                "keys.source.keystores-path",
+                [&keystores.keystores],
+                Kind::Directory,
+            );
             match &keystores.passwords {
                 Passwords::Beside => {}
-                Passwords::Directory(path) => {
-                    files.add("keys.source.keystores-passwords-path", [path], Kind::Directory)
-                }
+                Passwords::Directory(path) => files.add(
+                    "keys.source.keystores-passwords-path",
+                    [path],
+                    Kind::Directory,
+                ),
                 Passwords::File(file) => {
-                    files.add("keys.source.keystores-password-file", [file], Kind::Secret(source.loose_files()));
+                    files.add(
+                        "keys.source.keystores-password-file",
+                        [file],
+                        Kind::Secret(source.loose_files()),
+                    );
                 }
             }
         }
@@ -197,7 +260,9 @@ impl Config {
         if let Some(kv) = &source.vault_kv {
             files.add_vault("keys.source.vault-kv", &kv.vault);
         }
-        let Some(postgres) = &self.archive.postgres else { return files };
+        let Some(postgres) = &self.archive.postgres else {
+            return files;
+        };
         if let ServerProof::Tls { ca, identity } = &postgres.database.server {
             files.add("archive.postgres.ca", [ca], Kind::Public);
             if let Some((cert, key)) = identity {
@@ -222,7 +287,9 @@ impl From<PrivateFileError> for Fault {
     fn from(error: PrivateFileError) -> Self {
         match error {
             PrivateFileError::Read { .. } => Self::Unreadable(one_line(&error)),
-            PrivateFileError::NotAFile(_) | PrivateFileError::Mode { .. } => Self::Unsafe(one_line(&error)),
+            PrivateFileError::NotAFile(_) | PrivateFileError::Mode { .. } => {
+                Self::Unsafe(one_line(&error))
+            }
         }
     }
 }
@@ -234,15 +301,26 @@ pub(super) fn is_empty(path: &Path) -> bool {
 /// Returns a warning about a file that is used all the same.
 fn check(path: &Path, kind: Kind, user: &User) -> Result<Option<String>, Fault> {
     let unreadable = |why: String| Fault::Unreadable(format!("{} cannot be {why}", path.display()));
-    if let Some(why) = user.obstacle(path, if kind == Kind::Directory { user::LIST } else { user::READ }) {
+    if let Some(why) = user.obstacle(
+        path,
+        if kind == Kind::Directory {
+            user::LIST
+        } else {
+            user::READ
+        },
+    ) {
         return Err(unreadable(format!("read {why}")));
     }
     match kind {
-        Kind::Public => File::open(path).map(|_| None).map_err(|error| unreadable(format!("read: {error}"))),
-        Kind::Directory => {
-            std::fs::read_dir(path).map(|_| None).map_err(|error| unreadable(format!("listed: {error}")))
-        }
+        Kind::Public => File::open(path)
+            .map(|_| None)
+            .map_err(|error| unreadable(format!("read: {error}"))),
+        Kind::Directory => std::fs::read_dir(path)
+            .map(|_| None)
+            .map_err(|error| unreadable(format!("listed: {error}"))),
         Kind::SealerSecret => check(path, SECRET, user),
-        Kind::Secret(loose) => Ok(open_secret_for(&user.reader, path, loose)?.1.map(|warning| warning.to_string())),
+        Kind::Secret(loose) => Ok(open_secret_for(&user.reader, path, loose)?
+            .1
+            .map(|warning| warning.to_string())),
     }
 }

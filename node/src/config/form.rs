@@ -72,7 +72,13 @@ impl Form {
     pub const fn is_list(self) -> bool {
         matches!(
             self,
-            Self::Hosts | Self::Names | Self::Paths | Self::Texts | Self::Pairs | Self::Addresses | Self::Balancers
+            Self::Hosts
+                | Self::Names
+                | Self::Paths
+                | Self::Texts
+                | Self::Pairs
+                | Self::Addresses
+                | Self::Balancers
         )
     }
 

@@ -49,13 +49,15 @@ pub struct Measurements {
 }
 
 impl Measurements {
-    /// Reads a PCR: 48 bytes of hexadecimal. Zeros, which debug enclaves and unsigned images have, prove nothing.
+    /// Reads a PCR: 48 bytes of hexadecimal. Zeros, which debug enclaves and unsigned images have,
+    /// prove nothing.
     pub fn parse_pcr(text: &str) -> std::result::Result<Pcr, String> {
-        let allowed = "allowed are 96 hexadecimal digits, as `consigner keyholder image` prints them";
+        let allowed =
+            "allowed are 96 hexadecimal digits, as `consigner keyholder image` prints them";
         match decode_fixed(text.trim()) {
-            Ok(pcr) if pcr == [0; 48] => {
-                Err(format!("zeros are the mark of a debug enclave or an unsigned image; {allowed}"))
-            }
+            Ok(pcr) if pcr == [0; 48] => Err(format!(
+                "zeros are the mark of a debug enclave or an unsigned image; {allowed}"
+            )),
             Ok(pcr) => Ok(pcr),
             Err(why) => Err(format!("\"{text}\" does not fit: {why}; {allowed}")),
         }
@@ -64,35 +66,65 @@ impl Measurements {
     /// These, with `other`'s for what they leave out.
     #[must_use]
     pub fn or(self, other: Self) -> Self {
-        let pcr0 = if self.pcr0.is_empty() { other.pcr0 } else { self.pcr0 };
-        Self { pcr0, pcr8: self.pcr8.or(other.pcr8), root_ca: self.root_ca.or(other.root_ca) }
+        let pcr0 = if self.pcr0.is_empty() {
+            other.pcr0
+        } else {
+            self.pcr0
+        };
+        Self {
+            pcr0,
+            pcr8: self.pcr8.or(other.pcr8),
+            root_ca: self.root_ca.or(other.root_ca),
+        }
     }
 
     /// Reads the root's file.
     pub fn expected(&self) -> Result<Expected> {
         let read = |file: &Path| -> Result<Vec<u8>> {
-            Ok(pem::certificates(file)?.first().context("the file holds no certificate")?.to_vec())
+            Ok(pem::certificates(file)?
+                .first()
+                .context("the file holds no certificate")?
+                .to_vec())
         };
-        let root = self.root_ca.as_deref().map_or_else(|| Ok(aws_root()), read)?;
-        Ok(Expected { root, pcr0: self.pcr0.clone(), pcr8: self.pcr8 })
+        let root = self
+            .root_ca
+            .as_deref()
+            .map_or_else(|| Ok(aws_root()), read)?;
+        Ok(Expected {
+            root,
+            pcr0: self.pcr0.clone(),
+            pcr8: self.pcr8,
+        })
     }
 }
 
 impl KeyholderAddress {
     fn parse(text: &str, base: &Path) -> std::result::Result<Self, String> {
-        let allowed =
-            "allowed is `child`, the path of a socket such as /run/consigner-keyholder.sock, or vsock:CID[:PORT]";
+        let allowed = "allowed is `child`, the path of a socket such as /run/consigner-keyholder.sock, or vsock:CID[:PORT]";
         let unfit = || format!("\"{text}\" does not fit; {allowed}");
         let lower = text.to_ascii_lowercase();
         if lower == "child" {
             return Ok(Self::Child);
         }
-        if let Some(rest) = lower.strip_prefix("vsock:").map(|rest| rest.trim_start_matches('/')) {
-            let (cid, port) = rest.split_once(':').map_or((rest, Ok(VSOCK_PORT)), |(cid, port)| (cid, port.parse()));
-            return cid.parse().ok().zip(port.ok()).map(|(cid, port)| Self::Vsock(cid, port)).ok_or_else(unfit);
+        if let Some(rest) = lower
+            .strip_prefix("vsock:")
+            .map(|rest| rest.trim_start_matches('/'))
+        {
+            let (cid, port) = rest
+                .split_once(':')
+                .map_or((rest, Ok(VSOCK_PORT)), |(cid, port)| (cid, port.parse()));
+            return cid
+                .parse()
+                .ok()
+                .zip(port.ok())
+                .map(|(cid, port)| Self::Vsock(cid, port))
+                .ok_or_else(unfit);
         }
         // A bare word is more likely a mistyped `child` than a file.
-        let path = text.strip_prefix("unix://").or_else(|| text.strip_prefix("unix:")).unwrap_or(text);
+        let path = text
+            .strip_prefix("unix://")
+            .or_else(|| text.strip_prefix("unix:"))
+            .unwrap_or(text);
         if !path.contains(['/', '.']) || path.contains(':') {
             return Err(unfit());
         }
@@ -120,22 +152,44 @@ impl fmt::Display for KeyholderAddress {
 impl Resolver<'_> {
     pub(super) fn keyholder(&mut self) -> Option<KeyholderConfig> {
         if !self.is_set(ADDRESS) {
-            self.unused(|path| path.starts_with("keys.keyholder."), ADDRESS, "the keys stay in the node's process");
+            self.unused(
+                |path| path.starts_with("keys.keyholder."),
+                ADDRESS,
+                "the keys stay in the node's process",
+            );
             return None;
         }
         let base = self.settings.base();
-        let address = self.checked(ADDRESS, |texts| KeyholderAddress::parse(&texts.concat(), base));
-        let pcr0 = self.checked(PCR0, |texts| texts.iter().map(|text| Measurements::parse_pcr(text)).collect());
+        let address = self.checked(ADDRESS, |texts| {
+            KeyholderAddress::parse(&texts.concat(), base)
+        });
+        let pcr0 = self.checked(PCR0, |texts| {
+            texts
+                .iter()
+                .map(|text| Measurements::parse_pcr(text))
+                .collect()
+        });
         let pcr8 = self.checked(PCR8, |texts| Measurements::parse_pcr(&texts.concat()));
         let is_measured = !self.settings.texts(PCR0).concat().is_empty() || self.is_set(PCR8);
-        let measurements = Measurements { pcr0: pcr0.unwrap_or_default(), pcr8, root_ca: self.path(ROOT_CA) };
+        let measurements = Measurements {
+            pcr0: pcr0.unwrap_or_default(),
+            pcr8,
+            root_ca: self.path(ROOT_CA),
+        };
         if matches!(address, Some(KeyholderAddress::Vsock(..))) || measurements.root_ca.is_some() {
             let why = format!("missing; name the enclave's image here, or its signer in {PCR8}");
             self.require(is_measured, PCR0, why);
         }
         let is_attested_child = is_measured && address == Some(KeyholderAddress::Child);
-        self.require(!is_attested_child, ADDRESS, format!("a child cannot attest itself; remove {PCR0} and {PCR8}"));
-        Some(KeyholderConfig { address: address?, enclave: is_measured.then_some(measurements) })
+        self.require(
+            !is_attested_child,
+            ADDRESS,
+            format!("a child cannot attest itself; remove {PCR0} and {PCR8}"),
+        );
+        Some(KeyholderConfig {
+            address: address?,
+            enclave: is_measured.then_some(measurements),
+        })
     }
 }
 
@@ -145,7 +199,9 @@ mod tests {
 
     #[test]
     fn an_address_is_understood_or_refused() {
-        let parse = |text| KeyholderAddress::parse(text, Path::new("/etc")).map(|address| address.to_string());
+        let parse = |text| {
+            KeyholderAddress::parse(text, Path::new("/etc")).map(|address| address.to_string())
+        };
         for (text, expected) in [
             ("Child", "child"),
             ("vsock:16", "vsock:16:5000"),
@@ -156,7 +212,16 @@ mod tests {
         ] {
             assert_eq!(parse(text).as_deref(), Ok(expected));
         }
-        for text in ["", "true", "process", "vsock:", "vsock:x", "vsock:16:", "10.0.0.1:5000", &"/long".repeat(30)] {
+        for text in [
+            "",
+            "true",
+            "process",
+            "vsock:",
+            "vsock:x",
+            "vsock:16:",
+            "10.0.0.1:5000",
+            &"/long".repeat(30),
+        ] {
             assert!(parse(text).is_err(), "{text}");
         }
     }

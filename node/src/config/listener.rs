@@ -1,9 +1,11 @@
-//! Listeners: address, allowlists and TLS. The API, peers, key manager, admin and token listeners share one type.
+//! Listeners: address, allowlists and TLS. The API, peers, key manager, admin and token listeners
+//! share one type.
 
 use super::resolve::Resolver;
 use super::values;
 use consigner_net::tls::{
-    CipherSuites, ClientAuth, ClientTrust, ListenerTls, OutgoingTls, ServerIdentity, StaleCrl, TlsVersion, TlsVersions,
+    CipherSuites, ClientAuth, ClientTrust, ListenerTls, OutgoingTls, ServerIdentity, StaleCrl,
+    TlsVersion, TlsVersions,
 };
 use consigner_net::{Balancers, IpAllowlist};
 use consigner_net::{ClientTls, HostAllowlist, ServerTls};
@@ -95,14 +97,31 @@ impl Listener {
         let tls = &self.tls;
         let mut files = match &tls.identity {
             ServerIdentity::Pem { cert, key } => vec![("cert", cert.as_path()), ("key", key)],
-            ServerIdentity::Pkcs12 { file, password_file } => {
-                vec![("pkcs12", file.as_path()), ("pkcs12-password-file", password_file)]
+            ServerIdentity::Pkcs12 {
+                file,
+                password_file,
+            } => {
+                vec![
+                    ("pkcs12", file.as_path()),
+                    ("pkcs12-password-file", password_file),
+                ]
             }
         };
-        let ca = if self.section == ListenerName::Peer { "ca" } else { "client-ca" };
-        let trusted =
-            [(ca, tls.trust.ca()), ("known-clients", tls.trust.known_clients()), ("admin-ca", tls.admin_ca.as_ref())];
-        files.extend(trusted.into_iter().filter_map(|(word, file)| Some((word, file?.as_path()))));
+        let ca = if self.section == ListenerName::Peer {
+            "ca"
+        } else {
+            "client-ca"
+        };
+        let trusted = [
+            (ca, tls.trust.ca()),
+            ("known-clients", tls.trust.known_clients()),
+            ("admin-ca", tls.admin_ca.as_ref()),
+        ];
+        files.extend(
+            trusted
+                .into_iter()
+                .filter_map(|(word, file)| Some((word, file?.as_path()))),
+        );
         files.extend(tls.crls.iter().map(|file| ("crl", file.as_path())));
         files
     }
@@ -110,22 +129,36 @@ impl Listener {
 
 impl Resolver<'_> {
     pub(super) fn api_listener(&mut self) -> Listener {
-        if !["cert", "key", "pkcs12", "pkcs12-password-file"].iter().any(|word| self.is_set(&format!("api.tls.{word}")))
+        if !["cert", "key", "pkcs12", "pkcs12-password-file"]
+            .iter()
+            .any(|word| self.is_set(&format!("api.tls.{word}")))
         {
             for path in ["api.tls.cert", "api.tls.key"] {
-                self.needs(path, "a path, or api.tls.pkcs12 with api.tls.pkcs12-password-file");
+                self.needs(
+                    path,
+                    "a path, or api.tls.pkcs12 with api.tls.pkcs12-password-file",
+                );
             }
         }
         if !self.is_set("api.tls.known-clients") {
             self.needs("api.tls.client-ca", "a path, or api.tls.known-clients");
         }
-        let unset = ServerTls { cert: PathBuf::new(), key: PathBuf::new(), client_ca: PathBuf::new() };
+        let unset = ServerTls {
+            cert: PathBuf::new(),
+            key: PathBuf::new(),
+            client_ca: PathBuf::new(),
+        };
         let tls = self.tls(ListenerName::Api, unset.into());
         self.listener(ListenerName::Api, tls)
     }
 
-    /// An additional listener, if it has an address. It inherits from `api` whatever its `tls` section leaves out.
-    pub(super) fn extra_listener(&mut self, section: ListenerName, api: &Listener) -> Option<Listener> {
+    /// An additional listener, if it has an address. It inherits from `api` whatever its `tls`
+    /// section leaves out.
+    pub(super) fn extra_listener(
+        &mut self,
+        section: ListenerName,
+        api: &Listener,
+    ) -> Option<Listener> {
         let listen = format!("{section}.listen");
         let certificate = format!("{section}.tls.client-certificate");
         // The token listener has no such key: it is for callers without a certificate.
@@ -138,15 +171,29 @@ impl Resolver<'_> {
             _ if section == ListenerName::Token => ClientAuth::Optional,
             _ => ClientAuth::Required,
         };
-        let tls = self.tls(section, ListenerTls { client_auth, ..api.tls.clone() });
+        let tls = self.tls(
+            section,
+            ListenerTls {
+                client_auth,
+                ..api.tls.clone()
+            },
+        );
         let listener = self.listener(section, tls);
         if self.is_set(&listen) {
             return Some(listener);
         }
-        // These keys have no effect without the listener, but an operator who set them relies on them.
-        let prefixes = ["host-allowlist", "ip-allowlist", "balancers", "tls."].map(|word| format!("{section}.{word}"));
-        let applies = |path: &str| path != certificate && prefixes.iter().any(|prefix| path.starts_with(prefix));
-        self.unused(applies, &listen, "it would mean nothing, since nothing listens there");
+        // These keys have no effect without the listener, but an operator who set them relies on
+        // them.
+        let prefixes = ["host-allowlist", "ip-allowlist", "balancers", "tls."]
+            .map(|word| format!("{section}.{word}"));
+        let applies = |path: &str| {
+            path != certificate && prefixes.iter().any(|prefix| path.starts_with(prefix))
+        };
+        self.unused(
+            applies,
+            &listen,
+            "it would mean nothing, since nothing listens there",
+        );
         None
     }
 
@@ -157,14 +204,43 @@ impl Resolver<'_> {
             ca: self.path("peer.tls.ca").unwrap_or_default(),
         };
         let ClientTls { cert, key, ca } = files.clone();
-        let tls = self.tls_rules(ListenerName::Peer, ServerTls { cert, key, client_ca: ca }.into());
-        let ListenerTls { crls, stale_crl, versions, suites, .. } = tls.clone();
+        let tls = self.tls_rules(
+            ListenerName::Peer,
+            ServerTls {
+                cert,
+                key,
+                client_ca: ca,
+            }
+            .into(),
+        );
+        let ListenerTls {
+            crls,
+            stale_crl,
+            versions,
+            suites,
+            ..
+        } = tls.clone();
         let listener = self.listener(ListenerName::Peer, tls);
         if listener.listen.ip().is_unspecified() {
-            self.needs("peer.advertise", "peer.listen is an address that no other node can connect to");
+            self.needs(
+                "peer.advertise",
+                "peer.listen is an address that no other node can connect to",
+            );
         }
-        let advertise = self.optional("peer.advertise", values::host_port).unwrap_or(listener.listen.to_string());
-        PeerConfig { listener, advertise, outgoing: OutgoingTls { files, crls, stale_crl, versions, suites } }
+        let advertise = self
+            .optional("peer.advertise", values::host_port)
+            .unwrap_or(listener.listen.to_string());
+        PeerConfig {
+            listener,
+            advertise,
+            outgoing: OutgoingTls {
+                files,
+                crls,
+                stale_crl,
+                versions,
+                suites,
+            },
+        }
     }
 
     pub(super) fn metrics(&mut self) -> Option<MetricsConfig> {
@@ -177,19 +253,26 @@ impl Resolver<'_> {
     }
 
     fn listener(&mut self, section: ListenerName, tls: ListenerTls) -> Listener {
-        let balancers = |entries: &[String]| (!entries.is_empty()).then(|| Balancers::parse(entries)).transpose();
+        let balancers = |entries: &[String]| {
+            (!entries.is_empty())
+                .then(|| Balancers::parse(entries))
+                .transpose()
+        };
         Listener {
             section,
             listen: self.address(&format!("{section}.listen")),
             host_allowlist: self.host_allowlist(section),
             ip_allowlist: self.ip_allowlist(section),
-            balancers: self.checked(&format!("{section}.balancers"), balancers).flatten(),
+            balancers: self
+                .checked(&format!("{section}.balancers"), balancers)
+                .flatten(),
             tls,
         }
     }
 
     fn host_allowlist(&mut self, section: ListenerName) -> HostAllowlist {
-        self.checked(&format!("{section}.host-allowlist"), HostAllowlist::parse).unwrap_or_default()
+        self.checked(&format!("{section}.host-allowlist"), HostAllowlist::parse)
+            .unwrap_or_default()
     }
 
     fn ip_allowlist(&mut self, section: ListenerName) -> IpAllowlist {
@@ -197,14 +280,19 @@ impl Resolver<'_> {
             [] => Err("an empty list lets nobody in; \"*\" is everybody".to_owned()),
             entries => IpAllowlist::parse(entries).map_err(|error| error.to_string()),
         };
-        self.checked(&format!("{section}.ip-allowlist"), parse).unwrap_or_default()
+        self.checked(&format!("{section}.ip-allowlist"), parse)
+            .unwrap_or_default()
     }
 
-    /// Overrides `tls` with the section's settings. The identity is replaced as a whole, and so is the trust.
+    /// Overrides `tls` with the section's settings. The identity is replaced as a whole, and so is
+    /// the trust.
     fn tls(&mut self, section: ListenerName, mut tls: ListenerTls) -> ListenerTls {
         let key = |word: &str| format!("{section}.tls.{word}");
         tls.identity = self.identity(section).unwrap_or(tls.identity);
-        tls.trust = match (self.path(&key("client-ca")), self.path(&key("known-clients"))) {
+        tls.trust = match (
+            self.path(&key("client-ca")),
+            self.path(&key("known-clients")),
+        ) {
             (Some(ca), Some(known_clients)) => ClientTrust::Both { ca, known_clients },
             (Some(ca), None) => ClientTrust::Ca(ca),
             (None, Some(known_clients)) => ClientTrust::KnownClients(known_clients),
@@ -215,31 +303,47 @@ impl Resolver<'_> {
         // Problems with inherited values were already reported for the API.
         if self.is_set(&key("crl")) || self.is_set(&key("known-clients")) {
             let what = "revocation lists need a CA (client-ca): remove known clients from their file instead";
-            self.require(tls.crls.is_empty() || tls.trust.ca().is_some() || tls.admin_ca.is_some(), &key("crl"), what);
+            self.require(
+                tls.crls.is_empty() || tls.trust.ca().is_some() || tls.admin_ca.is_some(),
+                &key("crl"),
+                what,
+            );
         }
         tls
     }
 
     fn identity(&mut self, section: ListenerName) -> Option<ServerIdentity> {
-        let paths = ["cert", "key", "pkcs12", "pkcs12-password-file"].map(|word| format!("{section}.tls.{word}"));
+        let paths = ["cert", "key", "pkcs12", "pkcs12-password-file"]
+            .map(|word| format!("{section}.tls.{word}"));
         let [cert, key, pkcs12, password] = &paths;
         match paths.each_ref().map(|path| self.path(path)) {
             [None, None, None, None] => {}
             [Some(cert), Some(key), None, None] => return Some(ServerIdentity::Pem { cert, key }),
             [None, None, Some(file), Some(password_file)] => {
-                return Some(ServerIdentity::Pkcs12 { file, password_file });
+                return Some(ServerIdentity::Pkcs12 {
+                    file,
+                    password_file,
+                });
             }
             [None, None, Some(_), None] => {
-                self.needs(password, &format!("{pkcs12} is set, which needs a file with its password here"));
+                self.needs(
+                    password,
+                    &format!("{pkcs12} is set, which needs a file with its password here"),
+                );
             }
             [None, None, None, Some(_)] => self.needs(pkcs12, &format!("{password} is set")),
             [found, _, None, None] => {
                 let missing = if found.is_none() { cert } else { key };
-                self.needs(missing, &format!("{cert} and {key} are set together, or neither"));
+                self.needs(
+                    missing,
+                    &format!("{cert} and {key} are set together, or neither"),
+                );
             }
             _ => self.complain(
                 pkcs12,
-                format!("cannot be set together with {cert} and key: a listener has one certificate"),
+                format!(
+                    "cannot be set together with {cert} and key: a listener has one certificate"
+                ),
             ),
         }
         None
@@ -250,14 +354,28 @@ impl Resolver<'_> {
         let key = |word: &str| format!("{section}.tls.{word}");
         tls.crls = self.paths(&key("crl")).unwrap_or(tls.crls);
         if let Some(word) = self.word(&key("stale-crl")) {
-            tls.stale_crl = if word == "refuse" { StaleCrl::Refuse } else { StaleCrl::Warn };
+            tls.stale_crl = if word == "refuse" {
+                StaleCrl::Refuse
+            } else {
+                StaleCrl::Warn
+            };
         }
-        if let Some(min) = self.word(&key("min-version")).and_then(|word| word.parse().ok()) {
+        if let Some(min) = self
+            .word(&key("min-version"))
+            .and_then(|word| word.parse().ok())
+        {
             tls.versions = TlsVersions { min };
         }
-        let suites =
-            |names: &[String]| if names.is_empty() { Ok(CipherSuites::default()) } else { CipherSuites::named(names) };
-        tls.suites = self.checked(&key("cipher-suites"), suites).unwrap_or(tls.suites);
+        let suites = |names: &[String]| {
+            if names.is_empty() {
+                Ok(CipherSuites::default())
+            } else {
+                CipherSuites::named(names)
+            }
+        };
+        tls.suites = self
+            .checked(&key("cipher-suites"), suites)
+            .unwrap_or(tls.suites);
         if (self.is_set(&key("min-version")) || self.is_set(&key("cipher-suites")))
             && tls.suites != CipherSuites::default()
             && let Some(what) = suite_mismatch(tls.versions.min, &tls.suites)
@@ -270,8 +388,13 @@ impl Resolver<'_> {
     /// Reports listeners that share an address: the second one would not open.
     pub(super) fn check_addresses(&mut self, open: &[(ListenerName, SocketAddr)]) {
         for (index, (section, listen)) in open.iter().enumerate() {
-            if let Some((other, _)) = open[..index].iter().find(|(_, other)| overlap(*listen, *other)) {
-                let what = format!("{listen} is taken by {other}.listen: every listener needs an address of its own");
+            if let Some((other, _)) = open[..index]
+                .iter()
+                .find(|(_, other)| overlap(*listen, *other))
+            {
+                let what = format!(
+                    "{listen} is taken by {other}.listen: every listener needs an address of its own"
+                );
                 self.complain(&format!("{section}.listen"), what);
             }
         }
@@ -281,13 +404,20 @@ impl Resolver<'_> {
 /// Why the chosen suites do not fit the versions.
 fn suite_mismatch(min: TlsVersion, suites: &CipherSuites) -> Option<String> {
     // Only the names of TLS 1.2 suites include the key exchange.
-    let (tls12, tls13): (Vec<_>, Vec<_>) = suites.names().into_iter().partition(|name| name.contains("_WITH_"));
+    let (tls12, tls13): (Vec<_>, Vec<_>) = suites
+        .names()
+        .into_iter()
+        .partition(|name| name.contains("_WITH_"));
     match (min, tls12.first()) {
-        _ if tls13.is_empty() => Some("no suite of TLS 1.3 is listed, e.g. TLS_AES_256_GCM_SHA384".to_owned()),
-        (TlsVersion::Tls12, None) => Some("TLS 1.2 is allowed by min-version, but no suite of it is listed".to_owned()),
-        (TlsVersion::Tls13, Some(name)) => {
-            Some(format!("{name} is a suite of TLS 1.2, which min-version does not allow"))
+        _ if tls13.is_empty() => {
+            Some("no suite of TLS 1.3 is listed, e.g. TLS_AES_256_GCM_SHA384".to_owned())
         }
+        (TlsVersion::Tls12, None) => {
+            Some("TLS 1.2 is allowed by min-version, but no suite of it is listed".to_owned())
+        }
+        (TlsVersion::Tls13, Some(name)) => Some(format!(
+            "{name} is a suite of TLS 1.2, which min-version does not allow"
+        )),
         (TlsVersion::Tls12, Some(_)) | (TlsVersion::Tls13, None) => None,
     }
 }

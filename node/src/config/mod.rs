@@ -1,7 +1,8 @@
 //! The configuration of one node: from a YAML file, variables and flags to one checked [`Config`].
 //!
-//! [`Settings`] holds the text and origin of each key of the table [`keys::KEYS`]; [`resolve`] gives the values their
-//! types and reports every problem at once. To add a setting, add a row to `keys/rows.rs` and read it into a field.
+//! [`Settings`] holds the text and origin of each key of the table [`keys::KEYS`]; [`resolve`]
+//! gives the values their types and reports every problem at once. To add a setting, add a row to
+//! `keys/rows.rs` and read it into a field.
 
 mod access;
 #[cfg(test)]
@@ -39,7 +40,9 @@ pub use archive::{ArchiveConfig, PostgresConfig};
 pub use diagnostics::Diagnostics;
 pub use error::{ConfigError, Origin, Problem};
 pub use listener::{Listener, ListenerName, MetricsConfig, PeerConfig};
-pub use node::{Config, DiskConfig, ImportConfig, KeysConfig, LogConfig, LogFormat, NetworkConfig, NodeConfig};
+pub use node::{
+    Config, DiskConfig, ImportConfig, KeysConfig, LogConfig, LogFormat, NetworkConfig, NodeConfig,
+};
 pub use sealer::SealerConfig;
 pub use settings::{FlagValue, Settings};
 pub use source::{DecryptConfig, SourceConfig};
@@ -67,8 +70,13 @@ pub fn load(
     resolve(&gather(file, environment, flags))
 }
 
-/// Collects the settings of file, environment and flags, mistakes included. The file is read once: it may be a pipe.
-pub fn gather(file: &Path, environment: impl IntoIterator<Item = (String, String)>, flags: &[FlagValue]) -> Settings {
+/// Collects the settings of file, environment and flags, mistakes included. The file is read once:
+/// it may be a pipe.
+pub fn gather(
+    file: &Path,
+    environment: impl IntoIterator<Item = (String, String)>,
+    flags: &[FlagValue],
+) -> Settings {
     let mut settings = Settings::default();
     settings.take_read(file, web3signer::unless_theirs(file, Tree::read(file)));
     settings.take_environment(environment);
@@ -87,15 +95,22 @@ pub fn settings_in(file: &Path, document: Tree) -> Settings {
 /// Checks everything that needs no disk.
 pub fn resolve(settings: &Settings) -> Result<Loaded, ConfigError> {
     if let Some(problem) = &settings.unread {
-        return Err(ConfigError([std::slice::from_ref(problem), &settings.problems].concat()));
+        return Err(ConfigError(
+            [std::slice::from_ref(problem), &settings.problems].concat(),
+        ));
     }
     let (config, mut problems) = Config::with_problems(settings);
     if !problems.is_empty() {
         // A tool that renders the file may have created it and not yet written it.
-        problems.iter_mut().for_each(|problem| problem.is_transient = files::is_empty(&settings.file));
+        problems
+            .iter_mut()
+            .for_each(|problem| problem.is_transient = files::is_empty(&settings.file));
         return Err(ConfigError(problems));
     }
-    Ok(Loaded { config, remarks: settings.remarks.clone() })
+    Ok(Loaded {
+        config,
+        remarks: settings.remarks.clone(),
+    })
 }
 
 /// The variables of this process that may set keys.

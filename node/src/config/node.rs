@@ -1,4 +1,5 @@
-//! The whole configuration of a node, and its sections `node`, `network`, `keys.import`, `log`, `raft` and `disk`.
+//! The whole configuration of a node, and its sections `node`, `network`, `keys.import`, `log`,
+//! `raft` and `disk`.
 
 use super::access::{ApiConfig, AuditConfig, KeyManagerConfig};
 use super::archive::ArchiveConfig;
@@ -25,11 +26,14 @@ use std::time::Duration;
 /// One or two lost or late heartbeats must not look like the leader's death.
 const HEARTBEATS_PER_LEASE: u32 = 5;
 
-/// The election timers are derived from it in whole milliseconds; below this they coincide, and Raft does not start.
+/// The election timers are derived from it in whole milliseconds; below this they coincide, and
+/// Raft does not start.
 const HEARTBEAT_MIN: Duration = Duration::from_millis(4);
 
-/// A shorter lease expires between pings. Deletions and policy changes wait for the lease, so it must not be long.
-const LEASE: std::ops::RangeInclusive<Duration> = Duration::from_millis(250)..=Duration::from_secs(10);
+/// A shorter lease expires between pings. Deletions and policy changes wait for the lease, so it
+/// must not be long.
+const LEASE: std::ops::RangeInclusive<Duration> =
+    Duration::from_millis(250)..=Duration::from_secs(10);
 
 /// A file system that is full to the last block cannot even be cleaned up safely.
 const DISK_PERCENT_MAX: u64 = 99;
@@ -80,7 +84,8 @@ pub struct Config {
     pub rules_max: Option<NonZeroU32>,
     /// Whether the ceiling and the gap rule apply, unless this is a development cluster.
     pub clock_protection: bool,
-    /// Whether the cluster waits for its operator after a long gap; `None` leaves that to how it was formed.
+    /// Whether the cluster waits for its operator after a long gap; `None` leaves that to how it
+    /// was formed.
     pub pause_after_outage: Option<bool>,
     /// Log entries between snapshots.
     pub snapshot_every: u64,
@@ -168,7 +173,11 @@ impl NetworkConfig {
     /// A network without a configured genesis time.
     #[must_use]
     pub const fn new(name_or_file: String, genesis_validators_root: Option<Root>) -> Self {
-        Self { name_or_file, genesis_validators_root, genesis_time: None }
+        Self {
+            name_or_file,
+            genesis_validators_root,
+            genesis_time: None,
+        }
     }
 }
 
@@ -184,21 +193,33 @@ pub struct DiskConfig {
 }
 
 impl Config {
-    /// Reads the settings without touching the disk. If there are problems, defaults stand in for the wrong values and
-    /// the configuration may only be examined.
+    /// Reads the settings without touching the disk. If there are problems, defaults stand in for
+    /// the wrong values and the configuration may only be examined.
     #[must_use]
     pub fn with_problems(settings: &Settings) -> (Self, Vec<Problem>) {
-        let mut resolver = Resolver { settings, problems: settings.problems.clone() };
+        let mut resolver = Resolver {
+            settings,
+            problems: settings.problems.clone(),
+        };
         let config = resolver.config();
         resolver.check_addresses(&config.addresses());
         (config, resolver.problems)
     }
 
-    /// The listeners with TLS that serve clients: the API port first, then the others that are open.
+    /// The listeners with TLS that serve clients: the API port first, then the others that are
+    /// open.
     #[must_use]
     pub fn client_listeners(&self) -> Vec<&Listener> {
-        let keymanager = self.keymanager.as_ref().and_then(|keymanager| keymanager.listener.as_ref());
-        let all = [Some(&self.api.listener), keymanager, self.admin.as_ref(), self.token_listener.as_ref()];
+        let keymanager = self
+            .keymanager
+            .as_ref()
+            .and_then(|keymanager| keymanager.listener.as_ref());
+        let all = [
+            Some(&self.api.listener),
+            keymanager,
+            self.admin.as_ref(),
+            self.token_listener.as_ref(),
+        ];
         all.into_iter().flatten().collect()
     }
 
@@ -213,18 +234,23 @@ impl Config {
     /// Every address that the node listens on, by section.
     #[must_use]
     pub fn addresses(&self) -> Vec<(ListenerName, SocketAddr)> {
-        let mut open: Vec<_> = self.listeners().iter().map(|listener| (listener.section, listener.listen)).collect();
+        let mut open: Vec<_> = self
+            .listeners()
+            .iter()
+            .map(|listener| (listener.section, listener.listen))
+            .collect();
         if let Some(metrics) = &self.metrics {
             open.insert(2, (ListenerName::Metrics, metrics.listen));
         }
         open
     }
 
-    /// Whether the cluster's keys are throw-away: it has interop keys, or sets their number to 0 and listens on loopback
-    /// only. Copies of an older example file set 0, too.
+    /// Whether the cluster's keys are throw-away: it has interop keys, or sets their number to 0
+    /// and listens on loopback only. Copies of an older example file set 0, too.
     #[must_use]
     pub const fn is_development(&self) -> bool {
-        let is_local = self.api.listener.listen.ip().is_loopback() && self.peer.listener.listen.ip().is_loopback();
+        let is_local = self.api.listener.listen.ip().is_loopback()
+            && self.peer.listener.listen.ip().is_loopback();
         self.keys.import.interop_count > 0 || (self.keys.import.is_interop_set && is_local)
     }
 }
@@ -239,7 +265,9 @@ impl Resolver<'_> {
             start_timeout: self.duration("node.start-timeout"),
             join_token_file: self.path("cluster.join-token-file"),
         };
-        let cluster_id = self.optional("cluster.id", |text| text.parse().ok()).unwrap_or(ClusterId([0; 16]));
+        let cluster_id = self
+            .optional("cluster.id", |text| text.parse().ok())
+            .unwrap_or(ClusterId([0; 16]));
         let network = self.network();
         let api = self.api();
         Config {
@@ -248,7 +276,11 @@ impl Resolver<'_> {
             keys: self.keys(),
             log: LogConfig {
                 level: self.word("log.level").unwrap_or_default().to_owned(),
-                format: if self.word("log.format") == Some("json") { LogFormat::Json } else { LogFormat::Text },
+                format: if self.word("log.format") == Some("json") {
+                    LogFormat::Json
+                } else {
+                    LogFormat::Text
+                },
             },
             traces: self.traces(),
             raft: self.timing(),
@@ -279,11 +311,13 @@ impl Resolver<'_> {
             if NETWORKS.iter().any(|name| text.eq_ignore_ascii_case(name)) {
                 return Some(text.to_ascii_lowercase());
             }
-            (text.contains(['/', '.']) && !text.contains("://")).then(|| base.join(text).display().to_string())
+            (text.contains(['/', '.']) && !text.contains("://"))
+                .then(|| base.join(text).display().to_string())
         };
         NetworkConfig {
             name_or_file: self.value("network", name_or_file),
-            genesis_validators_root: self.optional("genesis-validators-root", |text| text.parse().ok()),
+            genesis_validators_root: self
+                .optional("genesis-validators-root", |text| text.parse().ok()),
             genesis_time: self.optional("genesis-time", values::date),
         }
     }
@@ -297,7 +331,13 @@ impl Resolver<'_> {
             raw_keys_file: self.path("keys.import.raw-keys-file"),
             loose: source.loose_files(),
         };
-        KeysConfig { sealer, keyholder: self.keyholder(), source, decrypt: self.decrypt(), import }
+        KeysConfig {
+            sealer,
+            keyholder: self.keyholder(),
+            source,
+            decrypt: self.decrypt(),
+            import,
+        }
     }
 
     fn timing(&mut self) -> Timing {
@@ -308,17 +348,46 @@ impl Resolver<'_> {
             lease: self.duration("raft.lease"),
             leader_wait: self.duration("raft.leader-wait"),
             forward_try: self.duration("raft.forward-try"),
-            election: if self.word("raft.election") == Some("builtin") { Election::Builtin } else { Election::Driver },
+            election: if self.word("raft.election") == Some("builtin") {
+                Election::Builtin
+            } else {
+                Election::Driver
+            },
         };
-        let Timing { heartbeat, election_min, election_max, lease, .. } = timing;
-        self.require(election_min > heartbeat * 2, "raft.election-min", "must be more than twice raft.heartbeat");
-        self.require(election_max > election_min, "raft.election-max", "must be greater than raft.election-min");
+        let Timing {
+            heartbeat,
+            election_min,
+            election_max,
+            lease,
+            ..
+        } = timing;
+        self.require(
+            election_min > heartbeat * 2,
+            "raft.election-min",
+            "must be more than twice raft.heartbeat",
+        );
+        self.require(
+            election_max > election_min,
+            "raft.election-max",
+            "must be greater than raft.election-min",
+        );
         let what = format!("must lie between {:?} and {:?}", LEASE.start(), LEASE.end());
         self.require(LEASE.contains(&lease), "raft.lease", what);
-        let what = format!("must be at most a fifth of raft.lease, {:?}", lease / HEARTBEATS_PER_LEASE);
-        self.require(heartbeat * HEARTBEATS_PER_LEASE <= lease, "raft.heartbeat", what);
+        let what = format!(
+            "must be at most a fifth of raft.lease, {:?}",
+            lease / HEARTBEATS_PER_LEASE
+        );
+        self.require(
+            heartbeat * HEARTBEATS_PER_LEASE <= lease,
+            "raft.heartbeat",
+            what,
+        );
         if timing.election == Election::Driver {
-            self.require(heartbeat >= HEARTBEAT_MIN, "raft.heartbeat", format!("must be at least {HEARTBEAT_MIN:?}"));
+            self.require(
+                heartbeat >= HEARTBEAT_MIN,
+                "raft.heartbeat",
+                format!("must be at least {HEARTBEAT_MIN:?}"),
+            );
         }
         timing
     }
@@ -329,8 +398,16 @@ impl Resolver<'_> {
             stop_percent: self.number_up_to("disk.stop-percent", DISK_PERCENT_MAX),
             snapshot_bytes: self.value("raft.snapshot-bytes", values::bytes),
         };
-        self.require(disk.warn_percent < disk.stop_percent, "disk.warn-percent", "must be less than disk.stop-percent");
-        self.require(disk.snapshot_bytes >= SNAPSHOT_BYTES_MIN, "raft.snapshot-bytes", "must be at least 16MiB");
+        self.require(
+            disk.warn_percent < disk.stop_percent,
+            "disk.warn-percent",
+            "must be less than disk.stop-percent",
+        );
+        self.require(
+            disk.snapshot_bytes >= SNAPSHOT_BYTES_MIN,
+            "raft.snapshot-bytes",
+            "must be at least 16MiB",
+        );
         disk
     }
 }

@@ -1,4 +1,5 @@
-//! Which cluster a command talks to, and with which certificate: flags, then the environment, then a profile file.
+//! Which cluster a command talks to, and with which certificate: flags, then the environment, then
+//! a profile file.
 
 use super::error::{Origin, Problem};
 use super::keyholder::Measurements;
@@ -21,7 +22,9 @@ const PCR8: &str = "CONSIGNER_PCR8";
 const ROOT_CA: &str = "CONSIGNER_ROOT_CA";
 
 /// The keys of a profile file.
-const KEYS: [&str; 9] = ["endpoint", "ca", "cert", "key", "members", "policy", "pcr0", "pcr8", "root-ca"];
+const KEYS: [&str; 9] = [
+    "endpoint", "ca", "cert", "key", "members", "policy", "pcr0", "pcr8", "root-ca",
+];
 
 /// The profile that is read when none is named, in the user's configuration directory.
 const DEFAULT_FILE: &str = "profile.yaml";
@@ -49,34 +52,57 @@ pub struct Profile {
 }
 
 impl Profile {
-    /// Fills in what the flags left out from the profile `named`. Without one, from the environment, then from the
-    /// profile that it names, or else from the user's default profile if `use_default`.
-    pub fn complete(mut self, named: Option<&Path>, use_default: bool, env: Environment<'_>) -> Result<Self, Problem> {
+    /// Fills in what the flags left out from the profile `named`. Without one, from the
+    /// environment, then from the profile that it names, or else from the user's default profile if
+    /// `use_default`.
+    pub fn complete(
+        mut self,
+        named: Option<&Path>,
+        use_default: bool,
+        env: Environment<'_>,
+    ) -> Result<Self, Problem> {
         let flag = |name: &str| Origin::Flag(format!("--{name}"));
-        self.endpoints =
-            endpoints(&self.endpoints.join(",")).map_err(|what| Problem::new(flag("endpoint"), "", what))?;
+        self.endpoints = endpoints(&self.endpoints.join(","))
+            .map_err(|what| Problem::new(flag("endpoint"), "", what))?;
         // A named profile ignores the environment, which may be another cluster's.
         if named.is_none() {
             self.fill_from_environment(env)?;
         }
-        let file = match named.map(Path::to_owned).or_else(|| variable(env, PROFILE).map(PathBuf::from)) {
+        let file = match named
+            .map(Path::to_owned)
+            .or_else(|| variable(env, PROFILE).map(PathBuf::from))
+        {
             Some(named) => Some(find(named, env)),
-            None => directory(env).map(|dir| dir.join(DEFAULT_FILE)).filter(|file| use_default && file.exists()),
+            None => directory(env)
+                .map(|dir| dir.join(DEFAULT_FILE))
+                .filter(|file| use_default && file.exists()),
         };
         let Some(file) = file else { return Ok(self) };
-        // A command that gives all values must work even if the user's profile is broken. But it must not send secrets
-        // to any node of a cluster whose profile names an enclave.
+        // A command that gives all values must work even if the user's profile is broken. But it
+        // must not send secrets to any node of a cluster whose profile names an enclave.
         if named.is_none() && self.missing().is_empty() {
             let is_meant = |profile: &Self| {
-                variable(env, PROFILE).is_some() || profile.endpoints.iter().any(|url| self.endpoints.contains(url))
+                variable(env, PROFILE).is_some()
+                    || profile
+                        .endpoints
+                        .iter()
+                        .any(|url| self.endpoints.contains(url))
             };
-            let enclave = Self::read(&file, env).ok().filter(is_meant).unwrap_or_default().enclave;
+            let enclave = Self::read(&file, env)
+                .ok()
+                .filter(is_meant)
+                .unwrap_or_default()
+                .enclave;
             return Ok(Self { enclave, ..self });
         }
 
         let read = Self::read(&file, env)?;
         Ok(Self {
-            endpoints: if self.endpoints.is_empty() { read.endpoints } else { self.endpoints },
+            endpoints: if self.endpoints.is_empty() {
+                read.endpoints
+            } else {
+                self.endpoints
+            },
             ca: self.ca.or(read.ca),
             cert: self.cert.or(read.cert),
             key: self.key.or(read.key),
@@ -87,8 +113,16 @@ impl Profile {
     /// The keys that every command needs and that have no value.
     #[must_use]
     pub fn missing(&self) -> Vec<&'static str> {
-        let is_missing = [self.endpoints.is_empty(), self.ca.is_none(), self.cert.is_none(), self.key.is_none()];
-        KEYS.into_iter().zip(is_missing).filter_map(|(key, is_missing)| is_missing.then_some(key)).collect()
+        let is_missing = [
+            self.endpoints.is_empty(),
+            self.ca.is_none(),
+            self.cert.is_none(),
+            self.key.is_none(),
+        ];
+        KEYS.into_iter()
+            .zip(is_missing)
+            .filter_map(|(key, is_missing)| is_missing.then_some(key))
+            .collect()
     }
 
     fn fill_from_environment(&mut self, env: Environment<'_>) -> Result<(), Problem> {
@@ -96,7 +130,11 @@ impl Profile {
         if let Some(text) = variable(env, ENDPOINT).filter(|_| self.endpoints.is_empty()) {
             self.endpoints = endpoints(&text).map_err(|what| wrong(ENDPOINT, what))?;
         }
-        for (name, file) in [(CA, &mut self.ca), (CERT, &mut self.cert), (KEY, &mut self.key)] {
+        for (name, file) in [
+            (CA, &mut self.ca),
+            (CERT, &mut self.cert),
+            (KEY, &mut self.key),
+        ] {
             if let Some(text) = variable(env, name).filter(|_| file.is_none()) {
                 *file = Some(path(&text, env).map_err(|what| wrong(name, what))?);
             }
@@ -105,10 +143,14 @@ impl Profile {
     }
 
     fn read(file: &Path, env: Environment<'_>) -> Result<Self, Problem> {
-        let at = |line| Origin::File { file: file.to_owned(), line };
+        let at = |line| Origin::File {
+            file: file.to_owned(),
+            line,
+        };
         let text = consigner_base::text::read(file, FILE_BYTES_MAX)
             .map_err(|why| Problem::new(at(0), "", format!("the profile cannot be read: {why}")))?;
-        let tree = Tree::parse(&text).map_err(|error| Problem::new(at(error.line), "", error.what))?;
+        let tree =
+            Tree::parse(&text).map_err(|error| Problem::new(at(error.line), "", error.what))?;
         let Value::Map(entries) = tree.value else {
             return Err(Problem::new(
                 at(tree.line),
@@ -119,15 +161,24 @@ impl Profile {
         let base = file.parent().unwrap_or(Path::new(""));
         let mut profile = Self::default();
         for (key, entry) in entries {
-            profile.set(&key, &entry.value, base, env).map_err(|what| Problem::new(at(entry.line), &key, what))?;
+            profile
+                .set(&key, &entry.value, base, env)
+                .map_err(|what| Problem::new(at(entry.line), &key, what))?;
         }
         Ok(profile)
     }
 
-    fn set(&mut self, key: &str, value: &Value, base: &Path, env: Environment<'_>) -> Result<(), String> {
+    fn set(
+        &mut self,
+        key: &str,
+        value: &Value,
+        base: &Path,
+        env: Environment<'_>,
+    ) -> Result<(), String> {
         let file = match key {
             "endpoint" => {
-                let text = joined(value).ok_or("must be a URL or a list of URLs, e.g. https://node1.example:9000")?;
+                let text = joined(value)
+                    .ok_or("must be a URL or a list of URLs, e.g. https://node1.example:9000")?;
                 self.endpoints = endpoints(&text)?;
                 return Ok(());
             }
@@ -136,11 +187,14 @@ impl Profile {
                 return Ok(());
             }
             "pcr0" => {
-                self.enclave.pcr0 = pcrs(&joined(value).ok_or("must be a measurement or a list of them")?)?;
+                self.enclave.pcr0 =
+                    pcrs(&joined(value).ok_or("must be a measurement or a list of them")?)?;
                 return Ok(());
             }
             "pcr8" => {
-                self.enclave.pcr8 = Some(Measurements::parse_pcr(&joined(value).ok_or("must be a measurement")?)?);
+                self.enclave.pcr8 = Some(Measurements::parse_pcr(
+                    &joined(value).ok_or("must be a measurement")?,
+                )?);
                 return Ok(());
             }
             "policy" => &mut self.policy,
@@ -149,8 +203,13 @@ impl Profile {
             "cert" => &mut self.cert,
             "key" => &mut self.key,
             _ => {
-                let hint = nearest(key, KEYS.into_iter()).map(|near| format!("; did you mean {near}?"));
-                return Err(format!("unknown key; a profile has {}{}", KEYS.join(", "), hint.unwrap_or_default()));
+                let hint =
+                    nearest(key, KEYS.into_iter()).map(|near| format!("; did you mean {near}?"));
+                return Err(format!(
+                    "unknown key; a profile has {}{}",
+                    KEYS.join(", "),
+                    hint.unwrap_or_default()
+                ));
             }
         };
         *file = match value {
@@ -164,11 +223,22 @@ impl Profile {
 
 /// The enclaves that the environment names.
 pub fn enclave_in(env: Environment<'_>) -> Result<Measurements, Problem> {
-    let wrong = |name: &'static str| move |what| Problem::new(Origin::Variable(name.to_owned()), "", what);
+    let wrong =
+        |name: &'static str| move |what| Problem::new(Origin::Variable(name.to_owned()), "", what);
     Ok(Measurements {
-        pcr0: variable(env, PCR0).map(|text| pcrs(&text)).transpose().map_err(wrong(PCR0))?.unwrap_or_default(),
-        pcr8: variable(env, PCR8).map(|text| Measurements::parse_pcr(&text)).transpose().map_err(wrong(PCR8))?,
-        root_ca: variable(env, ROOT_CA).map(|text| path(&text, env)).transpose().map_err(wrong(ROOT_CA))?,
+        pcr0: variable(env, PCR0)
+            .map(|text| pcrs(&text))
+            .transpose()
+            .map_err(wrong(PCR0))?
+            .unwrap_or_default(),
+        pcr8: variable(env, PCR8)
+            .map(|text| Measurements::parse_pcr(&text))
+            .transpose()
+            .map_err(wrong(PCR8))?,
+        root_ca: variable(env, ROOT_CA)
+            .map(|text| path(&text, env))
+            .transpose()
+            .map_err(wrong(ROOT_CA))?,
     })
 }
 
@@ -177,7 +247,8 @@ fn pcrs(text: &str) -> Result<Vec<Pcr>, String> {
     text.split(',').map(Measurements::parse_pcr).collect()
 }
 
-/// An empty variable counts as unset. Environment files of containers keep quotes and carriage returns.
+/// An empty variable counts as unset. Environment files of containers keep quotes and carriage
+/// returns.
 fn variable(env: Environment<'_>, name: &str) -> Option<String> {
     let text = env(name)?.trim().trim_matches(['"', '\'']).to_owned();
     (!text.is_empty()).then_some(text)
@@ -185,11 +256,17 @@ fn variable(env: Environment<'_>, name: &str) -> Option<String> {
 
 /// Where the user's profiles are.
 fn directory(env: Environment<'_>) -> Option<PathBuf> {
-    let own = variable(env, "XDG_CONFIG_HOME").map(PathBuf::from).filter(|dir| dir.is_absolute());
-    Some(own.or_else(|| Some(Path::new(&variable(env, "HOME")?).join(".config")))?.join("consigner"))
+    let own = variable(env, "XDG_CONFIG_HOME")
+        .map(PathBuf::from)
+        .filter(|dir| dir.is_absolute());
+    Some(
+        own.or_else(|| Some(Path::new(&variable(env, "HOME")?).join(".config")))?
+            .join("consigner"),
+    )
 }
 
-/// A bare name such as `hoodi` is a file of the user's configuration directory, whatever the working directory holds.
+/// A bare name such as `hoodi` is a file of the user's configuration directory, whatever the
+/// working directory holds.
 fn find(named: PathBuf, env: Environment<'_>) -> PathBuf {
     let name = named.to_str().filter(|name| !name.contains(['/', '.']));
     match name.zip(directory(env)) {
@@ -205,7 +282,8 @@ fn from_home(path: &Path, env: Environment<'_>) -> PathBuf {
     }
 }
 
-/// Refuses the content of a key file in place of its path, because an error message would repeat it.
+/// Refuses the content of a key file in place of its path, because an error message would repeat
+/// it.
 fn path(text: &str, env: Environment<'_>) -> Result<PathBuf, String> {
     if text.contains("-----BEGIN") {
         return Err("holds PEM text; put that into a file and give its path".to_owned());
@@ -217,7 +295,13 @@ fn joined(value: &Value) -> Option<String> {
     match value {
         Value::Null => Some(String::new()),
         Value::Text(text) => Some(text.clone()),
-        Value::List(items) => Some(items.iter().map(|item| joined(&item.value)).collect::<Option<Vec<_>>>()?.join(",")),
+        Value::List(items) => Some(
+            items
+                .iter()
+                .map(|item| joined(&item.value))
+                .collect::<Option<Vec<_>>>()?
+                .join(","),
+        ),
         Value::Map(_) => None,
     }
 }
@@ -226,32 +310,53 @@ fn members(value: &Value) -> Result<Vec<InitMember>, String> {
     let Value::List(items) = value else {
         return Err("must be a list, each item ID,NAME,PEER-HOST:PORT[,API-URL]".to_owned());
     };
-    let texts = items.iter().map(|item| joined(&item.value).unwrap_or_default());
-    texts.map(|text| member(&text).map_err(|why| format!("{text:?}: {why}"))).collect()
+    let texts = items
+        .iter()
+        .map(|item| joined(&item.value).unwrap_or_default());
+    texts
+        .map(|text| member(&text).map_err(|why| format!("{text:?}: {why}")))
+        .collect()
 }
 
 /// Parses `ID,NAME,PEER-HOST:PORT[,API-URL]`.
 pub fn member(text: &str) -> Result<InitMember, String> {
     let mut parts = text.split(',').map(str::trim);
-    let mut part = |what: &str| parts.next().filter(|part| !part.is_empty()).ok_or(format!("{what} is missing"));
-    let id = part("ID")?.parse().map_err(|_| "ID must be a whole number".to_owned())?;
+    let mut part = |what: &str| {
+        parts
+            .next()
+            .filter(|part| !part.is_empty())
+            .ok_or(format!("{what} is missing"))
+    };
+    let id = part("ID")?
+        .parse()
+        .map_err(|_| "ID must be a whole number".to_owned())?;
     let name = part("NAME")?.to_owned();
     let peer_addr = part("PEER-HOST:PORT")?.to_owned();
     let api_url = parts.next().unwrap_or_default().to_owned();
     if parts.next().is_some() {
         return Err("more than four parts".to_owned());
     }
-    Ok(InitMember { id, name, peer_addr, api_url })
+    Ok(InitMember {
+        id,
+        name,
+        peer_addr,
+        api_url,
+    })
 }
 
 fn endpoints(text: &str) -> Result<Vec<String>, String> {
-    text.split(|c: char| c == ',' || c.is_whitespace()).filter(|url| !url.is_empty()).map(endpoint).collect()
+    text.split(|c: char| c == ',' || c.is_whitespace())
+        .filter(|url| !url.is_empty())
+        .map(endpoint)
+        .collect()
 }
 
 /// Nodes speak only TLS, so `host:port` means `https://`.
 fn endpoint(text: &str) -> Result<String, String> {
     if text.contains('@') {
-        return Err("an endpoint takes no user or password: the certificate says who calls".to_owned());
+        return Err(
+            "an endpoint takes no user or password: the certificate says who calls".to_owned(),
+        );
     }
     let (scheme, rest) = text.split_once("://").unwrap_or(("https", text));
     let url = format!("https://{}", rest.trim_end_matches('/'));
@@ -259,15 +364,19 @@ fn endpoint(text: &str) -> Result<String, String> {
         return Err(format!("{text}: nodes speak TLS only; write {url}"));
     }
     let is_base = |uri: http::Uri| {
-        let Some(authority) = uri.authority() else { return false };
-        let is_port_valid =
-            authority.port_u16().is_some_and(|port| port != 0) || authority.as_str() == authority.host();
+        let Some(authority) = uri.authority() else {
+            return false;
+        };
+        let is_port_valid = authority.port_u16().is_some_and(|port| port != 0)
+            || authority.as_str() == authority.host();
         !authority.host().is_empty() && is_port_valid && uri.query().is_none()
     };
     if url.parse().is_ok_and(is_base) {
         return Ok(url);
     }
-    Err(format!("{text:?} is not an endpoint: write https://HOST:PORT, e.g. https://node1.example:9000"))
+    Err(format!(
+        "{text:?} is not an endpoint: write https://HOST:PORT, e.g. https://node1.example:9000"
+    ))
 }
 
 #[cfg(test)]

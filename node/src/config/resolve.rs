@@ -1,7 +1,8 @@
 //! Reads typed values from the settings, and collects every problem.
 //!
-//! Reading never fails. A wrong value is reported and replaced by its default, so that all problems are found in one
-//! pass and `doctor` can examine a configuration that has some. No node starts with such a configuration.
+//! Reading never fails. A wrong value is reported and replaced by its default, so that all problems
+//! are found in one pass and `doctor` can examine a configuration that has some. No node starts
+//! with such a configuration.
 
 use super::error::Problem;
 use super::keys::{self, Form, KEYS};
@@ -26,31 +27,51 @@ impl Resolver<'_> {
     ) -> Option<T> {
         let key = keys::find(path)?;
         let Some(setting) = self.settings.get(key) else {
-            self.require(!key.required, path, format!("missing; {}", key.form.allowed()));
+            self.require(
+                !key.required,
+                path,
+                format!("missing; {}", key.form.allowed()),
+            );
             return None;
         };
-        parse(&setting.texts).map_err(|error| self.complain(path, error.to_string())).ok()
+        parse(&setting.texts)
+            .map_err(|error| self.complain(path, error.to_string()))
+            .ok()
     }
 
     /// [`Self::checked`] for a parser without a message: the key's form says what is allowed.
-    pub(super) fn list<T>(&mut self, path: &str, parse: impl FnOnce(&[String]) -> Option<T>) -> Option<T> {
+    pub(super) fn list<T>(
+        &mut self,
+        path: &str,
+        parse: impl FnOnce(&[String]) -> Option<T>,
+    ) -> Option<T> {
         let allowed = keys::find(path)?.form.allowed();
         // The value may be echoed: no key holds a secret.
-        let mismatch = |texts: &[String]| format!("\"{}\" does not fit; allowed is {allowed}", texts.join(","));
+        let mismatch = |texts: &[String]| {
+            format!("\"{}\" does not fit; allowed is {allowed}", texts.join(","))
+        };
         self.checked(path, |texts| parse(texts).ok_or_else(|| mismatch(texts)))
     }
 
-    pub(super) fn optional<T>(&mut self, path: &str, parse: impl FnOnce(&str) -> Option<T>) -> Option<T> {
+    pub(super) fn optional<T>(
+        &mut self,
+        path: &str,
+        parse: impl FnOnce(&str) -> Option<T>,
+    ) -> Option<T> {
         self.list(path, |texts| parse(texts.first()?))
     }
 
     /// The value of a key that is required or has a default.
     pub(super) fn value<T: Default>(&mut self, path: &str, parse: impl Fn(&str) -> Option<T>) -> T {
-        self.optional(path, &parse).or_else(|| parse(keys::find(path)?.default?)).unwrap_or_default()
+        self.optional(path, &parse)
+            .or_else(|| parse(keys::find(path)?.default?))
+            .unwrap_or_default()
     }
 
     pub(super) fn number<T: TryFrom<u64> + Default>(&mut self, path: &str) -> T {
-        let least = keys::find(path).is_some_and(|key| key.form == Form::Id).into();
+        let least = keys::find(path)
+            .is_some_and(|key| key.form == Form::Id)
+            .into();
         self.value(path, |text| values::number(text, least)?.try_into().ok())
     }
 
@@ -73,7 +94,9 @@ impl Resolver<'_> {
     }
 
     pub(super) fn word(&mut self, path: &str) -> Option<&'static str> {
-        let Form::Word(words) = keys::find(path)?.form else { return None };
+        let Form::Word(words) = keys::find(path)?.form else {
+            return None;
+        };
         self.optional(path, |text| values::word(text, words))
     }
 
@@ -84,11 +107,14 @@ impl Resolver<'_> {
 
     pub(super) fn paths(&mut self, path: &str) -> Option<Vec<PathBuf>> {
         let base = self.settings.base();
-        self.list(path, |texts| Some(texts.iter().map(|text| base.join(text)).collect()))
+        self.list(path, |texts| {
+            Some(texts.iter().map(|text| base.join(text)).collect())
+        })
     }
 
     pub(super) fn address(&mut self, path: &str) -> SocketAddr {
-        self.optional(path, values::listen).unwrap_or((Ipv4Addr::LOCALHOST, 0).into())
+        self.optional(path, values::listen)
+            .unwrap_or((Ipv4Addr::LOCALHOST, 0).into())
     }
 
     pub(super) fn is_set(&self, path: &str) -> bool {
@@ -96,7 +122,8 @@ impl Resolver<'_> {
     }
 
     pub(super) fn complain(&mut self, path: &str, what: impl Into<String>) {
-        self.problems.push(Problem::new(self.settings.origin(path), path, what.into()));
+        self.problems
+            .push(Problem::new(self.settings.origin(path), path, what.into()));
     }
 
     pub(super) fn require(&mut self, holds: bool, path: &str, otherwise: impl Into<String>) {
@@ -113,21 +140,32 @@ impl Resolver<'_> {
     /// Reports `path` if `other` is set too.
     pub(super) fn excludes(&mut self, path: &str, other: &str, why: &str) {
         let both = self.is_set(path) && self.is_set(other);
-        self.require(!both, path, format!("cannot be set together with {other}: {why}"));
+        self.require(
+            !both,
+            path,
+            format!("cannot be set together with {other}: {why}"),
+        );
     }
 
-    /// Reports the keys that `applies` picks, which have no effect because `switch` is not set. A value that repeats the
-    /// default passes: copies of an earlier example file list them all.
+    /// Reports the keys that `applies` picks, which have no effect because `switch` is not set. A
+    /// value that repeats the default passes: copies of an earlier example file list them all.
     pub(super) fn unused(&mut self, applies: impl Fn(&str) -> bool, switch: &str, effect: &str) {
         for key in KEYS.iter().filter(|key| applies(key.path)) {
-            let differs = self.is_set(key.path) && key.default != Some(&self.settings.texts(key.path).join(","));
-            self.require(!differs, key.path, format!("set without {switch}: {effect}"));
+            let differs = self.is_set(key.path)
+                && key.default != Some(&self.settings.texts(key.path).join(","));
+            self.require(
+                !differs,
+                key.path,
+                format!("set without {switch}: {effect}"),
+            );
         }
     }
 
     /// Reports a section that needs a Cargo feature which this build lacks.
     pub(super) fn needs_feature(&mut self, path: &str, feature: &str, is_built: bool) {
-        let what = format!("this program was built without `{feature}`; build it with --features {feature}");
+        let what = format!(
+            "this program was built without `{feature}`; build it with --features {feature}"
+        );
         self.require(is_built, path, what);
     }
 }

@@ -1,7 +1,7 @@
 //! `keys.sealer.*`: the sealers that wrap the cluster's data keys.
 //!
-//! One sealer wraps new data keys, and every configured one can unwrap. No section holds a secret: secrets come from
-//! files or the environment.
+//! One sealer wraps new data keys, and every configured one can unwrap. No section holds a secret:
+//! secrets come from files or the environment.
 
 use super::keys::SEALERS;
 use super::resolve::Resolver;
@@ -16,7 +16,8 @@ pub struct SealerConfig {
     pub in_use: SealerKind,
     /// `keys.sealer.local`.
     pub local: Option<LocalConfig>,
-    /// Whether a keyholder can have a key file that the node has not; a child has only what the node gives it.
+    /// Whether a keyholder can have a key file that the node has not; a child has only what the
+    /// node gives it.
     pub keyholder_may_have_key_file: bool,
     /// `keys.sealer.aws-kms`.
     pub aws_kms: Option<AwsKmsConfig>,
@@ -81,10 +82,12 @@ impl Resolver<'_> {
     pub(super) fn sealer(&mut self) -> SealerConfig {
         let in_use = self.word("keys.sealer.use").and_then(SealerKind::from_word);
         let keyholder = self.settings.text("keys.keyholder.address");
-        let keyholder_may_have_key_file = keyholder.is_some_and(|address| !address.eq_ignore_ascii_case("child"));
+        let keyholder_may_have_key_file =
+            keyholder.is_some_and(|address| !address.eq_ignore_ascii_case("child"));
         match in_use {
             Some(SealerKind::Local)
-                if !keyholder_may_have_key_file && !self.is_set("keys.sealer.local.passphrase-file") =>
+                if !keyholder_may_have_key_file
+                    && !self.is_set("keys.sealer.local.passphrase-file") =>
             {
                 let why = "keys.sealer.use is local, which needs a path here or a keys.sealer.local.passphrase-file \
                            (a new key file: openssl rand -hex 32)";
@@ -110,15 +113,32 @@ impl Resolver<'_> {
     }
 
     fn local_sealer(&mut self) -> Option<LocalConfig> {
-        self.excludes("keys.sealer.local.passphrase-file", "keys.sealer.local.key-file", "a node has one local key");
+        self.excludes(
+            "keys.sealer.local.passphrase-file",
+            "keys.sealer.local.key-file",
+            "a node has one local key",
+        );
         let settings = self.settings;
         let file = |text: &str| (!text.is_empty()).then(|| settings.credential_or_path(text));
-        let files = |texts: &[String]| Some(texts.iter().map(|text| settings.credential_or_path(text)).collect());
-        let key_file = self.optional("keys.sealer.local.key-file", file).map(LocalSecret::KeyFile);
-        let passphrase_file = self.optional("keys.sealer.local.passphrase-file", file).map(LocalSecret::PassphraseFile);
+        let files = |texts: &[String]| {
+            Some(
+                texts
+                    .iter()
+                    .map(|text| settings.credential_or_path(text))
+                    .collect(),
+            )
+        };
+        let key_file = self
+            .optional("keys.sealer.local.key-file", file)
+            .map(LocalSecret::KeyFile);
+        let passphrase_file = self
+            .optional("keys.sealer.local.passphrase-file", file)
+            .map(LocalSecret::PassphraseFile);
         Some(LocalConfig {
             secret: key_file.or(passphrase_file)?,
-            previous_key_files: self.list("keys.sealer.local.previous-key-files", files).unwrap_or_default(),
+            previous_key_files: self
+                .list("keys.sealer.local.previous-key-files", files)
+                .unwrap_or_default(),
             previous_passphrase_files: self
                 .list("keys.sealer.local.previous-passphrase-files", files)
                 .unwrap_or_default(),
@@ -145,12 +165,19 @@ impl Resolver<'_> {
         const ADDRESS: &str = "keys.sealer.vault-transit.address";
         const KEY: &str = "keys.sealer.vault-transit.key";
         if self.is_set(ADDRESS) {
-            self.needs(KEY, "the name of the transit key (vault write -f transit/keys/NAME)");
+            self.needs(
+                KEY,
+                "the name of the transit key (vault write -f transit/keys/NAME)",
+            );
         } else if self.is_set(KEY) {
             self.needs(ADDRESS, "keys.sealer.vault-transit.key is set");
         }
         let mount = self.value("keys.sealer.vault-transit.mount", values::text);
         let key = self.text(KEY);
-        Some(VaultTransitConfig { vault: self.vault_access("keys.sealer.vault-transit")?, mount, key: key? })
+        Some(VaultTransitConfig {
+            vault: self.vault_access("keys.sealer.vault-transit")?,
+            mount,
+            key: key?,
+        })
     }
 }

@@ -1,4 +1,5 @@
-//! The text and origin of each key, from the file, the environment and the flags; the later one wins.
+//! The text and origin of each key, from the file, the environment and the flags; the later one
+//! wins.
 
 use super::error::{Origin, Problem};
 use super::keys::{self, Form, KEYS, Key, VARIABLE_PREFIX};
@@ -33,7 +34,8 @@ pub struct Settings {
     pub warnings: Vec<String>,
     /// Secrets of Web3Signer's options; no key holds one.
     pub logins: Logins,
-    /// Whether Web3Signer's options name a slashing database, which holds the histories of the sources' keys.
+    /// Whether Web3Signer's options name a slashing database, which holds the histories of the
+    /// sources' keys.
     pub has_slashing_database: bool,
     /// Where systemd has put the credentials of this service.
     pub credentials_dir: Option<PathBuf>,
@@ -63,7 +65,10 @@ impl Settings {
     pub fn get(&self, key: &Key) -> Option<Setting> {
         self.by_path.get(key.path).cloned().or_else(|| {
             let texts = split(key, key.default?);
-            Some(Setting { texts, origin: Origin::Default })
+            Some(Setting {
+                texts,
+                origin: Origin::Default,
+            })
         })
     }
 
@@ -76,20 +81,31 @@ impl Settings {
     /// Where a key was set; the file as a whole if it was not set.
     #[must_use]
     pub fn origin(&self, path: &str) -> Origin {
-        let whole_file = || Origin::File { file: self.file.clone(), line: 0 };
-        self.by_path.get(path).map_or_else(whole_file, |setting| setting.origin.clone())
+        let whole_file = || Origin::File {
+            file: self.file.clone(),
+            line: 0,
+        };
+        self.by_path
+            .get(path)
+            .map_or_else(whole_file, |setting| setting.origin.clone())
     }
 
     /// The text of a key that is no list, unchecked; an empty one counts as none.
     #[must_use]
     pub fn text(&self, path: &str) -> Option<String> {
-        self.texts(path).into_iter().next().filter(|text| !text.is_empty())
+        self.texts(path)
+            .into_iter()
+            .next()
+            .filter(|text| !text.is_empty())
     }
 
     /// The items of a list, unchecked.
     #[must_use]
     pub fn texts(&self, path: &str) -> Vec<String> {
-        keys::find(path).and_then(|key| self.get(key)).map(|setting| setting.texts).unwrap_or_default()
+        keys::find(path)
+            .and_then(|key| self.get(key))
+            .map(|setting| setting.texts)
+            .unwrap_or_default()
     }
 
     /// A path; a relative one starts at the directory of the file.
@@ -102,7 +118,9 @@ impl Settings {
     #[must_use]
     pub fn credential_or_path(&self, text: &str) -> PathBuf {
         let credential = self.credentials_dir.as_ref().map(|dir| dir.join(text));
-        credential.filter(|file| file.exists()).unwrap_or_else(|| self.base().join(text))
+        credential
+            .filter(|file| file.exists())
+            .unwrap_or_else(|| self.base().join(text))
     }
 
     /// The directory of the file.
@@ -122,11 +140,20 @@ impl Settings {
 
     fn take_tree(&mut self, file: &Path, path: &str, tree: &Tree) {
         let Value::Map(entries) = &tree.value else {
-            self.complain(file, tree.line, path, "a mapping of keys is expected here".to_owned());
+            self.complain(
+                file,
+                tree.line,
+                path,
+                "a mapping of keys is expected here".to_owned(),
+            );
             return;
         };
         for (name, value) in entries {
-            let path = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
+            let path = if path.is_empty() {
+                name.clone()
+            } else {
+                format!("{path}.{name}")
+            };
             if let Some(key) = keys::find(&path) {
                 self.take_leaf(file, key, value);
             } else if keys::is_section(&path) {
@@ -140,15 +167,22 @@ impl Settings {
     }
 
     fn take_leaf(&mut self, file: &Path, key: &'static Key, tree: &Tree) {
-        let origin = Origin::File { file: file.to_owned(), line: tree.line };
+        let origin = Origin::File {
+            file: file.to_owned(),
+            line: tree.line,
+        };
         let texts = match &tree.value {
             Value::Null => return,
             Value::Text(text) => split(key, text),
-            Value::List(items) if key.form.is_list() => match items.iter().map(plain).collect::<Option<Vec<_>>>() {
-                Some(texts) => texts,
-                None => return self.complain(file, tree.line, key.path, allowed(key)),
-            },
-            Value::List(_) | Value::Map(_) => return self.complain(file, tree.line, key.path, allowed(key)),
+            Value::List(items) if key.form.is_list() => {
+                match items.iter().map(plain).collect::<Option<Vec<_>>>() {
+                    Some(texts) => texts,
+                    None => return self.complain(file, tree.line, key.path, allowed(key)),
+                }
+            }
+            Value::List(_) | Value::Map(_) => {
+                return self.complain(file, tree.line, key.path, allowed(key));
+            }
         };
         self.by_path.insert(key.path, Setting { texts, origin });
     }
@@ -169,12 +203,15 @@ impl Settings {
             if super::profile::VARIABLES.contains(&name.as_str()) {
                 continue;
             }
-            // Not an error: Kubernetes sets CONSIGNER_SERVICE_HOST and the like for a service of that name.
+            // Not an error: Kubernetes sets CONSIGNER_SERVICE_HOST and the like for a service of
+            // that name.
             let known: Vec<String> = KEYS.iter().map(Key::variable).collect();
             let hint = nearest(&name, known.iter().map(String::as_str))
                 .map(|near| format!("; did you mean {near}?"))
                 .unwrap_or_default();
-            self.remarks.push(format!("environment variable {name} names no configuration key{hint}"));
+            self.remarks.push(format!(
+                "environment variable {name} names no configuration key{hint}"
+            ));
         }
     }
 
@@ -187,7 +224,13 @@ impl Settings {
 
     /// Sets a key.
     pub fn set(&mut self, key: &Key, text: &str, origin: Origin) {
-        self.by_path.insert(key.path, Setting { texts: split(key, text), origin });
+        self.by_path.insert(
+            key.path,
+            Setting {
+                texts: split(key, text),
+                origin,
+            },
+        );
     }
 
     /// Unsets every key whose path has this prefix.
@@ -196,7 +239,10 @@ impl Settings {
     }
 
     fn complain(&mut self, file: &Path, line: usize, key: &str, what: String) {
-        let origin = Origin::File { file: file.to_owned(), line };
+        let origin = Origin::File {
+            file: file.to_owned(),
+            line,
+        };
         self.problems.push(Problem::new(origin, key, what));
     }
 }
@@ -212,7 +258,11 @@ fn split(key: &Key, text: &str) -> Vec<String> {
     if key.form.is_list() {
         // Web3Signer separates tags with `|`.
         let separator = |c| c == ',' || (c == '|' && key.form == Form::Pairs);
-        text.split(separator).map(str::trim).filter(|item| !item.is_empty()).map(str::to_owned).collect()
+        text.split(separator)
+            .map(str::trim)
+            .filter(|item| !item.is_empty())
+            .map(str::to_owned)
+            .collect()
     } else {
         vec![text.trim().to_owned()]
     }
@@ -238,9 +288,16 @@ fn unknown(path: &str) -> String {
 /// The known keys and sections beside `path`; those of the top level if its parent is unknown.
 fn siblings(path: &str) -> Vec<String> {
     let parent = path.rsplit_once('.').map_or("", |(parent, _)| parent);
-    let prefix = if parent.is_empty() { String::new() } else { format!("{parent}.") };
+    let prefix = if parent.is_empty() {
+        String::new()
+    } else {
+        format!("{parent}.")
+    };
     let mut found: Vec<String> = Vec::new();
-    for rest in KEYS.iter().filter_map(|key| key.path.strip_prefix(prefix.as_str())) {
+    for rest in KEYS
+        .iter()
+        .filter_map(|key| key.path.strip_prefix(prefix.as_str()))
+    {
         let name = rest.split('.').next().unwrap_or(rest);
         let full = format!("{prefix}{name}");
         if !found.contains(&full) {
@@ -252,7 +309,9 @@ fn siblings(path: &str) -> Vec<String> {
 
 fn same_last_word(path: &str) -> Option<String> {
     let last = path.rsplit('.').next()?;
-    let mut matching = KEYS.iter().filter(|key| key.path.rsplit('.').next() == Some(last));
+    let mut matching = KEYS
+        .iter()
+        .filter(|key| key.path.rsplit('.').next() == Some(last));
     let only = matching.next()?;
     matching.next().is_none().then(|| only.path.to_owned())
 }

@@ -4,7 +4,8 @@ use super::resolve::Resolver;
 use super::values;
 use consigner_keys::remote::{AzureAuthMode, AzureVault, ClientSecret, GcpProject};
 use consigner_keys::source::{
-    AwsSecretsSource, AzureVaultSource, DirectorySource, GcpSecretsSource, LoosePermissions, Passwords, VaultKvSource,
+    AwsSecretsSource, AzureVaultSource, DirectorySource, GcpSecretsSource, LoosePermissions,
+    Passwords, VaultKvSource,
 };
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -29,7 +30,8 @@ pub struct SourceConfig {
     pub poll_interval: Duration,
     /// Whether to accept key files that other users can read.
     pub allow_loose_permissions: bool,
-    /// Whether new keys are left to `keys take-over`, because another signer has their history and may still sign.
+    /// Whether new keys are left to `keys take-over`, because another signer has their history and
+    /// may still sign.
     pub awaits_history: bool,
 }
 
@@ -48,7 +50,11 @@ impl SourceConfig {
     /// How to treat key files that other users can read.
     #[must_use]
     pub const fn loose_files(&self) -> LoosePermissions {
-        if self.allow_loose_permissions { LoosePermissions::Warn } else { LoosePermissions::Refuse }
+        if self.allow_loose_permissions {
+            LoosePermissions::Warn
+        } else {
+            LoosePermissions::Refuse
+        }
     }
 }
 
@@ -61,7 +67,8 @@ pub struct DecryptConfig {
     pub memory_max: u64,
 }
 
-/// One keystore of the usual cost (scrypt, n = 2^18, r = 8) takes 256 MiB; less would refuse every such keystore.
+/// One keystore of the usual cost (scrypt, n = 2^18, r = 8) takes 256 MiB; less would refuse every
+/// such keystore.
 const DECRYPT_MEMORY_LEAST: u64 = 256 << 20;
 
 /// `name=value`, or a name alone for a tag without a value, as Web3Signer has it.
@@ -93,7 +100,11 @@ impl Resolver<'_> {
         let directory = self.path(DIRECTORY).map(Passwords::Directory);
         let file = self.path(FILE).map(Passwords::File);
         if !self.is_set(PATH) {
-            self.unused(|path| [DIRECTORY, FILE].contains(&path), PATH, "there are no keystores to open");
+            self.unused(
+                |path| [DIRECTORY, FILE].contains(&path),
+                PATH,
+                "there are no keystores to open",
+            );
         }
         self.excludes(FILE, DIRECTORY, "the passwords are in one place");
         Some(DirectorySource {
@@ -106,27 +117,45 @@ impl Resolver<'_> {
         let source = AwsSecretsSource {
             aws: self.aws_access("keys.source.aws-secrets"),
             access_key: self.settings.logins.aws.clone(),
-            prefixes: self.list("keys.source.aws-secrets.prefixes-filter", values::texts).unwrap_or_default(),
-            tags: self.list("keys.source.aws-secrets.tags", values::pairs).unwrap_or_default(),
+            prefixes: self
+                .list("keys.source.aws-secrets.prefixes-filter", values::texts)
+                .unwrap_or_default(),
+            tags: self
+                .list("keys.source.aws-secrets.tags", values::pairs)
+                .unwrap_or_default(),
         };
-        self.enabled("keys.source.aws-secrets.enabled", "aws", cfg!(feature = "aws")).then_some(source)
+        self.enabled(
+            "keys.source.aws-secrets.enabled",
+            "aws",
+            cfg!(feature = "aws"),
+        )
+        .then_some(source)
     }
 
     fn azure_vault(&mut self) -> Option<AzureVaultSource> {
         let key = |word: &str| format!("keys.source.azure-vault.{word}");
-        let secret_file = self.path(&key("client-secret-file")).map(ClientSecret::File);
+        let secret_file = self
+            .path(&key("client-secret-file"))
+            .map(ClientSecret::File);
         let vault = AzureVault {
             authority: None,
             ca: None,
             name: self.text(&key("name")).unwrap_or_default(),
             endpoint: self.optional(&key("endpoint"), values::service_url),
-            auth_mode: self.optional(&key("auth-mode"), AzureAuthMode::named).unwrap_or(AzureAuthMode::ClientSecret),
+            auth_mode: self
+                .optional(&key("auth-mode"), AzureAuthMode::named)
+                .unwrap_or(AzureAuthMode::ClientSecret),
             tenant_id: self.text(&key("tenant-id")),
             client_id: self.text(&key("client-id")),
-            client_secret: secret_file.or_else(|| self.settings.logins.azure.clone().map(ClientSecret::Text)),
+            client_secret: secret_file
+                .or_else(|| self.settings.logins.azure.clone().map(ClientSecret::Text)),
             timeout: self.duration(&key("timeout")),
         };
-        let tags = self.list(&key("tags"), |tags| tags.iter().map(|tag| azure_tag(tag)).collect()).unwrap_or_default();
+        let tags = self
+            .list(&key("tags"), |tags| {
+                tags.iter().map(|tag| azure_tag(tag)).collect()
+            })
+            .unwrap_or_default();
         if !self.enabled(&key("enabled"), "azure", cfg!(feature = "azure")) {
             return None;
         }
@@ -136,14 +165,23 @@ impl Resolver<'_> {
 
     fn gcp_secrets(&mut self) -> Option<GcpSecretsSource> {
         let project = GcpProject {
-            id: self.text("keys.source.gcp-secrets.project-id").unwrap_or_default(),
+            id: self
+                .text("keys.source.gcp-secrets.project-id")
+                .unwrap_or_default(),
             endpoint: self.optional("keys.source.gcp-secrets.endpoint", values::service_url),
         };
         let filter = self.text("keys.source.gcp-secrets.filter");
-        if !self.enabled("keys.source.gcp-secrets.enabled", "gcp", cfg!(feature = "gcp")) {
+        if !self.enabled(
+            "keys.source.gcp-secrets.enabled",
+            "gcp",
+            cfg!(feature = "gcp"),
+        ) {
             return None;
         }
-        self.needs("keys.source.gcp-secrets.project-id", "needed because this source is enabled");
+        self.needs(
+            "keys.source.gcp-secrets.project-id",
+            "needed because this source is enabled",
+        );
         Some(GcpSecretsSource { project, filter })
     }
 
@@ -158,15 +196,32 @@ impl Resolver<'_> {
 
     fn vault_kv(&mut self) -> Option<VaultKvSource> {
         let mount = self.value("keys.source.vault-kv.mount", values::text);
-        let path = self.value("keys.source.vault-kv.path", |path| Some(path.trim_matches('/').to_owned()));
-        Some(VaultKvSource { vault: self.vault_access("keys.source.vault-kv")?, mount, path })
+        let path = self.value("keys.source.vault-kv.path", |path| {
+            Some(path.trim_matches('/').to_owned())
+        });
+        Some(VaultKvSource {
+            vault: self.vault_access("keys.source.vault-kv")?,
+            mount,
+            path,
+        })
     }
 
     pub(super) fn decrypt(&mut self) -> DecryptConfig {
-        let threads = NonZeroUsize::new(self.number("keys.decrypt.threads")).unwrap_or(NonZeroUsize::MIN);
+        let threads =
+            NonZeroUsize::new(self.number("keys.decrypt.threads")).unwrap_or(NonZeroUsize::MIN);
         let memory_max = self.value("keys.decrypt.memory-max", values::bytes);
-        let what = format!("must be at least {} MiB, what one scrypt keystore takes", DECRYPT_MEMORY_LEAST >> 20);
-        self.require(memory_max >= DECRYPT_MEMORY_LEAST, "keys.decrypt.memory-max", what);
-        DecryptConfig { threads, memory_max }
+        let what = format!(
+            "must be at least {} MiB, what one scrypt keystore takes",
+            DECRYPT_MEMORY_LEAST >> 20
+        );
+        self.require(
+            memory_max >= DECRYPT_MEMORY_LEAST,
+            "keys.decrypt.memory-max",
+            what,
+        );
+        DecryptConfig {
+            threads,
+            memory_max,
+        }
     }
 }

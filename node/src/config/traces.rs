@@ -38,27 +38,49 @@ impl Resolver<'_> {
         let ca = self.path("traces.ca");
         let headers_file = self.path("traces.headers-file");
         if !self.is_set(ENDPOINT) {
-            self.unused(|path| path.starts_with("traces."), ENDPOINT, "nothing is traced");
+            self.unused(
+                |path| path.starts_with("traces."),
+                ENDPOINT,
+                "nothing is traced",
+            );
         }
-        let traces = TracesConfig { endpoint: endpoint?, sample_ratio, ca, headers_file };
+        let traces = TracesConfig {
+            endpoint: endpoint?,
+            sample_ratio,
+            ca,
+            headers_file,
+        };
         let what = "set with an http:// endpoint, which shows no certificate; use https://";
         self.require(traces.ca.is_none() || traces.is_tls(), "traces.ca", what);
         Some(traces)
     }
 }
 
-/// Unlike other services, a collector may speak plain HTTP on another machine: spans hold no secret.
+/// Unlike other services, a collector may speak plain HTTP on another machine: spans hold no
+/// secret.
 fn endpoint(text: &str) -> Result<String, String> {
     if text.contains('@') {
         // Not quoted: it may hold a password.
-        return Err("a URL with credentials is not accepted; put them into traces.headers-file".to_owned());
+        return Err(
+            "a URL with credentials is not accepted; put them into traces.headers-file".to_owned(),
+        );
     }
-    let misfit = || format!("\"{text}\" does not fit; allowed is {}", Form::Collector.allowed());
-    let (scheme, rest) =
-        text.split_once("://").filter(|(scheme, _)| matches!(*scheme, "http" | "https")).ok_or_else(misfit)?;
+    let misfit = || {
+        format!(
+            "\"{text}\" does not fit; allowed is {}",
+            Form::Collector.allowed()
+        )
+    };
+    let (scheme, rest) = text
+        .split_once("://")
+        .filter(|(scheme, _)| matches!(*scheme, "http" | "https"))
+        .ok_or_else(misfit)?;
     values::link(&format!("https://{rest}")).ok_or_else(misfit)?;
     let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
-    let url = format!("{scheme}://{authority}/{}", if path.is_empty() { DEFAULT_PATH } else { path });
+    let url = format!(
+        "{scheme}://{authority}/{}",
+        if path.is_empty() { DEFAULT_PATH } else { path }
+    );
     url.parse::<http::Uri>().map_err(|_| misfit())?;
     Ok(url)
 }
@@ -72,15 +94,31 @@ mod tests {
         for (text, url) in [
             ("http://collector:4318", "http://collector:4318/v1/traces"),
             ("https://[::1]:4318/", "https://[::1]:4318/v1/traces"),
-            ("https://otlp.example/otlp/v1/traces", "https://otlp.example/otlp/v1/traces"),
+            (
+                "https://otlp.example/otlp/v1/traces",
+                "https://otlp.example/otlp/v1/traces",
+            ),
         ] {
             assert_eq!(endpoint(text).unwrap(), url);
         }
-        for text in
-            ["", "collector:4318", "grpc://collector:4317", "http://", "http://a:0", "http://a:65536", "http://a/b c"]
-        {
-            assert!(endpoint(text).unwrap_err().contains("does not fit"), "{text}");
+        for text in [
+            "",
+            "collector:4318",
+            "grpc://collector:4317",
+            "http://",
+            "http://a:0",
+            "http://a:65536",
+            "http://a/b c",
+        ] {
+            assert!(
+                endpoint(text).unwrap_err().contains("does not fit"),
+                "{text}"
+            );
         }
-        assert!(!endpoint("https://user:hunter2@otlp.example").unwrap_err().contains("hunter2"));
+        assert!(
+            !endpoint("https://user:hunter2@otlp.example")
+                .unwrap_err()
+                .contains("hunter2")
+        );
     }
 }

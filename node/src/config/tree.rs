@@ -39,29 +39,52 @@ impl Tree {
     pub(super) fn read(file: &Path) -> Result<Self, Problem> {
         let problem = |line, what, is_transient| Problem {
             is_transient,
-            ..Problem::new(Origin::File { file: file.to_owned(), line }, "", what)
+            ..Problem::new(
+                Origin::File {
+                    file: file.to_owned(),
+                    line,
+                },
+                "",
+                what,
+            )
         };
-        let text = consigner_base::text::read(file, FILE_BYTES_MAX)
-            .map_err(|error| problem(0, format!("cannot be read: {error}"), is_transient(&error)))?;
-        Self::parse(&text)
-            .map_err(|error| problem(error.line, error.what + &no_break_space_hint(&text), text.is_empty()))
+        let text = consigner_base::text::read(file, FILE_BYTES_MAX).map_err(|error| {
+            problem(0, format!("cannot be read: {error}"), is_transient(&error))
+        })?;
+        Self::parse(&text).map_err(|error| {
+            problem(
+                error.line,
+                error.what + &no_break_space_hint(&text),
+                text.is_empty(),
+            )
+        })
     }
 
     /// Parses one document. An empty document is an empty mapping, and a duplicate key is an error.
     pub fn parse(text: &str) -> Result<Self, YamlError> {
         let root = Node::parse(text, DEPTH_MAX)?;
-        Ok(if matches!(root.value, yaml::Value::Null) { Self::map() } else { Self::of(root.at.line(), root) })
+        Ok(if matches!(root.value, yaml::Value::Null) {
+            Self::map()
+        } else {
+            Self::of(root.at.line(), root)
+        })
     }
 
     fn of(line: usize, node: Node) -> Self {
         let value = match node.value {
             yaml::Value::Null => Value::Null,
             yaml::Value::Text(text) => Value::Text(text),
-            yaml::Value::List(items) => {
-                Value::List(items.into_iter().map(|item| Self::of(item.at.line(), item)).collect())
-            }
+            yaml::Value::List(items) => Value::List(
+                items
+                    .into_iter()
+                    .map(|item| Self::of(item.at.line(), item))
+                    .collect(),
+            ),
             yaml::Value::Map(entries) => Value::Map(
-                entries.into_iter().map(|entry| (entry.name, Self::of(entry.at.line(), entry.node))).collect(),
+                entries
+                    .into_iter()
+                    .map(|entry| (entry.name, Self::of(entry.at.line(), entry.node)))
+                    .collect(),
             ),
         };
         Self { line, value }
@@ -70,32 +93,48 @@ impl Tree {
     /// An empty mapping.
     #[must_use]
     pub const fn map() -> Self {
-        Self { line: 0, value: Value::Map(Vec::new()) }
+        Self {
+            line: 0,
+            value: Value::Map(Vec::new()),
+        }
     }
 
     /// A scalar made by the program.
     #[must_use]
     pub fn text(text: impl Into<String>) -> Self {
-        Self { line: 0, value: Value::Text(text.into()) }
+        Self {
+            line: 0,
+            value: Value::Text(text.into()),
+        }
     }
 
     /// A list of scalars made by the program.
     #[must_use]
     pub fn list<T: Into<String>>(items: impl IntoIterator<Item = T>) -> Self {
-        Self { line: 0, value: Value::List(items.into_iter().map(Self::text).collect()) }
+        Self {
+            line: 0,
+            value: Value::List(items.into_iter().map(Self::text).collect()),
+        }
     }
 
     /// Sets the value at a dotted path, making the mappings on the way.
     pub fn set(&mut self, path: &str, value: Self) {
-        let (name, rest) = path.split_once('.').map_or((path, None), |(name, rest)| (name, Some(rest)));
+        let (name, rest) = path
+            .split_once('.')
+            .map_or((path, None), |(name, rest)| (name, Some(rest)));
         if !matches!(self.value, Value::Map(_)) {
             self.value = Value::Map(Vec::new());
         }
-        let Value::Map(entries) = &mut self.value else { return };
-        let position = entries.iter().position(|(known, _)| known == name).unwrap_or_else(|| {
-            entries.push((name.to_owned(), Self::map()));
-            entries.len() - 1
-        });
+        let Value::Map(entries) = &mut self.value else {
+            return;
+        };
+        let position = entries
+            .iter()
+            .position(|(known, _)| known == name)
+            .unwrap_or_else(|| {
+                entries.push((name.to_owned(), Self::map()));
+                entries.len() - 1
+            });
         match rest {
             None => entries[position].1 = value,
             Some(rest) => entries[position].1.set(rest, value),
@@ -124,7 +163,9 @@ impl Serialize for Tree {
             Value::Null => serializer.serialize_unit(),
             Value::Text(text) => serializer.serialize_str(text),
             Value::List(items) => serializer.collect_seq(items),
-            Value::Map(entries) => serializer.collect_map(entries.iter().map(|(name, value)| (name, value))),
+            Value::Map(entries) => {
+                serializer.collect_map(entries.iter().map(|(name, value)| (name, value)))
+            }
         }
     }
 }

@@ -18,12 +18,15 @@ pub fn number(text: &str, least: u64) -> Option<u64> {
 
 /// A number from 0 to 1.
 pub fn ratio(text: &str) -> Option<f64> {
-    text.parse().ok().filter(|ratio| (0.0..=1.0).contains(ratio))
+    text.parse()
+        .ok()
+        .filter(|ratio| (0.0..=1.0).contains(ratio))
 }
 
 /// Seconds since 1970, written as such or as a date.
 pub fn date(text: &str) -> Option<u64> {
-    number(text, 1).or_else(|| Some(consigner_base::time::parse(text)? / 1000).filter(|seconds| *seconds > 0))
+    number(text, 1)
+        .or_else(|| Some(consigner_base::time::parse(text)? / 1000).filter(|seconds| *seconds > 0))
 }
 
 /// The name of a node.
@@ -35,7 +38,9 @@ pub fn name(text: &str) -> Option<String> {
 
 /// `IP:PORT`; `localhost` is understood, because people write it.
 pub fn listen(text: &str) -> Option<SocketAddr> {
-    let text = text.strip_prefix("localhost:").map_or_else(|| text.to_owned(), |port| format!("127.0.0.1:{port}"));
+    let text = text
+        .strip_prefix("localhost:")
+        .map_or_else(|| text.to_owned(), |port| format!("127.0.0.1:{port}"));
     text.parse().ok()
 }
 
@@ -43,7 +48,9 @@ pub fn listen(text: &str) -> Option<SocketAddr> {
 pub fn host_port(text: &str) -> Option<String> {
     let (host, port) = text.rsplit_once(':')?;
     let port: u16 = port.parse().ok()?;
-    let valid = port != 0 && HostAllowlist::parse(&[host]).is_ok() && !matches!(host, "*" | "all" | "none" | "");
+    let valid = port != 0
+        && HostAllowlist::parse(&[host]).is_ok()
+        && !matches!(host, "*" | "all" | "none" | "");
     valid.then(|| text.to_owned())
 }
 
@@ -51,35 +58,54 @@ pub fn host_port(text: &str) -> Option<String> {
 pub fn https_url(text: &str) -> Option<String> {
     let url = text.strip_suffix('/').unwrap_or(text);
     let authority = url.strip_prefix("https://")?;
-    let has_port = authority.rsplit_once(':').is_some_and(|(_, port)| port.chars().all(|c| c.is_ascii_digit()));
-    let with_port = if has_port { authority.to_owned() } else { format!("{authority}:443") };
+    let has_port = authority
+        .rsplit_once(':')
+        .is_some_and(|(_, port)| port.chars().all(|c| c.is_ascii_digit()));
+    let with_port = if has_port {
+        authority.to_owned()
+    } else {
+        format!("{authority}:443")
+    };
     host_port(&with_port).map(|_| url.to_owned())
 }
 
-/// `https://HOST[:PORT]`; plain HTTP only to this machine, because secrets are sent there. Trailing slashes are
-/// ignored.
+/// `https://HOST[:PORT]`; plain HTTP only to this machine, because secrets are sent there. Trailing
+/// slashes are ignored.
 pub fn service_url(text: &str) -> Option<String> {
     let url = text.trim_end_matches('/');
-    let Some(authority) = url.strip_prefix("http://") else { return https_url(url) };
+    let Some(authority) = url.strip_prefix("http://") else {
+        return https_url(url);
+    };
     let as_https = https_url(&format!("https://{authority}"))?;
-    let host = as_https.strip_prefix("https://").map(|rest| rest.rsplit_once(':').map_or(rest, |(host, _)| host))?;
+    let host = as_https
+        .strip_prefix("https://")
+        .map(|rest| rest.rsplit_once(':').map_or(rest, |(host, _)| host))?;
     let inner = host.trim_start_matches('[').trim_end_matches(']');
-    let loopback = inner == "localhost" || inner.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
+    let loopback = inner == "localhost"
+        || inner
+            .parse::<IpAddr>()
+            .is_ok_and(|address| address.is_loopback());
     loopback.then(|| url.to_owned())
 }
 
-/// `https://HOST[:PORT]/PATH`; without TLS only on this machine, because the answer decides who gets in.
+/// `https://HOST[:PORT]/PATH`; without TLS only on this machine, because the answer decides who
+/// gets in.
 pub fn link(text: &str) -> Option<String> {
     let (scheme, rest) = text.split_once("://")?;
-    let (authority, path) = rest.split_once('/').map_or((rest, ""), |(authority, path)| (authority, path));
+    let (authority, path) = rest
+        .split_once('/')
+        .map_or((rest, ""), |(authority, path)| (authority, path));
     let plain = |c: char| c.is_ascii_graphic() && !matches!(c, '"' | '<' | '>' | '#' | '\\');
     let fits = path.len() <= TEXT_LENGTH_MAX && path.chars().all(plain);
-    service_url(&format!("{scheme}://{authority}")).filter(|_| fits).map(|_| text.to_owned())
+    service_url(&format!("{scheme}://{authority}"))
+        .filter(|_| fits)
+        .map(|_| text.to_owned())
 }
 
 /// One line of text without control characters.
 pub fn text(text: &str) -> Option<String> {
-    let fits = !text.is_empty() && text.len() <= TEXT_LENGTH_MAX && !text.chars().any(char::is_control);
+    let fits =
+        !text.is_empty() && text.len() <= TEXT_LENGTH_MAX && !text.chars().any(char::is_control);
     fits.then(|| text.to_owned())
 }
 
@@ -141,7 +167,11 @@ pub fn time_span(text: &str) -> Option<Duration> {
         "d" => 86_400_000,
         _ => return None,
     };
-    digits.parse::<u64>().ok()?.checked_mul(unit_ms).map(Duration::from_millis)
+    digits
+        .parse::<u64>()
+        .ok()?
+        .checked_mul(unit_ms)
+        .map(Duration::from_millis)
 }
 
 /// A [`time_span`] for a timer: never zero.
@@ -173,13 +203,17 @@ pub fn names(texts: &[String]) -> Option<Vec<String>> {
     }
 
     // Beside names, it would be taken for a name, and shut out the clients of the policy.
-    texts.iter().map(|text| common_name(text).filter(|name| name != ClientPolicy::BY_POLICY)).collect()
+    texts
+        .iter()
+        .map(|text| common_name(text).filter(|name| name != ClientPolicy::BY_POLICY))
+        .collect()
 }
 
 /// Any name that a CA may have issued, but without wildcards or invisible characters.
 fn common_name(text: &str) -> Option<String> {
     let visible = |c: char| c != '*' && (c.is_ascii_graphic() || c.escape_debug().len() == 1);
-    let fits =
-        (1..=NAME_LENGTH_MAX).contains(&text.chars().count()) && text.trim() == text && text.chars().all(visible);
+    let fits = (1..=NAME_LENGTH_MAX).contains(&text.chars().count())
+        && text.trim() == text
+        && text.chars().all(visible);
     fits.then(|| text.to_owned())
 }

@@ -1,4 +1,5 @@
-//! The addresses from which each listener may be reached: the node's own lists, narrowed by the policy's.
+//! The addresses from which each listener may be reached: the node's own lists, narrowed by the
+//! policy's.
 //!
 //! The rules exist before the cluster does, because the cluster reports its policy while it starts.
 
@@ -14,10 +15,20 @@ pub(super) struct ListenerRules(BTreeMap<ListenerName, (Arc<AddressRules>, Vec<A
 
 impl ListenerRules {
     pub(super) fn new(config: &Config) -> Arc<Self> {
-        let with_tls = config.listeners().into_iter().map(|listener| (listener.section, &listener.ip_allowlist));
-        let lists = with_tls.chain(config.metrics.iter().map(|metrics| (ListenerName::Metrics, &metrics.ip_allowlist)));
+        let with_tls = config
+            .listeners()
+            .into_iter()
+            .map(|listener| (listener.section, &listener.ip_allowlist));
+        let lists = with_tls.chain(
+            config
+                .metrics
+                .iter()
+                .map(|metrics| (ListenerName::Metrics, &metrics.ip_allowlist)),
+        );
         Arc::new(Self(
-            lists.map(|(name, own)| (name, (AddressRules::new(own.clone()), groups(config, name)))).collect(),
+            lists
+                .map(|(name, own)| (name, (AddressRules::new(own.clone()), groups(config, name))))
+                .collect(),
         ))
     }
 
@@ -25,8 +36,8 @@ impl ListenerRules {
         self.0.get(&listener).map(|(rules, _)| rules.clone())
     }
 
-    /// Applies the lists of this state's policy; open connections from other addresses are cut. Runs under the lock of the
-    /// state.
+    /// Applies the lists of this state's policy; open connections from other addresses are cut.
+    /// Runs under the lock of the state.
     pub(super) fn follow(&self, state: &State) {
         for (rules, groups) in self.0.values().filter(|(_, groups)| !groups.is_empty()) {
             rules.set_policy(policy_addresses(state, groups));
@@ -34,12 +45,16 @@ impl ListenerRules {
     }
 }
 
-/// An address that may reach one of a listener's groups may connect; its requests are told apart later.
+/// An address that may reach one of a listener's groups may connect; its requests are told apart
+/// later.
 fn groups(config: &Config, listener: ListenerName) -> Vec<AddressGroup> {
     use AddressGroup::{Admin, KeyManager, Metrics, Sign};
     match listener {
         ListenerName::Api => {
-            let has_keymanager = config.keymanager.as_ref().is_some_and(|keymanager| keymanager.listener.is_none());
+            let has_keymanager = config
+                .keymanager
+                .as_ref()
+                .is_some_and(|keymanager| keymanager.listener.is_none());
             let mut groups = vec![Sign];
             groups.extend(has_keymanager.then_some(KeyManager));
             groups.extend(config.admin.is_none().then_some(Admin));
@@ -62,12 +77,20 @@ mod tests {
 
     fn groups_with(lines: &str) -> Vec<(&'static str, Vec<AddressGroup>)> {
         let config = loaded(&format!("{MINIMAL}{lines}\n"), &[], &[]).unwrap();
-        ListenerRules::new(&config).0.iter().map(|(name, (_, groups))| (name.as_str(), groups.clone())).collect()
+        ListenerRules::new(&config)
+            .0
+            .iter()
+            .map(|(name, (_, groups))| (name.as_str(), groups.clone()))
+            .collect()
     }
 
     #[test]
     fn the_policy_narrows_every_listener_but_that_of_the_peers() {
-        let shared = [("api", vec![Sign, KeyManager, Admin]), ("peer", vec![]), ("metrics", vec![Metrics])];
+        let shared = [
+            ("api", vec![Sign, KeyManager, Admin]),
+            ("peer", vec![]),
+            ("metrics", vec![Metrics]),
+        ];
         assert_eq!(groups_with("keymanager: {enabled: true}"), shared);
         let lines = "keymanager: {enabled: true, listen: 127.0.0.1:9003}\nadmin: {listen: 127.0.0.1:9004}\n\
                      token-door: {listen: 127.0.0.1:9005}";

@@ -1,4 +1,5 @@
-//! Starts the exporter of a node that has an archive in a database. Signing does not need it, so its end is not fatal.
+//! Starts the exporter of a node that has an archive in a database. Signing does not need it, so
+//! its end is not fatal.
 
 use crate::config::Config;
 use consigner_api::ArchiveAccess;
@@ -18,12 +19,18 @@ pub(super) fn start(
     tokio::spawn(background.clone().run_until_cancelled_owned(run));
     // Weak, because the archive holds the cluster.
     let exporter = Arc::downgrade(&archive);
-    cluster.activity().watch_export(move || Some(exporter.upgrade()?.status().trouble?.reason));
+    cluster
+        .activity()
+        .watch_export(move || Some(exporter.upgrade()?.status().trouble?.reason));
     Some(archive)
 }
 
 /// The configuration refused the section already.
 #[cfg(not(feature = "postgres"))]
-pub(super) fn start(_: &Config, _: &Cluster, _: &CancellationToken) -> Option<Arc<dyn ArchiveAccess>> {
+pub(super) fn start(
+    _: &Config,
+    _: &Cluster,
+    _: &CancellationToken,
+) -> Option<Arc<dyn ArchiveAccess>> {
     None
 }

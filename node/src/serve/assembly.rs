@@ -16,7 +16,9 @@ use consigner_api::{App, ArchiveAccess, ClientPolicy, KeyFloor, KeyManagerPolicy
 use consigner_base::error::{Context as _, Result};
 use consigner_keys::{DecryptPool, KeyLoader, Keyring, KeyringOptions};
 use consigner_raft::restore::floor_of_running_epoch;
-use consigner_raft::{Cluster, ClusterOptions, DiskOptions, Member, OutboxMode, OutboxOptions, Retention};
+use consigner_raft::{
+    Cluster, ClusterOptions, DiskOptions, Member, OutboxMode, OutboxOptions, Retention,
+};
 use consigner_rules::Network;
 use consigner_rules::command::ClusterIdentity;
 use std::num::NonZeroU32;
@@ -24,22 +26,37 @@ use std::sync::Arc;
 
 impl Parts {
     pub(super) async fn new(config: &Config, secrets: Secrets) -> Result<Self> {
-        let Secrets { certificates, sealers, keyholder, token, oauth, collector } = secrets;
+        let Secrets {
+            certificates,
+            sealers,
+            keyholder,
+            token,
+            oauth,
+            collector,
+        } = secrets;
         let listener_tls = certificates.listeners;
         let peer_tls = certificates.outgoing;
         for sealer in sealers.iter() {
-            tracing::info!(kind = sealer.kind(), master = sealer.master(), "sealer set up");
+            tracing::info!(
+                kind = sealer.kind(),
+                master = sealer.master(),
+                "sealer set up"
+            );
         }
         let keyring = Arc::new(match &keyholder {
             Some(configured) => Keyring::behind(configured.keyholder.clone()),
-            None => Keyring::new(&KeyringOptions::default()).context("signing threads cannot be started")?,
+            None => Keyring::new(&KeyringOptions::default())
+                .context("signing threads cannot be started")?,
         });
         let key_loader = KeyLoader::new(keyring.clone(), sealers, config.cluster_id);
         let decrypt = &config.keys.decrypt;
         let decrypt = Arc::new(DecryptPool::new(decrypt.threads, decrypt.memory_max));
         let address_rules = ListenerRules::new(config);
         let (audit, node_audit) = open_audit(config).await?;
-        let traces = collector.map(|collector| Traces::start(config, collector)).transpose().context("traces")?;
+        let traces = collector
+            .map(|collector| Traces::start(config, collector))
+            .transpose()
+            .context("traces")?;
         Ok(Self {
             keyring,
             key_loader,
@@ -59,26 +76,50 @@ impl Parts {
 
 /// Opens the audit before anything can record to it; reads a file of up to `audit.rotate-size`.
 async fn open_audit(config: &Config) -> Result<(Auditor, Option<Arc<NodeAudit>>)> {
-    let Some(settings) = config.audit.clone() else { return Ok((Auditor::to_log_only(), None)) };
+    let Some(settings) = config.audit.clone() else {
+        return Ok((Auditor::to_log_only(), None));
+    };
     let node = config.node.id;
     let cluster_id = config.cluster_id;
     let sample = settings.attestation_sample;
-    let opened = tokio::task::spawn_blocking(move || NodeAudit::open(&settings, node, cluster_id)).await;
+    let opened =
+        tokio::task::spawn_blocking(move || NodeAudit::open(&settings, node, cluster_id)).await;
     let audit = opened?.context("the audit of this node")?;
     Ok((Auditor::with_duties(audit.clone(), sample), Some(audit)))
 }
 
 fn disk_options(disk: DiskConfig) -> DiskOptions {
-    let DiskConfig { warn_percent, stop_percent, snapshot_bytes } = disk;
-    DiskOptions { warn_percent, stop_percent, snapshot_bytes, ..DiskOptions::default() }
+    let DiskConfig {
+        warn_percent,
+        stop_percent,
+        snapshot_bytes,
+    } = disk;
+    DiskOptions {
+        warn_percent,
+        stop_percent,
+        snapshot_bytes,
+        ..DiskOptions::default()
+    }
 }
 
 fn outbox_options(archive: &ArchiveConfig) -> OutboxOptions {
-    let retention = Retention { age: archive.retention, bytes: archive.retention_bytes };
-    let mode = if archive.postgres.is_some() { OutboxMode::Archived } else { OutboxMode::Embedded(retention) };
+    let retention = Retention {
+        age: archive.retention,
+        bytes: archive.retention_bytes,
+    };
+    let mode = if archive.postgres.is_some() {
+        OutboxMode::Archived
+    } else {
+        OutboxMode::Embedded(retention)
+    };
     let share_percent = archive.outbox_share_percent;
     let keep_confirmed = archive.keep_confirmed;
-    OutboxOptions { mode, share_percent, keep_confirmed, ..OutboxOptions::default() }
+    OutboxOptions {
+        mode,
+        share_percent,
+        keep_confirmed,
+        ..OutboxOptions::default()
+    }
 }
 
 pub(super) fn cluster_options(
@@ -128,7 +169,9 @@ pub(super) fn cluster_options(
             config.preferred_leader,
         ),
         join_token: join_token::reader(config.node.join_token_file.clone()),
-        rules_max: config.rules_max.map_or(consigner_rules::supported_rules(), NonZeroU32::get),
+        rules_max: config
+            .rules_max
+            .map_or(consigner_rules::supported_rules(), NonZeroU32::get),
         accept_digest: config.accept_digest,
         time: network::time_settings(config, chain),
         floor_at: Arc::new(move |ms| floor_of_running_epoch(clock.as_deref()?, ms)),
@@ -143,7 +186,11 @@ pub(super) fn key_floor(
     archive: Option<Arc<dyn ArchiveAccess>>,
 ) -> Arc<KeyFloor> {
     let clock = network::clock(&config.network, chain);
-    Arc::new(KeyFloor { clock, is_development: config.is_development(), archive })
+    Arc::new(KeyFloor {
+        clock,
+        is_development: config.is_development(),
+        archive,
+    })
 }
 
 pub(super) fn app(
@@ -155,7 +202,13 @@ pub(super) fn app(
     chain: Arc<Network>,
     identity: ClusterIdentity,
 ) -> App {
-    let ApiConfig { listener, follower_requests, clients, admins, .. } = config.api.clone();
+    let ApiConfig {
+        listener,
+        follower_requests,
+        clients,
+        admins,
+        ..
+    } = config.api.clone();
     App {
         cluster,
         keyring: parts.keyring.clone(),
@@ -181,7 +234,8 @@ pub(super) fn app(
     }
 }
 
-/// Whether administrators have a CA of their own somewhere. A listener without it then has no administrators.
+/// Whether administrators have a CA of their own somewhere. A listener without it then has no
+/// administrators.
 fn admin_ca_required(config: &Config) -> bool {
     config
         .client_listeners()
@@ -191,11 +245,20 @@ fn admin_ca_required(config: &Config) -> bool {
 
 /// The key manager API on the API port: where it is enabled and has no listener of its own.
 fn keymanager(config: &Config, token: Option<&TokenFile>) -> Option<KeyManagerPolicy> {
-    let keymanager = config.keymanager.as_ref().filter(|keymanager| keymanager.listener.is_none())?;
-    Some(KeyManagerPolicy { token: token.map(TokenFile::hash), rate: keymanager_rate(keymanager.rate) })
+    let keymanager = config
+        .keymanager
+        .as_ref()
+        .filter(|keymanager| keymanager.listener.is_none())?;
+    Some(KeyManagerPolicy {
+        token: token.map(TokenFile::hash),
+        rate: keymanager_rate(keymanager.rate),
+    })
 }
 
 /// `None` means unlimited.
 pub(super) fn keymanager_rate(rate: Option<RateLimit>) -> RateLimit {
-    rate.unwrap_or(RateLimit { per_second: u32::MAX, burst: u32::MAX })
+    rate.unwrap_or(RateLimit {
+        per_second: u32::MAX,
+        burst: u32::MAX,
+    })
 }

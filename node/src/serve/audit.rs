@@ -1,7 +1,9 @@
-//! The audit of a node: writes the lines that `api` produces, and anchors the end of their chain in the cluster.
+//! The audit of a node: writes the lines that `api` produces, and anchors the end of their chain in
+//! the cluster.
 //!
-//! An attacker with a node's disk also has the key that signs its chain, but cannot change the anchors on other nodes.
-//! So the chain is anchored soon after every change, and every few minutes while lines are added.
+//! An attacker with a node's disk also has the key that signs its chain, but cannot change the
+//! anchors on other nodes. So the chain is anchored soon after every change, and every few minutes
+//! while lines are added.
 
 mod opening;
 
@@ -62,9 +64,13 @@ pub struct NodeAudit {
 }
 
 impl NodeAudit {
-    /// Opens the audit log, blocking for a bounded time. If the disk is unusable the node starts anyway, and refuses
-    /// changes until a retry succeeds.
-    pub fn open(audit: &AuditConfig, node: u64, cluster_id: ClusterId) -> Result<Arc<Self>, AuditError> {
+    /// Opens the audit log, blocking for a bounded time. If the disk is unusable the node starts
+    /// anyway, and refuses changes until a retry succeeds.
+    pub fn open(
+        audit: &AuditConfig,
+        node: u64,
+        cluster_id: ClusterId,
+    ) -> Result<Arc<Self>, AuditError> {
         let options = AuditOptions {
             rotate_bytes: audit.rotate_bytes,
             files_max: usize::try_from(audit.files_max).unwrap_or(usize::MAX),
@@ -73,7 +79,13 @@ impl NodeAudit {
             ..AuditOptions::new(audit.dir.clone(), node, cluster_id.0)
         };
         let log = LazyLog::open(options, REOPEN_PAUSE)?;
-        Ok(Arc::new(Self { log, dir: audit.dir.clone(), node, changed: Arc::default(), anchored: AtomicU64::new(0) }))
+        Ok(Arc::new(Self {
+            log,
+            dir: audit.dir.clone(),
+            node,
+            changed: Arc::default(),
+            anchored: AtomicU64::new(0),
+        }))
     }
 
     /// Compares the chain with the cluster's anchors once, then keeps anchoring it until cancelled.
@@ -92,13 +104,19 @@ impl NodeAudit {
         }
     }
 
-    /// Starts a new segment if the chain lacks an anchored line. Returns `false` if it must be tried again.
+    /// Starts a new segment if the chain lacks an anchored line. Returns `false` if it must be
+    /// tried again.
     async fn compare(self: Arc<Self>, cluster: &Cluster) -> bool {
-        if self.log.log().is_err() || cluster.ready().is_err() || cluster.barrier(BARRIER_TIMEOUT).await.is_err() {
+        if self.log.log().is_err()
+            || cluster.ready().is_err()
+            || cluster.barrier(BARRIER_TIMEOUT).await.is_err()
+        {
             return false;
         }
         let own = |state: &consigner_rules::State| {
-            let anchors = state.audit_anchors().filter(|anchor| anchor.node == self.node);
+            let anchors = state
+                .audit_anchors()
+                .filter(|anchor| anchor.node == self.node);
             anchors.cloned().collect::<Vec<AuditAnchor>>()
         };
         let mut anchors = cluster.read(own);
@@ -125,13 +143,18 @@ impl NodeAudit {
                 Lookup::Here(_) => "the cluster remembers another line of this number",
                 Lookup::Missing => "the cluster remembers this line, and it is not here",
             };
-            return Ok(Some(format!("line {sequence}, hash {}: {what}", hex::encode(hash))));
+            return Ok(Some(format!(
+                "line {sequence}, hash {}: {what}",
+                hex::encode(hash)
+            )));
         }
         Ok(None)
     }
 
     async fn begin_segment(&self, after: u64, why: String) -> bool {
-        let Ok(log) = self.log.log() else { return false };
+        let Ok(log) = self.log.log() else {
+            return false;
+        };
         let (answer, answered) = oneshot::channel();
         let done = Box::new(move |result: Result<u64, AuditError>| drop(answer.send(result)));
         log.begin_segment(after, why, done);
@@ -140,24 +163,34 @@ impl NodeAudit {
 
     /// Anchors the end of the chain, if it has moved. Returns `false` if it must be tried again.
     pub async fn anchor_now(self: Arc<Self>, cluster: &Cluster, deadline: Duration) -> bool {
-        timeout(deadline, self.anchor_end(cluster, deadline)).await.unwrap_or(false)
+        timeout(deadline, self.anchor_end(cluster, deadline))
+            .await
+            .unwrap_or(false)
     }
 
     async fn anchor_end(&self, cluster: &Cluster, deadline: Duration) -> bool {
-        let Ok(log) = self.log.log() else { return false };
+        let Ok(log) = self.log.log() else {
+            return false;
+        };
         let anchor = log.head();
         let sequence = anchor.sequence;
         if sequence <= self.anchored.load(Ordering::Relaxed) {
             return true;
         }
-        let proposed = cluster.propose(vec![Command::AnchorAudit(anchor)], deadline).await;
+        let proposed = cluster
+            .propose(vec![Command::AnchorAudit(anchor)], deadline)
+            .await;
         match proposed.map(|outcomes| outcomes.into_iter().next()) {
             Ok(Some(Outcome::AuditAnchored)) => {
                 self.anchored.fetch_max(sequence, Ordering::Relaxed);
                 true
             }
-            Ok(Some(Outcome::Rejected(Rejection::AuditWentBack { sequence: known }))) if known > sequence => {
-                let why = format!("the cluster remembers line {known} of this chain, which ends at {sequence}");
+            Ok(Some(Outcome::Rejected(Rejection::AuditWentBack { sequence: known })))
+                if known > sequence =>
+            {
+                let why = format!(
+                    "the cluster remembers line {known} of this chain, which ends at {sequence}"
+                );
                 self.begin_segment(known, why).await;
                 false
             }
@@ -179,7 +212,10 @@ impl NodeAudit {
     }
 
     /// Sets the metrics, before a scrape.
-    #[expect(clippy::cast_precision_loss, reason = "lines of an audit are far fewer than 2^52")]
+    #[expect(
+        clippy::cast_precision_loss,
+        reason = "lines of an audit are far fewer than 2^52"
+    )]
     pub fn record(&self) {
         let stats = self.log.stats();
         counter!(LINES).absolute(stats.lines);
@@ -196,18 +232,36 @@ impl NodeAudit {
 
 /// Registers the help texts.
 pub fn describe() {
-    describe_counter!(LINES, "Lines of the audit that are on this node's disk, checkpoints included");
-    describe_counter!(LEFT_OUT, "Lines of the audit that were not written: queue full, or the disk failed");
+    describe_counter!(
+        LINES,
+        "Lines of the audit that are on this node's disk, checkpoints included"
+    );
+    describe_counter!(
+        LEFT_OUT,
+        "Lines of the audit that were not written: queue full, or the disk failed"
+    );
     describe_counter!(WRITE_ERRORS, "Writes of the audit that failed");
     describe_counter!(
         BREAKS,
         "Times that the chain of the audit did not hold when it was looked at: somebody should look"
     );
-    describe_counter!(TORN, "Ends of audit files that a crash tore and that were cut");
-    describe_gauge!(FAILING, "1 while the audit cannot be written: changes are refused");
+    describe_counter!(
+        TORN,
+        "Ends of audit files that a crash tore and that were cut"
+    );
+    describe_gauge!(
+        FAILING,
+        "1 while the audit cannot be written: changes are refused"
+    );
     describe_gauge!(QUEUE, "Lines of the audit that wait for the disk");
-    describe_gauge!(SEQUENCE, "Number of the newest line of the audit on this node's disk");
-    describe_gauge!(ANCHORED, "Number of the newest line of this node's audit that the cluster remembers");
+    describe_gauge!(
+        SEQUENCE,
+        "Number of the newest line of the audit on this node's disk"
+    );
+    describe_gauge!(
+        ANCHORED,
+        "Number of the newest line of this node's audit that the cluster remembers"
+    );
 }
 
 impl AuditSink for NodeAudit {
@@ -218,11 +272,16 @@ impl AuditSink for NodeAudit {
         }
     }
 
-    fn read(&self, since_ms: u64, take: &mut dyn FnMut(StoredLine) -> ControlFlow<()>) -> Result<u64, String> {
+    fn read(
+        &self,
+        since_ms: u64,
+        take: &mut dyn FnMut(StoredLine) -> ControlFlow<()>,
+    ) -> Result<u64, String> {
         if self.log.stats().failing {
             return Err("the node cannot write its audit log".to_owned());
         }
-        read_lines(&self.dir, Some(since_ms), |line, _| take(line)).map_err(|error| one_line(&error))
+        read_lines(&self.dir, Some(since_ms), |line, _| take(line))
+            .map_err(|error| one_line(&error))
     }
 
     fn keep(&self, entry: AuditEntry) -> BoxFuture<'_, Result<(), String>> {
@@ -242,7 +301,9 @@ impl AuditSink for NodeAudit {
         });
         log.append_durably(entry, done);
         Box::pin(async move {
-            let written = answered.await.map_err(|_| "the writer of the audit is gone".to_owned())?;
+            let written = answered
+                .await
+                .map_err(|_| "the writer of the audit is gone".to_owned())?;
             written.map(drop).map_err(|error| error.to_string())
         })
     }

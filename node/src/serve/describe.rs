@@ -1,4 +1,5 @@
-//! What `cluster status` shows of this process beside its part in the cluster: keys, readiness, certificates.
+//! What `cluster status` shows of this process beside its part in the cluster: keys, readiness,
+//! certificates.
 
 use super::readiness::Readiness;
 use crate::config::ListenerName;
@@ -28,12 +29,22 @@ pub(super) fn describer(
     })
 }
 
-/// The certificate or CA that expires first. Revocation lists are left out: they always expire within days and would
-/// hide it.
-fn first(peer_tls: &ReloadableClientTls, listeners: &[(ListenerName, Arc<ReloadableTls>)]) -> Option<CertificateEnd> {
-    let all =
-        listeners.iter().map(|(name, tls)| (*name, tls.expiries())).chain([(ListenerName::Peer, peer_tls.expiries())]);
+/// The certificate or CA that expires first. Revocation lists are left out: they always expire
+/// within days and would hide it.
+fn first(
+    peer_tls: &ReloadableClientTls,
+    listeners: &[(ListenerName, Arc<ReloadableTls>)],
+) -> Option<CertificateEnd> {
+    let all = listeners
+        .iter()
+        .map(|(name, tls)| (*name, tls.expiries()))
+        .chain([(ListenerName::Peer, peer_tls.expiries())]);
     let ends = all.flat_map(|(name, ends)| ends.into_iter().map(move |end| (name, end)));
-    let (name, first) = ends.filter(|(_, end)| end.what != ExpiryKind::Crl).min_by_key(|(_, end)| end.unix)?;
-    Some(CertificateEnd { what: format!("{name} {}", first.what.label()), not_after: first.unix })
+    let (name, first) = ends
+        .filter(|(_, end)| end.what != ExpiryKind::Crl)
+        .min_by_key(|(_, end)| end.unix)?;
+    Some(CertificateEnd {
+        what: format!("{name} {}", first.what.label()),
+        not_after: first.unix,
+    })
 }

@@ -33,7 +33,8 @@ const BACKOFF: Backoff = Backoff::new(POLL, Duration::from_secs(2));
 /// Name of the marker in the data directory.
 const MARKER: &str = "import.done";
 
-/// Returns once every configured key is in this node's state. It waits for a cluster that is unavailable.
+/// Returns once every configured key is in this node's state. It waits for a cluster that is
+/// unavailable.
 pub(super) async fn import(config: &ImportConfig, app: &App, data_dir: &Path) -> Result<()> {
     if config.interop_count == 0 && config.raw_keys_file.is_none() {
         return Ok(());
@@ -57,21 +58,34 @@ async fn import_missing(app: &App, mut keys: Vec<ImportCandidate>) -> Result<()>
     let cluster = &app.cluster;
     // A deleted key was imported before, and does not come back.
     let is_done = |validator: &Validator| validator.key.is_some() || validator.deletions > 0;
-    let is_held = |key: &ImportCandidate| cluster.read(|state| state.validator(&key.public_key).is_some_and(is_done));
+    let is_held = |key: &ImportCandidate| {
+        cluster.read(|state| state.validator(&key.public_key).is_some_and(is_done))
+    };
     loop {
         // Keys arrive in order, so a poll looks at the last one only.
         while keys.pop_if(|key| is_held(key)).is_some() {}
         if keys.is_empty() {
             return Ok(());
         }
-        // A leader is elected just before the cluster has its identity, and accepts no keys until then.
-        if cluster.read(|state| state.identity().is_some()) && cluster.leadership() == Leadership::This {
+        // A leader is elected just before the cluster has its identity, and accepts no keys until
+        // then.
+        if cluster.read(|state| state.identity().is_some())
+            && cluster.leadership() == Leadership::This
+        {
             break;
         }
         tokio::time::sleep(POLL).await;
     }
     keys.retain(|key| !is_held(key));
-    let results = import_keys(cluster, &app.key_loader, &app.key_floor, &Deletions::default(), None, keys).await?;
+    let results = import_keys(
+        cluster,
+        &app.key_loader,
+        &app.key_floor,
+        &Deletions::default(),
+        None,
+        keys,
+    )
+    .await?;
     for result in &results {
         if let ImportStatus::Failed(why) = &result.status {
             bail!("{why}");
@@ -97,16 +111,21 @@ async fn derive(config: ImportConfig) -> Result<Vec<ImportCandidate>> {
         };
         Ok(secrets.into_iter().map(candidate).collect())
     });
-    candidates.await.context("the computation of public keys was interrupted")?
+    candidates
+        .await
+        .context("the computation of public keys was interrupted")?
 }
 
-/// The secrets of a file: hexadecimal, one per line. Empty lines and lines that begin with `#` are skipped. An error
-/// never quotes a line.
+/// The secrets of a file: hexadecimal, one per line. Empty lines and lines that begin with `#` are
+/// skipped. An error never quotes a line.
 pub fn raw_secrets(path: &Path, loose: LoosePermissions) -> Result<Vec<SecretKey>> {
     let text = read(path, loose)?;
-    let lines = (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
+    let lines = (1..)
+        .zip(text.lines().map(str::trim))
+        .filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
     let parse = |(number, line): (usize, &str)| {
-        line.parse::<SecretKey>().with_context(|| format!("{}:{number}", path.display()))
+        line.parse::<SecretKey>()
+            .with_context(|| format!("{}:{number}", path.display()))
     };
     lines.map(parse).collect()
 }
@@ -114,7 +133,8 @@ pub fn raw_secrets(path: &Path, loose: LoosePermissions) -> Result<Vec<SecretKey
 /// The configuration check has already warned of loose permissions.
 fn read(path: &Path, loose: LoosePermissions) -> Result<Text> {
     let (file, _warning) = open_secret(path, loose)?;
-    text::read_open(&file, RAW_KEYS_BYTES_MAX).with_context(|| format!("{} cannot be used", path.display()))
+    text::read_open(&file, RAW_KEYS_BYTES_MAX)
+        .with_context(|| format!("{} cannot be used", path.display()))
 }
 
 /// Identifies the configured keys without revealing them.

@@ -1,8 +1,9 @@
-//! Adds `Connection: close` to HTTP/1.1 answers while the node stops, and to each 503 of a node that is not ready.
+//! Adds `Connection: close` to HTTP/1.1 answers while the node stops, and to each 503 of a node
+//! that is not ready.
 //!
-//! Clients that keep connections then come back through their balancer, to another node, and do not send a request on a
-//! connection that is just being closed. HTTP/2 has GOAWAY for this. A 503 of a ready node keeps its connection: the node is
-//! busy, and handshakes would make it busier.
+//! Clients that keep connections then come back through their balancer, to another node, and do not
+//! send a request on a connection that is just being closed. HTTP/2 has GOAWAY for this. A 503 of a
+//! ready node keeps its connection: the node is busy, and handshakes would make it busier.
 
 use super::readiness::Readiness;
 use http::header::CONNECTION;
@@ -26,7 +27,11 @@ pub(super) type IsReady = Arc<dyn Fn() -> bool + Send + Sync>;
 
 impl<S> GracefulClose<S> {
     pub(super) const fn new(inner: S, readiness: Readiness, is_ready: IsReady) -> Self {
-        Self { inner, readiness, is_ready }
+        Self {
+            inner,
+            readiness,
+            is_ready,
+        }
     }
 }
 
@@ -50,9 +55,12 @@ where
         let answering = self.inner.call(request);
         Box::pin(async move {
             let mut response = answering.await?;
-            let cannot_serve = || response.status() == StatusCode::SERVICE_UNAVAILABLE && !is_ready();
+            let cannot_serve =
+                || response.status() == StatusCode::SERVICE_UNAVAILABLE && !is_ready();
             if is_http1 && (readiness.is_stopping() || cannot_serve()) {
-                response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+                response
+                    .headers_mut()
+                    .insert(CONNECTION, HeaderValue::from_static("close"));
             }
             Ok(response)
         })
@@ -89,10 +97,21 @@ mod tests {
         let readiness = Readiness::default();
         assert_eq!(says(&readiness, Version::HTTP_11).await, None);
         readiness.set_importing(true);
-        assert_eq!(says(&readiness, Version::HTTP_11).await, None, "not ready is not stopping");
+        assert_eq!(
+            says(&readiness, Version::HTTP_11).await,
+            None,
+            "not ready is not stopping"
+        );
         readiness.set_stopping();
-        assert_eq!(says(&readiness, Version::HTTP_11).await, Some(HeaderValue::from_static("close")));
-        assert_eq!(says(&readiness, Version::HTTP_2).await, None, "there it is no header");
+        assert_eq!(
+            says(&readiness, Version::HTTP_11).await,
+            Some(HeaderValue::from_static("close"))
+        );
+        assert_eq!(
+            says(&readiness, Version::HTTP_2).await,
+            None,
+            "there it is no header"
+        );
     }
 
     #[tokio::test]
@@ -100,8 +119,15 @@ mod tests {
         let readiness = Readiness::default();
         let busy = StatusCode::SERVICE_UNAVAILABLE;
         let version = Version::HTTP_11;
-        assert_eq!(connection_header(&readiness, version, busy, false).await, Some(HeaderValue::from_static("close")));
-        assert_eq!(connection_header(&readiness, version, busy, true).await, None, "only busy");
+        assert_eq!(
+            connection_header(&readiness, version, busy, false).await,
+            Some(HeaderValue::from_static("close"))
+        );
+        assert_eq!(
+            connection_header(&readiness, version, busy, true).await,
+            None,
+            "only busy"
+        );
         assert_eq!(
             connection_header(&readiness, version, StatusCode::OK, false).await,
             None,

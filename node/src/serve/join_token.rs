@@ -1,6 +1,8 @@
-//! The token with which this node may join a cluster: its hash, read from the file when a leader asks for it.
+//! The token with which this node may join a cluster: its hash, read from the file when a leader
+//! asks for it.
 //!
-//! Read late because the operator may put the file there after the start, and take it away after the node has joined.
+//! Read late because the operator may put the file there after the start, and take it away after
+//! the node has joined.
 
 use crate::files::open_secret_for;
 use consigner_base::text;
@@ -12,7 +14,8 @@ use std::path::{Path, PathBuf};
 /// Far longer than a token.
 const FILE_BYTES_MAX: u64 = 1024;
 
-/// Reads the file at each call and returns the token's hash; logs and returns `None` if there is no token.
+/// Reads the file at each call and returns the token's hash; logs and returns `None` if there is no
+/// token.
 pub(super) fn reader(file: Option<PathBuf>) -> JoinTokenHash {
     std::sync::Arc::new(move || {
         let file = file.as_deref()?;

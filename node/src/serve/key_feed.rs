@@ -1,4 +1,5 @@
-//! Passes every change of the replicated keys and data keys on to the keyring. Called by `apply`, in log order; never waits.
+//! Passes every change of the replicated keys and data keys on to the keyring. Called by `apply`,
+//! in log order; never waits.
 
 use consigner_keys::KeyLoader;
 use consigner_raft::KeyringUpdate;
@@ -12,7 +13,10 @@ pub fn feed(key_loader: &Arc<KeyLoader>, feed: KeyringUpdate<'_>) {
         KeyringUpdate::DataKeyAdded(data_key) => key_loader.add_data_key(data_key),
         KeyringUpdate::DataKeyRemoved(id) => key_loader.remove_data_key(id),
         KeyringUpdate::Replaced(state) => {
-            key_loader.replace(state.data_keys().cloned().collect(), state.keys().cloned().collect());
+            key_loader.replace(
+                state.data_keys().cloned().collect(),
+                state.keys().cloned().collect(),
+            );
         }
     }
 }

@@ -10,7 +10,8 @@ use consigner_api::{App, KeyManagerListener, KeyManagerProof};
 use consigner_base::error::{Context as _, Result};
 use consigner_net::tls::ClientAuth;
 use consigner_net::{
-    HttpListener, HttpService, ListenerCounters, ListenerLimits, ListenerOptions, ReloadableTls, prometheus,
+    HttpListener, HttpService, ListenerCounters, ListenerLimits, ListenerOptions, ReloadableTls,
+    prometheus,
 };
 use consigner_raft::PeerService;
 use std::net::SocketAddr;
@@ -39,8 +40,14 @@ pub(super) struct RunningListener {
 }
 
 impl RunningListener {
-    /// A listener that ends before it is told to is fatal: the node would look alive and answer nobody.
-    fn spawn(name: ListenerName, socket: HttpListener, service: impl HttpService, on_fatal: &OnFatal) -> Self {
+    /// A listener that ends before it is told to is fatal: the node would look alive and answer
+    /// nobody.
+    fn spawn(
+        name: ListenerName,
+        socket: HttpListener,
+        service: impl HttpService,
+        on_fatal: &OnFatal,
+    ) -> Self {
         let stop = CancellationToken::new();
         let serving = socket.serve(service, stop.clone());
         let on_fatal = on_fatal.clone();
@@ -75,8 +82,15 @@ pub(super) async fn open_listeners(
     readiness: &Readiness,
     on_fatal: &OnFatal,
 ) -> Result<Listeners> {
-    let keymanager = config.keymanager.as_ref().and_then(|keymanager| keymanager.listener.as_ref());
-    let mut binder = Binder { parts, limits: limits(config), counters: Vec::new() };
+    let keymanager = config
+        .keymanager
+        .as_ref()
+        .and_then(|keymanager| keymanager.listener.as_ref());
+    let mut binder = Binder {
+        parts,
+        limits: limits(config),
+        counters: Vec::new(),
+    };
     let api = binder.bind(&config.api.listener).await?;
     let peer = binder.bind(&config.peer.listener).await?;
     let keymanager = binder.bind_optional(keymanager).await?;
@@ -87,47 +101,102 @@ pub(super) async fn open_listeners(
     let ready = readiness.for_api(move || key_loader.not_ready());
     let mut metrics = None;
     if let Some(settings) = &config.metrics {
-        let socket = binder.socket(ListenerName::Metrics, settings.listen, None).await?;
-        let scrape = telemetry::before_scrape(app.clone(), ready.clone(), parts.node_audit.clone(), binder.counters);
+        let socket = binder
+            .socket(ListenerName::Metrics, settings.listen, None)
+            .await?;
+        let scrape = telemetry::before_scrape(
+            app.clone(),
+            ready.clone(),
+            parts.node_audit.clone(),
+            binder.counters,
+        );
         let app = app.clone();
         let ready = ready.clone();
         let probe = move || consigner_api::check_ready(&app, &ready);
-        let service = prometheus::service(settings.host_allowlist.clone(), logging::dropped, probe, scrape);
-        metrics = Some(RunningListener::spawn(ListenerName::Metrics, socket, service, on_fatal));
+        let service = prometheus::service(
+            settings.host_allowlist.clone(),
+            logging::dropped,
+            probe,
+            scrape,
+        );
+        metrics = Some(RunningListener::spawn(
+            ListenerName::Metrics,
+            socket,
+            service,
+            on_fatal,
+        ));
     }
     let cluster = app.cluster.clone();
     let node_ready = ready.clone();
     let is_ready: IsReady = Arc::new(move || node_ready().is_ok() && cluster.ready().is_ok());
     let routes = consigner_api::router_with_readiness(app.clone(), ready.clone());
     let routes = GracefulClose::new(routes, readiness.clone(), is_ready.clone());
-    let mut clients = vec![RunningListener::spawn(ListenerName::Api, api, routes, on_fatal)];
+    let mut clients = vec![RunningListener::spawn(
+        ListenerName::Api,
+        api,
+        routes,
+        on_fatal,
+    )];
     if let Some((socket, own)) = keymanager {
-        let routes =
-            consigner_api::keymanager_router(app.clone(), keymanager_options(config, own, parts.token.as_ref()));
-        clients.push(RunningListener::spawn(own.section, socket, routes, on_fatal));
+        let routes = consigner_api::keymanager_router(
+            app.clone(),
+            keymanager_options(config, own, parts.token.as_ref()),
+        );
+        clients.push(RunningListener::spawn(
+            own.section,
+            socket,
+            routes,
+            on_fatal,
+        ));
     }
     if let Some((socket, own)) = admin {
-        let routes = consigner_api::admin_router(app.clone(), own.host_allowlist.clone(), own.tls.client_auth);
-        clients.push(RunningListener::spawn(own.section, socket, routes, on_fatal));
+        let routes = consigner_api::admin_router(
+            app.clone(),
+            own.host_allowlist.clone(),
+            own.tls.client_auth,
+        );
+        clients.push(RunningListener::spawn(
+            own.section,
+            socket,
+            routes,
+            on_fatal,
+        ));
     }
     if let Some((socket, own)) = token_listener {
         let routes = consigner_api::token_router(app.clone(), own.host_allowlist.clone(), ready);
         let routes = GracefulClose::new(routes, readiness.clone(), is_ready);
-        clients.push(RunningListener::spawn(own.section, socket, routes, on_fatal));
+        clients.push(RunningListener::spawn(
+            own.section,
+            socket,
+            routes,
+            on_fatal,
+        ));
     }
     let peers = peers.with_tunnel_acceptor(peer.tunnel_acceptor());
     let peer = RunningListener::spawn(ListenerName::Peer, peer, peers, on_fatal);
-    tokio::spawn(peer.stop.clone().run_until_cancelled_owned(prometheus::upkeep()));
-    Ok(Listeners { clients, peer, metrics })
+    tokio::spawn(
+        peer.stop
+            .clone()
+            .run_until_cancelled_owned(prometheus::upkeep()),
+    );
+    Ok(Listeners {
+        clients,
+        peer,
+        metrics,
+    })
 }
 
 /// The limits of each configured listener.
 fn limits(config: &Config) -> Vec<(ListenerName, ListenerLimits)> {
-    let limited_to = |connections_max| ListenerLimits { connections_max, ..ListenerLimits::default() };
+    let limited_to = |connections_max| ListenerLimits {
+        connections_max,
+        ..ListenerLimits::default()
+    };
     let wanted = |name| match name {
-        ListenerName::Api => {
-            ListenerLimits { idle_timeout: config.api.idle_timeout, ..limited_to(config.api.connections_max) }
-        }
+        ListenerName::Api => ListenerLimits {
+            idle_timeout: config.api.idle_timeout,
+            ..limited_to(config.api.connections_max)
+        },
         ListenerName::Token => limited_to(config.api.connections_max),
         ListenerName::Peer => ListenerLimits::peer(),
         ListenerName::KeyManager | ListenerName::Admin => limited_to(OPERATOR_CONNECTIONS_MAX),
@@ -135,9 +204,15 @@ fn limits(config: &Config) -> Vec<(ListenerName, ListenerLimits)> {
     };
 
     let metrics = config.metrics.as_ref().map(|_| ListenerName::Metrics);
-    let names = config.listeners().into_iter().map(|listener| listener.section).chain(metrics);
+    let names = config
+        .listeners()
+        .into_iter()
+        .map(|listener| listener.section)
+        .chain(metrics);
     let mut all: Vec<_> = names.map(|name| (name, wanted(name))).collect();
-    ListenerLimits::fit_open_files(&mut all.iter_mut().map(|(_, limits)| limits).collect::<Vec<_>>());
+    ListenerLimits::fit_open_files(
+        &mut all.iter_mut().map(|(_, limits)| limits).collect::<Vec<_>>(),
+    );
     all
 }
 
@@ -153,15 +228,24 @@ impl Binder<'_> {
         &mut self,
         listener: Option<&'c Listener>,
     ) -> Result<Option<(HttpListener, &'c Listener)>> {
-        let Some(listener) = listener else { return Ok(None) };
+        let Some(listener) = listener else {
+            return Ok(None);
+        };
         Ok(Some((self.bind(listener).await?, listener)))
     }
 
     async fn bind(&mut self, listener: &Listener) -> Result<HttpListener> {
         let name = listener.section;
-        let loaded = self.parts.listener_tls.iter().find(|(section, _)| *section == name);
-        let (_, tls) = loaded.with_context(|| format!("the TLS files of the {name} listener were not loaded"))?;
-        let socket = self.socket(name, listener.listen, Some(tls.clone())).await?;
+        let loaded = self
+            .parts
+            .listener_tls
+            .iter()
+            .find(|(section, _)| *section == name);
+        let (_, tls) = loaded
+            .with_context(|| format!("the TLS files of the {name} listener were not loaded"))?;
+        let socket = self
+            .socket(name, listener.listen, Some(tls.clone()))
+            .await?;
         Ok(socket.with_balancers(listener.balancers.clone()))
     }
 
@@ -171,25 +255,53 @@ impl Binder<'_> {
         addr: SocketAddr,
         tls: Option<Arc<ReloadableTls>>,
     ) -> Result<HttpListener> {
-        let rules =
-            self.parts.address_rules.of(name).with_context(|| format!("the {name} listener has no address rules"))?;
-        let limits = self.limits.iter().find(|(section, _)| *section == name).cloned();
+        let rules = self
+            .parts
+            .address_rules
+            .of(name)
+            .with_context(|| format!("the {name} listener has no address rules"))?;
+        let limits = self
+            .limits
+            .iter()
+            .find(|(section, _)| *section == name)
+            .cloned();
         let (_, limits) = limits.with_context(|| format!("the {name} listener has no limits"))?;
 
-        let socket = HttpListener::bind(ListenerOptions { name: name.to_string(), addr, tls, limits }).await?;
+        let socket = HttpListener::bind(ListenerOptions {
+            name: name.to_string(),
+            addr,
+            tls,
+            limits,
+        })
+        .await?;
         self.counters.push((name.as_str(), socket.counters()));
-        Ok(socket.with_addresses(rules).on_refusal(refusals::to_audit(self.parts.audit.clone(), name.as_str())))
+        Ok(socket
+            .with_addresses(rules)
+            .on_refusal(refusals::to_audit(self.parts.audit.clone(), name.as_str())))
     }
 }
 
 /// The authentication and limits of the key manager API's own listener.
-fn keymanager_options(config: &Config, own: &Listener, token: Option<&TokenFile>) -> KeyManagerListener {
-    let rate = assembly::keymanager_rate(config.keymanager.as_ref().and_then(|keymanager| keymanager.rate));
+fn keymanager_options(
+    config: &Config,
+    own: &Listener,
+    token: Option<&TokenFile>,
+) -> KeyManagerListener {
+    let rate = assembly::keymanager_rate(
+        config
+            .keymanager
+            .as_ref()
+            .and_then(|keymanager| keymanager.rate),
+    );
     let token = token.map(TokenFile::hash);
     let proof = match (own.tls.client_auth, token) {
         (ClientAuth::Optional, Some(token)) => KeyManagerProof::Token(token),
         (ClientAuth::Optional, None) => KeyManagerProof::Policy,
         (ClientAuth::Required, token) => KeyManagerProof::AdminCertificate { token },
     };
-    KeyManagerListener { hosts: own.host_allowlist.clone(), proof, rate }
+    KeyManagerListener {
+        hosts: own.host_allowlist.clone(),
+        proof,
+        rate,
+    }
 }

@@ -65,11 +65,13 @@ pub use stop::{exit_process, until_stopped, watch_start};
 /// The time for everything after the requests in flight: a last leader transfer, Raft, storage.
 const CLUSTER_STOP: Duration = Duration::from_millis(2_500);
 
-/// Counted from the signal: the leader transfer, the balancers' delay, and the rest for requests in flight. Together
-/// with [`LAST_ANCHOR`] and [`CLUSTER_STOP`] it stays within the deadline of the stop.
+/// Counted from the signal: the leader transfer, the balancers' delay, and the rest for requests in
+/// flight. Together with [`LAST_ANCHOR`] and [`CLUSTER_STOP`] it stays within the deadline of the
+/// stop.
 const LISTENERS_CLOSED_BY: Duration = Duration::from_secs(6);
 
-/// How long a stopping leader tries to transfer leadership while still serving; it usually takes about 20 ms.
+/// How long a stopping leader tries to transfer leadership while still serving; it usually takes
+/// about 20 ms.
 const STEP_ASIDE: Duration = Duration::from_secs(1);
 
 /// How long the stop waits for the cluster to record the end of the audit.
@@ -96,11 +98,20 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts a node and returns when all listeners are open. It becomes ready later, with its cluster. After an error
-    /// nothing is left open.
-    pub async fn start(prepared: Prepared, version: &'static str, on_fatal: OnFatal) -> Result<Self> {
+    /// Starts a node and returns when all listeners are open. It becomes ready later, with its
+    /// cluster. After an error nothing is left open.
+    pub async fn start(
+        prepared: Prepared,
+        version: &'static str,
+        on_fatal: OnFatal,
+    ) -> Result<Self> {
         let begun = Instant::now();
-        let Prepared { config, chain: (chain, genesis_validators_root), secrets, .. } = prepared;
+        let Prepared {
+            config,
+            chain: (chain, genesis_validators_root),
+            secrets,
+            ..
+        } = prepared;
         Phase::Audit.begin(None);
         let probes = Probes::start(config.metrics.clone());
         let chain = Arc::new(chain);
@@ -110,20 +121,44 @@ impl Node {
             genesis_validators_root,
         };
         let mut parts = Parts::new(&config, secrets).await?;
-        let api_tls = parts.listener_tls.iter().find(|(name, _)| *name == ListenerName::Api);
+        let api_tls = parts
+            .listener_tls
+            .iter()
+            .find(|(name, _)| *name == ListenerName::Api);
         let readiness = Readiness::new(api_tls.map(|(_, tls)| tls.clone()));
-        let options = cluster_options(&config, &parts, &readiness, &chain, version, on_fatal.clone());
+        let options = cluster_options(
+            &config,
+            &parts,
+            &readiness,
+            &chain,
+            version,
+            on_fatal.clone(),
+        );
         let (cluster, peers) = Cluster::open(options).await.context("the node's data")?;
         let background = CancellationToken::new();
         let archive = archive::start(&config, &cluster, &background);
         let key_floor = key_floor(&config, &chain, archive);
         let sources = Sources::new(&config, cluster.clone(), &parts, key_floor.clone());
         let reload = Reload::new(&sources, parts.token.clone(), parts.audit.clone());
-        let app = Arc::new(app(&config, &parts, &reload, key_floor, cluster.clone(), chain, identity));
+        let app = Arc::new(app(
+            &config,
+            &parts,
+            &reload,
+            key_floor,
+            cluster.clone(),
+            chain,
+            identity,
+        ));
         Phase::Listeners.begin(None);
         probes.stop().await;
         let opened = open_listeners(&config, &parts, &app, peers, &readiness, &on_fatal).await;
-        let opened = opened.and_then(|listeners| Ok((listeners, link(&config, &mut parts)?, write_pid_file(&config)?)));
+        let opened = opened.and_then(|listeners| {
+            Ok((
+                listeners,
+                link(&config, &mut parts)?,
+                write_pid_file(&config)?,
+            ))
+        });
         let (listeners, link, pid_file) = match opened {
             Ok(opened) => opened,
             Err(error) => {
@@ -136,7 +171,12 @@ impl Node {
         let signing = CancellationToken::new();
         start_parts(&parts, &background, &on_fatal);
         if let Some(link) = link {
-            spawn_essential("keeps the keyholder", link.run(cluster.clone()), &signing, &on_fatal);
+            spawn_essential(
+                "keeps the keyholder",
+                link.run(cluster.clone()),
+                &signing,
+                &on_fatal,
+            );
         }
         let reporting = redirects::report_missing_keys(cluster.clone(), parts.key_loader.clone());
         spawn_essential("reports missing keys", reporting, &background, &on_fatal);
@@ -145,13 +185,27 @@ impl Node {
         tokio::spawn(background.clone().run_until_cancelled_owned(telling));
         start_availability_records(&app, &readiness, &background, &on_fatal);
         spawn_essential("reads key sources", sources.run(), &background, &on_fatal);
-        let Listeners { clients, peer, metrics } = listeners;
-        let mut tls: Vec<_> =
-            parts.listener_tls.iter().map(|(name, tls)| (name.to_string(), tls.clone().into())).collect();
+        let Listeners {
+            clients,
+            peer,
+            metrics,
+        } = listeners;
+        let mut tls: Vec<_> = parts
+            .listener_tls
+            .iter()
+            .map(|(name, tls)| (name.to_string(), tls.clone().into()))
+            .collect();
         tls.push(("peer-outgoing".to_owned(), parts.peer_tls.clone().into()));
-        spawn_essential("watches TLS files", reload.watch(tls).run(background.clone()), &background, &on_fatal);
+        spawn_essential(
+            "watches TLS files",
+            reload.watch(tls).run(background.clone()),
+            &background,
+            &on_fatal,
+        );
         if let (Some(audit), Some(settings)) = (&parts.node_audit, &config.audit) {
-            let anchoring = audit.clone().anchor(cluster.clone(), settings.anchor_interval);
+            let anchoring = audit
+                .clone()
+                .anchor(cluster.clone(), settings.anchor_interval);
             spawn_essential("anchors the audit", anchoring, &background, &on_fatal);
         }
         log_started(&config, version);
@@ -184,19 +238,28 @@ impl Node {
         self.reload.files().await;
     }
 
-    /// Stops in this order: report not ready, transfer leadership, wait for balancers, refuse new requests, finish
-    /// those in flight, notify peers, close the storage, close the other listeners.
+    /// Stops in this order: report not ready, transfer leadership, wait for balancers, refuse new
+    /// requests, finish those in flight, notify peers, close the storage, close the other
+    /// listeners.
     pub async fn stop(self) {
         let begun = Instant::now();
         self.readiness.set_stopping();
         self.background.cancel();
-        // All listeners are still open: requests that arrive meanwhile wait for the new leader and are signed here.
+        // All listeners are still open: requests that arrive meanwhile wait for the new leader and
+        // are signed here.
         self.cluster.step_aside(STEP_ASIDE).await;
         // Keep serving while balancers see `/ready` fail and send clients elsewhere.
         tokio::time::sleep(self.drain_delay).await;
         // Concurrently, since each may wait for its requests in flight.
-        let listeners = futures::future::join_all(self.clients.into_iter().map(RunningListener::stop));
-        if tokio::time::timeout(LISTENERS_CLOSED_BY.saturating_sub(begun.elapsed()), listeners).await.is_err() {
+        let listeners =
+            futures::future::join_all(self.clients.into_iter().map(RunningListener::stop));
+        if tokio::time::timeout(
+            LISTENERS_CLOSED_BY.saturating_sub(begun.elapsed()),
+            listeners,
+        )
+        .await
+        .is_err()
+        {
             tracing::warn!("requests in flight took too long and are cut");
         }
         self.keyring.stop();
@@ -205,7 +268,10 @@ impl Node {
             let _best_effort = audit.clone().anchor_now(&self.cluster, LAST_ANCHOR).await;
         }
         // Concurrently, so that a slow collector does not use up the deadline of the stop.
-        tokio::join!(self.cluster.stop_raft(CLUSTER_STOP), OptionFuture::from(self.traces.map(Traces::flush)));
+        tokio::join!(
+            self.cluster.stop_raft(CLUSTER_STOP),
+            OptionFuture::from(self.traces.map(Traces::flush))
+        );
         let close_audit = async {
             self.peer.stop().await;
             if let Some(audit) = self.audit {
@@ -223,15 +289,37 @@ impl Node {
 }
 
 fn link(config: &Config, parts: &mut Parts) -> Result<Option<Link>> {
-    let link = |configured| Link::new(configured, parts.key_loader.clone(), &config.node.data_dir, parts.audit.clone());
+    let link = |configured| {
+        Link::new(
+            configured,
+            parts.key_loader.clone(),
+            &config.node.data_dir,
+            parts.audit.clone(),
+        )
+    };
     parts.keyholder.take().map(link).transpose()
 }
 
 fn start_parts(parts: &Parts, background: &CancellationToken, on_fatal: &OnFatal) {
-    spawn_essential("opens keys", parts.key_loader.clone().run(), background, on_fatal);
-    spawn_essential("tries the sealers", parts.key_loader.clone().watch(), background, on_fatal);
+    spawn_essential(
+        "opens keys",
+        parts.key_loader.clone().run(),
+        background,
+        on_fatal,
+    );
+    spawn_essential(
+        "tries the sealers",
+        parts.key_loader.clone().watch(),
+        background,
+        on_fatal,
+    );
     if let Some(oauth) = parts.oauth.clone() {
-        spawn_essential("follows an issuer's keys", oauth.run(background.clone()), background, on_fatal);
+        spawn_essential(
+            "follows an issuer's keys",
+            oauth.run(background.clone()),
+            background,
+            on_fatal,
+        );
     }
 }
 
@@ -245,8 +333,16 @@ fn start_availability_records(
     consigner_api::answer_audit_searches(app);
 
     let key_loader = app.key_loader.clone();
-    let recording = consigner_api::record_availability(app.clone(), readiness.for_api(move || key_loader.not_ready()));
-    spawn_essential("records the node's availability", recording, background, on_fatal);
+    let recording = consigner_api::record_availability(
+        app.clone(),
+        readiness.for_api(move || key_loader.not_ready()),
+    );
+    spawn_essential(
+        "records the node's availability",
+        recording,
+        background,
+        on_fatal,
+    );
 }
 
 fn log_started(config: &Config, version: &str) {
@@ -263,12 +359,14 @@ fn log_started(config: &Config, version: &str) {
 
 fn write_pid_file(config: &Config) -> Result<Option<PidFile>> {
     let write = |file: &std::path::Path| {
-        PidFile::write(file).with_context(|| format!("node.pid-file: {} cannot be written", file.display()))
+        PidFile::write(file)
+            .with_context(|| format!("node.pid-file: {} cannot be written", file.display()))
     };
     config.node.pid_file.as_deref().map(write).transpose()
 }
 
-/// Runs a task until the stop. It is fatal if it ends earlier, because the node would only look alive.
+/// Runs a task until the stop. It is fatal if it ends earlier, because the node would only look
+/// alive.
 fn spawn_essential(
     what: &'static str,
     run: impl Future<Output = ()> + Send + 'static,
@@ -281,12 +379,20 @@ fn spawn_essential(
     tokio::spawn(async move {
         let ended = run.await;
         if !stopped.is_cancelled() {
-            on_fatal(&format!("the task that {what} ended: {:?}", ended.map(drop)));
+            on_fatal(&format!(
+                "the task that {what} ended: {:?}",
+                ended.map(drop)
+            ));
         }
     });
 }
 
-fn start_import(config: &Config, app: Arc<App>, readiness: &Readiness, background: &CancellationToken) {
+fn start_import(
+    config: &Config,
+    app: Arc<App>,
+    readiness: &Readiness,
+    background: &CancellationToken,
+) {
     let keys = config.keys.import.clone();
     let data_dir = config.node.data_dir.clone();
     readiness.set_importing(true);
@@ -294,7 +400,8 @@ fn start_import(config: &Config, app: Arc<App>, readiness: &Readiness, backgroun
     let import = async move {
         match development_keys::import(&keys, &app, &data_dir).await {
             Ok(()) => readiness.set_importing(false),
-            // The node still signs with the keys that the cluster holds, but says that it is not complete.
+            // The node still signs with the keys that the cluster holds, but says that it is not
+            // complete.
             Err(error) => tracing::error!(%error, "keys.import cannot be done"),
         }
     };

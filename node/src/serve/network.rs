@@ -48,7 +48,9 @@ pub enum ChainError {
 /// Reads a network by name or file; with its genesis validators root.
 pub fn load(config: &NetworkConfig) -> Result<(Network, Root), ChainError> {
     let network = read(&config.name_or_file)?;
-    let root = config.genesis_validators_root.or(network.genesis_validators_root());
+    let root = config
+        .genesis_validators_root
+        .or(network.genesis_validators_root());
     let root = root.ok_or_else(|| ChainError::NoRoot(network.name().to_owned()))?;
     let network = network.with_genesis_validators_root(root);
     let network = match public_genesis_time(&network).or(config.genesis_time) {
@@ -58,24 +60,35 @@ pub fn load(config: &NetworkConfig) -> Result<(Network, Root), ChainError> {
     Ok((network, root))
 }
 
-/// Loads a node's network, warns of settings that do not fit it, and compares it with the data directory. `None` after a
-/// refusal.
+/// Loads a node's network, warns of settings that do not fit it, and compares it with the data
+/// directory. `None` after a refusal.
 pub(super) fn check(config: &Config, diagnostics: &mut Diagnostics<'_>) -> Option<(Network, Root)> {
-    let (network, root) = load(&config.network).inspect_err(|error| diagnostics.failed("network", error)).ok()?;
+    let (network, root) = load(&config.network)
+        .inspect_err(|error| diagnostics.failed("network", error))
+        .ok()?;
     for (key, warning) in warnings(&config.network, &network) {
         diagnostics.warn(key, warning);
     }
     let noted = check_noted_network(&config.node.data_dir, &spec(&config.network, &network));
-    noted.inspect_err(|error| diagnostics.failed("network", error)).ok().map(|_| (network, root))
+    noted
+        .inspect_err(|error| diagnostics.failed("network", error))
+        .ok()
+        .map(|_| (network, root))
 }
 
 /// The keys that do not fit the network that was loaded from them, and why.
 fn warnings(config: &NetworkConfig, network: &Network) -> Vec<(&'static str, String)> {
     let name = network.name();
     let mut warnings = Vec::new();
-    if let Some(root) = config.genesis_validators_root.filter(|_| is_borrowed(config, network)) {
+    if let Some(root) = config
+        .genesis_validators_root
+        .filter(|_| is_borrowed(config, network))
+    {
         let owner = public().find(|public| public.genesis_validators_root() == Some(root));
-        let owner = owner.map_or_else(|| "another chain".to_owned(), |owner| owner.name().to_owned());
+        let owner = owner.map_or_else(
+            || "another chain".to_owned(),
+            |owner| owner.name().to_owned(),
+        );
         warnings.push((
             "genesis-validators-root",
             format!(
@@ -84,9 +97,13 @@ fn warnings(config: &NetworkConfig, network: &Network) -> Vec<(&'static str, Str
             ),
         ));
     }
-    let Some((asked, own)) = config.genesis_time.zip(network.genesis_time()) else { return warnings };
+    let Some((asked, own)) = config.genesis_time.zip(network.genesis_time()) else {
+        return warnings;
+    };
     let dated = |seconds: u64| {
-        let date = UNIX_EPOCH.checked_add(Duration::from_secs(seconds)).map(time::format);
+        let date = UNIX_EPOCH
+            .checked_add(Duration::from_secs(seconds))
+            .map(time::format);
         format!("{seconds} ({})", date.unwrap_or_default())
     };
     let owner = public().find(|public| public.genesis_time() == Some(asked));
@@ -114,35 +131,46 @@ fn warnings(config: &NetworkConfig, network: &Network) -> Vec<(&'static str, Str
 }
 
 fn public() -> impl Iterator<Item = Network> {
-    Network::NAMES.iter().filter_map(|name| Network::by_name(name))
+    Network::NAMES
+        .iter()
+        .filter_map(|name| Network::by_name(name))
 }
 
-/// The genesis time of the public network that this one is, by name or as a file. A public root with the schedule of
-/// another public network is a leftover setting, not a private chain.
+/// The genesis time of the public network that this one is, by name or as a file. A public root
+/// with the schedule of another public network is a leftover setting, not a private chain.
 fn public_genesis_time(network: &Network) -> Option<u64> {
     let root = network.genesis_validators_root()?;
     public().find(|public| public.genesis_validators_root() == Some(root))?;
     let schedule = |network: &Network| (network.genesis_fork_version(), network.slot_duration_ms());
-    public().find(|public| schedule(public) == schedule(network))?.genesis_time()
+    public()
+        .find(|public| schedule(public) == schedule(network))?
+        .genesis_time()
 }
 
 /// Whether a chain of another root borrows the schedule of a public network.
 fn is_borrowed(config: &NetworkConfig, network: &Network) -> bool {
-    let public = Network::by_name(&config.name_or_file).and_then(|public| public.genesis_validators_root());
+    let public =
+        Network::by_name(&config.name_or_file).and_then(|public| public.genesis_validators_root());
     public.is_some() && network.genesis_validators_root() != public
 }
 
-/// A chain that borrows the schedule of a public one has its own genesis, which only `genesis-time` gives.
+/// A chain that borrows the schedule of a public one has its own genesis, which only `genesis-time`
+/// gives.
 fn has_clock(config: &NetworkConfig, network: &Network) -> bool {
-    // A public network without a built-in genesis time must not use another's: its floors would be years off.
-    let is_public = public().any(|public| public.genesis_validators_root() == network.genesis_validators_root());
+    // A public network without a built-in genesis time must not use another's: its floors would be
+    // years off.
+    let is_public = public()
+        .any(|public| public.genesis_validators_root() == network.genesis_validators_root());
     let is_left_over = is_public
         && public_genesis_time(network).is_none()
-        && public().any(|public| public.genesis_time().is_some() && public.genesis_time() == config.genesis_time);
+        && public().any(|public| {
+            public.genesis_time().is_some() && public.genesis_time() == config.genesis_time
+        });
     if is_left_over {
         return false;
     }
-    config.genesis_time.is_some() || (network.genesis_time().is_some() && !is_borrowed(config, network))
+    config.genesis_time.is_some()
+        || (network.genesis_time().is_some() && !is_borrowed(config, network))
 }
 
 /// The network, if its genesis time is known.
@@ -156,7 +184,9 @@ pub fn clock(config: &NetworkConfig, network: &Arc<Network>) -> Option<Arc<Netwo
 pub fn time_settings(config: &Config, network: &Network) -> TimeSettings {
     TimeSettings {
         is_enabled: config.clock_protection && !config.is_development(),
-        clock: network.clock().filter(|_| has_clock(&config.network, network)),
+        clock: network
+            .clock()
+            .filter(|_| has_clock(&config.network, network)),
         pauses: config.pause_after_outage,
     }
 }
@@ -175,10 +205,15 @@ pub fn read(name_or_file: &str) -> Result<Network, ChainError> {
     let path = PathBuf::from(name_or_file);
     let text = match consigner_base::text::read(&path, FILE_BYTES_MAX) {
         Ok(text) => text,
-        Err(error) if error.kind() == ErrorKind::NotFound => return Err(ChainError::Unknown(name_or_file.to_owned())),
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            return Err(ChainError::Unknown(name_or_file.to_owned()));
+        }
         Err(source) => return Err(ChainError::Read { path, source }),
     };
-    let name = path.file_stem().map_or_else(|| "custom".to_owned(), |stem| stem.to_string_lossy().into_owned());
+    let name = path.file_stem().map_or_else(
+        || "custom".to_owned(),
+        |stem| stem.to_string_lossy().into_owned(),
+    );
     Network::from_yaml(&text, &name).map_err(|source| ChainError::Parse { path, source })
 }
 
@@ -190,18 +225,35 @@ mod tests {
     fn a_file_is_read_as_windows_saves_it() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let text = "\u{feff}GENESIS_FORK_VERSION: 268437776\r\nSECONDS_PER_SLOT: 12\r\n";
-        for bytes in [text.as_bytes().to_vec(), text.encode_utf16().flat_map(u16::to_le_bytes).collect()] {
+        for bytes in [
+            text.as_bytes().to_vec(),
+            text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        ] {
             std::fs::write(&file, bytes).unwrap();
-            assert_eq!(read(file.path().to_str().unwrap()).unwrap().genesis_fork_version().to_string(), "0x10000910");
+            assert_eq!(
+                read(file.path().to_str().unwrap())
+                    .unwrap()
+                    .genesis_fork_version()
+                    .to_string(),
+                "0x10000910"
+            );
         }
     }
 
     #[test]
     fn a_network_that_only_web3signer_knows_is_refused_with_the_way_out() {
         assert_eq!(read("Plataberget").unwrap().name(), "plataberget");
-        for name in ["EPHEMERY", "swift", "less-swift", "https://devnet.example/config.yaml"] {
+        for name in [
+            "EPHEMERY",
+            "swift",
+            "less-swift",
+            "https://devnet.example/config.yaml",
+        ] {
             let said = read(name).unwrap_err().to_string();
-            assert!(said.contains(name) && said.contains("save its config.yaml"), "{said}");
+            assert!(
+                said.contains(name) && said.contains("save its config.yaml"),
+                "{said}"
+            );
         }
     }
 
@@ -212,7 +264,10 @@ mod tests {
         config.genesis_time = Some(1_700_000_000);
         assert_eq!(load(&config).unwrap().0.genesis_time(), Some(1_700_000_000));
         let mainnet = NetworkConfig::new("mainnet".to_owned(), None);
-        assert!(load(&mainnet).unwrap().0.genesis_time().is_some(), "public networks know");
+        assert!(
+            load(&mainnet).unwrap().0.genesis_time().is_some(),
+            "public networks know"
+        );
     }
 
     #[test]
@@ -220,33 +275,56 @@ mod tests {
         let mainnet = Network::by_name("mainnet").unwrap();
         let loaded = |name: &str, root| {
             let genesis_time = mainnet.genesis_time();
-            let config = NetworkConfig { genesis_time, ..NetworkConfig::new(name.to_owned(), root) };
+            let config = NetworkConfig {
+                genesis_time,
+                ..NetworkConfig::new(name.to_owned(), root)
+            };
             let (network, _) = load(&config).unwrap();
             (
                 network.genesis_time().unwrap(),
-                warnings(&config, &network).into_iter().map(|(_, said)| said).collect::<String>(),
+                warnings(&config, &network)
+                    .into_iter()
+                    .map(|(_, said)| said)
+                    .collect::<String>(),
             )
         };
-        assert_eq!(loaded("mainnet", mainnet.genesis_validators_root()), (1_606_824_023, String::new()));
+        assert_eq!(
+            loaded("mainnet", mainnet.genesis_validators_root()),
+            (1_606_824_023, String::new())
+        );
         let (time, said) = loaded("hoodi", None);
-        assert!(time == 1_742_213_400 && said.contains("does not fit network hoodi"), "{time} {said}");
+        assert!(
+            time == 1_742_213_400 && said.contains("does not fit network hoodi"),
+            "{time} {said}"
+        );
         let (time, said) = loaded("hoodi", mainnet.genesis_validators_root());
-        assert!(time == 1_742_213_400 && said.contains("is that of mainnet, not of hoodi"), "{time} {said}");
+        assert!(
+            time == 1_742_213_400 && said.contains("is that of mainnet, not of hoodi"),
+            "{time} {said}"
+        );
         for (name, root) in [("lukso", None), ("minimal", Some(Root([7; 32])))] {
             let (time, said) = loaded(name, root);
-            assert!(time == 1_606_824_023 && said.contains("is when mainnet began"), "{time} {said}");
+            assert!(
+                time == 1_606_824_023 && said.contains("is when mainnet began"),
+                "{time} {said}"
+            );
         }
     }
 
     #[test]
     fn the_clock_of_a_public_network_is_not_that_of_another_chain() {
         let has_clock = |name: &str, root, genesis_time| {
-            let config = NetworkConfig { genesis_time, ..NetworkConfig::new(name.to_owned(), root) };
+            let config = NetworkConfig {
+                genesis_time,
+                ..NetworkConfig::new(name.to_owned(), root)
+            };
             clock(&config, &Arc::new(load(&config).unwrap().0)).is_some()
         };
         let other = Some(Root([7; 32]));
         assert!(has_clock("mainnet", None, None));
-        assert!(has_clock("lukso", None, Some(5)) && !has_clock("lukso", None, Some(1_606_824_023)));
+        assert!(
+            has_clock("lukso", None, Some(5)) && !has_clock("lukso", None, Some(1_606_824_023))
+        );
         assert!(has_clock("mainnet", other, Some(5)) && has_clock("minimal", other, Some(5)));
         assert!(!has_clock("mainnet", other, None) && !has_clock("minimal", other, None));
     }

@@ -10,7 +10,11 @@ pub struct PidFile(PathBuf);
 impl PidFile {
     /// Writes the file, over one that a killed node left behind.
     pub fn write(path: &Path) -> std::io::Result<Self> {
-        files::replace(path, format!("{}\n", std::process::id()).as_bytes(), files::PUBLIC)?;
+        files::replace(
+            path,
+            format!("{}\n", std::process::id()).as_bytes(),
+            files::PUBLIC,
+        )?;
         Ok(Self(path.to_owned()))
     }
 }

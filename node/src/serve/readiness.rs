@@ -1,8 +1,8 @@
-//! Whether this process is ready: not before its keys are imported and open, not while its API certificate has expired,
-//! and not once it is stopping.
+//! Whether this process is ready: not before its keys are imported and open, not while its API
+//! certificate has expired, and not once it is stopping.
 //!
-//! An open key stays open, so a sealer that goes down later changes nothing here. `api` asks the cluster for its readiness
-//! separately.
+//! An open key stays open, so a sealer that goes down later changes nothing here. `api` asks the
+//! cluster for its readiness separately.
 
 use consigner_api::NodeReadiness;
 use consigner_base::time::now_secs;
@@ -26,7 +26,10 @@ impl Readiness {
     /// For a node whose API listener has this TLS configuration.
     #[must_use]
     pub fn new(api_tls: Option<Arc<ReloadableTls>>) -> Self {
-        Self(Arc::new(Reasons { api_tls, ..Reasons::default() }))
+        Self(Arc::new(Reasons {
+            api_tls,
+            ..Reasons::default()
+        }))
     }
 
     /// Sets whether keys are still being imported.
@@ -45,13 +48,23 @@ impl Readiness {
         self.0.stopping.load(Ordering::Acquire)
     }
 
-    /// In the form that `api` asks for; `keys_not_ready` says why the keys keep this node from serving.
+    /// In the form that `api` asks for; `keys_not_ready` says why the keys keep this node from
+    /// serving.
     #[must_use]
-    pub fn for_api(&self, keys_not_ready: impl Fn() -> Option<String> + Send + Sync + 'static) -> NodeReadiness {
+    pub fn for_api(
+        &self,
+        keys_not_ready: impl Fn() -> Option<String> + Send + Sync + 'static,
+    ) -> NodeReadiness {
         let readiness = self.clone();
-        Arc::new(move || match readiness.reason().map(str::to_owned).or_else(&keys_not_ready) {
-            Some(why) => Err(why),
-            None => Ok(()),
+        Arc::new(move || {
+            match readiness
+                .reason()
+                .map(str::to_owned)
+                .or_else(&keys_not_ready)
+            {
+                Some(why) => Err(why),
+                None => Ok(()),
+            }
         })
     }
 
@@ -60,7 +73,12 @@ impl Readiness {
             Some("the node is stopping")
         } else if self.0.importing.load(Ordering::Acquire) {
             Some("keys are being imported")
-        } else if self.0.api_tls.as_ref().is_some_and(|tls| has_own_expired(&tls.expiries(), now_secs())) {
+        } else if self
+            .0
+            .api_tls
+            .as_ref()
+            .is_some_and(|tls| has_own_expired(&tls.expiries(), now_secs()))
+        {
             Some("the certificate in api.tls has expired, so clients cannot connect: renew it")
         } else {
             None
@@ -68,9 +86,12 @@ impl Readiness {
     }
 }
 
-/// Looks only at the node's own certificate, which comes first: clients may do without the others of its chain.
+/// Looks only at the node's own certificate, which comes first: clients may do without the others
+/// of its chain.
 fn has_own_expired(expiries: &[Expiry], now_secs: u64) -> bool {
-    let own = expiries.iter().find(|expiry| expiry.what == ExpiryKind::Certificate);
+    let own = expiries
+        .iter()
+        .find(|expiry| expiry.what == ExpiryKind::Certificate);
     own.is_some_and(|own| own.unix < now_secs.cast_signed())
 }
 
@@ -80,8 +101,16 @@ mod tests {
 
     #[test]
     fn only_the_nodes_own_certificate_ends_its_readiness() {
-        let expiries = [(ExpiryKind::Ca, 10), (ExpiryKind::Certificate, 100), (ExpiryKind::Certificate, 20)]
-            .map(|(what, unix)| Expiry { what, subject: String::new(), unix });
+        let expiries = [
+            (ExpiryKind::Ca, 10),
+            (ExpiryKind::Certificate, 100),
+            (ExpiryKind::Certificate, 20),
+        ]
+        .map(|(what, unix)| Expiry {
+            what,
+            subject: String::new(),
+            unix,
+        });
 
         assert!(!has_own_expired(&expiries, 100));
         assert!(has_own_expired(&expiries, 101));
@@ -92,7 +121,8 @@ mod tests {
         let readiness = Readiness::default();
         let keys_open = Arc::new(AtomicBool::new(true));
         let seen = keys_open.clone();
-        let keys_not_ready = move || (!seen.load(Ordering::Relaxed)).then(|| "2 keys wait".to_owned());
+        let keys_not_ready =
+            move || (!seen.load(Ordering::Relaxed)).then(|| "2 keys wait".to_owned());
         let asked = readiness.for_api(keys_not_ready);
         assert_eq!(asked(), Ok(()));
         readiness.set_importing(true);

@@ -16,11 +16,14 @@ pub(super) async fn report_missing_keys(cluster: Cluster, key_loader: Arc<KeyLoa
             key_loader.until_keys_are_missing().await;
         }
 
-        // After an import all nodes are opening keys, so that counts only while this one recovers from a fault.
+        // After an import all nodes are opening keys, so that counts only while this one recovers
+        // from a fault.
         let status = key_loader.status();
         let has_closed_keys = status.closed_keys() > 0 && (lacks_keys || !status.is_opening);
-        let is_keyholder_down =
-            key_loader.keyring().keyholder().is_some_and(|keyholder| keyholder.not_ready().is_some());
+        let is_keyholder_down = key_loader
+            .keyring()
+            .keyholder()
+            .is_some_and(|keyholder| keyholder.not_ready().is_some());
 
         lacks_keys = has_closed_keys || is_keyholder_down;
         cluster.set_lacks_keys(lacks_keys);

@@ -4,20 +4,37 @@ use consigner_api::audit::{Actor, AuditRateLimit, Auditor, Event, Operation, Out
 use consigner_net::{OnRefusal, Refusal, RefusalKind};
 use std::sync::Arc;
 
-/// Audits every connection that this listener refuses, within the rate limits for unauthenticated callers.
+/// Audits every connection that this listener refuses, within the rate limits for unauthenticated
+/// callers.
 pub(super) fn to_audit(audit: Auditor, listener: &'static str) -> OnRefusal {
     Arc::new(move |refusal: &Refusal<'_>| {
-        let Refusal { addr, reason, certificate, kind, .. } = *refusal;
+        let Refusal {
+            addr,
+            reason,
+            certificate,
+            kind,
+            ..
+        } = *refusal;
         let identity = certificate.unwrap_or("anonymous").to_owned();
         // The caller's certificate was not accepted, or is no longer.
         let proof = match kind {
             RefusalKind::Expelled if certificate.is_some() => Proof::Certificate,
-            RefusalKind::Expelled | RefusalKind::Address | RefusalKind::Unproved | RefusalKind::Full => Proof::Nothing,
+            RefusalKind::Expelled
+            | RefusalKind::Address
+            | RefusalKind::Unproved
+            | RefusalKind::Full => Proof::Nothing,
         };
-        let actor = Actor { identity, proof, address: Some(addr), door: Some(listener) };
+        let actor = Actor {
+            identity,
+            proof,
+            address: Some(addr),
+            door: Some(listener),
+        };
         let event = Event::new(&actor, Operation::Connection, Outcome::Refused, reason);
         match kind {
-            RefusalKind::Address | RefusalKind::Full => audit.record_rate_limited(AuditRateLimit::Connections, &event),
+            RefusalKind::Address | RefusalKind::Full => {
+                audit.record_rate_limited(AuditRateLimit::Connections, &event)
+            }
             RefusalKind::Unproved => audit.record_rate_limited(AuditRateLimit::Credentials, &event),
             // Only an accepted client can be expelled, so strangers cannot flood this.
             RefusalKind::Expelled => audit.record(&event),

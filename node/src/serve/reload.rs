@@ -1,7 +1,7 @@
 //! Reloads TLS files, the key manager's token and key sources on SIGHUP and `POST /reload`.
 //!
-//! Anything unreadable keeps its old value, which the log and `GET /reload` report. The rest of the configuration needs
-//! a restart.
+//! Anything unreadable keeps its old value, which the log and `GET /reload` report. The rest of the
+//! configuration needs a restart.
 
 use super::sources::Sources;
 use super::token::TokenFile;
@@ -25,9 +25,19 @@ pub(super) struct Reload {
 }
 
 impl Reload {
-    pub(super) fn new(sources: &Arc<Sources>, token: Option<TokenFile>, audit: Auditor) -> Arc<Self> {
+    pub(super) fn new(
+        sources: &Arc<Sources>,
+        token: Option<TokenFile>,
+        audit: Auditor,
+    ) -> Arc<Self> {
         let sources = (!sources.is_empty()).then(|| sources.clone());
-        Arc::new(Self { sources, token, audit, tls: OnceLock::new(), files: Mutex::default() })
+        Arc::new(Self {
+            sources,
+            token,
+            audit,
+            tls: OnceLock::new(),
+            files: Mutex::default(),
+        })
     }
 
     /// Takes the listeners that are open, and watches their files from now on.
@@ -44,12 +54,21 @@ impl Reload {
             Some(tls) => tls.reload_now().await,
             None => Vec::new(),
         };
-        let failed =
-            reloads.into_iter().find_map(|reload| Some(format!("{}: {}", reload.listener, reload.result.err()?)));
+        let failed = reloads
+            .into_iter()
+            .find_map(|reload| Some(format!("{}: {}", reload.listener, reload.result.err()?)));
         let last_error = failed.or(self.token_again());
-        let state = if last_error.is_some() { ReloadState::Failed } else { ReloadState::Completed };
-        *self.last_reload() =
-            ReloadStatus { state, last_operation: Some(SystemTime::now()), last_error, ..ReloadStatus::default() };
+        let state = if last_error.is_some() {
+            ReloadState::Failed
+        } else {
+            ReloadState::Completed
+        };
+        *self.last_reload() = ReloadStatus {
+            state,
+            last_operation: Some(SystemTime::now()),
+            last_error,
+            ..ReloadStatus::default()
+        };
     }
 
     /// Reloads the token file and returns the error, if any.
@@ -58,9 +77,17 @@ impl Reload {
         let result = token.read_again().map_err(|error| error.to_string());
         let (outcome, reason) = match &result {
             Ok(()) => (Outcome::Done, "keymanager.token-file read again".to_owned()),
-            Err(why) => (Outcome::Failed, format!("{why}: the old token stays in use")),
+            Err(why) => (
+                Outcome::Failed,
+                format!("{why}: the old token stays in use"),
+            ),
         };
-        self.audit.record(&Event::new(&Actor::node(), Operation::ConfigReload, outcome, &reason));
+        self.audit.record(&Event::new(
+            &Actor::node(),
+            Operation::ConfigReload,
+            outcome,
+            &reason,
+        ));
         result.err()
     }
 
@@ -83,12 +110,17 @@ impl Reloader for OnRequest {
         }
         let reload = self.0.clone();
         tokio::spawn(async move { reload.files().await });
-        self.0.sources.as_ref().map_or(Ok(()), |sources| sources.request_run())
+        self.0
+            .sources
+            .as_ref()
+            .map_or(Ok(()), |sources| sources.request_run())
     }
 
     fn status(&self) -> ReloadStatus {
         let files = self.0.last_reload().clone();
-        let Some(sources) = &self.0.sources else { return files };
+        let Some(sources) = &self.0.sources else {
+            return files;
+        };
         let mut status = sources.last_run().clone();
         if files.state == ReloadState::Running {
             status.state = ReloadState::Running;
@@ -104,8 +136,22 @@ impl Reloader for OnRequest {
 
 fn audit_tls_reload(audit: &Auditor, reload: &TlsReload) {
     let (outcome, reason) = match &reload.result {
-        Ok(()) => (Outcome::Done, format!("the {} listener: TLS files read again", reload.listener)),
-        Err(why) => (Outcome::Failed, format!("the {} listener: {why}; the old files stay in use", reload.listener)),
+        Ok(()) => (
+            Outcome::Done,
+            format!("the {} listener: TLS files read again", reload.listener),
+        ),
+        Err(why) => (
+            Outcome::Failed,
+            format!(
+                "the {} listener: {why}; the old files stay in use",
+                reload.listener
+            ),
+        ),
     };
-    audit.record(&Event::new(&Actor::node(), Operation::TlsReload, outcome, &reason));
+    audit.record(&Event::new(
+        &Actor::node(),
+        Operation::TlsReload,
+        outcome,
+        &reason,
+    ));
 }

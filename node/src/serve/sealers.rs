@@ -1,6 +1,7 @@
 //! Builds the sealers of `keys.sealer.*`.
 //!
-//! An unusable file stops the start. An unreachable service does not: it is retried until it answers.
+//! An unusable file stops the start. An unreachable service does not: it is retried until it
+//! answers.
 
 use crate::config::SealerConfig;
 use crate::config::sealer::{LocalConfig, LocalSecret};
@@ -11,7 +12,8 @@ use consigner_keys::{Keyholder, KeyholderSealer, LocalSealer, Sealer, Sealers};
 use consigner_rules::primitives::ClusterId;
 use std::sync::Arc;
 
-/// Why a sealer cannot be built. The cause is always its configuration, never the service behind it.
+/// Why a sealer cannot be built. The cause is always its configuration, never the service behind
+/// it.
 #[derive(Debug, thiserror::Error)]
 pub enum SealersError {
     /// A file of the local sealer.
@@ -45,7 +47,9 @@ pub async fn build(
     if let Some(local) = config.local.clone() {
         // A passphrase is stretched for half a second.
         let files = local.clone();
-        let made = tokio::task::spawn_blocking(move || scrubbed(|| build_local(&files, &cluster_id))).await;
+        let made =
+            tokio::task::spawn_blocking(move || scrubbed(|| build_local(&files, &cluster_id)))
+                .await;
         let sealer = made.map_err(|_| SealersError::NotSetUp(LOCAL_SEALER))??;
         if let Some(warning) = sealer.warning() {
             tracing::warn!("{warning}");
@@ -54,21 +58,33 @@ pub async fn build(
             None => Arc::new(sealer),
             Some(keyholder) => {
                 let read = Box::new(move || Ok(build_local(&local, &cluster_id)?));
-                Arc::new(KeyholderSealer::with_files(Arc::clone(keyholder), &sealer, read))
+                Arc::new(KeyholderSealer::with_files(
+                    Arc::clone(keyholder),
+                    &sealer,
+                    read,
+                ))
             }
         });
     } else if let Some(keyholder) = keyholder.filter(|_| config.keyholder_may_have_key_file) {
-        sealers.push(Arc::new(KeyholderSealer::without_files(Arc::clone(keyholder))));
+        sealers.push(Arc::new(KeyholderSealer::without_files(Arc::clone(
+            keyholder,
+        ))));
     }
     #[cfg(feature = "aws")]
     if let Some(kms) = &config.aws_kms {
         let sealer = consigner_keys::AwsKmsSealer::connect(kms.clone()).await;
-        sealers.push(Arc::new(sealer.map_err(|source| SealersError::Remote { kind: "aws-kms", source })?));
+        sealers.push(Arc::new(sealer.map_err(|source| SealersError::Remote {
+            kind: "aws-kms",
+            source,
+        })?));
     }
     #[cfg(feature = "vault")]
     if let Some(transit) = &config.vault_transit {
         let sealer = consigner_keys::VaultTransitSealer::connect(transit.clone());
-        sealers.push(Arc::new(sealer.map_err(|source| SealersError::Remote { kind: "vault-transit", source })?));
+        sealers.push(Arc::new(sealer.map_err(|source| SealersError::Remote {
+            kind: "vault-transit",
+            source,
+        })?));
     }
     let in_use = config.in_use.word();
     let position = sealers.iter().position(|sealer| sealer.kind() == in_use);
@@ -82,22 +98,34 @@ fn build_local(config: &LocalConfig, cluster_id: &ClusterId) -> Result<LocalSeal
     if let Some(memory_limit) =
         MemoryLimit::now().filter(|_| is_current || !config.previous_passphrase_files.is_empty())
     {
-        let key = if is_current { "passphrase-file" } else { "previous-passphrase-files" };
-        memory_limit.admits(PASSPHRASE_MEMORY_BYTES, 0).map_err(KeyFileError::Memory).map_err(named(key))?;
+        let key = if is_current {
+            "passphrase-file"
+        } else {
+            "previous-passphrase-files"
+        };
+        memory_limit
+            .admits(PASSPHRASE_MEMORY_BYTES, 0)
+            .map_err(KeyFileError::Memory)
+            .map_err(named(key))?;
     }
     let current = match &config.secret {
-        LocalSecret::KeyFile(file) => LocalSealer::from_key_file(file).map_err(named("key-file"))?,
+        LocalSecret::KeyFile(file) => {
+            LocalSealer::from_key_file(file).map_err(named("key-file"))?
+        }
         LocalSecret::PassphraseFile(file) => {
             LocalSealer::from_passphrase_file(file, cluster_id).map_err(named("passphrase-file"))?
         }
     };
     let key_files = config.previous_key_files.iter();
-    let key_files = key_files.map(|file| LocalSealer::from_key_file(file).map_err(named("previous-key-files")));
-    let passphrases = config
-        .previous_passphrase_files
-        .iter()
-        .map(|file| LocalSealer::from_passphrase_file(file, cluster_id).map_err(named("previous-passphrase-files")));
-    key_files.chain(passphrases).try_fold(current, |sealer, older| Ok(sealer.with_previous(older?)))
+    let key_files =
+        key_files.map(|file| LocalSealer::from_key_file(file).map_err(named("previous-key-files")));
+    let passphrases = config.previous_passphrase_files.iter().map(|file| {
+        LocalSealer::from_passphrase_file(file, cluster_id)
+            .map_err(named("previous-passphrase-files"))
+    });
+    key_files
+        .chain(passphrases)
+        .try_fold(current, |sealer, older| Ok(sealer.with_previous(older?)))
 }
 
 #[cfg(test)]
@@ -120,26 +148,52 @@ mod tests {
             previous_key_files,
             previous_passphrase_files,
         };
-        let [key_file, passphrase] =
-            [write("old.key", &"0123456789abcdef".repeat(4)), write("old-pass", "correct horse battery staple")];
+        let [key_file, passphrase] = [
+            write("old.key", &"0123456789abcdef".repeat(4)),
+            write("old-pass", "correct horse battery staple"),
+        ];
         let by_key_file = config(LocalSecret::KeyFile(key_file.clone()), vec![], vec![]);
-        let by_passphrase = config(LocalSecret::PassphraseFile(passphrase.clone()), vec![], vec![]);
-        let wrapped = [by_key_file, by_passphrase]
-            .map(|config| build_local(&config, &cluster).unwrap().new_data_key(&cluster).unwrap().0);
+        let by_passphrase = config(
+            LocalSecret::PassphraseFile(passphrase.clone()),
+            vec![],
+            vec![],
+        );
+        let wrapped = [by_key_file, by_passphrase].map(|config| {
+            build_local(&config, &cluster)
+                .unwrap()
+                .new_data_key(&cluster)
+                .unwrap()
+                .0
+        });
 
         let new = LocalSecret::PassphraseFile(write("new-pass", "another horse, another staple"));
-        let moved = build_local(&config(new.clone(), vec![key_file], vec![passphrase]), &cluster).unwrap();
+        let moved = build_local(
+            &config(new.clone(), vec![key_file], vec![passphrase]),
+            &cluster,
+        )
+        .unwrap();
         for data_key in &wrapped {
             assert!(moved.unwrap_data_key(data_key, &cluster).is_ok());
             assert!(!moved.is_current(data_key));
         }
         let without = build_local(&config(new, vec![], vec![]), &cluster).unwrap();
-        assert!(wrapped.iter().all(|data_key| without.unwrap_data_key(data_key, &cluster).is_err()));
+        assert!(
+            wrapped
+                .iter()
+                .all(|data_key| without.unwrap_data_key(data_key, &cluster).is_err())
+        );
         let fresh = moved.new_data_key(&cluster).unwrap().0;
         assert!(moved.is_current(&fresh) && without.unwrap_data_key(&fresh, &cluster).is_ok());
 
-        let gone = config(LocalSecret::KeyFile(dir.path().join("old.key")), vec![], vec![dir.path().join("gone")]);
+        let gone = config(
+            LocalSecret::KeyFile(dir.path().join("old.key")),
+            vec![],
+            vec![dir.path().join("gone")],
+        );
         let error = consigner_base::error::one_line(&build_local(&gone, &cluster).unwrap_err());
-        assert!(error.contains("keys.sealer.local.previous-passphrase-files"), "{error}");
+        assert!(
+            error.contains("keys.sealer.local.previous-passphrase-files"),
+            "{error}"
+        );
     }
 }

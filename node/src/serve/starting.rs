@@ -1,7 +1,7 @@
 //! Tells how far a start has come, and ends one that hangs.
 //!
-//! The watchdog covers what precedes the listeners, which is local work. Peers and sealers are awaited afterwards, for
-//! any length of time: a restart brings neither back.
+//! The watchdog covers what precedes the listeners, which is local work. Peers and sealers are
+//! awaited afterwards, for any length of time: a restart brings neither back.
 
 use super::parts::OnFatal;
 use super::readiness::Readiness;
@@ -40,7 +40,10 @@ impl Watchdog {
     /// On a thread of its own, since what hangs may be a thread of the runtime.
     pub(super) fn start(config: &Config, on_fatal: OnFatal) -> Result<Self> {
         let (running, started) = mpsc::channel();
-        let mut stall = Stall { progress: Progress::now(), length: Duration::ZERO };
+        let mut stall = Stall {
+            progress: Progress::now(),
+            length: Duration::ZERO,
+        };
         let timeout = config.node.start_timeout;
         let data_dir = config.node.data_dir.clone();
         let watch = move || {
@@ -59,12 +62,16 @@ impl Watchdog {
                 }
             }
         };
-        std::thread::Builder::new().name("watchdog".to_owned()).spawn(watch).context("the watchdog cannot start")?;
+        std::thread::Builder::new()
+            .name("watchdog".to_owned())
+            .spawn(watch)
+            .context("the watchdog cannot start")?;
         Ok(Self { _running: running })
     }
 }
 
-/// How long the progress has stood still. Ticks are counted, so the time of a frozen process or machine is not.
+/// How long the progress has stood still. Ticks are counted, so the time of a frozen process or
+/// machine is not.
 struct Stall {
     progress: Progress,
     length: Duration,
@@ -72,17 +79,31 @@ struct Stall {
 
 impl Stall {
     fn tick(&mut self, progress: Progress) -> Duration {
-        self.length = if progress == self.progress { self.length + TICK } else { Duration::ZERO };
+        self.length = if progress == self.progress {
+            self.length + TICK
+        } else {
+            Duration::ZERO
+        };
         self.progress = progress;
         self.length
     }
 }
 
 fn cure(phase: Phase, data_dir: &Path) -> String {
-    let check = |dir: &Path| format!("check the files, the mount and the disk of {}", dir.display());
+    let check = |dir: &Path| {
+        format!(
+            "check the files, the mount and the disk of {}",
+            dir.display()
+        )
+    };
     match phase {
-        Phase::Files => format!("check the mounts of certificates, secrets and {}", data_dir.display()),
-        Phase::Audit => "check the files, the mount and the disk of the audit log (audit.dir)".to_owned(),
+        Phase::Files => format!(
+            "check the mounts of certificates, secrets and {}",
+            data_dir.display()
+        ),
+        Phase::Audit => {
+            "check the files, the mount and the disk of the audit log (audit.dir)".to_owned()
+        }
         Phase::Log => check(&data_dir.join("log")),
         Phase::Snapshots | Phase::Rebuild => check(&data_dir.join("snapshots")),
         Phase::StateStore => format!(
@@ -102,14 +123,24 @@ struct Throttle<T> {
 
 impl<T: PartialEq> Throttle<T> {
     const fn new(now: Instant) -> Self {
-        Self { told: None, at: now }
+        Self {
+            told: None,
+            at: now,
+        }
     }
 
     fn is_due(&mut self, news: T, now: Instant) -> bool {
-        let pause = if self.told.as_ref() == Some(&news) { REPEAT_EVERY } else { TELL_EVERY };
+        let pause = if self.told.as_ref() == Some(&news) {
+            REPEAT_EVERY
+        } else {
+            TELL_EVERY
+        };
         let is_due = now.duration_since(self.at) >= pause;
         if is_due {
-            *self = Self { told: Some(news), at: now };
+            *self = Self {
+                told: Some(news),
+                at: now,
+            };
         }
         is_due
     }
@@ -117,8 +148,8 @@ impl<T: PartialEq> Throttle<T> {
 
 /// Answers the probes of the metrics listener with the progress, while a start is slow.
 ///
-/// On loopback only, because the policy, which may narrow who reaches that listener, is not loaded yet. If the port is
-/// taken, the real listener says so.
+/// On loopback only, because the policy, which may narrow who reaches that listener, is not loaded
+/// yet. If the port is taken, the real listener says so.
 pub(super) struct Probes {
     serving: JoinHandle<()>,
     stop: DropGuard,
@@ -131,15 +162,21 @@ impl Probes {
         let stopped = stop.clone();
         let serving = tokio::spawn(async move {
             if let Some(metrics) = metrics
-                && tokio::time::timeout(TELL_EVERY, stopped.cancelled()).await.is_err()
+                && tokio::time::timeout(TELL_EVERY, stopped.cancelled())
+                    .await
+                    .is_err()
             {
                 answer_probes(metrics, stopped).await;
             }
         });
-        Self { serving, stop: stop.drop_guard() }
+        Self {
+            serving,
+            stop: stop.drop_guard(),
+        }
     }
 
-    /// Frees the port, and closes the connections: a scraper that kept one would hear of the start for ever.
+    /// Frees the port, and closes the connections: a scraper that kept one would hear of the start
+    /// for ever.
     pub(super) async fn stop(self) {
         drop(self.stop);
         let _panicked = self.serving.await;
@@ -147,18 +184,37 @@ impl Probes {
 }
 
 async fn answer_probes(metrics: MetricsConfig, stop: CancellationToken) {
-    let MetricsConfig { listen: mut addr, host_allowlist, ip_allowlist } = metrics;
+    let MetricsConfig {
+        listen: mut addr,
+        host_allowlist,
+        ip_allowlist,
+    } = metrics;
     if addr.ip().is_unspecified() {
-        addr.set_ip(if addr.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() });
+        addr.set_ip(if addr.is_ipv4() {
+            Ipv4Addr::LOCALHOST.into()
+        } else {
+            Ipv6Addr::LOCALHOST.into()
+        });
     }
-    let limits = ListenerLimits { drain_timeout: PROBES_DRAIN, ..ListenerLimits::default() };
-    let options = ListenerOptions { name: ListenerName::Metrics.to_string(), addr, tls: None, limits };
+    let limits = ListenerLimits {
+        drain_timeout: PROBES_DRAIN,
+        ..ListenerLimits::default()
+    };
+    let options = ListenerOptions {
+        name: ListenerName::Metrics.to_string(),
+        addr,
+        tls: None,
+        limits,
+    };
     if addr.ip().is_loopback()
         && let Ok(socket) = HttpListener::bind(options).await
     {
         let reason = || format!("the node is starting: {}", Progress::now());
         let service = prometheus::unavailable(host_allowlist, reason);
-        socket.with_addresses(AddressRules::new(ip_allowlist)).serve(service, stop).await;
+        socket
+            .with_addresses(AddressRules::new(ip_allowlist))
+            .serve(service, stop)
+            .await;
     }
 }
 
@@ -170,11 +226,19 @@ pub(super) async fn tell_until_ready(app: Arc<App>, readiness: Readiness, begun:
     while let Err(reason) = consigner_api::check_ready(&app, &node_ready) {
         let keys = app.keyring.len();
         if throttle.is_due((reason.clone(), keys), Instant::now()) {
-            tracing::info!(keys, applied = app.cluster.status().applied_index, "not ready yet: {reason}");
+            tracing::info!(
+                keys,
+                applied = app.cluster.status().applied_index,
+                "not ready yet: {reason}"
+            );
         }
         tokio::time::sleep(TICK).await;
     }
-    tracing::info!(keys = app.keyring.len(), milliseconds = begun.elapsed().as_millis(), "node ready");
+    tracing::info!(
+        keys = app.keyring.len(),
+        milliseconds = begun.elapsed().as_millis(),
+        "node ready"
+    );
 }
 
 #[cfg(test)]
@@ -192,7 +256,11 @@ mod tests {
         reserved.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
         let listen = reserved.local_addr().unwrap();
         let host_allowlist = HostAllowlist::parse(&["localhost"]).unwrap();
-        let metrics = MetricsConfig { listen, host_allowlist, ip_allowlist: IpAllowlist::default() };
+        let metrics = MetricsConfig {
+            listen,
+            host_allowlist,
+            ip_allowlist: IpAllowlist::default(),
+        };
         let probes = Probes::start(Some(metrics));
         let scrape = async {
             let mut kept = loop {
@@ -201,7 +269,9 @@ mod tests {
                     Err(_) => tokio::time::sleep(TICK).await,
                 }
             };
-            kept.write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n").await.unwrap();
+            kept.write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n")
+                .await
+                .unwrap();
             let mut status = [0; 12];
             kept.read_exact(&mut status).await.unwrap();
             assert_eq!(&status, b"HTTP/1.1 503");
@@ -210,23 +280,44 @@ mod tests {
             kept.read_to_string(&mut rest).await.unwrap();
             assert!(rest.contains("the node is starting"), "{rest}");
         };
-        tokio::time::timeout(Duration::from_secs(20), scrape).await.expect("the connection is closed");
+        tokio::time::timeout(Duration::from_secs(20), scrape)
+            .await
+            .expect("the connection is closed");
     }
 
     #[test]
     fn a_start_that_advances_never_stalls_however_long_it_takes() {
-        let replayed = |done| Progress { phase: Phase::Replay, done, total: Some(1_000) };
-        let mut stall = Stall { progress: replayed(0), length: Duration::ZERO };
-        let longest = (0..10_000).map(|tick| stall.tick(replayed(tick / 10))).max();
+        let replayed = |done| Progress {
+            phase: Phase::Replay,
+            done,
+            total: Some(1_000),
+        };
+        let mut stall = Stall {
+            progress: replayed(0),
+            length: Duration::ZERO,
+        };
+        let longest = (0..10_000)
+            .map(|tick| stall.tick(replayed(tick / 10)))
+            .max();
         assert_eq!(longest, Some(TICK * 10));
-        assert_eq!(stall.tick(Progress { phase: Phase::Listeners, ..replayed(999) }), Duration::ZERO);
+        assert_eq!(
+            stall.tick(Progress {
+                phase: Phase::Listeners,
+                ..replayed(999)
+            }),
+            Duration::ZERO
+        );
     }
 
     #[test]
     fn news_is_told_every_two_seconds_and_the_same_every_thirty() {
         let begun = Instant::now();
         let mut throttle = Throttle::new(begun);
-        let mut is_due = |second: &u64| throttle.is_due((*second).min(5), begun + Duration::from_secs(*second));
-        assert_eq!((0..70).filter(&mut is_due).collect::<Vec<_>>(), [2, 4, 6, 36, 66]);
+        let mut is_due =
+            |second: &u64| throttle.is_due((*second).min(5), begun + Duration::from_secs(*second));
+        assert_eq!(
+            (0..70).filter(&mut is_due).collect::<Vec<_>>(),
+            [2, 4, 6, 36, 66]
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! A node in its own process: runs until a signal, the end of standard input, or a fatal error. SIGHUP reads its TLS
-//! files and tokens again.
+//! A node in its own process: runs until a signal, the end of standard input, or a fatal error.
+//! SIGHUP reads its TLS files and tokens again.
 
 use super::preflight::Prepared;
 use super::starting::Watchdog;
@@ -13,13 +13,14 @@ use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 
-/// A stop takes at most this long, so that the process ends within the promised 10 s; what hangs longer is cut.
+/// A stop takes at most this long, so that the process ends within the promised 10 s; what hangs
+/// longer is cut.
 const STOP_DEADLINE: Duration = Duration::from_millis(9_500);
 
 /// Runs a node until it is asked to stop, then stops it gracefully.
 ///
-/// A fatal error after the start (disk, divergence) ends the process at once with exit code 1: nothing may be
-/// acknowledged after it, and a graceful shutdown would write to the same disk.
+/// A fatal error after the start (disk, divergence) ends the process at once with exit code 1:
+/// nothing may be acknowledged after it, and a graceful shutdown would write to the same disk.
 pub async fn until_stopped(
     prepared: Prepared,
     version: &'static str,
@@ -69,15 +70,21 @@ pub async fn until_stopped(
         node.stop().await;
         Ok(())
     };
-    tokio::time::timeout(STOP_DEADLINE, stop).await.unwrap_or_else(|_| {
-        tracing::warn!("the stop took too long and is cut; the log on disk is complete");
-        Ok(())
-    })
+    tokio::time::timeout(STOP_DEADLINE, stop)
+        .await
+        .unwrap_or_else(|_| {
+            tracing::warn!("the stop took too long and is cut; the log on disk is complete");
+            Ok(())
+        })
 }
 
-/// Ends the process if its start hangs, as on a dead mount. Called before the preflight; [`until_stopped`] ends the watch.
+/// Ends the process if its start hangs, as on a dead mount. Called before the preflight;
+/// [`until_stopped`] ends the watch.
 pub fn watch_start(config: &Config) -> Result<Watchdog> {
-    let log = LogConfig { level: "error".to_owned(), format: config.log.format };
+    let log = LogConfig {
+        level: "error".to_owned(),
+        format: config.log.format,
+    };
     let exit = move |reason: &str| {
         // During the preflight there is no log yet.
         super::logging::start(&log);
@@ -105,8 +112,8 @@ impl Drop for Exit {
 
 /// Flushes the log, and ends the process without running the destructors of C libraries.
 ///
-/// AWS-LC's destructor frees its random generator. A thread that then begins its first TLS handshake aborts the process,
-/// and the supervisor sees SIGABRT instead of the exit code.
+/// AWS-LC's destructor frees its random generator. A thread that then begins its first TLS
+/// handshake aborts the process, and the supervisor sees SIGABRT instead of the exit code.
 pub fn exit_process(code: u8) -> ! {
     super::logging::finish();
     signal_hook::low_level::exit(code.into())
@@ -119,11 +126,16 @@ async fn stdin_end(watch: bool) {
     }
     let (ended, end) = oneshot::channel();
     // A thread of its own: tokio's stdin would hold up the end of the runtime.
-    let spawned = std::thread::Builder::new().name("stdin".to_owned()).spawn(move || {
-        let mut buffer = [0; 64];
-        while std::io::stdin().read(&mut buffer).is_ok_and(|read| read > 0) {}
-        let _nobody_waits = ended.send(());
-    });
+    let spawned = std::thread::Builder::new()
+        .name("stdin".to_owned())
+        .spawn(move || {
+            let mut buffer = [0; 64];
+            while std::io::stdin()
+                .read(&mut buffer)
+                .is_ok_and(|read| read > 0)
+            {}
+            let _nobody_waits = ended.send(());
+        });
     if let Err(error) = spawned {
         tracing::error!(%error, "standard input cannot be watched");
         return std::future::pending().await;
@@ -139,7 +151,9 @@ mod tests {
 
     fn draw_in_new_threads(count: usize) {
         for _ in 0..count {
-            thread::spawn(|| aws_lc_rs::rand::fill(&mut [0; 32]).unwrap()).join().unwrap();
+            thread::spawn(|| aws_lc_rs::rand::fill(&mut [0; 32]).unwrap())
+                .join()
+                .unwrap();
         }
     }
 

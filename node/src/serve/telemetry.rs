@@ -37,25 +37,54 @@ pub(super) fn before_scrape(
         consigner_api::record_ready(&app, &ready);
         record_keys(&app);
         audit.iter().for_each(|audit| audit.record());
-        listeners.iter().for_each(|(name, counters)| counters.record(name));
+        listeners
+            .iter()
+            .for_each(|(name, counters)| counters.record(name));
         idle.record(&app)
     }
 }
 
 fn describe() {
-    describe_gauge!(CLUSTER_INFO, "Always 1; the label names this node's cluster");
+    describe_gauge!(
+        CLUSTER_INFO,
+        "Always 1; the label names this node's cluster"
+    );
     describe_gauge!(SIGNING_QUEUE, "Permits that wait for a signing thread");
     describe_gauge!(MEMORY_LOCKED, "1 while all secrets lie in locked memory");
-    describe_gauge!(SEALER_UP, "0 while a sealer does not open its data keys, or would not after a restart");
-    describe_gauge!(KEYS_CLOSED, "Keys of the cluster that are not open on this node");
-    describe_gauge!(KEYHOLDER_UP, "1 while the keyholder is connected and answers; only on a node that has one");
-    describe_counter!(keyholder::CONNECTIONS, "Connections to the keyholder; each but the first follows its loss");
-    describe_counter!(keyholder::REFUSALS, "What the keyholder refused, or the node refused of it, by reason");
-    describe_counter!("consigner_keys_not_opened_total", "Sealed keys of the cluster that this node cannot open");
-    describe_counter!("consigner_source_keys_total", "Keys of this node's sources, by what became of them");
+    describe_gauge!(
+        SEALER_UP,
+        "0 while a sealer does not open its data keys, or would not after a restart"
+    );
+    describe_gauge!(
+        KEYS_CLOSED,
+        "Keys of the cluster that are not open on this node"
+    );
+    describe_gauge!(
+        KEYHOLDER_UP,
+        "1 while the keyholder is connected and answers; only on a node that has one"
+    );
+    describe_counter!(
+        keyholder::CONNECTIONS,
+        "Connections to the keyholder; each but the first follows its loss"
+    );
+    describe_counter!(
+        keyholder::REFUSALS,
+        "What the keyholder refused, or the node refused of it, by reason"
+    );
+    describe_counter!(
+        "consigner_keys_not_opened_total",
+        "Sealed keys of the cluster that this node cannot open"
+    );
+    describe_counter!(
+        "consigner_source_keys_total",
+        "Keys of this node's sources, by what became of them"
+    );
 }
 
-#[expect(clippy::cast_precision_loss, reason = "keys and queued permits are far fewer than 2^52")]
+#[expect(
+    clippy::cast_precision_loss,
+    reason = "keys and queued permits are far fewer than 2^52"
+)]
 fn record_keys(app: &App) {
     gauge!(SIGNING_QUEUE).set(app.keyring.queued() as f64);
     gauge!(MEMORY_LOCKED).set(f64::from(app.keyring.is_memory_locked()));

@@ -31,7 +31,10 @@ pub(super) struct TokenFile {
 
 impl TokenFile {
     pub(super) fn open(path: &Path, reader: &FileUser) -> Result<Self, TokenFileError> {
-        Ok(Self { path: path.to_owned(), hash: read(path, reader)?.1 })
+        Ok(Self {
+            path: path.to_owned(),
+            hash: read(path, reader)?.1,
+        })
     }
 
     /// The hash that callers' tokens are compared with; it follows reloads.
@@ -41,7 +44,11 @@ impl TokenFile {
 
     /// Reloads the token; after an error the old one stays.
     pub(super) fn read_again(&self) -> Result<(), Error> {
-        self.hash.replace(&read(&self.path, &FileUser::this_process()).context("keymanager.token-file")?.1);
+        self.hash.replace(
+            &read(&self.path, &FileUser::this_process())
+                .context("keymanager.token-file")?
+                .1,
+        );
         Ok(())
     }
 }
@@ -53,7 +60,8 @@ pub fn read_token(path: &Path) -> Result<Text, Error> {
 
 fn read(path: &Path, reader: &FileUser) -> Result<(Text, TokenHash), TokenFileError> {
     let (file, _) = open_secret_for(reader, path, LoosePermissions::Refuse)?;
-    let token = text::read_open(&file, FILE_BYTES_MAX).map_err(|why| TokenFileError::Read(path.to_owned(), why))?;
+    let token = text::read_open(&file, FILE_BYTES_MAX)
+        .map_err(|why| TokenFileError::Read(path.to_owned(), why))?;
     let hash = TokenHash::of(&token).map_err(|why| TokenFileError::Token(path.to_owned(), why))?;
     Ok((token, hash))
 }
@@ -76,7 +84,10 @@ mod tests {
             let error = token.read_again().unwrap_err().to_string();
             let name = file.display();
             let mode = format!("{mode:o}");
-            assert!(error.contains("keymanager.token-file") && error.contains(&mode), "{error}");
+            assert!(
+                error.contains("keymanager.token-file") && error.contains(&mode),
+                "{error}"
+            );
             assert!(error.contains(&format!("chmod 600 {name}")), "{error}");
         }
         std::fs::set_permissions(&file, Permissions::from_mode(0o600)).unwrap();
@@ -102,7 +113,10 @@ mod tests {
 
     #[test]
     fn what_is_no_token_is_refused_without_being_shown() {
-        for (content, said) in [("NIL", "3 characters"), (&format!("{TOKEN}\n{TOKEN}"), "ASCII")] {
+        for (content, said) in [
+            ("NIL", "3 characters"),
+            (&format!("{TOKEN}\n{TOKEN}"), "ASCII"),
+        ] {
             let error = token_in(content.as_bytes()).err().unwrap().to_string();
             assert!(error.contains(said) && !error.contains(TOKEN), "{error}");
         }
@@ -115,7 +129,10 @@ mod tests {
         let mode = rustix::fs::Mode::RUSR | rustix::fs::Mode::WUSR;
         rustix::fs::mknodat(rustix::fs::CWD, &pipe, rustix::fs::FileType::Fifo, mode, 0).unwrap();
         for path in [&pipe, dir.path()] as [&Path; 2] {
-            let error = read(path, &FileUser::this_process()).err().unwrap().to_string();
+            let error = read(path, &FileUser::this_process())
+                .err()
+                .unwrap()
+                .to_string();
             assert!(error.contains("is no file"), "{error}");
         }
     }

@@ -1,7 +1,12 @@
-//! The exporter with an in-process cluster and a real Postgres. Tests control which node leads, which rows each has,
-//! when the database hangs or is full, and when a node dies during a backfill.
+//! The exporter with an in-process cluster and a real Postgres. Tests control which node leads,
+//! which rows each has, when the database hangs or is full, and when a node dies during a backfill.
 #![cfg(feature = "postgres")]
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "tests"
+)]
 
 #[path = "../../../storage/tests/support/archive_db.rs"]
 mod archive_db;

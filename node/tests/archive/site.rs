@@ -17,7 +17,8 @@ use std::time::{Duration, Instant};
 use tokio_util::task::AbortOnDropHandle;
 
 /// Empties the archive.
-pub const LOST: &str = "TRUNCATE consigner.batches, consigner.gaps, consigner.baselines, consigner.signed_blocks,
+pub const LOST: &str =
+    "TRUNCATE consigner.batches, consigner.gaps, consigner.baselines, consigner.signed_blocks,
     consigner.signed_attestations, consigner.signed_exits, consigner.refusals, consigner.key_events,
     consigner.policy_events, consigner.cluster_events";
 
@@ -48,19 +49,36 @@ impl<'p> Site<'p> {
     ) -> Self {
         let mut lab = Lab::new(outboxes.len() as u64, 10);
         lab.timing = steady();
-        lab.disks = disk.into_iter().flat_map(|disk| outboxes.keys().map(move |id| (*id, disk.clone()))).collect();
+        lab.disks = disk
+            .into_iter()
+            .flat_map(|disk| outboxes.keys().map(move |id| (*id, disk.clone())))
+            .collect();
         lab.outboxes = outboxes;
         lab.found().await;
         // Moving the cursor needs newer rules than a cluster starts with.
         until("the rules", async || {
-            lab.nodes.values().all(|node| node.cluster.read(|state| state.rules_version()) >= 3)
+            lab.nodes
+                .values()
+                .all(|node| node.cluster.read(|state| state.rules_version()) >= 3)
         })
         .await;
         postgres.archive(database);
         let config = config(postgres, database);
-        let mut site = Self { postgres, lab, exporters: BTreeMap::new(), database, config, target: 0 };
-        let roles = Roles { writer: Some(WRITER.to_owned()), reader: Some(READER.to_owned()) };
-        migrate::apply(&mut site.connect(OWNER).await, &roles).await.unwrap();
+        let mut site = Self {
+            postgres,
+            lab,
+            exporters: BTreeMap::new(),
+            database,
+            config,
+            target: 0,
+        };
+        let roles = Roles {
+            writer: Some(WRITER.to_owned()),
+            reader: Some(READER.to_owned()),
+        };
+        migrate::apply(&mut site.connect(OWNER).await, &roles)
+            .await
+            .unwrap();
         site.lead(1).await;
         for id in exporting {
             site.export(*id);
@@ -76,7 +94,13 @@ impl<'p> Site<'p> {
     pub fn export(&mut self, id: u64) {
         let (archive, run) = start(&self.config, self.cluster(id).clone());
         let task = AbortOnDropHandle::new(tokio::spawn(run));
-        self.exporters.insert(id, Running { archive, _task: task });
+        self.exporters.insert(
+            id,
+            Running {
+                archive,
+                _task: task,
+            },
+        );
     }
 
     /// Makes a node the leader.
@@ -85,7 +109,10 @@ impl<'p> Site<'p> {
         while self.cluster(id).leadership() != Leadership::This {
             assert!(began.elapsed() < DEADLINE, "node {id} does not lead");
             let leader = self.lab.leader().await;
-            let _moved_or_again = self.cluster(leader).hand_over(Some(id), Duration::from_secs(5)).await;
+            let _moved_or_again = self
+                .cluster(leader)
+                .hand_over(Some(id), Duration::from_secs(5))
+                .await;
             self.cluster(id).barrier(DEADLINE).await.unwrap();
         }
     }
@@ -94,7 +121,12 @@ impl<'p> Site<'p> {
     pub async fn attest(&mut self, id: u64, count: u64) {
         for _ in 0..count {
             self.target += 1;
-            sign(self.cluster(id), &attestation(self.target - 1, self.target, 1)).await.unwrap();
+            sign(
+                self.cluster(id),
+                &attestation(self.target - 1, self.target, 1),
+            )
+            .await
+            .unwrap();
         }
     }
 
@@ -107,21 +139,29 @@ impl<'p> Site<'p> {
         self.postgres.sql(self.database, text).trim().to_owned()
     }
 
-    /// The number of distinct attestations; one whose answer was lost may be stored twice, as a repeat.
+    /// The number of distinct attestations; one whose answer was lost may be stored twice, as a
+    /// repeat.
     pub fn targets(&self) -> u64 {
-        self.sql("SELECT count(DISTINCT target_epoch) FROM consigner.signed_attestations").parse().unwrap()
+        self.sql("SELECT count(DISTINCT target_epoch) FROM consigner.signed_attestations")
+            .parse()
+            .unwrap()
     }
 
     /// Waits long enough for the exporter's next try, whose pauses grow while a failure lasts.
     pub async fn later(&self, what: &str, mut holds: impl FnMut() -> bool) {
         let deadline = Deadline::default();
         while !holds() {
-            deadline.pause(format!("waited too long for {what}: {:?}", self.statuses())).await;
+            deadline
+                .pause(format!("waited too long for {what}: {:?}", self.statuses()))
+                .await;
         }
     }
 
     fn statuses(&self) -> Vec<ExporterStatus> {
-        self.exporters.values().map(|running| running.archive.status()).collect()
+        self.exporters
+            .values()
+            .map(|running| running.archive.status())
+            .collect()
     }
 
     /// The database loses everything.
@@ -130,24 +170,38 @@ impl<'p> Site<'p> {
         self.postgres.end_sessions();
     }
 
-    /// Waits until everything is archived, these nodes know it, and those that keep nothing have purged it.
+    /// Waits until everything is archived, these nodes know it, and those that keep nothing have
+    /// purged it.
     pub async fn archived(&self, leader: u64, nodes: &[u64]) {
-        let newest =
-            format!("SELECT max(log_index) FROM consigner.signed_attestations WHERE target_epoch = {}", self.target);
-        self.later("the newest row", || !self.sql(&newest).is_empty()).await;
+        let newest = format!(
+            "SELECT max(log_index) FROM consigner.signed_attestations WHERE target_epoch = {}",
+            self.target
+        );
+        self.later("the newest row", || !self.sql(&newest).is_empty())
+            .await;
         let index = self.sql(&newest).parse().unwrap();
         let exports = || self.exporters[&leader].archive.status().state == ExporterState::Exporting;
-        self.later("the cursor", || exports() && nodes.iter().all(|id| self.is_through_with(*id, index))).await;
+        self.later("the cursor", || {
+            exports() && nodes.iter().all(|id| self.is_through_with(*id, index))
+        })
+        .await;
     }
 
     /// Asks the outbox itself: its status is up to a second old, and may be from before these rows.
     fn is_through_with(&self, id: u64, index: u64) -> bool {
         let cluster = self.cluster(id);
-        let Some(cursor) = cluster.archive_cursor().filter(|cursor| cursor.index >= index) else { return false };
+        let Some(cursor) = cluster
+            .archive_cursor()
+            .filter(|cursor| cursor.index >= index)
+        else {
+            return false;
+        };
         let keeps = !self.lab.outboxes[&id].keep_confirmed.is_zero();
         let is_purged = cluster.recorded_since().unwrap() >= cursor.index;
         // A segment can be removed while it is read.
-        let nothing_waits = cluster.recorded_after(cursor.index, 1).is_ok_and(|rows| rows.is_empty());
+        let nothing_waits = cluster
+            .recorded_after(cursor.index, 1)
+            .is_ok_and(|rows| rows.is_empty());
         nothing_waits && (keeps || is_purged)
     }
 
@@ -156,7 +210,11 @@ impl<'p> Site<'p> {
         let mut found = None;
         self.later(class, || {
             let status = self.exporters[&id].archive.status();
-            found = status.trouble.into_iter().chain(status.last_trouble).find(|trouble| trouble.class == class);
+            found = status
+                .trouble
+                .into_iter()
+                .chain(status.last_trouble)
+                .find(|trouble| trouble.class == class);
             found.is_some()
         })
         .await;
@@ -166,7 +224,10 @@ impl<'p> Site<'p> {
     /// Waits until this node's current failure has this class, and this text in its reason.
     pub async fn failing(&self, id: u64, class: &str, text: &str) {
         let trouble = || self.exporters[&id].archive.status().trouble;
-        self.later(text, || trouble().is_some_and(|it| it.class == class && it.reason.contains(text))).await;
+        self.later(text, || {
+            trouble().is_some_and(|it| it.class == class && it.reason.contains(text))
+        })
+        .await;
     }
 
     /// Retries during an election or while the database does not answer, but fails if that lasts.
@@ -186,14 +247,19 @@ impl<'p> Site<'p> {
     pub async fn verified(&self, id: u64) -> VerifyReport {
         let mut archive = self.connect(WRITER).await;
         let clusters = archive.clusters().await.unwrap();
-        let report = verify(&mut archive, &clusters[0], None, |_, _| ()).await.unwrap();
+        let report = verify(&mut archive, &clusters[0], None, |_, _| ())
+            .await
+            .unwrap();
         assert!(report.is_complete(), "{report:#?}");
         assert_eq!(report.head, self.cluster(id).archive_cursor());
         report
     }
 
     pub async fn connect(&self, role: &str) -> Archive {
-        archive_db(self.postgres, role, self.database, DEADLINE).connect().await.unwrap()
+        archive_db(self.postgres, role, self.database, DEADLINE)
+            .connect()
+            .await
+            .unwrap()
     }
 }
 
@@ -201,7 +267,10 @@ fn config(postgres: &Postgres, database: &str) -> PostgresConfig {
     // Long enough for a loaded machine to connect; a hanging database delays the test by as much.
     let deadline = Duration::from_secs(3);
     PostgresConfig {
-        database: ArchiveDb { application: ArchiveDb::APPLICATION, ..archive_db(postgres, WRITER, database, deadline) },
+        database: ArchiveDb {
+            application: ArchiveDb::APPLICATION,
+            ..archive_db(postgres, WRITER, database, deadline)
+        },
         // Few, so that there is more than one batch of everything.
         batch_rows: 5,
         flush_interval: Duration::from_millis(50),

@@ -11,15 +11,27 @@ use consigner_storage::archive::migrate;
 use consigner_testkit::postgres::{OWNER, Postgres, WRITER};
 
 pub async fn a_cluster_that_was_replaced_stops_exporting_and_alarms(postgres: &Postgres) {
-    let outbox = OutboxOptions { mode: OutboxMode::Archived, ..OutboxOptions::default() };
+    let outbox = OutboxOptions {
+        mode: OutboxMode::Archived,
+        ..OutboxOptions::default()
+    };
     let mut site = Site::start(postgres, "successor", [(1, outbox)].into(), &[1], None).await;
     site.attest(1, 3).await;
     site.archived(1, &[1]).await;
-    let known = site.exporters[&1].archive.signed_at_most(&[KEY]).await.unwrap();
-    assert_eq!(known[0].attestation.map(|vote| vote.max_target_epoch), Some(site.newest()));
+    let known = site.exporters[&1]
+        .archive
+        .signed_at_most(&[KEY])
+        .await
+        .unwrap();
+    assert_eq!(
+        known[0].attestation.map(|vote| vote.max_target_epoch),
+        Some(site.newest())
+    );
 
     let newer = ClusterId([0x2e; 16]);
-    let archived = migrate::adopt(&mut site.connect(OWNER).await, &newer).await.unwrap();
+    let archived = migrate::adopt(&mut site.connect(OWNER).await, &newer)
+        .await
+        .unwrap();
     site.attest(1, 1).await;
     // An adopted cluster that does not write may never have started.
     site.archived(1, &[1]).await;
@@ -28,10 +40,17 @@ pub async fn a_cluster_that_was_replaced_stops_exporting_and_alarms(postgres: &P
     let mut after = before;
     let rows: Vec<_> = archive_rows(1, 1, vec![Change::KeyAdded(KEY)]).collect();
     after.add(&rows[0]);
-    site.connect(WRITER).await.write(&archived, &before, &rows, &after, 1).await.unwrap();
+    site.connect(WRITER)
+        .await
+        .write(&archived, &before, &rows, &after, 1)
+        .await
+        .unwrap();
     // Also while there is nothing to export.
     let reason = site.troubled(1, "superseded").await.reason;
-    assert!(reason.contains(&newer.to_string()) && reason.contains("stop one of the two at once"), "{reason}");
+    assert!(
+        reason.contains(&newer.to_string()) && reason.contains("stop one of the two at once"),
+        "{reason}"
+    );
     let written = site.targets();
     site.attest(1, 2).await;
     site.later("another look", || {
@@ -39,7 +58,11 @@ pub async fn a_cluster_that_was_replaced_stops_exporting_and_alarms(postgres: &P
         trouble.is_some_and(|trouble| trouble.class == "superseded" && trouble.times > 2)
     })
     .await;
-    assert_eq!(site.targets(), written, "nothing is written beside the newer cluster");
+    assert_eq!(
+        site.targets(),
+        written,
+        "nothing is written beside the newer cluster"
+    );
 
     site.sql("UPDATE consigner.batches SET written_at = written_at - interval '1 hour' WHERE cluster = 2");
     site.archived(1, &[1]).await;

@@ -1,8 +1,9 @@
-//! Fetches outbox rows from any members that have them, for a hole in this node's outbox or a database that lost rows.
+//! Fetches outbox rows from any members that have them, for a hole in this node's outbox or a
+//! database that lost rows.
 //!
-//! All members, this node included, are asked for the same page. An answer counts only for the range that the member
-//! has completely. Rows are equal on every node, so a member that contradicts any row of this node is excluded; if
-//! other members contradict each other, all of them are.
+//! All members, this node included, are asked for the same page. An answer counts only for the
+//! range that the member has completely. Rows are equal on every node, so a member that contradicts
+//! any row of this node is excluded; if other members contradict each other, all of them are.
 
 use super::serve::{ROWS_MAX, read};
 use super::{MemberRows, OutboxTaskError, on_disk};
@@ -29,14 +30,23 @@ impl PeerAnswers {
         let reason = |said: &MemberRows| match said {
             MemberRows::Since(_) => None,
             MemberRows::Silent(reason) => Some(reason.clone()),
-            MemberRows::Contradicts(index) => Some(format!("its row of log index {index} differs from another node's")),
+            MemberRows::Contradicts(index) => Some(format!(
+                "its row of log index {index} differs from another node's"
+            )),
         };
-        self.0.iter().filter_map(|(node, said)| Some((*node, reason(said)?))).collect()
+        self.0
+            .iter()
+            .filter_map(|(node, said)| Some((*node, reason(said)?)))
+            .collect()
     }
 
     fn contradicts(&mut self, node: u64, index: u64) {
         metrics::counter!("consigner_outbox_conflicts_total").increment(1);
-        tracing::error!(node, index, "a member's outbox row differs from another node's; its rows are not used");
+        tracing::error!(
+            node,
+            index,
+            "a member's outbox row differs from another node's; its rows are not used"
+        );
         self.0.insert(node, MemberRows::Contradicts(index));
     }
 }
@@ -65,15 +75,32 @@ enum Outcome {
 }
 
 impl Cluster {
-    /// The first page of rows in `(after, upto]` that any member has; `None` if no member that answers has any. Waits a
-    /// few seconds, once, for members that are down.
-    pub async fn fetch_rows(&self, mut after: u64, upto: u64, answers: &mut PeerAnswers) -> Option<PeerRows> {
+    /// The first page of rows in `(after, upto]` that any member has; `None` if no member that
+    /// answers has any. Waits a few seconds, once, for members that are down.
+    pub async fn fetch_rows(
+        &self,
+        mut after: u64,
+        upto: u64,
+        answers: &mut PeerAnswers,
+    ) -> Option<PeerRows> {
         while after < upto {
-            let asked = AskRows { after, upto, max: ROWS_MAX };
-            match combine(self.ask_members(asked, answers).await, asked, self.node_id(), answers) {
+            let asked = AskRows {
+                after,
+                upto,
+                max: ROWS_MAX,
+            };
+            match combine(
+                self.ask_members(asked, answers).await,
+                asked,
+                self.node_id(),
+                answers,
+            ) {
                 Outcome::Page(page) => match self.first_contradiction(&page).await {
                     None => return Some(page),
-                    Some(index) => page.nodes.into_iter().for_each(|node| answers.contradicts(node, index)),
+                    Some(index) => page
+                        .nodes
+                        .into_iter()
+                        .for_each(|node| answers.contradicts(node, index)),
                 },
                 Outcome::Retry(next) => after = next,
             }
@@ -81,8 +108,8 @@ impl Cluster {
         None
     }
 
-    /// This node may have some rows of a page although it could not answer for all of it. An outbox that cannot be read
-    /// contradicts nobody.
+    /// This node may have some rows of a page although it could not answer for all of it. An outbox
+    /// that cannot be read contradicts nobody.
     async fn first_contradiction(&self, page: &PeerRows) -> Option<u64> {
         if page.nodes.contains(&self.node_id()) {
             return None;
@@ -90,17 +117,29 @@ impl Cluster {
         let PeerRows { after, upto, .. } = *page;
         let rows = page.encoded.clone();
         let compared = on_disk(self, move |outbox| outbox.compare(after, upto, &rows)).await;
-        let Err(OutboxTaskError::Outbox(OutboxError::Segment(SegmentError::Conflict(index)))) = compared else {
+        let Err(OutboxTaskError::Outbox(OutboxError::Segment(SegmentError::Conflict(index)))) =
+            compared
+        else {
             return None;
         };
         Some(index)
     }
 
-    pub(super) async fn ask_members(&self, asked: AskRows, answers: &mut PeerAnswers) -> BTreeMap<u64, Rows> {
+    pub(super) async fn ask_members(
+        &self,
+        asked: AskRows,
+        answers: &mut PeerAnswers,
+    ) -> BTreeMap<u64, Rows> {
         let unheard = answers.unheard();
-        let others = self.other_members().into_iter().map(|(id, member)| (id, Some(member)));
-        let members = others.chain([(self.node_id(), None)]).filter(|(id, _)| !unheard.contains_key(id));
-        let calls = members.map(|(id, member)| async move { (id, self.ask_member(id, member, asked).await) });
+        let others = self
+            .other_members()
+            .into_iter()
+            .map(|(id, member)| (id, Some(member)));
+        let members = others
+            .chain([(self.node_id(), None)])
+            .filter(|(id, _)| !unheard.contains_key(id));
+        let calls = members
+            .map(|(id, member)| async move { (id, self.ask_member(id, member, asked).await) });
         let mut replies = BTreeMap::new();
         for (node, reply) in futures::future::join_all(calls).await {
             answers.0.insert(node, said(&reply));
@@ -110,13 +149,22 @@ impl Cluster {
     }
 
     /// `None` stands for this node.
-    async fn ask_member(&self, id: u64, member: Option<Member>, asked: AskRows) -> Result<Rows, String> {
+    async fn ask_member(
+        &self,
+        id: u64,
+        member: Option<Member>,
+        asked: AskRows,
+    ) -> Result<Rows, String> {
         let Some(member) = member else {
             let applied = self.applied_index();
             let rows = on_disk(self, move |outbox| read(outbox, asked, applied)).await;
             return rows.map_err(|error| one_line(&error));
         };
-        let rows = self.peers.links.call((id, &member), wire::RECORDED, &asked, CALL_DEADLINE).await;
+        let rows = self
+            .peers
+            .links
+            .call((id, &member), wire::RECORDED, &asked, CALL_DEADLINE)
+            .await;
         rows.map_err(|error| one_line(&error))
     }
 
@@ -133,14 +181,22 @@ impl Cluster {
 
 fn said(reply: &Result<Rows, String>) -> MemberRows {
     match reply {
-        Ok(rows) if rows.since == u64::MAX => MemberRows::Silent("it does not know which rows it has".to_owned()),
+        Ok(rows) if rows.since == u64::MAX => {
+            MemberRows::Silent("it does not know which rows it has".to_owned())
+        }
         Ok(rows) => MemberRows::Since(rows.since),
         Err(reason) => MemberRows::Silent(reason.clone()),
     }
 }
 
-/// The page ends where the shortest answer ends, so that every row is compared with every copy of it.
-fn combine(replies: BTreeMap<u64, Rows>, asked: AskRows, own: u64, answers: &mut PeerAnswers) -> Outcome {
+/// The page ends where the shortest answer ends, so that every row is compared with every copy of
+/// it.
+fn combine(
+    replies: BTreeMap<u64, Rows>,
+    asked: AskRows,
+    own: u64,
+    answers: &mut PeerAnswers,
+) -> Outcome {
     let mut next = asked.upto;
     let mut upto = asked.upto;
     let mut copies = Vec::new();
@@ -154,23 +210,44 @@ fn combine(replies: BTreeMap<u64, Rows>, asked: AskRows, own: u64, answers: &mut
                 upto = upto.min(covered);
                 copies.push((node, reply.rows, entries));
             }
-            Err(reason) => drop(answers.0.insert(node, MemberRows::Silent(reason.to_owned()))),
+            Err(reason) => drop(
+                answers
+                    .0
+                    .insert(node, MemberRows::Silent(reason.to_owned())),
+            ),
         }
     }
     // This node's own copy, if it has one, is the reference.
     copies.sort_by_key(|(node, ..)| *node != own);
     let nodes: Vec<u64> = copies.iter().map(|(node, ..)| *node).collect();
     let mut copies = copies.into_iter();
-    let Some((reference, rows, mut entries)) = copies.next() else { return Outcome::Retry(next) };
-    let differing: Vec<(u64, u64)> =
-        copies.filter_map(|(node, theirs, _)| Some((node, first_difference(&rows, &theirs, upto)?))).collect();
+    let Some((reference, rows, mut entries)) = copies.next() else {
+        return Outcome::Retry(next);
+    };
+    let differing: Vec<(u64, u64)> = copies
+        .filter_map(|(node, theirs, _)| Some((node, first_difference(&rows, &theirs, upto)?)))
+        .collect();
     let Some(&(_, first_index)) = differing.first() else {
         entries.retain(|entry| entry.index <= upto);
-        let encoded = rows.into_iter().take(entries.len()).map(|row| (row.index, row.content)).collect();
-        return Outcome::Page(PeerRows { nodes, after: asked.after, upto, entries, encoded });
+        let encoded = rows
+            .into_iter()
+            .take(entries.len())
+            .map(|row| (row.index, row.content))
+            .collect();
+        return Outcome::Page(PeerRows {
+            nodes,
+            after: asked.after,
+            upto,
+            entries,
+            encoded,
+        });
     };
     if reference != own {
-        answers.0.extend(nodes.into_iter().map(|node| (node, MemberRows::Contradicts(first_index))));
+        answers.0.extend(
+            nodes
+                .into_iter()
+                .map(|node| (node, MemberRows::Contradicts(first_index))),
+        );
     }
     for (node, index) in differing {
         answers.contradicts(node, index);
@@ -178,7 +255,8 @@ fn combine(replies: BTreeMap<u64, Rows>, asked: AskRows, own: u64, answers: &mut
     Outcome::Retry(asked.after)
 }
 
-/// Returns the log index up to which a reply is complete, and its decoded rows; or why it is of no use.
+/// Returns the log index up to which a reply is complete, and its decoded rows; or why it is of no
+/// use.
 fn check(reply: &Rows, asked: AskRows) -> Result<(u64, Vec<Recorded>), &'static str> {
     let covered = reply.upto.min(reply.applied).min(asked.upto);
     if covered <= asked.after {
@@ -186,10 +264,14 @@ fn check(reply: &Rows, asked: AskRows) -> Result<(u64, Vec<Recorded>), &'static 
     }
     let mut entries: Vec<Recorded> = Vec::new();
     for row in &reply.rows {
-        if row.index <= entries.last().map_or(asked.after, |last| last.index) || row.index > covered {
+        if row.index <= entries.last().map_or(asked.after, |last| last.index) || row.index > covered
+        {
             return Err("its rows are not in log order");
         }
-        entries.push(decoded(row.index, &row.content).map_err(|_| "one of its rows cannot be read by this version")?);
+        entries.push(
+            decoded(row.index, &row.content)
+                .map_err(|_| "one of its rows cannot be read by this version")?,
+        );
     }
     Ok((covered, entries))
 }
@@ -200,8 +282,14 @@ fn first_difference(ours: &[Row], theirs: &[Row], upto: u64) -> Option<u64> {
     let ours = &ours[..upto(ours)];
     let theirs = &theirs[..upto(theirs)];
     let shared = ours.iter().zip(theirs).find(|(our, their)| our != their);
-    let longer = || ours.get(theirs.len()).or_else(|| theirs.get(ours.len())).map(|row| row.index);
-    shared.map(|(our, their)| our.index.min(their.index)).or_else(longer)
+    let longer = || {
+        ours.get(theirs.len())
+            .or_else(|| theirs.get(ours.len()))
+            .map(|row| row.index)
+    };
+    shared
+        .map(|(our, their)| our.index.min(their.index))
+        .or_else(longer)
 }
 
 #[cfg(test)]
@@ -209,19 +297,36 @@ mod tests {
     use super::*;
     use consigner_rules::{Change, PublicKey, codec};
 
-    const ASKED: AskRows = AskRows { after: 10, upto: 50, max: 100 };
+    const ASKED: AskRows = AskRows {
+        after: 10,
+        upto: 50,
+        max: 100,
+    };
     const OWN: u64 = 1;
 
     fn row(index: u64, content: u8) -> Row {
-        Row { index, content: codec::encode(&(index, vec![Change::KeyAdded(PublicKey([content; 48]))])) }
+        Row {
+            index,
+            content: codec::encode(&(index, vec![Change::KeyAdded(PublicKey([content; 48]))])),
+        }
     }
 
     fn has(upto: u64, rows: &[(u64, u8)]) -> Rows {
-        Rows { since: ASKED.after, applied: 90, upto, rows: rows.iter().map(|&(index, it)| row(index, it)).collect() }
+        Rows {
+            since: ASKED.after,
+            applied: 90,
+            upto,
+            rows: rows.iter().map(|&(index, it)| row(index, it)).collect(),
+        }
     }
 
     fn begins(since: u64) -> Rows {
-        Rows { since, applied: 90, upto: ASKED.after, rows: Vec::new() }
+        Rows {
+            since,
+            applied: 90,
+            upto: ASKED.after,
+            rows: Vec::new(),
+        }
     }
 
     /// The nodes and end of the page, or where to ask again.
@@ -234,7 +339,10 @@ mod tests {
             Outcome::Page(page) => {
                 let indexes: Vec<u64> = page.entries.iter().map(|entry| entry.index).collect();
                 assert!(indexes.iter().all(|index| *index <= page.upto), "{page:?}");
-                assert!(page.encoded.iter().map(|(index, _)| index).eq(&indexes), "{page:?}");
+                assert!(
+                    page.encoded.iter().map(|(index, _)| index).eq(&indexes),
+                    "{page:?}"
+                );
                 Ok((page.nodes, page.upto))
             }
             Outcome::Retry(next) => Err(next),
@@ -245,13 +353,26 @@ mod tests {
     #[test]
     fn rows_come_from_whoever_has_them_and_end_with_the_shortest_answer() {
         let some: &[(u64, u8)] = &[(20, 1), (30, 1)];
-        assert_eq!(combined(&[(1, begins(60)), (2, begins(40)), (3, has(50, some))]), (Ok((vec![3], 50)), vec![]));
+        assert_eq!(
+            combined(&[(1, begins(60)), (2, begins(40)), (3, has(50, some))]),
+            (Ok((vec![3], 50)), vec![])
+        );
         let two = [(2, has(50, some)), (3, has(25, &some[..1]))];
-        assert_eq!(combined(&two), (Ok((vec![2, 3], 25)), vec![]), "what is behind comes with the next question");
+        assert_eq!(
+            combined(&two),
+            (Ok((vec![2, 3], 25)), vec![]),
+            "what is behind comes with the next question"
+        );
         let own = [(1, has(50, some)), (2, begins(60)), (3, has(50, some))];
         assert_eq!(combined(&own), (Ok((vec![1, 3], 50)), vec![]));
-        assert_eq!(combined(&[(1, begins(60)), (2, begins(40)), (3, begins(u64::MAX))]), (Err(40), vec![]));
-        assert_eq!(combined(&[(1, begins(50)), (2, begins(70)), (3, begins(u64::MAX))]), (Err(ASKED.upto), vec![]));
+        assert_eq!(
+            combined(&[(1, begins(60)), (2, begins(40)), (3, begins(u64::MAX))]),
+            (Err(40), vec![])
+        );
+        assert_eq!(
+            combined(&[(1, begins(50)), (2, begins(70)), (3, begins(u64::MAX))]),
+            (Err(ASKED.upto), vec![])
+        );
         assert_eq!(combined(&[]), (Err(ASKED.upto), vec![]));
     }
 
@@ -263,26 +384,65 @@ mod tests {
         let more = &[(20, 1), (25, 9), (30, 1)][..];
         for wrong in [altered, less, more] {
             let against_own = [(1, has(50, good)), (2, has(50, good)), (3, has(50, wrong))];
-            assert_eq!(combined(&against_own), (Err(ASKED.after), vec![3]), "{wrong:?}");
-            let others = [(1, begins(60)), (2, has(50, good)), (3, has(50, wrong)), (4, begins(12))];
-            assert_eq!(combined(&others), (Err(ASKED.after), vec![2, 3]), "nobody knows who is right: {wrong:?}");
+            assert_eq!(
+                combined(&against_own),
+                (Err(ASKED.after), vec![3]),
+                "{wrong:?}"
+            );
+            let others = [
+                (1, begins(60)),
+                (2, has(50, good)),
+                (3, has(50, wrong)),
+                (4, begins(12)),
+            ];
+            assert_eq!(
+                combined(&others),
+                (Err(ASKED.after), vec![2, 3]),
+                "nobody knows who is right: {wrong:?}"
+            );
         }
         let mut answers = PeerAnswers::default();
-        let _again = combine([(2, has(50, good)), (3, has(50, altered))].into(), ASKED, OWN, &mut answers);
-        assert!(answers.unheard()[&3].contains("log index 30"), "{answers:?}");
+        let _again = combine(
+            [(2, has(50, good)), (3, has(50, altered))].into(),
+            ASKED,
+            OWN,
+            &mut answers,
+        );
+        assert!(
+            answers.unheard()[&3].contains("log index 30"),
+            "{answers:?}"
+        );
     }
 
     #[test]
     fn an_unusable_answer_excludes_only_its_member() {
         let disorder = has(50, &[(30, 1), (20, 1)]);
-        assert_eq!(combined(&[(2, disorder), (3, has(50, &[(20, 1)]))]), (Ok((vec![3], 50)), vec![2]));
-        let not_applied = Rows { applied: 10, ..has(50, &[]) };
-        assert_eq!(combined(&[(2, not_applied), (3, begins(40))]), (Err(40), vec![2]));
+        assert_eq!(
+            combined(&[(2, disorder), (3, has(50, &[(20, 1)]))]),
+            (Ok((vec![3], 50)), vec![2])
+        );
+        let not_applied = Rows {
+            applied: 10,
+            ..has(50, &[])
+        };
+        assert_eq!(
+            combined(&[(2, not_applied), (3, begins(40))]),
+            (Err(40), vec![2])
+        );
     }
 
     #[test]
     fn an_answer_counts_only_up_to_what_was_applied() {
-        let covered = |applied, upto, rows| check(&Rows { applied, ..has(upto, rows) }, ASKED).map(|(upto, _)| upto);
+        let covered = |applied, upto, rows| {
+            check(
+                &Rows {
+                    applied,
+                    ..has(upto, rows)
+                },
+                ASKED,
+            )
+            .map(|(upto, _)| upto)
+        };
         let some = &[(20, 1), (30, 1)][..];
         assert_eq!(covered(90, 50, some), Ok(50));
         assert_eq!(covered(90, 50, &[]), Ok(50), "nothing was changed there");
@@ -294,11 +454,29 @@ mod tests {
 
     #[test]
     fn rows_outside_the_request_are_not_used() {
-        for rows in [&[(10, 1)][..], &[(30, 1), (20, 1)], &[(20, 1), (20, 1)], &[(51, 1)]] {
-            assert!(check(&has(60, rows), ASKED).unwrap_err().contains("order"), "{rows:?}");
+        for rows in [
+            &[(10, 1)][..],
+            &[(30, 1), (20, 1)],
+            &[(20, 1), (20, 1)],
+            &[(51, 1)],
+        ] {
+            assert!(
+                check(&has(60, rows), ASKED).unwrap_err().contains("order"),
+                "{rows:?}"
+            );
         }
-        let unreadable = Rows { rows: vec![Row { index: 20, content: vec![9] }], ..has(50, &[]) };
-        assert!(check(&unreadable, ASKED).unwrap_err().contains("cannot be read"));
+        let unreadable = Rows {
+            rows: vec![Row {
+                index: 20,
+                content: vec![9],
+            }],
+            ..has(50, &[])
+        };
+        assert!(
+            check(&unreadable, ASKED)
+                .unwrap_err()
+                .contains("cannot be read")
+        );
     }
 
     #[test]

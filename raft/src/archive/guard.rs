@@ -3,7 +3,8 @@
 //! ```text
 //! Fine --(50 % of the share)--> Half --(80 %)--> High --(100 %)--> Full --(3 points below a threshold)--> ..
 //! ```
-//! The levels only warn. A missing archive must not cost a signature, so only the disk's own guard stops proposals.
+//! The levels only warn. A missing archive must not cost a signature, so only the disk's own guard
+//! stops proposals.
 
 use super::{OutboxLevel, OutboxOptions, OutboxStatus, RepairStatus};
 use crate::disk::guard::MARGIN;
@@ -30,7 +31,11 @@ impl OutboxGuard {
     /// Starts with an empty status.
     pub(crate) fn new(options: OutboxOptions) -> Self {
         let answers = Arc::new(Semaphore::new(ANSWERS_MAX));
-        Self { options, answers, seen: Mutex::default() }
+        Self {
+            options,
+            answers,
+            seen: Mutex::default(),
+        }
     }
 
     /// The outbox's share in bytes; `None` until the disk has been measured.
@@ -44,7 +49,11 @@ impl OutboxGuard {
         let mut seen = self.lock();
         let before = seen.level;
         let level = next(before, status.bytes, status.limit_bytes);
-        *seen = OutboxStatus { level, healing: seen.healing.take(), ..status };
+        *seen = OutboxStatus {
+            level,
+            healing: seen.healing.take(),
+            ..status
+        };
         (before, level)
     }
 
@@ -69,8 +78,11 @@ fn next(before: OutboxLevel, bytes: u64, limit: u64) -> OutboxLevel {
         return before;
     }
     let percent = u128::from(bytes) * 100 / u128::from(limit);
-    let thresholds =
-        [(OutboxLevel::Full, FULL_PERCENT), (OutboxLevel::High, HIGH_PERCENT), (OutboxLevel::Half, HALF_PERCENT)];
+    let thresholds = [
+        (OutboxLevel::Full, FULL_PERCENT),
+        (OutboxLevel::High, HIGH_PERCENT),
+        (OutboxLevel::Half, HALF_PERCENT),
+    ];
     let reached = thresholds.into_iter().find(|(level, threshold)| {
         // Hysteresis, so that one entry more or less does not produce a log line.
         let is_left_below = before >= *level;
@@ -88,7 +100,13 @@ mod tests {
     use super::*;
 
     fn status(bytes: u64) -> OutboxStatus {
-        OutboxStatus { rows: 7, bytes, limit_bytes: 100 << 10, oldest_index: Some(3), ..OutboxStatus::default() }
+        OutboxStatus {
+            rows: 7,
+            bytes,
+            limit_bytes: 100 << 10,
+            oldest_index: Some(3),
+            ..OutboxStatus::default()
+        }
     }
 
     #[test]
@@ -111,14 +129,24 @@ mod tests {
         ];
         let mut before = Fine;
         for (percent, level) in course {
-            assert_eq!(guard.saw(status(percent << 10)), (before, level), "{percent} %");
+            assert_eq!(
+                guard.saw(status(percent << 10)),
+                (before, level),
+                "{percent} %"
+            );
             before = level;
         }
     }
 
     #[test]
     fn a_share_is_of_the_whole_file_system_once_that_is_known() {
-        let guard = OutboxGuard::new(OutboxOptions { share_percent: 20, ..OutboxOptions::default() });
-        assert_eq!((guard.limit(0), guard.limit(1_000), guard.limit(u64::MAX)), (None, Some(200), Some(u64::MAX / 5)));
+        let guard = OutboxGuard::new(OutboxOptions {
+            share_percent: 20,
+            ..OutboxOptions::default()
+        });
+        assert_eq!(
+            (guard.limit(0), guard.limit(1_000), guard.limit(u64::MAX)),
+            (None, Some(200), Some(u64::MAX / 5))
+        );
     }
 }

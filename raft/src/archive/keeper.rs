@@ -18,8 +18,8 @@ const KEEP_EVERY: Duration = Duration::from_secs(1);
 /// A status lists at most this many faults; more mean a broken disk anyway.
 const FAULTS_MAX: usize = 16;
 
-/// Rows stay at least this long after their confirmation, however old they are: a standby lags most while a backlog is
-/// written.
+/// Rows stay at least this long after their confirmation, however old they are: a standby lags most
+/// while a backlog is written.
 const SETTLE: Duration = Duration::from_secs(15 * 60);
 
 impl Cluster {
@@ -39,33 +39,45 @@ impl Cluster {
             };
             if let Some(error) = failed {
                 metrics::counter!("consigner_outbox_failures_total").increment(1);
-                tracing::error!(error = one_line(&error), "housekeeping of the outbox failed");
+                tracing::error!(
+                    error = one_line(&error),
+                    "housekeeping of the outbox failed"
+                );
             }
             self.outbox.set_repair_status(self.repair_outbox().await);
         }
     }
 
     /// Returns the outbox's status and the first error.
-    async fn tidy(&self, settled: &mut Settled) -> Result<(OutboxStatus, Option<OutboxError>), OutboxTaskError> {
+    async fn tidy(
+        &self,
+        settled: &mut Settled,
+    ) -> Result<(OutboxStatus, Option<OutboxError>), OutboxTaskError> {
         let cursor = self.archive_cursor();
         let applied = self.applied_index();
         let options = &self.outbox.options;
         let confirmed = purgeable(&options.mode, cursor, applied);
         let before = self.outbox.status();
         // Copies of archived rows must not fill the disk, but a few of them make no difference.
-        let has_room = self.disk.has_room_for_repair() || before.kept_bytes < self.disk().free_bytes / 100;
+        let has_room =
+            self.disk.has_room_for_repair() || before.kept_bytes < self.disk().free_bytes / 100;
         let keeps = has_room && !options.keep_confirmed.is_zero();
         let keep = keeps.then(|| Keep {
             age: options.keep_confirmed,
-            bytes: self.outbox.limit(self.disk().total_bytes).map(|share| share / 2),
+            bytes: self
+                .outbox
+                .limit(self.disk().total_bytes)
+                .map(|share| share / 2),
             settled: settled.index(confirmed.map_or(0, |cursor| cursor.index), Instant::now()),
         });
         let plan = TidyPlan {
             confirmed,
             keep,
-            // A segment is written before its rows are removed, so spilling waits while the disk is nearly full.
+            // A segment is written before its rows are removed, so spilling waits while the disk is
+            // nearly full.
             spill: (!self.disk.is_starved()).then_some(options.spill),
-            // Rows of entries that no durable snapshot covers are written again when the log is replayed after a crash.
+            // Rows of entries that no durable snapshot covers are written again when the log is
+            // replayed after a crash.
             spill_upto: self.durable_index(),
             retention: match &options.mode {
                 OutboxMode::Archived => None,
@@ -80,10 +92,16 @@ impl Cluster {
     fn saw_outbox(&self, seen: OutboxStatus) {
         let guard = &self.outbox;
         let limit_bytes = guard.limit(self.disk().total_bytes).unwrap_or_default();
-        let status = OutboxStatus { limit_bytes, ..seen };
+        let status = OutboxStatus {
+            limit_bytes,
+            ..seen
+        };
         let known = guard.status().faults;
         for fault in status.faults.iter().filter(|fault| !known.contains(fault)) {
-            tracing::error!(fault, "the outbox is damaged; what is missing is asked of the members");
+            tracing::error!(
+                fault,
+                "the outbox is damaged; what is missing is asked of the members"
+            );
         }
         let (before, level) = guard.saw(status);
         let status = guard.status();
@@ -94,9 +112,13 @@ impl Cluster {
     }
 }
 
-/// How far rows may be purged: up to the cursor as applied here, never further. Without an external archive the rows
-/// are the archive, so an old cursor is ignored.
-fn purgeable(mode: &OutboxMode, cursor: Option<ArchiveCursor>, applied: u64) -> Option<ArchiveCursor> {
+/// How far rows may be purged: up to the cursor as applied here, never further. Without an external
+/// archive the rows are the archive, so an old cursor is ignored.
+fn purgeable(
+    mode: &OutboxMode,
+    cursor: Option<ArchiveCursor>,
+    applied: u64,
+) -> Option<ArchiveCursor> {
     match mode {
         OutboxMode::Archived => cursor.filter(|cursor| cursor.index <= applied),
         OutboxMode::Embedded(_) => None,
@@ -112,7 +134,10 @@ struct Settled {
 
 impl Settled {
     const fn new(now: Instant) -> Self {
-        Self { index: 0, next: (0, now) }
+        Self {
+            index: 0,
+            next: (0, now),
+        }
     }
 
     fn index(&mut self, cursor: u64, now: Instant) -> u64 {
@@ -163,7 +188,11 @@ impl TidyPlan {
         let before = self.before;
         let cursor = self.confirmed.map_or(0, |cursor| cursor.index);
         let oldest = errors.note(outbox.oldest_after(cursor));
-        let all = Size { rows: outbox.rows(), bytes: outbox.bytes(), segments: outbox.segments() };
+        let all = Size {
+            rows: outbox.rows(),
+            bytes: outbox.bytes(),
+            segments: outbox.segments(),
+        };
         let waiting = errors.note(outbox.size_after(cursor)).unwrap_or(all);
         let status = OutboxStatus {
             rows: waiting.rows,
@@ -171,31 +200,57 @@ impl TidyPlan {
             segments: waiting.segments,
             kept_rows: all.rows.saturating_sub(waiting.rows),
             kept_bytes: all.bytes.saturating_sub(waiting.bytes),
-            oldest_index: oldest.map_or(before.oldest_index, |oldest| oldest.map(|(index, _)| index)),
+            oldest_index: oldest
+                .map_or(before.oldest_index, |oldest| oldest.map(|(index, _)| index)),
             oldest_ms: oldest.map_or(before.oldest_ms, |oldest| oldest.map(|(_, at)| at)),
             since: errors.note(outbox.since()).unwrap_or(before.since),
-            holes: errors.note(outbox.holes()).map_or(before.holes, |holes| above(cursor, &holes)),
-            faults: outbox.faults().iter().take(FAULTS_MAX).map(ToString::to_string).collect(),
+            holes: errors
+                .note(outbox.holes())
+                .map_or(before.holes, |holes| above(cursor, &holes)),
+            faults: outbox
+                .faults()
+                .iter()
+                .take(FAULTS_MAX)
+                .map(ToString::to_string)
+                .collect(),
             ..OutboxStatus::default()
         };
         (status, errors.0)
     }
 
-    /// Removes the confirmed rows that are not kept any longer. They leave in whole segments, oldest first.
+    /// Removes the confirmed rows that are not kept any longer. They leave in whole segments,
+    /// oldest first.
     fn release(&self, outbox: &Outbox, cursor: &ArchiveCursor) -> Result<(), OutboxError> {
-        let Some(keep) = self.keep else { return outbox.purge(cursor).map(drop) };
-        // Holes below the cursor are never repaired, so keeping restarts after them. But only once they have settled: a
-        // member that was down may have the only copy of rows that the database lost.
-        if outbox.holes()?.iter().any(|(_, upto)| *upto <= keep.settled.min(cursor.index)) {
+        let Some(keep) = self.keep else {
+            return outbox.purge(cursor).map(drop);
+        };
+        // Holes below the cursor are never repaired, so keeping restarts after them. But only once
+        // they have settled: a member that was down may have the only copy of rows that the
+        // database lost.
+        if outbox
+            .holes()?
+            .iter()
+            .any(|(_, upto)| *upto <= keep.settled.min(cursor.index))
+        {
             return outbox.purge(cursor).map(drop);
         }
         let waiting = outbox.size_after(cursor.index)?.bytes;
-        let by_size = Retention { age: None, bytes: keep.bytes.map(|bytes| bytes.saturating_add(waiting)) };
+        let by_size = Retention {
+            age: None,
+            bytes: keep.bytes.map(|bytes| bytes.saturating_add(waiting)),
+        };
         outbox.retain_upto(cursor.index, by_size, self.now_ms)?;
         // Rows do not age while the database is down: it may come back without them.
-        let now_ms = outbox.oldest_after(cursor.index)?.map_or(self.now_ms, |(_, waits)| waits.min(self.now_ms));
-        let by_age = Retention { age: Some(keep.age), bytes: None };
-        outbox.retain_upto(keep.settled.min(cursor.index), by_age, now_ms).map(drop)
+        let now_ms = outbox
+            .oldest_after(cursor.index)?
+            .map_or(self.now_ms, |(_, waits)| waits.min(self.now_ms));
+        let by_age = Retention {
+            age: Some(keep.age),
+            bytes: None,
+        };
+        outbox
+            .retain_upto(keep.settled.min(cursor.index), by_age, now_ms)
+            .map(drop)
     }
 }
 
@@ -209,14 +264,28 @@ impl FirstError {
 }
 
 fn log_level_change(before: OutboxLevel, status: &OutboxStatus) {
-    let OutboxStatus { rows, bytes, limit_bytes, level, oldest_index, .. } = *status;
+    let OutboxStatus {
+        rows,
+        bytes,
+        limit_bytes,
+        level,
+        oldest_index,
+        ..
+    } = *status;
     match level {
         OutboxLevel::Fine => tracing::info!(rows, bytes, limit_bytes, "the outbox has room again"),
         OutboxLevel::Half | OutboxLevel::High if level < before => {
             tracing::info!(rows, bytes, limit_bytes, ?level, "the outbox shrinks");
         }
         OutboxLevel::Half | OutboxLevel::High => {
-            tracing::warn!(rows, bytes, limit_bytes, oldest_index, ?level, "the outbox takes much of its share");
+            tracing::warn!(
+                rows,
+                bytes,
+                limit_bytes,
+                oldest_index,
+                ?level,
+                "the outbox takes much of its share"
+            );
         }
         OutboxLevel::Full => tracing::warn!(
             rows,
@@ -235,8 +304,13 @@ fn publish(status: &OutboxStatus, now_ms: u64) {
     gauge("consigner_outbox_segments", status.segments);
     gauge("consigner_outbox_limit_bytes", status.limit_bytes);
     gauge("consigner_outbox_level", status.level as u64);
-    gauge("consigner_outbox_oldest_index", status.oldest_index.unwrap_or_default());
-    let age = status.oldest_ms.map_or(0, |since| now_ms.saturating_sub(since) / 1_000);
+    gauge(
+        "consigner_outbox_oldest_index",
+        status.oldest_index.unwrap_or_default(),
+    );
+    let age = status
+        .oldest_ms
+        .map_or(0, |since| now_ms.saturating_sub(since) / 1_000);
     gauge("consigner_outbox_oldest_age_seconds", age);
     gauge("consigner_outbox_holes", status.holes.len() as u64);
     gauge("consigner_outbox_faults", status.faults.len() as u64);
@@ -256,7 +330,11 @@ mod tests {
     use std::sync::Arc;
 
     fn cursor(index: u64) -> Option<ArchiveCursor> {
-        Some(ArchiveCursor { index, rows: 1, chain: Root([1; 32]) })
+        Some(ArchiveCursor {
+            index,
+            rows: 1,
+            chain: Root([1; 32]),
+        })
     }
 
     #[test]
@@ -264,9 +342,17 @@ mod tests {
         let archived = OutboxMode::Archived;
         assert_eq!(purgeable(&archived, None, 100), None);
         assert_eq!(purgeable(&archived, cursor(40), 100), cursor(40));
-        assert_eq!(purgeable(&archived, cursor(101), 100), None, "what is not applied here cannot have been archived");
+        assert_eq!(
+            purgeable(&archived, cursor(101), 100),
+            None,
+            "what is not applied here cannot have been archived"
+        );
         let embedded = OutboxMode::Embedded(Retention::default());
-        assert_eq!(purgeable(&embedded, cursor(40), 100), None, "the rows are the archive");
+        assert_eq!(
+            purgeable(&embedded, cursor(40), 100),
+            None,
+            "the rows are the archive"
+        );
     }
 
     #[test]
@@ -274,7 +360,11 @@ mod tests {
         let start = Instant::now();
         let mut settled = Settled::new(start);
         assert_eq!(settled.index(0, start + SETTLE), 0);
-        assert_eq!(settled.index(50, start + SETTLE * 2), 0, "it was just confirmed");
+        assert_eq!(
+            settled.index(50, start + SETTLE * 2),
+            0,
+            "it was just confirmed"
+        );
         assert_eq!(settled.index(70, start + SETTLE * 5 / 2), 0);
         assert_eq!(settled.index(90, start + SETTLE * 3), 50);
         assert_eq!(settled.index(90, start + SETTLE * 4), 90);
@@ -288,11 +378,19 @@ mod tests {
         let store = Arc::new(StateStore::open(&dir.join("state")).unwrap().0);
         store.outbox_begins(0).unwrap();
         for index in 1..=40 {
-            store.outbox_put(index, &codec::encode(&(index * HOUR_MS, Vec::<Change>::new()))).unwrap();
+            store
+                .outbox_put(
+                    index,
+                    &codec::encode(&(index * HOUR_MS, Vec::<Change>::new())),
+                )
+                .unwrap();
         }
-        let outbox = Outbox::open(Arc::clone(&store), &dir.join("archive"), ClusterId([7; 16])).unwrap();
+        let outbox =
+            Outbox::open(Arc::clone(&store), &dir.join("archive"), ClusterId([7; 16])).unwrap();
         for upto in [10, 20, 30] {
-            outbox.spill(SpillLimits { rows: 0, bytes: 0 }, upto).unwrap();
+            outbox
+                .spill(SpillLimits { rows: 0, bytes: 0 }, upto)
+                .unwrap();
         }
         (store, outbox)
     }
@@ -319,37 +417,93 @@ mod tests {
     fn confirmed_rows_stay_until_they_are_old_or_too_many() {
         let dir = tempfile::tempdir().unwrap();
         let (_, outbox) = forty_hours(dir.path());
-        let keep = Keep { age: HOUR * 12, bytes: None, settled: 0 };
+        let keep = Keep {
+            age: HOUR * 12,
+            bytes: None,
+            settled: 0,
+        };
         let seen = turn(&outbox, 35, Some(keep));
-        assert_eq!((seen.since, seen.kept_rows), (0, 35), "old, but confirmed a moment ago");
-        assert_eq!((seen.rows, seen.segments, seen.oldest_index), (5, 0, Some(36)), "kept rows do not wait");
-        let keep = Keep { settled: 40, ..keep };
-        assert_eq!(turn(&outbox, 20, Some(keep)).since, 0, "the database has been away since hour 21");
+        assert_eq!(
+            (seen.since, seen.kept_rows),
+            (0, 35),
+            "old, but confirmed a moment ago"
+        );
+        assert_eq!(
+            (seen.rows, seen.segments, seen.oldest_index),
+            (5, 0, Some(36)),
+            "kept rows do not wait"
+        );
+        let keep = Keep {
+            settled: 40,
+            ..keep
+        };
+        assert_eq!(
+            turn(&outbox, 20, Some(keep)).since,
+            0,
+            "the database has been away since hour 21"
+        );
         assert_eq!(turn(&outbox, 25, Some(keep)).since, 10);
-        let none = Some(Keep { bytes: Some(0), settled: 0, ..keep });
-        assert_eq!(turn(&outbox, 25, none).since, 20, "a segment with a row that waits stays");
+        let none = Some(Keep {
+            bytes: Some(0),
+            settled: 0,
+            ..keep
+        });
+        assert_eq!(
+            turn(&outbox, 25, none).since,
+            20,
+            "a segment with a row that waits stays"
+        );
         let seen = turn(&outbox, 35, None);
-        assert_eq!((seen.since, seen.rows, seen.kept_rows), (35, 5, 0), "without room nothing is kept");
+        assert_eq!(
+            (seen.since, seen.rows, seen.kept_rows),
+            (35, 5, 0),
+            "without room nothing is kept"
+        );
     }
 
     #[test]
     fn keeping_begins_behind_a_hole_and_outlasts_a_restart() {
         let dir = tempfile::tempdir().unwrap();
         let (store, outbox) = forty_hours(dir.path());
-        let reopen = || Outbox::open(Arc::clone(&store), &dir.path().join("archive"), ClusterId([7; 16])).unwrap();
+        let reopen = || {
+            Outbox::open(
+                Arc::clone(&store),
+                &dir.path().join("archive"),
+                ClusterId([7; 16]),
+            )
+            .unwrap()
+        };
         // A node that keeps nothing does not record how far it purged the store.
         turn(&outbox, 30, None);
         turn(&outbox, 32, None);
         let outbox = reopen();
-        let keep = Some(Keep { age: HOUR, bytes: None, settled: 0 });
+        let keep = Some(Keep {
+            age: HOUR,
+            bytes: None,
+            settled: 0,
+        });
         assert_eq!(outbox.holes().unwrap(), [(30, 32)]);
         let seen = turn(&outbox, 33, keep);
-        assert_eq!((seen.holes, outbox.holes().unwrap()), (Vec::new(), vec![(30, 32)]), "nothing is purged yet");
-        turn(&outbox, 33, keep.map(|keep| Keep { settled: 32, ..keep }));
+        assert_eq!(
+            (seen.holes, outbox.holes().unwrap()),
+            (Vec::new(), vec![(30, 32)]),
+            "nothing is purged yet"
+        );
+        turn(
+            &outbox,
+            33,
+            keep.map(|keep| Keep {
+                settled: 32,
+                ..keep
+            }),
+        );
         assert_eq!(outbox.holes().unwrap(), []);
         assert_eq!(turn(&outbox, 36, keep).kept_rows, 3);
         let seen = turn(&reopen(), 40, keep);
-        assert_eq!((seen.since, seen.kept_rows, seen.rows, seen.holes), (33, 7, 0, Vec::new()));
+        assert_eq!(
+            (seen.since, seen.kept_rows, seen.rows, seen.holes),
+            (33, 7, 0, Vec::new())
+        );
     }
 
     #[test]
@@ -358,7 +512,9 @@ mod tests {
         let (store, _) = StateStore::open(&dir.path().join("state")).unwrap();
         store.outbox_begins(0).unwrap();
         for index in 1..=3 {
-            store.outbox_put(index, &codec::encode(&(index, Vec::<Change>::new()))).unwrap();
+            store
+                .outbox_put(index, &codec::encode(&(index, Vec::<Change>::new())))
+                .unwrap();
         }
         let archive = dir.path().join("archive");
         let outbox = Outbox::open(Arc::new(store), &archive, ClusterId([7; 16])).unwrap();

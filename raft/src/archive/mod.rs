@@ -1,10 +1,12 @@
-//! The cluster's side of the archive: the replicated cursor, and the outbox that is purged up to it.
+//! The cluster's side of the archive: the replicated cursor, and the outbox that is purged up to
+//! it.
 //!
 //! ```text
 //! apply -> outbox (rows in the store -> segments) -> exporter, on the leader -> archive -> AdvanceArchive -> cursor
 //!              ^-- filled from members                                                     all nodes keep it a while
 //! ```
-//! The outbox loses no row before the archive has it. Postgres and the exporter are in the crate `node`.
+//! The outbox loses no row before the archive has it. Postgres and the exporter are in the crate
+//! `node`.
 
 mod advance;
 mod fetch;
@@ -29,10 +31,11 @@ use std::time::Duration;
 pub struct OutboxOptions {
     /// Whether the rows go to an external archive.
     pub mode: OutboxMode,
-    /// The outbox's share of the data directory's file system, in percent. Unconfirmed rows raise warnings as they fill
-    /// it; confirmed rows may use half of it.
+    /// The outbox's share of the data directory's file system, in percent. Unconfirmed rows raise
+    /// warnings as they fill it; confirmed rows may use half of it.
     pub share_percent: u8,
-    /// How long rows stay after an external archive has confirmed them, in case it loses them again.
+    /// How long rows stay after an external archive has confirmed them, in case it loses them
+    /// again.
     pub keep_confirmed: Duration,
     /// The size above which the oldest rows in the store move to a segment.
     pub spill: SpillLimits,
@@ -43,20 +46,31 @@ pub struct OutboxOptions {
 pub enum OutboxMode {
     /// In an external archive: rows are removed only after the replicated cursor has passed them.
     Archived,
-    /// On this node: the segments are the archive. Only retention removes them; the cursor is ignored.
+    /// On this node: the segments are the archive. Only retention removes them; the cursor is
+    /// ignored.
     Embedded(Retention),
 }
 
-/// Two hours of a thousand validators. Rows in the store stay in memory and are read at every start; segments are not.
-const SPILL: SpillLimits = SpillLimits { rows: 50_000, bytes: 2 * 1024 * 1024 };
+/// Two hours of a thousand validators. Rows in the store stay in memory and are read at every
+/// start; segments are not.
+const SPILL: SpillLimits = SpillLimits {
+    rows: 50_000,
+    bytes: 2 * 1024 * 1024,
+};
 
-/// With the default disk thresholds (80 and 95 %), a fifth of the file system leaves room for the rest.
+/// With the default disk thresholds (80 and 95 %), a fifth of the file system leaves room for the
+/// rest.
 const SHARE_PERCENT: u8 = 20;
 
 impl Default for OutboxOptions {
     fn default() -> Self {
         let mode = OutboxMode::Embedded(Retention::default());
-        Self { mode, share_percent: SHARE_PERCENT, keep_confirmed: Duration::ZERO, spill: SPILL }
+        Self {
+            mode,
+            share_percent: SHARE_PERCENT,
+            keep_confirmed: Duration::ZERO,
+            spill: SPILL,
+        }
     }
 }
 
@@ -115,8 +129,8 @@ pub struct RepairStatus {
     pub after: u64,
     /// The last log index of the hole.
     pub upto: u64,
-    /// The other members' latest answers about this hole, by node id. No part of it can be filled once each is
-    /// `Since(index)` with an index of `upto` or more.
+    /// The other members' latest answers about this hole, by node id. No part of it can be filled
+    /// once each is `Since(index)` with an index of `upto` or more.
     pub members: BTreeMap<u64, MemberRows>,
 }
 

@@ -1,6 +1,7 @@
 //! Fills the holes in this node's outbox with rows from the other members, page by page.
 //!
-//! Holes below the cursor are skipped, because the archive has those rows. So are rows that were removed on purpose.
+//! Holes below the cursor are skipped, because the archive has those rows. So are rows that were
+//! removed on purpose.
 
 use super::fetch::PeerAnswers;
 use super::{MemberRows, OutboxMode, RepairStatus, on_disk};
@@ -10,8 +11,8 @@ use consigner_base::error::one_line;
 use consigner_storage::Outbox;
 use std::time::{Duration, Instant};
 
-/// No new page is fetched after this long, so that purging and spilling get their turn. Twice the wait for a member
-/// that hangs, so that the others are still asked.
+/// No new page is fetched after this long, so that purging and spilling get their turn. Twice the
+/// wait for a member that hangs, so that the others are still asked.
 const TURN: Duration = Duration::from_secs(10);
 
 impl Cluster {
@@ -33,29 +34,53 @@ impl Cluster {
             // A page from the middle splits the hole; the next turn sees the parts.
             while after < upto
                 && Instant::now() < end
-                && let Some(filled) = self.fill_page(after, upto, &mut answers).await.filter(|filled| filled.0 == after)
+                && let Some(filled) = self
+                    .fill_page(after, upto, &mut answers)
+                    .await
+                    .filter(|filled| filled.0 == after)
             {
                 after = filled.1;
             }
             if after < upto && first_left.is_none() {
                 let mut members = answers.0.clone();
                 members.remove(&self.node_id());
-                first_left = Some(RepairStatus { after, upto, members });
+                first_left = Some(RepairStatus {
+                    after,
+                    upto,
+                    members,
+                });
             }
         }
         first_left
     }
 
     /// Stores the first page of `(after, upto]` that any member has, and returns its range.
-    async fn fill_page(&self, after: u64, upto: u64, answers: &mut PeerAnswers) -> Option<(u64, u64)> {
+    async fn fill_page(
+        &self,
+        after: u64,
+        upto: u64,
+        answers: &mut PeerAnswers,
+    ) -> Option<(u64, u64)> {
         if !self.disk.has_room_for_repair() {
             // The status still shows who has the rows.
-            self.ask_members(AskRows { after, upto, max: 0 }, answers).await;
+            self.ask_members(
+                AskRows {
+                    after,
+                    upto,
+                    max: 0,
+                },
+                answers,
+            )
+            .await;
             return None;
         }
         let page = self.fetch_rows(after, upto, answers).await?;
         let rows = page.encoded.len() as u64;
-        match on_disk(self, move |outbox| outbox.fill(page.after, page.upto, page.encoded)).await {
+        match on_disk(self, move |outbox| {
+            outbox.fill(page.after, page.upto, page.encoded)
+        })
+        .await
+        {
             Ok(()) => {
                 metrics::counter!("consigner_outbox_healed_rows_total").increment(rows);
                 tracing::info!(
@@ -68,9 +93,15 @@ impl Cluster {
             }
             Err(error) => {
                 metrics::counter!("consigner_outbox_failures_total").increment(1);
-                tracing::error!(error = one_line(&error), "rows from a member cannot be stored");
-                let said = MemberRows::Silent(format!("its rows cannot be stored: {}", one_line(&error)));
-                answers.0.extend(page.nodes.into_iter().map(|node| (node, said.clone())));
+                tracing::error!(
+                    error = one_line(&error),
+                    "rows from a member cannot be stored"
+                );
+                let said =
+                    MemberRows::Silent(format!("its rows cannot be stored: {}", one_line(&error)));
+                answers
+                    .0
+                    .extend(page.nodes.into_iter().map(|node| (node, said.clone())));
             }
         }
         None

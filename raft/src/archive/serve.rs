@@ -1,7 +1,7 @@
 //! Answers a member's request for outbox rows.
 //!
-//! An answer is complete only in `(since, upto]`. That range is worked out per request, because a node with holes may
-//! still have rows between them that nobody else has.
+//! An answer is complete only in `(since, upto]`. That range is worked out per request, because a
+//! node with holes may still have rows between them that nobody else has.
 
 use super::{OutboxTaskError, on_disk};
 use crate::cluster::Cluster;
@@ -12,8 +12,8 @@ use std::sync::Arc;
 /// Rows in one answer.
 pub(super) const ROWS_MAX: u32 = 8_192;
 
-/// An answer is full at this many bytes of rows. Even with one more row (the changes of one entry) it stays below
-/// [`crate::peer::wire::BODY_BYTES_MAX`].
+/// An answer is full at this many bytes of rows. Even with one more row (the changes of one entry)
+/// it stays below [`crate::peer::wire::BODY_BYTES_MAX`].
 const BYTES_MAX: usize = 1024 * 1024;
 
 /// Rows read at once: entries are small, but the limit must hold for large ones, too.
@@ -22,7 +22,9 @@ const READ_ROWS: usize = 128;
 impl Cluster {
     /// Answers a member. Reads off the async threads.
     pub(crate) async fn rows_for_peer(&self, asked: AskRows) -> Result<Rows, OutboxTaskError> {
-        let place = Arc::clone(&self.outbox.answers).try_acquire_owned().map_err(|_| OutboxTaskError::Busy)?;
+        let place = Arc::clone(&self.outbox.answers)
+            .try_acquire_owned()
+            .map_err(|_| OutboxTaskError::Busy)?;
         // Read before the rows: every entry applied by now has its row in the store.
         let applied = self.applied_index();
         on_disk(self, move |outbox| {
@@ -35,14 +37,25 @@ impl Cluster {
 }
 
 pub(super) fn read(outbox: &Outbox, asked: AskRows, applied: u64) -> Result<Rows, OutboxError> {
-    let nothing = |since| Rows { since, applied, upto: asked.after, rows: Vec::new() };
-    let Some((since, end)) = outbox.covered_after(asked.after)? else { return Ok(nothing(u64::MAX)) };
+    let nothing = |since| Rows {
+        since,
+        applied,
+        upto: asked.after,
+        rows: Vec::new(),
+    };
+    let Some((since, end)) = outbox.covered_after(asked.after)? else {
+        return Ok(nothing(u64::MAX));
+    };
     let max = asked.max.min(ROWS_MAX) as usize;
     if max == 0 || since > asked.after {
-        // The caller only asked where the rows begin, or they begin later; its next request starts there.
+        // The caller only asked where the rows begin, or they begin later; its next request starts
+        // there.
         return Ok(nothing(since));
     }
-    let mut answer = Rows { upto: asked.upto.min(applied).min(end), ..nothing(since) };
+    let mut answer = Rows {
+        upto: asked.upto.min(applied).min(end),
+        ..nothing(since)
+    };
     let mut after = asked.after;
     let mut bytes = 0;
     'read: loop {
@@ -55,7 +68,8 @@ pub(super) fn read(outbox: &Outbox, asked: AskRows, applied: u64) -> Result<Rows
                 break 'read;
             }
             if answer.rows.len() >= max || bytes >= BYTES_MAX {
-                // The answer is complete up to the previous row; this one comes with the next request.
+                // The answer is complete up to the previous row; this one comes with the next
+                // request.
                 answer.upto = after;
                 break 'read;
             }
@@ -64,8 +78,8 @@ pub(super) fn read(outbox: &Outbox, asked: AskRows, applied: u64) -> Result<Rows
             answer.rows.push(Row { index, content });
         }
     }
-    // Rows may have been purged, found damaged or filled in during the read, so only the range that was complete both
-    // before and after it counts.
+    // Rows may have been purged, found damaged or filled in during the read, so only the range that
+    // was complete both before and after it counts.
     match outbox.covered_after(asked.after)? {
         Some((since, end)) if since == asked.after => {
             answer.upto = answer.upto.min(end);
@@ -103,7 +117,11 @@ mod tests {
 
     fn told(outbox: &Outbox, after: u64, upto: u64, max: u32) -> (u64, u64, Vec<u64>) {
         let answer = read(outbox, AskRows { after, upto, max }, 49).unwrap();
-        (answer.since, answer.upto, answer.rows.iter().map(|row| row.index).collect())
+        (
+            answer.since,
+            answer.upto,
+            answer.rows.iter().map(|row| row.index).collect(),
+        )
     }
 
     #[test]
@@ -111,12 +129,36 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let outbox = with_an_island(dir.path());
         assert_eq!(outbox.since().unwrap(), 40);
-        assert_eq!(told(&outbox, 0, 60, 0), (10, 0, vec![]), "the next entries that it has");
-        assert_eq!(told(&outbox, 0, 60, 9), (10, 0, vec![]), "what was asked for is not there");
-        assert_eq!(told(&outbox, 10, 60, 9), (10, 20, vec![12, 14, 16, 18, 20]), "up to the end of the island");
+        assert_eq!(
+            told(&outbox, 0, 60, 0),
+            (10, 0, vec![]),
+            "the next entries that it has"
+        );
+        assert_eq!(
+            told(&outbox, 0, 60, 9),
+            (10, 0, vec![]),
+            "what was asked for is not there"
+        );
+        assert_eq!(
+            told(&outbox, 10, 60, 9),
+            (10, 20, vec![12, 14, 16, 18, 20]),
+            "up to the end of the island"
+        );
         assert_eq!(told(&outbox, 13, 17, 9), (13, 17, vec![14, 16]));
-        assert_eq!(told(&outbox, 10, 60, 2), (10, 14, vec![12, 14]), "the rest comes next");
-        assert_eq!(told(&outbox, 20, 60, 9), (40, 20, vec![]), "and from there on");
-        assert_eq!(told(&outbox, 40, 60, 9), (40, 49, vec![42, 44, 46, 48]), "up to what is applied");
+        assert_eq!(
+            told(&outbox, 10, 60, 2),
+            (10, 14, vec![12, 14]),
+            "the rest comes next"
+        );
+        assert_eq!(
+            told(&outbox, 20, 60, 9),
+            (40, 20, vec![]),
+            "and from there on"
+        );
+        assert_eq!(
+            told(&outbox, 40, 60, 9),
+            (40, 49, vec![42, 44, 46, 48]),
+            "up to what is applied"
+        );
     }
 }

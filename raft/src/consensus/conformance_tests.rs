@@ -20,9 +20,14 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for SnapshotBuild
             std::fs::create_dir(dir.path().join(name)).unwrap();
         }
         // The suite writes logs with holes, which our log refuses elsewhere.
-        let options = WalOptions { indexes: IndexRule::Rising, segment_bytes: 1 << 16, ..WalOptions::default() };
+        let options = WalOptions {
+            indexes: IndexRule::Rising,
+            segment_bytes: 1 << 16,
+            ..WalOptions::default()
+        };
         let wal = Wal::open(Arc::new(RealDisk), &dir.path().join("log"), options).unwrap();
-        let snapshots = SnapshotStore::open(Arc::new(RealDisk), &dir.path().join("snapshots")).unwrap();
+        let snapshots =
+            SnapshotStore::open(Arc::new(RealDisk), &dir.path().join("snapshots")).unwrap();
         let (store, _) = StateStore::open(&dir.path().join("state")).unwrap();
         let (durable, _) = watch::channel(None);
         let parts = MachineParts {
@@ -36,7 +41,11 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for SnapshotBuild
         };
         let shared = Arc::new(SharedState::new(State::default(), AppliedMeta::default()));
         // The suite purges without snapshots.
-        Ok((dir, LogStore::new(Arc::new(wal), None), StateMachine::new(shared, parts)))
+        Ok((
+            dir,
+            LogStore::new(Arc::new(wal), None),
+            StateMachine::new(shared, parts),
+        ))
     }
 }
 

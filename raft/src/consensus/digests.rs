@@ -1,4 +1,5 @@
-//! The digests of recent states, to compare with the one that a proposer wrote into an entry (invariant S8).
+//! The digests of recent states, to compare with the one that a proposer wrote into an entry
+//! (invariant S8).
 
 use consigner_rules::Root;
 use consigner_rules::command::{Checkpoint, CommandBatch};
@@ -37,8 +38,18 @@ impl RecentDigests {
 
     /// `None` if the batch's checkpoint matches, or is not among the recent ones.
     pub fn divergence(&self, batch: &CommandBatch) -> Option<Divergence> {
-        let Checkpoint { index, digest: there } = batch.checkpoint?;
-        let here = self.0.get(self.0.binary_search_by_key(&index, |known| known.index).ok()?)?.digest;
+        let Checkpoint {
+            index,
+            digest: there,
+        } = batch.checkpoint?;
+        let here = self
+            .0
+            .get(
+                self.0
+                    .binary_search_by_key(&index, |known| known.index)
+                    .ok()?,
+            )?
+            .digest;
         (here != there).then_some(Divergence { index, here, there })
     }
 }

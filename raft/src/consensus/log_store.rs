@@ -1,7 +1,7 @@
 //! openraft's log storage on our write-ahead log. What is acknowledged is on the disk.
 //!
-//! A purge waits until a durable snapshot covers it, because openraft 0.9 may ask before an installed snapshot is
-//! durable. Nothing is retried: the first error of the log stops the node.
+//! A purge waits until a durable snapshot covers it, because openraft 0.9 may ask before an
+//! installed snapshot is durable. Nothing is retried: the first error of the log stops the node.
 
 use crate::consensus::raft_types::{self, Entry, LogId, StorageError, TypeConfig, Vote};
 use crate::peer::clocks::Clocks;
@@ -39,7 +39,13 @@ impl LogStore {
     /// A log whose purges wait for `durable`; `None` (the conformance suite) purges at once.
     pub fn new(wal: Arc<Wal>, durable: Option<DurableSnapshot>) -> Self {
         let (flushed, _) = watch::channel(wal.last());
-        Self { wal, durable, past: None, clocks: None, flushed }
+        Self {
+            wal,
+            durable,
+            past: None,
+            clocks: None,
+            flushed,
+        }
     }
 
     /// The last entry known to be on disk, set from the next write on. The log may hold newer ones.
@@ -47,17 +53,23 @@ impl LogStore {
         self.flushed.subscribe()
     }
 
-    /// Writes `past` once the first record is durable, before it is acknowledged. A crash in between leaves a non-empty
-    /// log, which proves the same.
+    /// Writes `past` once the first record is durable, before it is acknowledged. A crash in
+    /// between leaves a non-empty log, which proves the same.
     #[must_use]
     pub fn with_past(self, past: Arc<PastMarker>) -> Self {
-        Self { past: Some(past), ..self }
+        Self {
+            past: Some(past),
+            ..self
+        }
     }
 
     /// Tells `clocks` the time of each entry before it is written.
     #[must_use]
     pub fn with_clocks(self, clocks: Arc<Clocks>) -> Self {
-        Self { clocks: Some(clocks), ..self }
+        Self {
+            clocks: Some(clocks),
+            ..self
+        }
     }
 
     fn note_time(&self, entry: &Entry) {
@@ -71,13 +83,21 @@ impl LogStore {
         self.past.as_ref().map_or(Ok(()), |past| past.write())
     }
 
-    fn entries(&self, range: impl RangeBounds<u64>, max_bytes: usize) -> Result<Vec<Entry>, StorageError> {
-        let found = self.wal.read(range, max_bytes).map_err(|error| StorageIOError::read_logs(&error))?;
+    fn entries(
+        &self,
+        range: impl RangeBounds<u64>,
+        max_bytes: usize,
+    ) -> Result<Vec<Entry>, StorageError> {
+        let found = self
+            .wal
+            .read(range, max_bytes)
+            .map_err(|error| StorageIOError::read_logs(&error))?;
         found
             .iter()
             .map(|(position, bytes)| {
-                raft_types::decode_entry(position, bytes)
-                    .map_err(|error| StorageIOError::read_log_entry(raft_types::log_id(position), &error).into())
+                raft_types::decode_entry(position, bytes).map_err(|error| {
+                    StorageIOError::read_log_entry(raft_types::log_id(position), &error).into()
+                })
             })
             .collect()
     }
@@ -88,13 +108,23 @@ impl RaftLogReader<TypeConfig> for LogStore {
         &mut self,
         range: RB,
     ) -> Result<Vec<Entry>, StorageError> {
-        self.entries((range.start_bound().cloned(), range.end_bound().cloned()), READ_BYTES_MAX)
+        self.entries(
+            (range.start_bound().cloned(), range.end_bound().cloned()),
+            READ_BYTES_MAX,
+        )
     }
 
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, StorageError> {
+    async fn limited_get_log_entries(
+        &mut self,
+        start: u64,
+        end: u64,
+    ) -> Result<Vec<Entry>, StorageError> {
         let entries = self.entries(start..end, APPEND_BYTES_MAX)?;
-        // Purged meanwhile: a follower must get every entry after the one that it has, or a snapshot.
-        let is_whole = entries.first().is_none_or(|first| first.log_id.index == start);
+        // Purged meanwhile: a follower must get every entry after the one that it has, or a
+        // snapshot.
+        let is_whole = entries
+            .first()
+            .is_none_or(|first| first.log_id.index == start);
         Ok(if is_whole { entries } else { Vec::new() })
     }
 }
@@ -114,14 +144,17 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
-        // The vote itself is already on disk. Its committed flag need not be: after a restart the next append restores
-        // it. This saves two writes per election on slow disks.
+        // The vote itself is already on disk. Its committed flag need not be: after a restart the
+        // next append restores it. This saves two writes per election on slow disks.
         let saved = read_vote(&self.wal).map_err(|error| StorageIOError::read_vote(&error))?;
         if vote.is_committed() && saved.is_some_and(|saved| saved.leader_id() == vote.leader_id()) {
             return Ok(());
         }
-        save_vote(&self.wal, vote).await.map_err(|error| StorageIOError::write_vote(&error))?;
-        self.mark_past().map_err(|error| StorageIOError::write_vote(&error).into())
+        save_vote(&self.wal, vote)
+            .await
+            .map_err(|error| StorageIOError::write_vote(&error))?;
+        self.mark_past()
+            .map_err(|error| StorageIOError::write_vote(&error).into())
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {
@@ -129,7 +162,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
-        self.wal.save_committed(committed.as_ref().map(raft_types::position));
+        self.wal
+            .save_committed(committed.as_ref().map(raft_types::position));
         Ok(())
     }
 
@@ -137,7 +171,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         Ok(self.wal.committed().as_ref().map(raft_types::log_id))
     }
 
-    async fn append<I>(&mut self, entries: I, callback: LogFlushed<TypeConfig>) -> Result<(), StorageError>
+    async fn append<I>(
+        &mut self,
+        entries: I,
+        callback: LogFlushed<TypeConfig>,
+    ) -> Result<(), StorageError>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
@@ -145,12 +183,19 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let entries: Vec<_> = entries
             .into_iter()
             .inspect(|entry| self.note_time(entry))
-            .map(|entry| (raft_types::position(&entry.log_id), raft_types::encode_entry(&entry)))
+            .map(|entry| {
+                (
+                    raft_types::position(&entry.log_id),
+                    raft_types::encode_entry(&entry),
+                )
+            })
             .collect();
         let last = entries.last().map(|(position, _)| *position);
         let store = self.clone();
         let done = move |result: Result<(), WalError>| {
-            let result = result.map_err(io::Error::other).and_then(|()| store.mark_past());
+            let result = result
+                .map_err(io::Error::other)
+                .and_then(|()| store.mark_past());
             if result.is_ok() {
                 store.flushed.send_replace(last);
             }
@@ -168,11 +213,16 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError> {
         let upto = raft_types::position(&log_id);
         if let Some(durable) = &mut self.durable {
-            let covered = durable.wait_for(|snapshot| snapshot.is_some_and(|snapshot| snapshot.index >= upto.index));
+            let covered = durable
+                .wait_for(|snapshot| snapshot.is_some_and(|snapshot| snapshot.index >= upto.index));
             // The sender lives in the state machine; without one nothing will ever cover the purge.
-            covered.await.map_err(|error| StorageIOError::write_logs(&error))?;
+            covered
+                .await
+                .map_err(|error| StorageIOError::write_logs(&error))?;
         }
-        written(|done| self.wal.purge(upto, done)).await.map_err(|error| StorageIOError::write_logs(&error).into())
+        written(|done| self.wal.purge(upto, done))
+            .await
+            .map_err(|error| StorageIOError::write_logs(&error).into())
     }
 }
 

@@ -33,7 +33,12 @@ pub struct Consensus {
 impl Consensus {
     /// The newest membership in the log, committed or not: the one that Raft acts on.
     pub fn membership(&self) -> Membership<u64, Member> {
-        self.raft.metrics().borrow().membership_config.membership().clone()
+        self.raft
+            .metrics()
+            .borrow()
+            .membership_config
+            .membership()
+            .clone()
     }
 
     /// Voters and learners of [`Consensus::membership`].
@@ -43,14 +48,19 @@ impl Consensus {
 
     /// Voters and learners of the applied membership.
     pub fn applied_members(&self) -> BTreeMap<u64, Member> {
-        self.applied.read_with_meta(|_, applied_meta| nodes(applied_meta.membership.membership()))
+        self.applied
+            .read_with_meta(|_, applied_meta| nodes(applied_meta.membership.membership()))
     }
 
     pub fn commit_index(&self) -> Option<u64> {
         self.wal.committed().map(|committed| committed.index)
     }
 
-    pub async fn await_applied(&self, index: Option<u64>, deadline: Instant) -> Result<(), Unavailable> {
+    pub async fn await_applied(
+        &self,
+        index: Option<u64>,
+        deadline: Instant,
+    ) -> Result<(), Unavailable> {
         let mut applied = self.applied.watch_index();
         let reached = applied.wait_for(|applied| applied.map(|position| position.index) >= index);
         match tokio::time::timeout_at(deadline, reached).await {
@@ -71,14 +81,20 @@ impl Consensus {
     /// This node's newest vote, which may not be on disk yet.
     pub fn voted(&self) -> Option<Voted> {
         let vote = log_store::read_vote(&self.wal).ok().flatten()?;
-        Some(Voted { vote, last: self.wal.last() })
+        Some(Voted {
+            vote,
+            last: self.wal.last(),
+        })
     }
 
     /// The last position on this disk, and the term of its last vote.
     pub fn disk_position(&self) -> (Option<LogPosition>, u64) {
         let applied = *self.applied.watch_index().borrow();
         let vote = log_store::read_vote(&self.wal).ok().flatten();
-        (self.wal.last().max(applied), vote.map_or(0, |vote| vote.leader_id().term))
+        (
+            self.wal.last().max(applied),
+            vote.map_or(0, |vote| vote.leader_id().term),
+        )
     }
 
     /// Whether nothing was ever voted, logged or applied here.
@@ -93,12 +109,23 @@ impl Consensus {
 
     /// Moves this node to the term of a new branch, so that the next leader is elected above it.
     pub async fn enter_branch_term(&self) {
-        let term = self.applied.read(|state| state.timeline().lineage().branch_term(now_ms()));
+        let term = self
+            .applied
+            .read(|state| state.timeline().lineage().branch_term(now_ms()));
         let last_log_id = self.disk_position().0.as_ref().map(raft_types::log_id);
         // openraft cannot be given a term, but takes that of a vote which it grants.
-        let response = self.raft.vote(VoteRequest { vote: Vote::new(term, NOBODY), last_log_id }).await;
+        let response = self
+            .raft
+            .vote(VoteRequest {
+                vote: Vote::new(term, NOBODY),
+                last_log_id,
+            })
+            .await;
         if response.is_ok_and(|response| response.vote_granted) {
-            tracing::info!(term, "took the term from the clock, to outrank the log of an absent voter");
+            tracing::info!(
+                term,
+                "took the term from the clock, to outrank the log of an absent voter"
+            );
         }
     }
 
@@ -108,7 +135,8 @@ impl Consensus {
         }
     }
 
-    /// Asks for a purge. openraft goes no further than its snapshot, and waits for appends that use the entries.
+    /// Asks for a purge. openraft goes no further than its snapshot, and waits for appends that use
+    /// the entries.
     pub async fn purge_log(&self, upto: u64) {
         if let Err(error) = self.raft.trigger().purge_log(upto).await {
             tracing::debug!(%error, "raft has stopped");
@@ -116,12 +144,14 @@ impl Consensus {
     }
 }
 
-/// A node leads only once it has applied an entry of its own term: a restarted or deposed leader may claim the role
-/// for a moment, and its state may be behind.
+/// A node leads only once it has applied an entry of its own term: a restarted or deposed leader
+/// may claim the role for a moment, and its state may be behind.
 pub fn leadership(now: &Metrics, is_suspended: bool) -> Leadership {
     match now.current_leader {
         Some(leader) if leader == now.id => {
-            let applied = now.last_applied.is_some_and(|applied| applied.leader_id == *now.vote.leader_id());
+            let applied = now
+                .last_applied
+                .is_some_and(|applied| applied.leader_id == *now.vote.leader_id());
             if now.state == ServerState::Leader && applied && !is_suspended {
                 Leadership::This
             } else {
@@ -129,7 +159,10 @@ pub fn leadership(now: &Metrics, is_suspended: bool) -> Leadership {
             }
         }
         Some(id) => match now.membership_config.membership().get_node(&id) {
-            Some(member) => Leadership::Other { id, member: member.clone() },
+            Some(member) => Leadership::Other {
+                id,
+                member: member.clone(),
+            },
             None => Leadership::Unknown,
         },
         None => Leadership::Unknown,

@@ -11,7 +11,8 @@ use std::collections::BTreeMap;
 use std::io::Cursor;
 use std::sync::Arc;
 
-/// The payload of an entry; shared, because openraft clones entries on their way to the log, the peers and `apply`.
+/// The payload of an entry; shared, because openraft clones entries on their way to the log, the
+/// peers and `apply`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Proposal(pub Arc<CommandBatch>);
 
@@ -49,12 +50,19 @@ pub type InstallResponse = openraft::raft::InstallSnapshotResponse<u64>;
 
 /// The storage's form of a log id.
 pub fn position(log_id: &LogId) -> LogPosition {
-    LogPosition { term: log_id.leader_id.term, node: log_id.leader_id.node_id, index: log_id.index }
+    LogPosition {
+        term: log_id.leader_id.term,
+        node: log_id.leader_id.node_id,
+        index: log_id.index,
+    }
 }
 
 /// openraft's form of a position.
 pub fn log_id(position: &LogPosition) -> LogId {
-    LogId::new(CommittedLeaderId::new(position.term, position.node), position.index)
+    LogId::new(
+        CommittedLeaderId::new(position.term, position.node),
+        position.index,
+    )
 }
 
 /// The bytes of an entry in the log. Equal entries have equal bytes on every node.
@@ -65,12 +73,18 @@ pub fn encode_entry(entry: &Entry) -> Bytes {
 /// The inverse of [`encode_entry`].
 pub fn decode_entry(position: &LogPosition, bytes: &[u8]) -> Result<Entry, DecodeError> {
     let payload: EntryPayload<TypeConfig> = codec::decode(bytes)?;
-    Ok(Entry { log_id: log_id(position), payload })
+    Ok(Entry {
+        log_id: log_id(position),
+        payload,
+    })
 }
 
 /// Voters and learners.
 pub fn nodes(membership: &Membership<u64, Member>) -> BTreeMap<u64, Member> {
-    membership.nodes().map(|(id, member)| (*id, member.clone())).collect()
+    membership
+        .nodes()
+        .map(|(id, member)| (*id, member.clone()))
+        .collect()
 }
 
 /// No node has this id.

@@ -1,11 +1,11 @@
 //! The Tokio runtime for openraft, with longer call timeouts and a tick that can be paused.
 //!
-//! openraft gives an append one heartbeat interval, and a vote its shortest election timeout. Both are too short here
-//! for a distant peer or a slow disk. [`crate::peer::latency`] sets the real timeouts; openraft's own are only a
-//! backstop.
+//! openraft gives an append one heartbeat interval, and a vote its shortest election timeout. Both
+//! are too short here for a distant peer or a slow disk. [`crate::peer::latency`] sets the real
+//! timeouts; openraft's own are only a backstop.
 //!
-//! openraft can switch its tick off, but the tick's timer then still wakes the node thirteen times a second. So the
-//! timer itself is paused here.
+//! openraft can switch its tick off, but the tick's timer then still wakes the node thirteen times
+//! a second. So the timer itself is paused here.
 
 use openraft::{AsyncRuntime, OptionalSend, TokioRuntime};
 use std::future::Future;
@@ -18,8 +18,12 @@ tokio::task_local! {
     static IS_TICK_PAUSED: watch::Receiver<bool>;
 }
 
-/// Runs `start`, which creates a Raft. That Raft does not tick, and so sends no heartbeats, while `is_paused` is true.
-pub async fn with_tick_pause<T>(is_paused: watch::Receiver<bool>, start: impl Future<Output = T>) -> T {
+/// Runs `start`, which creates a Raft. That Raft does not tick, and so sends no heartbeats, while
+/// `is_paused` is true.
+pub async fn with_tick_pause<T>(
+    is_paused: watch::Receiver<bool>,
+    start: impl Future<Output = T>,
+) -> T {
     IS_TICK_PAUSED.scope(is_paused, start).await
 }
 
@@ -69,11 +73,17 @@ impl AsyncRuntime for LenientRuntime {
         })
     }
 
-    fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Self::Timeout<R, F> {
+    fn timeout<R, F: Future<Output = R> + OptionalSend>(
+        duration: Duration,
+        future: F,
+    ) -> Self::Timeout<R, F> {
         Tokio::timeout(duration.max(CALL_TIMEOUT_MAX), future)
     }
 
-    fn timeout_at<R, F: Future<Output = R> + OptionalSend>(deadline: Self::Instant, future: F) -> Self::Timeout<R, F> {
+    fn timeout_at<R, F: Future<Output = R> + OptionalSend>(
+        deadline: Self::Instant,
+        future: F,
+    ) -> Self::Timeout<R, F> {
         Tokio::timeout_at(deadline, future)
     }
 
@@ -90,7 +100,8 @@ impl AsyncRuntime for LenientRuntime {
     }
 }
 
-/// The longest timeout that measured latency leads to: twice 300 ms of distance and as much of disk.
+/// The longest timeout that measured latency leads to: twice 300 ms of distance and as much of
+/// disk.
 pub const CALL_TIMEOUT_MAX: Duration = Duration::from_millis(1_500);
 
 #[cfg(test)]
@@ -104,7 +115,9 @@ mod tests {
     async fn a_paused_tick_comes_when_the_pause_ends_and_other_timers_run_on() {
         let (pause, is_paused) = watch::channel(true);
         let (tick, retry) = with_tick_pause(is_paused, async {
-            let tick = LenientRuntime::spawn(async { LenientRuntime::sleep_until(Instant::now() + TICK).await });
+            let tick = LenientRuntime::spawn(async {
+                LenientRuntime::sleep_until(Instant::now() + TICK).await
+            });
             let retry = LenientRuntime::spawn(async { LenientRuntime::sleep(TICK).await });
             (tick, retry)
         })

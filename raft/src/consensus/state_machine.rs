@@ -1,12 +1,14 @@
-//! The state machine: applies committed entries to [`State`], writes their outbox rows, builds and installs snapshots.
+//! The state machine: applies committed entries to [`State`], writes their outbox rows, builds and
+//! installs snapshots.
 //!
-//! The verdict on a slashable message is reached in [`State::apply`], from the verified state in memory, never from the
-//! store. Nothing here may make two nodes apply an entry differently.
+//! The verdict on a slashable message is reached in [`State::apply`], from the verified state in
+//! memory, never from the store. Nothing here may make two nodes apply an entry differently.
 
 use crate::clock;
 use crate::consensus::digests::{Divergence, RecentDigests};
 use crate::consensus::raft_types::{
-    self, Entry, LogId, Outcomes, Snapshot, SnapshotMeta, StorageError, StoredMembership, TypeConfig,
+    self, Entry, LogId, Outcomes, Snapshot, SnapshotMeta, StorageError, StoredMembership,
+    TypeConfig,
 };
 use crate::keyring::updates::{self, KeyringUpdate, OnKeys};
 use crate::types::{OnFatal, OnPolicy};
@@ -31,7 +33,8 @@ use tokio::sync::watch;
 const UNWRITABLE: &str = "the snapshot cannot be written";
 const STORE_FAILED: &str = "the state store cannot take the snapshot";
 
-/// The log position and membership of the state, stored beside its records. [`codec`] adds the format version.
+/// The log position and membership of the state, stored beside its records. [`codec`] adds the
+/// format version.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AppliedMeta {
     /// Last applied entry.
@@ -51,10 +54,11 @@ struct AppliedState {
     state: State,
     applied_meta: AppliedMeta,
     digests: RecentDigests,
-    /// When a node last left the membership, or may have left it unnoticed. `None` while this process has applied the
-    /// log from its first entry, and seen no node leave.
+    /// When a node last left the membership, or may have left it unnoticed. `None` while this
+    /// process has applied the log from its first entry, and seen no node leave.
     left: Option<clock::Instant>,
-    /// The operator has declared the local digest correct up to this index, whatever a proposer wrote.
+    /// The operator has declared the local digest correct up to this index, whatever a proposer
+    /// wrote.
     accepted: Option<u64>,
 }
 
@@ -69,7 +73,10 @@ impl SharedState {
             digests: RecentDigests::default(),
             accepted: None,
         };
-        Self { applied: RwLock::new(applied), index }
+        Self {
+            applied: RwLock::new(applied),
+            index,
+        }
     }
 
     /// See [`AppliedState::accepted`].
@@ -95,7 +102,9 @@ impl SharedState {
 
     /// Time since a node last left the membership, as far as this node knows.
     pub fn since_a_node_left(&self) -> Duration {
-        self.lock_read().left.map_or(Duration::MAX, clock::Instant::elapsed)
+        self.lock_read()
+            .left
+            .map_or(Duration::MAX, clock::Instant::elapsed)
     }
 
     /// Follows the last applied position.
@@ -103,10 +112,16 @@ impl SharedState {
         self.index.subscribe()
     }
 
-    /// Copies the state into the store, for the start after a clean stop. Nothing may be applied any more.
+    /// Copies the state into the store, for the start after a clean stop. Nothing may be applied
+    /// any more.
     pub fn save(&self, store: &StateStore) -> Result<(), Error> {
-        let AppliedState { state, applied_meta, .. } = &*self.lock_read();
-        if self.applied.is_poisoned() || *self.index.borrow() != applied_meta.applied.as_ref().map(raft_types::position)
+        let AppliedState {
+            state,
+            applied_meta,
+            ..
+        } = &*self.lock_read();
+        if self.applied.is_poisoned()
+            || *self.index.borrow() != applied_meta.applied.as_ref().map(raft_types::position)
         {
             bail!("the last entry or snapshot was applied in part");
         }
@@ -114,8 +129,8 @@ impl SharedState {
         Ok(store.replace_all(records, codec::encode(applied_meta), state.digest().0)?)
     }
 
-    // A panic while the lock is held is a bug in `apply`; the process stops with it (panic hook of the node), so a
-    // poisoned lock is never served from for longer than that takes.
+    // A panic while the lock is held is a bug in `apply`; the process stops with it (panic hook of
+    // the node), so a poisoned lock is never served from for longer than that takes.
     fn lock_read(&self) -> std::sync::RwLockReadGuard<'_, AppliedState> {
         self.applied.read().unwrap_or_else(PoisonError::into_inner)
     }
@@ -170,7 +185,9 @@ pub struct StateMachine {
 impl StateMachine {
     /// Builds the state machine and passes the loaded keys and policy to the callbacks.
     pub fn new(shared: Arc<SharedState>, parts: MachineParts) -> Self {
-        let applied = shared.read_with_meta(|_, applied_meta| applied_meta.applied.map_or(0, |applied| applied.index));
+        let applied = shared.read_with_meta(|_, applied_meta| {
+            applied_meta.applied.map_or(0, |applied| applied.index)
+        });
         if let Err(error) = parts.store.outbox_begins(applied) {
             (parts.on_fatal)(&format!("the state store failed: {}", one_line(&error)));
         }
@@ -178,21 +195,26 @@ impl StateMachine {
             (parts.on_keys)(KeyringUpdate::Replaced(state));
             (parts.on_policy)(state);
         });
-        Self { shared, parts: Arc::new(parts) }
+        Self {
+            shared,
+            parts: Arc::new(parts),
+        }
     }
 
     fn fatal<E: std::error::Error + 'static>(&self, what: &str, error: &E) {
         (self.parts.on_fatal)(&format!("{what}: {}", one_line(error)));
     }
 
-    /// Runs snapshot work on a blocking thread. A failure stops the node: openraft's core may be waiting in `purge` for
-    /// this very snapshot, and nothing else ends that wait.
+    /// Runs snapshot work on a blocking thread. A failure stops the node: openraft's core may be
+    /// waiting in `purge` for this very snapshot, and nothing else ends that wait.
     async fn blocking<T: Send + 'static>(
         &self,
         what: &str,
         work: impl FnOnce() -> Result<T, Error> + Send + 'static,
     ) -> Result<T, AnyError> {
-        let done = tokio::task::spawn_blocking(work).await.unwrap_or_else(|panic| Err(panic.into()));
+        let done = tokio::task::spawn_blocking(work)
+            .await
+            .unwrap_or_else(|panic| Err(panic.into()));
         done.map_err(|error| {
             (self.parts.on_fatal)(&format!("{what}: {error}"));
             AnyError::error(error)
@@ -221,35 +243,58 @@ impl StateMachine {
             }
             step
         };
-        let Step { answer, row, changes, .. } = applied.map_err(|unfit| {
+        let Step {
+            answer,
+            row,
+            changes,
+            ..
+        } = applied.map_err(|unfit| {
             self.fatal(&format!("entry {} is not applied", entry.log_id), &unfit);
             StorageIOError::apply(entry.log_id, &unfit)
         })?;
-        // Without the lock: readers must not wait for the disk. The index is published only after this.
+        // Without the lock: readers must not wait for the disk. The index is published only after
+        // this.
         if let Some(row) = row {
-            self.parts.store.outbox_put(entry.log_id.index, &row).map_err(|error| {
-                self.fatal("the state store failed", &error);
-                StorageIOError::apply(entry.log_id, &error)
-            })?;
+            self.parts
+                .store
+                .outbox_put(entry.log_id.index, &row)
+                .map_err(|error| {
+                    self.fatal("the state store failed", &error);
+                    StorageIOError::apply(entry.log_id, &error)
+                })?;
         }
         Phase::Replay.step();
         crate::status::telemetry::changes(&changes);
-        self.shared.index.send_replace(Some(raft_types::position(&entry.log_id)));
+        self.shared
+            .index
+            .send_replace(Some(raft_types::position(&entry.log_id)));
         Ok(answer)
     }
 
-    /// Replaces everything by a snapshot's content: durable first, then visible, keys first, index last.
+    /// Replaces everything by a snapshot's content: durable first, then visible, keys first, index
+    /// last.
     fn install(&self, meta: &SnapshotMeta, body: &[u8]) -> Result<(), Error> {
         let records = snapshot_body::decode(body).context("the snapshot cannot be decoded")?;
-        let state = State::from_records(records).context("the snapshot holds a record that cannot be read")?;
-        let applied_meta = AppliedMeta { applied: meta.last_log_id, membership: meta.last_membership.clone() };
+        let state = State::from_records(records)
+            .context("the snapshot holds a record that cannot be read")?;
+        let applied_meta = AppliedMeta {
+            applied: meta.last_log_id,
+            membership: meta.last_membership.clone(),
+        };
         let position = meta.last_log_id.as_ref().map(raft_types::position);
         // The entries that the snapshot replaces leave no outbox rows on this node.
-        let applied =
-            self.shared.read_with_meta(|_, applied_meta| applied_meta.applied.map_or(0, |applied| applied.index));
-        self.parts.store.outbox_misses(applied, position.map_or(0, |position| position.index)).context(STORE_FAILED)?;
+        let applied = self.shared.read_with_meta(|_, applied_meta| {
+            applied_meta.applied.map_or(0, |applied| applied.index)
+        });
+        self.parts
+            .store
+            .outbox_misses(applied, position.map_or(0, |position| position.index))
+            .context(STORE_FAILED)?;
         let writing = self.parts.lock_writing();
-        self.parts.snapshots.write(position, &codec::encode(meta), body).context(UNWRITABLE)?;
+        self.parts
+            .snapshots
+            .write(position, &codec::encode(meta), body)
+            .context(UNWRITABLE)?;
         drop(writing);
         (self.parts.on_keys)(KeyringUpdate::Replaced(&state));
         (self.parts.on_policy)(&state);
@@ -257,7 +302,13 @@ impl StateMachine {
             let mut applied = self.shared.lock_write();
             let left = Some(clock::Instant::now());
             let accepted = applied.accepted;
-            *applied = AppliedState { state, applied_meta, digests: RecentDigests::default(), left, accepted };
+            *applied = AppliedState {
+                state,
+                applied_meta,
+                digests: RecentDigests::default(),
+                left,
+                accepted,
+            };
         }
         // Outbox rows of entries that the log may now purge live in the store alone.
         self.parts.store.flush_durable().context(STORE_FAILED)?;
@@ -277,7 +328,8 @@ pub enum ApplyError {
         index = .0.index, here = .0.here, there = .0.there
     )]
     Divergence(Divergence),
-    /// Applying the entry under older rules would make this node diverge, unnoticed until the next checkpoint.
+    /// Applying the entry under older rules would make this node diverge, unnoticed until the next
+    /// checkpoint.
     #[error(transparent)]
     TooNew(#[from] TooNew),
 }
@@ -300,10 +352,16 @@ impl AppliedState {
             EntryPayload::Blank => {}
             EntryPayload::Membership(membership) => {
                 let stays = |node: &u64| membership.get_node(node).is_some();
-                if !self.applied_meta.membership.nodes().all(|(node, _)| stays(node)) {
+                if !self
+                    .applied_meta
+                    .membership
+                    .nodes()
+                    .all(|(node, _)| stays(node))
+                {
                     self.left = Some(clock::Instant::now());
                 }
-                self.applied_meta.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
+                self.applied_meta.membership =
+                    StoredMembership::new(Some(entry.log_id), membership.clone());
             }
             EntryPayload::Normal(proposal) => {
                 if let Some(divergence) = self.digests.divergence(&proposal.0)
@@ -314,7 +372,10 @@ impl AppliedState {
                 State::knows(&proposal.0)?;
                 let applied = self.state.apply(&proposal.0);
                 if !applied.changes.is_empty() {
-                    step.row = Some(codec::encode(&(proposal.0.proposed_at_ms, &applied.changes)));
+                    step.row = Some(codec::encode(&(
+                        proposal.0.proposed_at_ms,
+                        &applied.changes,
+                    )));
                 }
                 step.changes = applied.changes;
                 step.touched = applied.touched;
@@ -332,7 +393,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), StorageError> {
-        Ok(self.shared.read_with_meta(|_, applied_meta| (applied_meta.applied, applied_meta.membership.clone())))
+        Ok(self.shared.read_with_meta(|_, applied_meta| {
+            (applied_meta.applied, applied_meta.membership.clone())
+        }))
     }
 
     async fn apply<I>(&mut self, entries: I) -> Result<Vec<Outcomes>, StorageError>
@@ -340,13 +403,21 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        entries.into_iter().map(|entry| self.apply_or_stop(&entry)).collect()
+        entries
+            .into_iter()
+            .map(|entry| self.apply_or_stop(&entry))
+            .collect()
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
-        let (state, applied_meta) =
-            self.shared.read_with_meta(|state, applied_meta| (state.clone(), applied_meta.clone()));
-        SnapshotBuilder { state, applied_meta, machine: self.clone() }
+        let (state, applied_meta) = self
+            .shared
+            .read_with_meta(|state, applied_meta| (state.clone(), applied_meta.clone()));
+        SnapshotBuilder {
+            state,
+            applied_meta,
+            machine: self.clone(),
+        }
     }
 
     async fn begin_receiving_snapshot(&mut self) -> Result<Box<Cursor<Vec<u8>>>, StorageError> {
@@ -360,9 +431,12 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     ) -> Result<(), StorageError> {
         let machine = self.clone();
         let owned = meta.clone();
-        let installed =
-            self.blocking("installing a snapshot failed", move || machine.install(&owned, snapshot.get_ref()));
-        installed.await.map_err(|error| StorageIOError::write_snapshot(Some(meta.signature()), error).into())
+        let installed = self.blocking("installing a snapshot failed", move || {
+            machine.install(&owned, snapshot.get_ref())
+        });
+        installed
+            .await
+            .map_err(|error| StorageIOError::write_snapshot(Some(meta.signature()), error).into())
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, StorageError> {
@@ -372,8 +446,12 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             .latest()
             .map_err(|error| StorageIOError::read_snapshot(None, AnyError::error(error)))?;
         let Some(found) = latest else { return Ok(None) };
-        let meta = codec::decode(&found.meta).map_err(|error| StorageIOError::read_snapshot(None, &error))?;
-        Ok(Some(Snapshot { meta, snapshot: Box::new(Cursor::new(found.body)) }))
+        let meta = codec::decode(&found.meta)
+            .map_err(|error| StorageIOError::read_snapshot(None, &error))?;
+        Ok(Some(Snapshot {
+            meta,
+            snapshot: Box::new(Cursor::new(found.body)),
+        }))
     }
 }
 
@@ -386,15 +464,23 @@ pub struct SnapshotBuilder {
 
 impl SnapshotBuilder {
     fn build(&self) -> Result<Snapshot, Error> {
-        let AppliedMeta { applied, membership } = &self.applied_meta;
+        let AppliedMeta {
+            applied,
+            membership,
+        } = &self.applied_meta;
         let position = applied.as_ref().map(raft_types::position);
         let snapshot_id = position.map_or_else(
             || "empty".to_owned(),
             |position| format!("{}-{}-{}", position.term, position.node, position.index),
         );
-        let meta = SnapshotMeta { last_log_id: *applied, last_membership: membership.clone(), snapshot_id };
+        let meta = SnapshotMeta {
+            last_log_id: *applied,
+            last_membership: membership.clone(),
+            snapshot_id,
+        };
         let body = snapshot_body::encode(self.state.records());
-        // The outbox rows of entries that may be purged after this live in the store alone: make it durable first.
+        // The outbox rows of entries that may be purged after this live in the store alone: make it
+        // durable first.
         let parts = &self.machine.parts;
         parts.store.flush_durable().context(STORE_FAILED)?;
         let _writing = parts.lock_writing();
@@ -403,12 +489,22 @@ impl SnapshotBuilder {
             && let Some(snapshot) = parts.snapshots.latest().context(UNWRITABLE)?
         {
             // A newer snapshot was installed while this one was being built.
-            let meta = codec::decode(&snapshot.meta).context("the snapshot's description cannot be decoded")?;
-            return Ok(Snapshot { meta, snapshot: Box::new(Cursor::new(snapshot.body)) });
+            let meta = codec::decode(&snapshot.meta)
+                .context("the snapshot's description cannot be decoded")?;
+            return Ok(Snapshot {
+                meta,
+                snapshot: Box::new(Cursor::new(snapshot.body)),
+            });
         }
-        parts.snapshots.write(position, &codec::encode(&meta), &body).context(UNWRITABLE)?;
+        parts
+            .snapshots
+            .write(position, &codec::encode(&meta), &body)
+            .context(UNWRITABLE)?;
         parts.covered(position);
-        Ok(Snapshot { meta, snapshot: Box::new(Cursor::new(body)) })
+        Ok(Snapshot {
+            meta,
+            snapshot: Box::new(Cursor::new(body)),
+        })
     }
 }
 
@@ -419,7 +515,11 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             applied_meta: self.applied_meta.clone(),
             machine: self.machine.clone(),
         };
-        let built = self.machine.blocking("building a snapshot failed", move || builder.build());
-        built.await.map_err(|error| StorageIOError::write_snapshot(None, error).into())
+        let built = self
+            .machine
+            .blocking("building a snapshot failed", move || builder.build());
+        built
+            .await
+            .map_err(|error| StorageIOError::write_snapshot(None, error).into())
     }
 }

@@ -1,7 +1,8 @@
 //! Removes every earlier form of the state from this node's data directory.
 //!
-//! A data key that was removed from the state still stands in the log entry that added it, in older snapshots and in the
-//! state store. There a retired master key would open it, and with it the validator keys.
+//! A data key that was removed from the state still stands in the log entry that added it, in older
+//! snapshots and in the state store. There a retired master key would open it, and with it the
+//! validator keys.
 
 use crate::cluster::Cluster;
 use crate::consensus::{Consensus, log_store};
@@ -15,23 +16,33 @@ use tokio::time::Instant;
 const POLL: Duration = Duration::from_millis(50);
 
 impl Cluster {
-    /// Erases from this node's files whatever the cluster had removed from its state when this was called. The node
-    /// can then no longer send that to a new member either. It is safe to interrupt and to repeat.
+    /// Erases from this node's files whatever the cluster had removed from its state when this was
+    /// called. The node can then no longer send that to a new member either. It is safe to
+    /// interrupt and to repeat.
     ///
     /// # Errors
-    /// The disk has no room for a snapshot, or the node does not catch up and compact its log within `deadline`.
+    /// The disk has no room for a snapshot, or the node does not catch up and compact its log
+    /// within `deadline`.
     pub async fn erase_earlier_states(&self, deadline: Duration) -> Result<(), Unavailable> {
         let until = Instant::now() + deadline;
         self.takes_proposals()?;
         self.barrier_index(until).await?;
         replace_log_by_snapshot(&self.consensus, until).await?;
 
-        let stores = self.recovered(|recovered| (Arc::clone(&recovered.snapshots), Arc::clone(&recovered.store)));
-        let (snapshots, store) = stores.ok_or_else(|| Unavailable::because("this node is stopping"))?;
+        let stores = self.recovered(|recovered| {
+            (
+                Arc::clone(&recovered.snapshots),
+                Arc::clone(&recovered.store),
+            )
+        });
+        let (snapshots, store) =
+            stores.ok_or_else(|| Unavailable::because("this node is stopping"))?;
         let on_fatal = Arc::clone(&self.tasks.on_fatal);
         let erasing = tokio::task::spawn_blocking(move || -> Result<(), Error> {
             snapshots.keep_only_latest()?;
-            Ok(store.erase_records().inspect_err(|error| on_fatal(&one_line(error)))?)
+            Ok(store
+                .erase_records()
+                .inspect_err(|error| on_fatal(&one_line(error)))?)
         });
         let erased = erasing.await.unwrap_or_else(|panic| Err(panic.into()));
         erased.map_err(|error| Unavailable::because(error.to_string()))?;
@@ -45,7 +56,9 @@ impl Cluster {
 async fn replace_log_by_snapshot(consensus: &Consensus, until: Instant) -> Result<(), Unavailable> {
     let new_segment = log_store::end_segment(&consensus.wal).await;
     let new_segment = new_segment.map_err(|error| Unavailable::because(one_line(&error)))?;
-    let Some(last) = consensus.wal.last().map(|position| position.index) else { return Ok(()) };
+    let Some(last) = consensus.wal.last().map(|position| position.index) else {
+        return Ok(());
+    };
     consensus.await_applied(Some(last), until).await?;
 
     loop {

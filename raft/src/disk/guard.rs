@@ -3,8 +3,9 @@
 //! ```text
 //! Fine --(use >= warn)--> Warned --(use >= stop, or hardly a segment left)--> Stopped --(3 points below, room)--> ..
 //! ```
-//! A failed write to the log stops the node for good. So a node stops leading and proposing while there is still room
-//! for what the others commit, and at the very end refuses their appends: it falls behind, but stays up.
+//! A failed write to the log stops the node for good. So a node stops leading and proposing while
+//! there is still room for what the others commit, and at the very end refuses their appends: it
+//! falls behind, but stays up.
 
 use consigner_storage::{DataUse, DiskSpace, SpaceProbe, disk_space};
 use serde::{Deserialize, Serialize};
@@ -65,8 +66,8 @@ pub struct DiskStatus {
     pub outbox_rows: u64,
 }
 
-/// Free space below which a node stops whatever the percentage: four log segments, enough for a new segment, a snapshot
-/// and sled's background writes.
+/// Free space below which a node stops whatever the percentage: four log segments, enough for a new
+/// segment, a snapshot and sled's background writes.
 pub(crate) const STOP_FREE: u64 = 32 * 1024 * 1024;
 
 /// Free space below which a node refuses appends: the next segment might not fit.
@@ -94,8 +95,16 @@ impl Default for DiskOptions {
 
 impl fmt::Debug for DiskOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { warn_percent, stop_percent, snapshot_bytes, probe: _ } = self;
-        write!(f, "DiskOptions {{ {warn_percent} %, {stop_percent} %, {snapshot_bytes} bytes }}")
+        let Self {
+            warn_percent,
+            stop_percent,
+            snapshot_bytes,
+            probe: _,
+        } = self;
+        write!(
+            f,
+            "DiskOptions {{ {warn_percent} %, {stop_percent} %, {snapshot_bytes} bytes }}"
+        )
     }
 }
 
@@ -103,18 +112,30 @@ impl DiskOptions {
     /// The level after a measurement, given the level before.
     fn next(&self, before: DiskLevel, space: &DiskSpace) -> DiskLevel {
         let used = space.used_percent();
-        let (margin, room) = if before == DiskLevel::Stopped { (MARGIN, STOP_FREE * 2) } else { (0, STOP_FREE) };
+        let (margin, room) = if before == DiskLevel::Stopped {
+            (MARGIN, STOP_FREE * 2)
+        } else {
+            (0, STOP_FREE)
+        };
         if is_reached(used, self.stop_percent, margin) || space.free < room {
             return DiskLevel::Stopped;
         }
         let margin = if before == DiskLevel::Fine { 0 } else { MARGIN };
-        if is_reached(used, self.warn_percent, margin) { DiskLevel::Warned } else { DiskLevel::Fine }
+        if is_reached(used, self.warn_percent, margin) {
+            DiskLevel::Warned
+        } else {
+            DiskLevel::Fine
+        }
     }
 }
 
 /// Whether usage is at or above `mark` minus `margin`.
 const fn is_reached(used: u8, mark: u8, margin: u8) -> bool {
-    if margin == 0 { used >= mark } else { used > mark.saturating_sub(margin) }
+    if margin == 0 {
+        used >= mark
+    } else {
+        used > mark.saturating_sub(margin)
+    }
 }
 
 /// The last measured state of this node's disk.
@@ -131,11 +152,22 @@ impl DiskGuard {
     pub(crate) fn new(options: DiskOptions, dir: PathBuf) -> Self {
         let is_stopped = AtomicBool::new(false);
         let is_starved = AtomicBool::new(false);
-        Self { options, dir, seen: Mutex::default(), is_stopped, is_starved }
+        Self {
+            options,
+            dir,
+            seen: Mutex::default(),
+            is_stopped,
+            is_starved,
+        }
     }
 
     /// Records a measurement. Returns the previous and the new level.
-    pub(crate) fn saw(&self, space: &DiskSpace, data: Option<&DataUse>, outbox_rows: u64) -> (DiskLevel, DiskLevel) {
+    pub(crate) fn saw(
+        &self,
+        space: &DiskSpace,
+        data: Option<&DataUse>,
+        outbox_rows: u64,
+    ) -> (DiskLevel, DiskLevel) {
         let mut seen = self.lock();
         let before = seen.level;
         seen.level = self.options.next(before, space);
@@ -150,8 +182,10 @@ impl DiskGuard {
             seen.archive_bytes = data.archive;
             seen.other_bytes = data.other;
         }
-        self.is_stopped.store(seen.level == DiskLevel::Stopped, Ordering::Relaxed);
-        self.is_starved.store(space.free < STARVED_FREE, Ordering::Relaxed);
+        self.is_stopped
+            .store(seen.level == DiskLevel::Stopped, Ordering::Relaxed);
+        self.is_starved
+            .store(space.free < STARVED_FREE, Ordering::Relaxed);
         (before, seen.level)
     }
 
@@ -170,9 +204,10 @@ impl DiskGuard {
         self.is_starved.load(Ordering::Relaxed)
     }
 
-    /// Whether there is room for rows fetched from other members: adding them must not reach the stop threshold and end
-    /// this node's leadership. The warning level does not prevent it: the rows would be here anyway had nothing been
-    /// lost, and a disk that stays at 85 % would never get its copy.
+    /// Whether there is room for rows fetched from other members: adding them must not reach the
+    /// stop threshold and end this node's leadership. The warning level does not prevent it: the
+    /// rows would be here anyway had nothing been lost, and a disk that stays at 85 % would never
+    /// get its copy.
     pub(crate) fn has_room_for_repair(&self) -> bool {
         let seen = self.lock();
         let is_near = is_reached(seen.used_percent, self.options.stop_percent, MARGIN);
@@ -205,7 +240,11 @@ mod tests {
     const GIB: u64 = 1 << 30;
 
     fn space(used_percent: u64) -> DiskSpace {
-        DiskSpace { total: 100 * GIB, used: used_percent * GIB, free: (100 - used_percent) * GIB }
+        DiskSpace {
+            total: 100 * GIB,
+            used: used_percent * GIB,
+            free: (100 - used_percent) * GIB,
+        }
     }
 
     fn guard() -> DiskGuard {
@@ -232,7 +271,11 @@ mod tests {
         ];
         let mut before = Fine;
         for (percent, level) in course {
-            assert_eq!(guard.saw(&space(percent), None, 0), (before, level), "{percent} %");
+            assert_eq!(
+                guard.saw(&space(percent), None, 0),
+                (before, level),
+                "{percent} %"
+            );
             assert_eq!(guard.is_stopped(), level == Stopped);
             assert_eq!(guard.refusal().is_some(), level == Stopped);
             before = level;
@@ -243,27 +286,51 @@ mod tests {
     fn what_is_missing_comes_back_until_shortly_before_the_stop_mark() {
         let guard = guard();
         assert!(guard.has_room_for_repair(), "not looked yet");
-        for (percent, has_room) in
-            [(79, true), (80, true), (92, true), (93, false), (95, false), (92, true), (10, true)]
-        {
+        for (percent, has_room) in [
+            (79, true),
+            (80, true),
+            (92, true),
+            (93, false),
+            (95, false),
+            (92, true),
+            (10, true),
+        ] {
             guard.saw(&space(percent), None, 0);
             assert_eq!(guard.has_room_for_repair(), has_room, "{percent} %");
         }
-        let little = DiskSpace { total: GIB, used: GIB / 2, free: STOP_FREE * 2 - 1 };
+        let little = DiskSpace {
+            total: GIB,
+            used: GIB / 2,
+            free: STOP_FREE * 2 - 1,
+        };
         guard.saw(&little, None, 0);
-        assert!(!guard.has_room_for_repair(), "few bytes are left, whatever the percentage says");
+        assert!(
+            !guard.has_room_for_repair(),
+            "few bytes are left, whatever the percentage says"
+        );
     }
 
     #[test]
     fn on_a_small_disk_it_is_the_free_room_that_counts() {
         let guard = guard();
-        let space = |free| DiskSpace { total: GIB / 2, used: GIB / 16, free };
+        let space = |free| DiskSpace {
+            total: GIB / 2,
+            used: GIB / 16,
+            free,
+        };
         assert_eq!(guard.saw(&space(STOP_FREE), None, 0).1, DiskLevel::Fine);
-        assert_eq!(guard.saw(&space(STOP_FREE - 1), None, 0).1, DiskLevel::Stopped);
+        assert_eq!(
+            guard.saw(&space(STOP_FREE - 1), None, 0).1,
+            DiskLevel::Stopped
+        );
         assert!(!guard.is_starved());
         guard.saw(&space(STARVED_FREE - 1), None, 0);
         assert!(guard.is_starved());
-        assert_eq!(guard.saw(&space(STOP_FREE * 2 - 1), None, 0).1, DiskLevel::Stopped, "not for a moment's room");
+        assert_eq!(
+            guard.saw(&space(STOP_FREE * 2 - 1), None, 0).1,
+            DiskLevel::Stopped,
+            "not for a moment's room"
+        );
         assert!(!guard.is_starved());
         assert_eq!(guard.saw(&space(STOP_FREE * 2), None, 0).1, DiskLevel::Fine);
     }
@@ -271,13 +338,30 @@ mod tests {
     #[test]
     fn the_reason_names_the_numbers() {
         let guard = guard();
-        let data = DataUse { log: 1, state: 2, snapshots: 3, archive: 5, other: 4 };
+        let data = DataUse {
+            log: 1,
+            state: 2,
+            snapshots: 3,
+            archive: 5,
+            other: 4,
+        };
         guard.saw(&space(96), Some(&data), 7);
         let refusal = guard.refusal().unwrap_or_default();
-        assert!(refusal.contains("96 % full, 4096 MiB are free: from 95 % on"), "{refusal}");
+        assert!(
+            refusal.contains("96 % full, 4096 MiB are free: from 95 % on"),
+            "{refusal}"
+        );
         guard.saw(&space(97), None, 8);
         let status = guard.status();
-        assert_eq!((status.log_bytes, status.state_bytes, status.snapshot_bytes, status.other_bytes), (1, 2, 3, 4));
+        assert_eq!(
+            (
+                status.log_bytes,
+                status.state_bytes,
+                status.snapshot_bytes,
+                status.other_bytes
+            ),
+            (1, 2, 3, 4)
+        );
         assert_eq!(status.archive_bytes, 5);
         assert_eq!((status.outbox_rows, status.used_percent), (8, 97));
     }

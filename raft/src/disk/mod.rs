@@ -1,4 +1,5 @@
-//! The data directory: recovering it at a start, erasing earlier states from it, and what happens when it fills up.
+//! The data directory: recovering it at a start, erasing earlier states from it, and what happens
+//! when it fills up.
 
 mod erase;
 pub mod guard;

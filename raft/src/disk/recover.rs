@@ -17,8 +17,8 @@ use consigner_storage::identity::ARCHIVE;
 use consigner_storage::log::{Wal, WalOptions};
 use consigner_storage::progress::Phase;
 use consigner_storage::{
-    Boot, DataDir, NodeIdentity, Opened, Outbox, PastMarker, RealDisk, SnapshotStore, StartFacts, StateStore,
-    check_start, snapshot_body,
+    Boot, DataDir, NodeIdentity, Opened, Outbox, PastMarker, RealDisk, SnapshotStore, StartFacts,
+    StateStore, check_start, snapshot_body,
 };
 use std::path::Path;
 use std::sync::Arc;
@@ -32,7 +32,8 @@ const UNREADABLE_DATA: &str = "stored data cannot be read by this version";
 const UNREADABLE_STATE: &str = "stored state cannot be read by this version";
 
 /// Nothing is ever applied without a vote, and a log never becomes empty again.
-const VOTE_MISSING: &str = "this node has a past but no vote in its log: the log was lost; replace this node";
+const VOTE_MISSING: &str =
+    "this node has a past but no vote in its log: the log was lost; replace this node";
 
 /// The data directory, opened and checked.
 pub struct Recovered {
@@ -63,17 +64,36 @@ pub struct Recovered {
 impl Recovered {
     /// The committed entries that the loaded state lacks.
     pub fn entries_to_replay(&self) -> u64 {
-        let committed = self.wal.committed().map_or(0, |committed| committed.index + 1);
-        committed.saturating_sub(self.applied_meta.applied.map_or(0, |applied| applied.index + 1))
+        let committed = self
+            .wal
+            .committed()
+            .map_or(0, |committed| committed.index + 1);
+        committed.saturating_sub(
+            self.applied_meta
+                .applied
+                .map_or(0, |applied| applied.index + 1),
+        )
     }
 }
 
 /// Opens everything below `path` and checks it. Blocking: called before the node serves anything.
-pub fn recover(path: &Path, node_id: u64, cluster_id: ClusterId, options: WalOptions) -> Result<Recovered, Error> {
-    let identity = NodeIdentity { node_id, cluster_id: cluster_id.0 };
+pub fn recover(
+    path: &Path,
+    node_id: u64,
+    cluster_id: ClusterId,
+    options: WalOptions,
+) -> Result<Recovered, Error> {
+    let identity = NodeIdentity {
+        node_id,
+        cluster_id: cluster_id.0,
+    };
     Phase::Log.begin(None);
     let dir = DataDir::open(Arc::new(RealDisk), path, identity).context(DATA_DIR)?;
-    if let Some(reason) = dir.note(ROLLED_BACK).read().context("the file `rolled-back` cannot be read")? {
+    if let Some(reason) = dir
+        .note(ROLLED_BACK)
+        .read()
+        .context("the file `rolled-back` cannot be read")?
+    {
         bail!(
             "{DATA_DIR}: an earlier start was told that it is rolled back: {}. If a majority of the nodes says this, use \
              `consigner cluster restore --survivor DATA_DIR`",
@@ -93,7 +113,12 @@ pub fn recover(path: &Path, node_id: u64, cluster_id: ClusterId, options: WalOpt
     let snapshots = dir.open_snapshots().context(SNAPSHOTS)?;
     Phase::StateStore.begin(None);
     let (store, base) = open_store(&dir, &wal, &snapshots)?;
-    let facts = facts(&wal, &snapshots, base.as_ref().and_then(|(_, applied_meta)| applied_meta.applied.as_ref()));
+    let facts = facts(
+        &wal,
+        &snapshots,
+        base.as_ref()
+            .and_then(|(_, applied_meta)| applied_meta.applied.as_ref()),
+    );
     check_start(&facts).context("the data directory is inconsistent; replace this node")?;
     if wal.vote().is_none() && (facts.snapshot.is_some() || facts.state.is_some()) {
         bail!("{VOTE_MISSING}");
@@ -111,14 +136,28 @@ pub fn recover(path: &Path, node_id: u64, cluster_id: ClusterId, options: WalOpt
     let snapshots = Arc::new(snapshots);
     let store = Arc::new(store);
     Phase::Outbox.begin(None);
-    let outbox =
-        Arc::new(Outbox::open(Arc::clone(&store), &dir.path().join(ARCHIVE), cluster_id).context("outbox refused")?);
+    let outbox = Arc::new(
+        Outbox::open(Arc::clone(&store), &dir.path().join(ARCHIVE), cluster_id)
+            .context("outbox refused")?,
+    );
     let rejoin_quorum = rejoin_quorum(node_id, &applied_meta, &wal, dir.incarnation())?;
     // The boot counter advances only after all checks, so a refused start uses no number.
     let incarnations = Arc::new(PeerIncarnations::new(dir.peers().context(DATA_DIR)?));
     let boot = dir.next_boot().context(DATA_DIR)?;
     let past = Arc::new(past);
-    Ok(Recovered { dir, wal, past, snapshots, store, outbox, state, applied_meta, boot, incarnations, rejoin_quorum })
+    Ok(Recovered {
+        dir,
+        wal,
+        past,
+        snapshots,
+        store,
+        outbox,
+        state,
+        applied_meta,
+        boot,
+        incarnations,
+        rejoin_quorum,
+    })
 }
 
 /// The newest membership on this disk; an error if it names another disk for this node.
@@ -141,11 +180,16 @@ fn rejoin_quorum(
 }
 
 /// The state store, and its state unless that must be rebuilt.
-fn open_store(dir: &DataDir, wal: &Wal, snapshots: &SnapshotStore) -> Result<(StateStore, Option<Base>), Error> {
+fn open_store(
+    dir: &DataDir,
+    wal: &Wal,
+    snapshots: &SnapshotStore,
+) -> Result<(StateStore, Option<Base>), Error> {
     let (store, opened) = StateStore::open(&dir.state_dir()).context(STORE)?;
     Ok(match opened {
         Opened::Clean(loaded) => match verified(&loaded) {
-            // An empty store beside a log with history means that an earlier rebuild was interrupted.
+            // An empty store beside a log with history means that an earlier rebuild was
+            // interrupted.
             Ok((_, applied_meta)) if applied_meta.applied.is_none() && has_past(wal, snapshots) => {
                 tracing::warn!("the state store is empty; rebuilding from snapshot and log");
                 (store, None)
@@ -158,8 +202,15 @@ fn open_store(dir: &DataDir, wal: &Wal, snapshots: &SnapshotStore) -> Result<(St
             }
             Err(Unverified::Damaged(reason)) => set_aside(store, reason)?,
         },
-        Opened::Rebuild { reason, outbox_rows } => {
-            tracing::warn!(reason, outbox_rows, "state store set aside; rebuilding from snapshot and log");
+        Opened::Rebuild {
+            reason,
+            outbox_rows,
+        } => {
+            tracing::warn!(
+                reason,
+                outbox_rows,
+                "state store set aside; rebuilding from snapshot and log"
+            );
             (store, None)
         }
     })
@@ -169,7 +220,8 @@ type Base = (State, AppliedMeta);
 
 /// Why a stored state is not used.
 enum Unverified {
-    /// Intact, but newer than this binary. It is left untouched: a rebuild would fail in the same way.
+    /// Intact, but newer than this binary. It is left untouched: a rebuild would fail in the same
+    /// way.
     Newer(CorruptRecord),
     /// It can be rebuilt from snapshot and log.
     Damaged(String),
@@ -180,9 +232,9 @@ fn verified(loaded: &consigner_storage::Loaded) -> Result<Base, Unverified> {
     let records = loaded.records.iter().map(|(key, value)| (key, value));
     let state = State::from_records(records).map_err(|error| match error {
         CorruptRecord::NewerRules { .. } => Unverified::Newer(error),
-        CorruptRecord::UnknownKey(_) | CorruptRecord::Value { .. } | CorruptRecord::Misplaced(_) => {
-            Unverified::Damaged(one_line(&error))
-        }
+        CorruptRecord::UnknownKey(_)
+        | CorruptRecord::Value { .. }
+        | CorruptRecord::Misplaced(_) => Unverified::Damaged(one_line(&error)),
     })?;
     if loaded.meta.is_empty() && loaded.records.is_empty() {
         return Ok((state, AppliedMeta::default()));
@@ -195,7 +247,8 @@ fn verified(loaded: &consigner_storage::Loaded) -> Result<Base, Unverified> {
             hex::encode(digest)
         )));
     }
-    let applied_meta = codec::decode(&loaded.meta).map_err(|error| Unverified::Damaged(one_line(&error)))?;
+    let applied_meta =
+        codec::decode(&loaded.meta).map_err(|error| Unverified::Damaged(one_line(&error)))?;
     Ok((state, applied_meta))
 }
 
@@ -204,32 +257,49 @@ fn has_past(wal: &Wal, snapshots: &SnapshotStore) -> bool {
 }
 
 fn set_aside(store: StateStore, reason: String) -> Result<(StateStore, Option<Base>), Error> {
-    tracing::error!(reason, "state store set aside; rebuilding from snapshot and log");
+    tracing::error!(
+        reason,
+        "state store set aside; rebuilding from snapshot and log"
+    );
     let (store, _) = store.set_aside(reason).context(STORE)?;
     Ok((store, None))
 }
 
 /// Starts from the newest snapshot; openraft then applies the log behind it.
 fn rebuild(snapshots: &SnapshotStore) -> Result<Base, Error> {
-    let Some(snapshot) = snapshots.latest().context(SNAPSHOTS)? else { return Ok(Base::default()) };
+    let Some(snapshot) = snapshots.latest().context(SNAPSHOTS)? else {
+        return Ok(Base::default());
+    };
     let meta: raft_types::SnapshotMeta = codec::decode(&snapshot.meta).context(UNREADABLE_DATA)?;
     let records = snapshot_body::decode(&snapshot.body).context("the snapshot cannot be read")?;
     let state = State::from_records(records).context(UNREADABLE_STATE)?;
-    Ok((state, AppliedMeta { applied: meta.last_log_id, membership: meta.last_membership }))
+    Ok((
+        state,
+        AppliedMeta {
+            applied: meta.last_log_id,
+            membership: meta.last_membership,
+        },
+    ))
 }
 
-/// If this node led when it stopped, durably replaces its vote with a vote for nobody in the next term.
+/// If this node led when it stopped, durably replaces its vote with a vote for nobody in the next
+/// term.
 ///
-/// With a committed vote, openraft 0.9 would make it leader again at once, in the old term. After a disk rollback it
-/// would propose new entries at old indexes, which followers skip by log id and acknowledge: a "quorum" without the
-/// record. An election compares logs first. The new vote is for node 0, which does not exist, so it ranks below every
-/// real vote of that term and does not depose a successor elected meanwhile.
+/// With a committed vote, openraft 0.9 would make it leader again at once, in the old term. After a
+/// disk rollback it would propose new entries at old indexes, which followers skip by log id and
+/// acknowledge: a "quorum" without the record. An election compares logs first. The new vote is for
+/// node 0, which does not exist, so it ranks below every real vote of that term and does not depose
+/// a successor elected meanwhile.
 pub async fn renounce_leadership(wal: &Wal, node_id: u64) -> Result<(), Error> {
-    let Some(vote) = log_store::read_vote(wal).context(UNREADABLE_DATA)? else { return Ok(()) };
+    let Some(vote) = log_store::read_vote(wal).context(UNREADABLE_DATA)? else {
+        return Ok(());
+    };
     let leader = vote.leader_id();
     // A candidate that lost has written no entry, and must not depose the winner.
-    let has_led =
-        vote.is_committed() || wal.last().is_some_and(|last| (last.term, last.node) == (leader.term, node_id));
+    let has_led = vote.is_committed()
+        || wal
+            .last()
+            .is_some_and(|last| (last.term, last.node) == (leader.term, node_id));
     if leader.node_id == node_id && has_led {
         let nobody = Vote::new(leader.term + 1, NOBODY);
         tracing::info!(old = %vote, new = %nobody, "this node led when it stopped; leading again needs an election");

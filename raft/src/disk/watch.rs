@@ -12,7 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Measurement interval. A disk fills by a few hundred MiB per second at most, and the thresholds allow for that.
+/// Measurement interval. A disk fills by a few hundred MiB per second at most, and the thresholds
+/// allow for that.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Measurements between two size scans of the data directory, which read all its subdirectories.
@@ -36,7 +37,9 @@ impl Cluster {
 
     /// Whether this node's disk has room for proposals.
     pub(crate) fn takes_proposals(&self) -> Result<(), Unavailable> {
-        self.disk.refusal().map_or(Ok(()), |reason| Err(Unavailable::because(reason)))
+        self.disk
+            .refusal()
+            .map_or(Ok(()), |reason| Err(Unavailable::because(reason)))
     }
 
     /// Measures the disk and acts on the result. Runs until it is cancelled.
@@ -62,9 +65,10 @@ impl Cluster {
     async fn measure_disk(&self, sums_up: bool) {
         let probe = self.disk.options.probe.clone();
         let dir = self.disk.dir.clone();
-        let look = tokio::task::spawn_blocking(move || -> io::Result<(DiskSpace, Option<DataUse>)> {
-            Ok((probe(&dir)?, sums_up.then(|| data_use(&dir)).transpose()?))
-        });
+        let look =
+            tokio::task::spawn_blocking(move || -> io::Result<(DiskSpace, Option<DataUse>)> {
+                Ok((probe(&dir)?, sums_up.then(|| data_use(&dir)).transpose()?))
+            });
         let looked = match tokio::time::timeout(LOOK_DEADLINE, look).await {
             Ok(Ok(looked)) => looked,
             Ok(Err(error)) => Err(io::Error::other(error)),
@@ -79,12 +83,18 @@ impl Cluster {
                 publish(&self.disk());
             }
             // The previous measurement stays in effect.
-            Err(error) => tracing::warn!(%error, "the free space of the data directory cannot be measured"),
+            Err(error) => {
+                tracing::warn!(%error, "the free space of the data directory cannot be measured")
+            }
         }
     }
 
     async fn disk_changed(&self, before: DiskLevel, level: DiskLevel) {
-        let DiskStatus { used_percent, free_bytes, .. } = self.disk();
+        let DiskStatus {
+            used_percent,
+            free_bytes,
+            ..
+        } = self.disk();
         let options = &self.disk.options;
         if before == DiskLevel::Stopped || level == DiskLevel::Stopped {
             self.stand_for_elections(level != DiskLevel::Stopped);
@@ -94,7 +104,13 @@ impl Cluster {
             DiskLevel::Warned => {
                 let stop_percent = options.stop_percent;
                 let data = self.disk();
-                tracing::warn!(used_percent, free_bytes, stop_percent, ?data, "the disk is filling up");
+                tracing::warn!(
+                    used_percent,
+                    free_bytes,
+                    stop_percent,
+                    ?data,
+                    "the disk is filling up"
+                );
                 // A snapshot frees log space before the disk is full.
                 self.consensus.make_snapshot().await;
             }
@@ -107,10 +123,12 @@ impl Cluster {
         }
     }
 
-    /// sled writes in the background and reports a failure with the next write. A starved node makes no writes, so
-    /// without this check it would stop just when the operator has freed space.
+    /// sled writes in the background and reports a failure with the next write. A starved node
+    /// makes no writes, so without this check it would stop just when the operator has freed space.
     async fn check_store(&self) {
-        let Some(store) = self.recovered(|recovered| Arc::clone(&recovered.store)) else { return };
+        let Some(store) = self.recovered(|recovered| Arc::clone(&recovered.store)) else {
+            return;
+        };
         let flush = tokio::task::spawn_blocking(move || store.flush_durable());
         if let Ok(Ok(Err(error))) = tokio::time::timeout(LOOK_DEADLINE, flush).await {
             self.tasks.stop_for(&error);
@@ -122,17 +140,29 @@ impl Cluster {
             return;
         }
         match self.hand_over(None, HAND_OVER_DEADLINE).await {
-            Ok(leader) => tracing::info!(leader, "another node leads, because the disk of this one is too full"),
+            Ok(leader) => tracing::info!(
+                leader,
+                "another node leads, because the disk of this one is too full"
+            ),
             Err(TransferError::NotLeader | TransferError::InProgress) => {}
-            Err(error) => tracing::warn!(%error, "the disk is too full to lead, but nobody takes over"),
+            Err(error) => {
+                tracing::warn!(%error, "the disk is too full to lead, but nobody takes over")
+            }
         }
     }
 
-    /// Takes a snapshot when enough log has accumulated, and limits the log kept behind it to the same size.
+    /// Takes a snapshot when enough log has accumulated, and limits the log kept behind it to the
+    /// same size.
     async fn bound_log(&self, bound: &mut LogBound) {
         let limit = self.disk.options.snapshot_bytes;
         let wal = &self.consensus.wal;
-        let snapshot = self.consensus.raft.metrics().borrow().snapshot.map(|snapshot| snapshot.index);
+        let snapshot = self
+            .consensus
+            .raft
+            .metrics()
+            .borrow()
+            .snapshot
+            .map(|snapshot| snapshot.index);
         let gathered = wal.bytes_after(snapshot);
         let live = wal.bytes_after(None);
         gauge("consigner_log_since_snapshot_bytes", gathered);
@@ -142,7 +172,10 @@ impl Cluster {
             self.consensus.make_snapshot().await;
         }
         // openraft keeps a number of entries behind a snapshot, however large they are.
-        let upto = wal.before_last(limit).map(|position| position.index).min(snapshot);
+        let upto = wal
+            .before_last(limit)
+            .map(|position| position.index)
+            .min(snapshot);
         let purged = wal.purged().map(|position| position.index);
         if let Some(upto) = upto.filter(|upto| live > limit && Some(*upto) > purged) {
             self.consensus.purge_log(upto).await;
@@ -156,8 +189,9 @@ struct LogBound(Option<(Option<u64>, Instant)>);
 
 impl LogBound {
     fn asks(&mut self, snapshot: Option<u64>, now: Instant) -> bool {
-        let is_pending =
-            self.0.is_some_and(|(asked, since)| asked == snapshot && now.duration_since(since) < SNAPSHOT_RETRY);
+        let is_pending = self.0.is_some_and(|(asked, since)| {
+            asked == snapshot && now.duration_since(since) < SNAPSHOT_RETRY
+        });
         if !is_pending {
             self.0 = Some((snapshot, now));
         }
@@ -193,8 +227,14 @@ mod tests {
         let now = Instant::now();
         assert!(bound.asks(None, now));
         assert!(!bound.asks(None, now + SNAPSHOT_RETRY / 2));
-        assert!(bound.asks(Some(7), now + SNAPSHOT_RETRY / 2), "the next one");
+        assert!(
+            bound.asks(Some(7), now + SNAPSHOT_RETRY / 2),
+            "the next one"
+        );
         assert!(!bound.asks(Some(7), now + SNAPSHOT_RETRY));
-        assert!(bound.asks(Some(7), now + SNAPSHOT_RETRY * 2), "it did not come");
+        assert!(
+            bound.asks(Some(7), now + SNAPSHOT_RETRY * 2),
+            "it did not come"
+        );
     }
 }

@@ -1,10 +1,13 @@
-//! A cluster that continues although records may be lost sets a floor at the current epoch before it signs.
+//! A cluster that continues although records may be lost sets a floor at the current epoch before
+//! it signs.
 //!
-//! This happens when a quorum restarts and none of its nodes can know that it has the newest log: one member is gone,
-//! and another was down or rolled back. Everything signed earlier is in the past by then and cannot conflict with a
-//! signature above the floor. The cost is one epoch of duties.
+//! This happens when a quorum restarts and none of its nodes can know that it has the newest log:
+//! one member is gone, and another was down or rolled back. Everything signed earlier is in the
+//! past by then and cannot conflict with a signature above the floor. The cost is one epoch of
+//! duties.
 //!
-//! The gap rule covers this case too, but not during an upgrade from rules 4 or in a cluster that has turned it off.
+//! The gap rule covers this case too, but not during an upgrade from rules 4 or in a cluster that
+//! has turned it off.
 
 pub mod raise;
 
@@ -22,7 +25,8 @@ pub const FLOOR_DUE: &str = "floor-due";
 /// The reason given for refusing requests while a floor is due.
 pub const FLOOR_IS_DUE: &str = "records may be lost: a floor is being set at the current epoch";
 
-/// Maps a time in Unix milliseconds to the floor for that time; `None` if the network's genesis time is unknown.
+/// Maps a time in Unix milliseconds to the floor for that time; `None` if the network's genesis
+/// time is unknown.
 pub type FloorAt = Arc<dyn Fn(u64) -> Option<Floor> + Send + Sync>;
 
 /// The floor that this node must set before it signs as leader.
@@ -39,9 +43,17 @@ pub struct DueFloor {
 impl DueFloor {
     /// Loads the floor that an earlier start left due, if any.
     pub fn open(note: Note, floor_at: FloorAt) -> io::Result<Self> {
-        let due =
-            note.read()?.map(|body| parse(&body).ok_or_else(|| io::Error::other("it holds no floor"))).transpose()?;
-        Ok(Self { floor_at, note, due: RwLock::new(due), writing: Mutex::default(), announced: Mutex::default() })
+        let due = note
+            .read()?
+            .map(|body| parse(&body).ok_or_else(|| io::Error::other("it holds no floor")))
+            .transpose()?;
+        Ok(Self {
+            floor_at,
+            note,
+            due: RwLock::new(due),
+            writing: Mutex::default(),
+            announced: Mutex::default(),
+        })
     }
 
     /// Whether this node must not sign as a leader yet.
@@ -66,7 +78,10 @@ impl DueFloor {
         if self.get() == Some(due) {
             return Ok(());
         }
-        self.note.write(&format!("slot {}\nsource {}\ntarget {}\n", due.slot, due.source, due.target))?;
+        self.note.write(&format!(
+            "slot {}\nsource {}\ntarget {}\n",
+            due.slot, due.source, due.target
+        ))?;
         *self.due.write().unwrap_or_else(PoisonError::into_inner) = Some(due);
         Ok(())
     }
@@ -86,14 +101,20 @@ impl DueFloor {
     }
 
     fn announced(&self) -> MutexGuard<'_, BTreeMap<u64, Floor>> {
-        self.announced.lock().unwrap_or_else(PoisonError::into_inner)
+        self.announced
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 fn parse(body: &str) -> Option<Floor> {
     let mut lines = body.lines();
     let mut number = |name: &str| lines.next()?.strip_prefix(name)?.trim().parse().ok();
-    Some(Floor { slot: number("slot")?, source: number("source")?, target: number("target")? })
+    Some(Floor {
+        slot: number("slot")?,
+        source: number("source")?,
+        target: number("target")?,
+    })
 }
 
 #[cfg(test)]
@@ -102,13 +123,20 @@ mod tests {
     use consigner_storage::{DataDir, NodeIdentity, RealDisk};
 
     fn floor(epoch: u64) -> Floor {
-        Floor { slot: epoch * 32, source: epoch, target: epoch }
+        Floor {
+            slot: epoch * 32,
+            source: epoch,
+            target: epoch,
+        }
     }
 
     #[test]
     fn the_highest_is_due_until_it_is_done_also_after_a_restart() {
         let dir = tempfile::tempdir().unwrap();
-        let identity = NodeIdentity { node_id: 1, cluster_id: [1; 16] };
+        let identity = NodeIdentity {
+            node_id: 1,
+            cluster_id: [1; 16],
+        };
         let data = DataDir::open(Arc::new(RealDisk), dir.path(), identity).unwrap();
         let start = || DueFloor::open(data.note(FLOOR_DUE), Arc::new(|_| None)).unwrap();
         let first = start();
@@ -127,7 +155,13 @@ mod tests {
     #[test]
     fn a_member_of_before_names_no_floor() {
         use consigner_rules::codec;
-        assert_eq!(codec::decode::<Option<Floor>>(&codec::encode(&())).unwrap(), None);
-        assert_eq!(codec::decode::<Option<Floor>>(&codec::encode(&Some(floor(7)))).unwrap(), Some(floor(7)));
+        assert_eq!(
+            codec::decode::<Option<Floor>>(&codec::encode(&())).unwrap(),
+            None
+        );
+        assert_eq!(
+            codec::decode::<Option<Floor>>(&codec::encode(&Some(floor(7)))).unwrap(),
+            Some(floor(7))
+        );
     }
 }

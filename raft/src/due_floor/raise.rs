@@ -29,14 +29,21 @@ pub async fn raise_due_floor(cluster: Cluster) {
         tokio::time::sleep(LOOK_EVERY).await;
         cluster.liveness.stability.until_unstable().await;
 
-        let due = cluster.floor.get().filter(|_| cluster.rejoin.guard.is_open());
+        let due = cluster
+            .floor
+            .get()
+            .filter(|_| cluster.rejoin.guard.is_open());
         let Some(floor) = due else { continue };
         if cluster.has_reached(floor) {
             cluster.floor_is_reached(floor).await;
             continue;
         }
         match cluster.leadership() {
-            Leadership::This => cluster.raise(cluster.read(|state| below(state, floor))).await,
+            Leadership::This => {
+                cluster
+                    .raise(cluster.read(|state| below(state, floor)))
+                    .await
+            }
             // The leader may not know of the floor yet.
             Leadership::Other { id, member } => drop(cluster.announce_floor(id, &member).await),
             Leadership::Unknown => {}
@@ -51,15 +58,28 @@ fn is_below(validator: &Validator, floor: Floor) -> bool {
         || vote.is_none_or(|mark| mark.max_source < floor.source || mark.max_target < floor.target)
 }
 
-/// The commands that are still needed to reach the floor. Older rules can only merge it into the histories.
+/// The commands that are still needed to reach the floor. Older rules can only merge it into the
+/// histories.
 fn below(state: &State, floor: Floor) -> Vec<Command> {
     if state.has_timeline() {
-        let is_reached = state.timeline().floor().is_some_and(|current| current.marks.reaches(&floor));
-        return if is_reached { Vec::new() } else { vec![Command::RaiseFloor(floor)] };
+        let is_reached = state
+            .timeline()
+            .floor()
+            .is_some_and(|current| current.marks.reaches(&floor));
+        return if is_reached {
+            Vec::new()
+        } else {
+            vec![Command::RaiseFloor(floor)]
+        };
     }
 
-    let names = state.validators().filter(|(_, validator)| is_below(validator, floor)).map(|(name, _)| *name);
-    names.map(|name| Command::ImportHistory(floor.as_import(name))).collect()
+    let names = state
+        .validators()
+        .filter(|(_, validator)| is_below(validator, floor))
+        .map(|(name, _)| *name);
+    names
+        .map(|name| Command::ImportHistory(floor.as_import(name)))
+        .collect()
 }
 
 impl Cluster {
@@ -72,7 +92,10 @@ impl Cluster {
                  (consigner cluster resume)",
             );
         }
-        self.floor.is_due().then_some(FLOOR_IS_DUE).or_else(|| self.open_gap())
+        self.floor
+            .is_due()
+            .then_some(FLOOR_IS_DUE)
+            .or_else(|| self.open_gap())
     }
 
     /// Whether the floor is set. The state proves nothing while entries remain to be applied.
@@ -111,8 +134,8 @@ impl Cluster {
         false
     }
 
-    /// Durably commits this node to setting a floor at the present before it signs as leader. Returns whether
-    /// that succeeded.
+    /// Durably commits this node to setting a floor at the present before it signs as leader.
+    /// Returns whether that succeeded.
     pub(crate) async fn demand_floor(&self) -> bool {
         let Some(floor) = self.floor.by_clock(1) else {
             tracing::error!(
@@ -128,16 +151,25 @@ impl Cluster {
         self.wrote_floor(tokio::task::spawn_blocking(move || cluster.floor.demand(floor)).await)
     }
 
-    /// Accepts a member's due floor; older versions send none, and the local clock decides. Returns whether it was
-    /// stored.
+    /// Accepts a member's due floor; older versions send none, and the local clock decides. Returns
+    /// whether it was stored.
     pub(crate) async fn take_floor(&self, floor: Option<Floor>) -> bool {
-        let Some(floor) = floor else { return self.demand_floor().await };
+        let Some(floor) = floor else {
+            return self.demand_floor().await;
+        };
         if self.has_reached(floor) {
             return true;
         }
-        if self.floor.by_clock(3).is_some_and(|most| floor.slot > most.slot) {
+        if self
+            .floor
+            .by_clock(3)
+            .is_some_and(|most| floor.slot > most.slot)
+        {
             let slot = floor.slot;
-            tracing::error!(slot, "a member wants histories raised into the future: the clocks differ; set them");
+            tracing::error!(
+                slot,
+                "a member wants histories raised into the future: the clocks differ; set them"
+            );
             return false;
         }
         self.remember_floor(floor).await
@@ -145,8 +177,19 @@ impl Cluster {
 
     /// Announces the due floor and returns whether the member accepts it. `3fdeff2` cannot.
     pub(crate) async fn announce_floor(&self, node: u64, member: &Member) -> bool {
-        let Some(floor) = self.floor.get() else { return true };
-        let response = self.peers.links.call((node, member), wire::FLOOR_DUE, &Some(floor), ANNOUNCE_DEADLINE).await;
+        let Some(floor) = self.floor.get() else {
+            return true;
+        };
+        let response = self
+            .peers
+            .links
+            .call(
+                (node, member),
+                wire::FLOOR_DUE,
+                &Some(floor),
+                ANNOUNCE_DEADLINE,
+            )
+            .await;
         let is_accepted = response.unwrap_or(false);
         if is_accepted {
             self.floor.announced().insert(node, floor);
@@ -154,16 +197,25 @@ impl Cluster {
         is_accepted
     }
 
-    /// Whether a candidate would set the floor before it signs. One that never restarted may not know of the
-    /// floor: it is notified in the background, since a vote has no time for a call, and gets the vote when it asks
-    /// again.
+    /// Whether a candidate would set the floor before it signs. One that never restarted may not
+    /// know of the floor: it is notified in the background, since a vote has no time for a call,
+    /// and gets the vote when it asks again.
     pub(crate) fn knows_of_floor(&self, candidate: u64) -> bool {
-        let Some(floor) = self.floor.get() else { return true };
-        if self.floor.announced().get(&candidate).is_some_and(|announced| announced.reaches(&floor)) {
+        let Some(floor) = self.floor.get() else {
+            return true;
+        };
+        if self
+            .floor
+            .announced()
+            .get(&candidate)
+            .is_some_and(|announced| announced.reaches(&floor))
+        {
             return true;
         }
         let member = self.consensus.members().remove(&candidate);
-        if let Some(member) = member.or_else(|| self.peers.guard.gossiped_members().remove(&candidate)) {
+        if let Some(member) =
+            member.or_else(|| self.peers.guard.gossiped_members().remove(&candidate))
+        {
             let cluster = self.clone();
             tokio::spawn(async move { cluster.announce_floor(candidate, &member).await });
         }

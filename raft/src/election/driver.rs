@@ -1,12 +1,13 @@
-//! Decides when to stand for election: a state machine without clocks or sockets. Safety is openraft's job.
+//! Decides when to stand for election: a state machine without clocks or sockets. Safety is
+//! openraft's job.
 //!
 //! ```text
 //! Calm --leader silent or gone--> asking, again and again --a quorum agrees, its leases are over--> Standing
 //!   ^                                |  a better candidate agrees, too: Deferring, once                |
 //!   '------- a leader is heard ------'------------------- no leader in time: Resting <-----------------'
 //! ```
-//! A peer grants a pre-vote only if it hears no leader either. So a follower that was frozen, or that a firewall cuts
-//! off from the leader, does not depose it.
+//! A peer grants a pre-vote only if it hears no leader either. So a follower that was frozen, or
+//! that a firewall cuts off from the leader, does not depose it.
 
 use super::messages::{Action, Input, Now, PreVote, RaftView, Settings};
 use crate::consensus::runtime::CALL_TIMEOUT_MAX;
@@ -16,8 +17,8 @@ use consigner_safety::quorum::is_quorum;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A look that comes this much later than [`Driver::look_interval`] shows that the process was frozen or starved. The
-/// silence meanwhile says nothing about the leader.
+/// A look that comes this much later than [`Driver::look_interval`] shows that the process was
+/// frozen or starved. The silence meanwhile says nothing about the leader.
 const LATE_BY: Duration = Duration::from_millis(50);
 
 /// Pause between two looks while a leader is missing or in doubt: short against the voters' lease.
@@ -32,19 +33,20 @@ const LOOK_STABLE_MAX: Duration = Duration::from_millis(500);
 /// Shortest pause: the runtime's timer counts milliseconds.
 const WAKE_MIN: Duration = Duration::from_millis(1);
 
-/// How many times in a row lateness excuses silence: a machine that is always late must still elect a leader. The
-/// peers' pre-votes prevent a hasty election.
+/// How many times in a row lateness excuses silence: a machine that is always late must still elect
+/// a leader. The peers' pre-votes prevent a hasty election.
 const EXCUSES_MAX: u32 = 3;
 
-/// The silence allowed to a leader that has just come back, in voters' leases: one heartbeat may be missed.
+/// The silence allowed to a leader that has just come back, in voters' leases: one heartbeat may be
+/// missed.
 const PROBATION_LEASES: u32 = 2;
 
-/// How long to wait for the result of a vote, or for a leader after a start. This and the times below assume nearby
-/// nodes; [`RaftView::pace`] is added for distant ones.
+/// How long to wait for the result of a vote, or for a leader after a start. This and the times
+/// below assume nearby nodes; [`RaftView::pace`] is added for distant ones.
 const LEADERLESS: Duration = Duration::from_millis(250);
 
-/// Pauses between rounds of pre-votes. The first [`QUICK_ROUNDS`] do not grow: peers notice a dead leader some
-/// milliseconds apart.
+/// Pauses between rounds of pre-votes. The first [`QUICK_ROUNDS`] do not grow: peers notice a dead
+/// leader some milliseconds apart.
 const ROUNDS: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(160));
 
 const QUICK_ROUNDS: u32 = 12;
@@ -52,10 +54,12 @@ const QUICK_ROUNDS: u32 = 12;
 /// Pauses after failed elections.
 const RESTS: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(800));
 
-/// Longest pause between rounds on slow links: a reconnected cluster finds its leader within a second.
+/// Longest pause between rounds on slow links: a reconnected cluster finds its leader within a
+/// second.
 const ROUND_MAX: Duration = Duration::from_millis(200);
 
-/// Minimum age of a suspicion before a node stands: two rounds, so that a better candidate notices too.
+/// Minimum age of a suspicion before a node stands: two rounds, so that a better candidate notices
+/// too.
 const SETTLE: Duration = Duration::from_millis(20);
 
 /// Answers to older pre-votes are ignored.
@@ -171,19 +175,51 @@ impl Driver {
     pub fn step(&mut self, now: Now, input: Input) -> Vec<Action> {
         match input {
             Input::Look(view) => return self.look(now, view),
-            Input::Answered { node, asked, answer } => {
-                self.answers.insert(node, Answered { asked, received: now, answer });
+            Input::Answered {
+                node,
+                asked,
+                answer,
+            } => {
+                self.answers.insert(
+                    node,
+                    Answered {
+                        asked,
+                        received: now,
+                        answer,
+                    },
+                );
                 return self.act(now);
             }
-            // Only until answers can have arrived: a pre-vote does not prove that its sender hears this node.
-            Input::Asked { node, answer } if self.dropped.is_some_and(|(_, since)| now <= since + self.view.pace) => {
-                // No need to wait for its lease: such a peer holds a vote request until the lease ends.
-                let answer = PreVote { lease_left_us: 0, ..answer };
-                self.answers.insert(node, Answered { asked: now, received: now, answer });
+            // Only until answers can have arrived: a pre-vote does not prove that its sender hears
+            // this node.
+            Input::Asked { node, answer }
+                if self
+                    .dropped
+                    .is_some_and(|(_, since)| now <= since + self.view.pace) =>
+            {
+                // No need to wait for its lease: such a peer holds a vote request until the lease
+                // ends.
+                let answer = PreVote {
+                    lease_left_us: 0,
+                    ..answer
+                };
+                self.answers.insert(
+                    node,
+                    Answered {
+                        asked: now,
+                        received: now,
+                        answer,
+                    },
+                );
             }
             Input::Stand if self.may_stand() && !self.view.leads => return self.stand(now),
             Input::Asked { .. } | Input::Stand => {}
-            Input::Heard { leader, term, arrived, accepted } => self.hear(now, (leader, term), arrived, accepted),
+            Input::Heard {
+                leader,
+                term,
+                arrived,
+                accepted,
+            } => self.hear(now, (leader, term), arrived, accepted),
             Input::Dropped(node) => self.dropped = Some((node, now)),
             Input::Reconnected => self.dropped = None,
             Input::Gone(node) => drop(self.gone.insert(node, now)),
@@ -195,46 +231,69 @@ impl Driver {
 
     /// The time until the deadline of the next step, or `longest` if there is none before.
     pub fn until_wake(&self, now: Now, longest: Duration) -> Duration {
-        self.wake.map_or(longest, |wake| wake.saturating_sub(now).min(longest)).max(WAKE_MIN)
+        self.wake
+            .map_or(longest, |wake| wake.saturating_sub(now).min(longest))
+            .max(WAKE_MIN)
     }
 
-    /// The longest pause between two looks. In a stable cluster they come with the renewals of the lease.
+    /// The longest pause between two looks. In a stable cluster they come with the renewals of the
+    /// lease.
     pub fn look_interval(&self) -> Duration {
-        if self.view.is_stable { self.renewal_interval().clamp(LOOK_AT_EASE, LOOK_STABLE_MAX) } else { LOOK_AT_EASE }
-    }
-
-    /// Whether no timeout can expire within [`Driver::look_interval`], so that only an input calls for an earlier look.
-    pub fn is_at_ease(&self, now: Now) -> bool {
-        let later = now + self.look_interval();
-        match self.view.quorum_silence {
-            Some(silence) => self.heartbeats && silence + self.look_interval() < self.settings.silence,
-            None => self.view.leader.is_some() && !self.suspects(later) && !self.has_relapsed(later) && !self.doubts(),
+        if self.view.is_stable {
+            self.renewal_interval().clamp(LOOK_AT_EASE, LOOK_STABLE_MAX)
+        } else {
+            LOOK_AT_EASE
         }
     }
 
-    /// Whether this node leads, as openraft says, but no quorum has acknowledged it for a whole lease.
+    /// Whether no timeout can expire within [`Driver::look_interval`], so that only an input calls
+    /// for an earlier look.
+    pub fn is_at_ease(&self, now: Now) -> bool {
+        let later = now + self.look_interval();
+        match self.view.quorum_silence {
+            Some(silence) => {
+                self.heartbeats && silence + self.look_interval() < self.settings.silence
+            }
+            None => {
+                self.view.leader.is_some()
+                    && !self.suspects(later)
+                    && !self.has_relapsed(later)
+                    && !self.doubts()
+            }
+        }
+    }
+
+    /// Whether this node leads, as openraft says, but no quorum has acknowledged it for a whole
+    /// lease.
     pub const fn lacks_quorum(&self) -> bool {
         !self.heartbeats
     }
 
     /// Whether any leader has called lately, even one whose appends this node has no room for.
     pub fn hears_leader(&self, now: Now) -> bool {
-        self.called.is_some_and(|called| now <= called + self.settings.silence)
+        self.called
+            .is_some_and(|called| now <= called + self.settings.silence)
     }
 
-    /// How long an append of `node` must wait. Just after this node has given up on its leader, a late append would make
-    /// it refuse the vote that its pre-vote has promised.
+    /// How long an append of `node` must wait. Just after this node has given up on its leader, a
+    /// late append would make it refuse the vote that its pre-vote has promised.
     pub fn append_delay(&self, now: Now, node: u64) -> Duration {
-        let suspected = self.suspected.filter(|_| self.view.leader == Some(node) && self.suspects(now));
+        let suspected = self
+            .suspected
+            .filter(|_| self.view.leader == Some(node) && self.suspects(now));
         suspected.map_or(Duration::ZERO, |since| (since + STAND).saturating_sub(now))
     }
 
     /// Answers a peer's pre-vote.
     pub fn answer(&self, now: Now) -> PreVote {
-        self.answer_with(now, self.suspects(now) || self.doubts() || self.has_relapsed(now))
+        self.answer_with(
+            now,
+            self.suspects(now) || self.doubts() || self.has_relapsed(now),
+        )
     }
 
-    /// Answers a peer that asks whether anything can be committed without it. A relapse is too short to tell.
+    /// Answers a peer that asks whether anything can be committed without it. A relapse is too
+    /// short to tell.
     pub fn answer_poll(&self, now: Now) -> PreVote {
         self.answer_with(now, self.suspects(now) || self.doubts())
     }
@@ -250,14 +309,16 @@ impl Driver {
     }
 
     fn is_late(&self, now: Now) -> bool {
-        self.looked.is_none_or(|looked| now.saturating_sub(looked) > self.look_interval() + LATE_BY)
+        self.looked
+            .is_none_or(|looked| now.saturating_sub(looked) > self.look_interval() + LATE_BY)
     }
 
     /// The time from which openraft grants a vote here.
     fn lease_end(&self) -> Now {
         match self.view.leader {
             Some(_) if !self.view.leads => self.accepted + self.settings.lease + LEASE_MARGIN,
-            // A leader's lease for itself ran out soon after its election; a vote without a result binds nobody.
+            // A leader's lease for itself ran out soon after its election; a vote without a result
+            // binds nobody.
             Some(_) => self.changed + self.settings.lease + LEASE_MARGIN,
             None => Now::ZERO,
         }
@@ -274,12 +335,17 @@ impl Driver {
             self.changed = now.min(self.changed + away);
         }
 
-        // Missed deadlines raise the pace, so a leader that fell silent resumes on an answer, not on a longer timeout.
+        // Missed deadlines raise the pace, so a leader that fell silent resumes on an answer, not
+        // on a longer timeout.
         let may_lead = self.heartbeats || view.quorum_silence < self.view.quorum_silence;
         self.follow(now, view);
-        // With slow disks or links a quorum answers late: one round is in flight, and the next waits for it.
+        // With slow disks or links a quorum answers late: one round is in flight, and the next
+        // waits for it.
         let time_limit = self.settings.silence + (self.view.pace * 2).min(CALL_TIMEOUT_MAX);
-        let wanted = self.view.quorum_silence.is_none_or(|silence| may_lead && silence <= time_limit);
+        let wanted = self
+            .view
+            .quorum_silence
+            .is_none_or(|silence| may_lead && silence <= time_limit);
         let mut actions = self.act(now);
         if wanted != self.heartbeats {
             self.heartbeats = wanted;
@@ -310,7 +376,8 @@ impl Driver {
             // The vote that this node gave itself.
             None if voted_for == self.settings.me => {}
             None => {
-                // A candidate that had missed a failed election learns of it from a refusal. No result is to come.
+                // A candidate that had missed a failed election learns of it from a refusal. No
+                // result is to come.
                 if Some(term) <= self.spent_term {
                     self.time_limit = Duration::ZERO;
                 }
@@ -328,7 +395,8 @@ impl Driver {
             return;
         }
 
-        let was_silent = arrived.saturating_sub(self.heard) > self.settings.silence && !self.is_late(now);
+        let was_silent =
+            arrived.saturating_sub(self.heard) > self.settings.silence && !self.is_late(now);
         if is_ours && (was_silent || self.gone.contains_key(&leader)) {
             self.returned = Some(arrived);
         }
@@ -348,36 +416,50 @@ impl Driver {
         match self.view.leader {
             Some(_) if self.view.leads => self.lacks_quorum(),
             Some(leader) => {
-                let time_limit = if self.doubts() { self.append_gap_max() } else { self.settings.silence };
+                let time_limit = if self.doubts() {
+                    self.append_gap_max()
+                } else {
+                    self.settings.silence
+                };
                 self.gone.contains_key(&leader) || now.saturating_sub(self.heard) > time_limit
             }
             None => now.saturating_sub(self.changed) > self.time_limit || self.is_alone(),
         }
     }
 
-    /// The longest pause between two appends of a live leader. A nearby one may be stable, and send only renewals.
-    /// Waiting for those delays no failover: if its process has died, a refused connection shows that sooner.
+    /// The longest pause between two appends of a live leader. A nearby one may be stable, and send
+    /// only renewals. Waiting for those delays no failover: if its process has died, a refused
+    /// connection shows that sooner.
     fn append_gap_max(&self) -> Duration {
         let is_near = self.view.pace <= self.settings.lease;
-        if is_near { self.renewal_interval() + self.settings.lease } else { self.settings.lease }
+        if is_near {
+            self.renewal_interval() + self.settings.lease
+        } else {
+            self.settings.lease
+        }
     }
 
     fn renewal_interval(&self) -> Duration {
         self.settings.silence / RENEWALS_PER_LEASE
     }
 
-    /// Whether a leader that this node had given up on came back only briefly. Appends that waited for a connection
-    /// arrive even after their sender has lost its quorum, so it gets its full timeout only once it was heard for as long.
+    /// Whether a leader that this node had given up on came back only briefly. Appends that waited
+    /// for a connection arrive even after their sender has lost its quorum, so it gets its full
+    /// timeout only once it was heard for as long.
     fn has_relapsed(&self, now: Now) -> bool {
-        let is_on_probation = self.returned.is_some_and(|returned| self.heard < returned + self.settings.silence);
+        let is_on_probation = self
+            .returned
+            .is_some_and(|returned| self.heard < returned + self.settings.silence);
         is_on_probation && now.saturating_sub(self.heard) > self.settings.lease * PROBATION_LEASES
     }
 
-    /// Whether the leader has closed its connection and sent nothing since. If a quorum sees that, nobody waits a round trip
-    /// for a refused connection to prove the death.
+    /// Whether the leader has closed its connection and sent nothing since. If a quorum sees that,
+    /// nobody waits a round trip for a refused connection to prove the death.
     fn doubts(&self) -> bool {
         // Its last appends travel on another connection, and may arrive a little later.
-        let is_dropped = |(node, since)| self.view.leader == Some(node) && since + self.view.pace / 4 >= self.heard;
+        let is_dropped = |(node, since)| {
+            self.view.leader == Some(node) && since + self.view.pace / 4 >= self.heard
+        };
         !self.view.leads && self.dropped.is_some_and(is_dropped)
     }
 
@@ -389,7 +471,11 @@ impl Driver {
         self.view.may_vote
             && !self.view.lags
             && !self.is_retired
-            && self.view.voters.iter().any(|set| set.contains(&self.settings.me))
+            && self
+                .view
+                .voters
+                .iter()
+                .any(|set| set.contains(&self.settings.me))
     }
 
     fn act(&mut self, now: Now) -> Vec<Action> {
@@ -430,7 +516,9 @@ impl Driver {
             Some(_) | None => now,
         };
         match (self.chance(now), self.phase) {
-            (Some(chance), _) if chance.from.max(settled) > now => self.wake_at(chance.from.max(settled)),
+            (Some(chance), _) if chance.from.max(settled) > now => {
+                self.wake_at(chance.from.max(settled))
+            }
             (Some(chance), _) if chance.is_best => return self.stand(now),
             (Some(_), Phase::Deferring { until }) if now >= until => return self.stand(now),
             (Some(_), Phase::Deferring { until }) => self.wake_at(until),
@@ -454,7 +542,10 @@ impl Driver {
             return Vec::new();
         }
         let all: BTreeSet<u64> = self.view.voters.iter().flatten().copied().collect();
-        let to: Vec<u64> = all.into_iter().filter(|node| *node != self.settings.me).collect();
+        let to: Vec<u64> = all
+            .into_iter()
+            .filter(|node| *node != self.settings.me)
+            .collect();
         self.asked = Some(now);
         self.rounds += 1;
         self.wake_at(now + pause);
@@ -466,19 +557,35 @@ impl Driver {
         let is_voter = |node: &u64| self.view.voters.iter().any(|set| set.contains(node));
         let counts = |node: &u64, said: &Answered| {
             // The nearest quorum may be the one that was just lost.
-            let pace = self.view.pace.max(said.received.saturating_sub(said.asked).min(ROUND_TRIP_MAX) / 2);
-            said.answer.agrees && is_voter(node) && now.saturating_sub(said.asked) <= FRESH + pace * 2
+            let pace = self
+                .view
+                .pace
+                .max(said.received.saturating_sub(said.asked).min(ROUND_TRIP_MAX) / 2);
+            said.answer.agrees
+                && is_voter(node)
+                && now.saturating_sub(said.asked) <= FRESH + pace * 2
         };
-        let agreeing: Vec<_> = self.answers.iter().filter(|(node, said)| counts(node, said)).collect();
+        let agreeing: Vec<_> = self
+            .answers
+            .iter()
+            .filter(|(node, said)| counts(node, said))
+            .collect();
         let own = (self.view.last, self.view.term, self.settings.me);
         // A leader without a quorum agrees, and has the longest log, but does not stand.
-        let mut rivals = agreeing.iter().filter(|(node, _)| self.view.leader != Some(**node));
+        let mut rivals = agreeing
+            .iter()
+            .filter(|(node, _)| self.view.leader != Some(**node));
         let is_best = rivals.all(|(node, said)| (said.answer.last, said.answer.term, **node) < own);
         // openraft grants a vote only to a log that ends no earlier than the voter's.
         let mut willing: Vec<(Now, u64)> = agreeing
             .iter()
             .filter(|(_, said)| said.answer.last <= self.view.last)
-            .map(|(node, said)| (said.received + Duration::from_micros(said.answer.lease_left_us), **node))
+            .map(|(node, said)| {
+                (
+                    said.received + Duration::from_micros(said.answer.lease_left_us),
+                    **node,
+                )
+            })
             .collect();
         willing.sort_unstable();
         let mut granted = BTreeSet::from([self.settings.me]);

@@ -13,7 +13,8 @@ pub type Now = Duration;
 pub struct Settings {
     /// This node.
     pub me: u64,
-    /// After so much silence a leader is suspected, and a leader that no quorum acknowledges stops its heartbeats.
+    /// After so much silence a leader is suspected, and a leader that no quorum acknowledges stops
+    /// its heartbeats.
     pub silence: Duration,
     /// How long after a leader's last append openraft's voters refuse other candidates.
     pub lease: Duration,
@@ -38,9 +39,11 @@ pub struct RaftView {
     pub voters: Vec<BTreeSet<u64>>,
     /// End of this node's log.
     pub last: Option<LogPosition>,
-    /// Whether this node may campaign and vote at all: its peers know that its disk is the newest of its id.
+    /// Whether this node may campaign and vote at all: its peers know that its disk is the newest
+    /// of its id.
     pub may_vote: bool,
-    /// Whether its log must catch up first. If so, it votes only for nodes that have the entries, and does not stand.
+    /// Whether its log must catch up first. If so, it votes only for nodes that have the entries,
+    /// and does not stand.
     pub lags: bool,
     /// Time since a quorum acknowledged an append, if this node leads.
     pub quorum_silence: Option<Duration>,

@@ -1,5 +1,5 @@
-//! Moves leadership to the node that the operator prefers, or else to the one with the nearest quorum, because every
-//! signature waits for the leader's quorum.
+//! Moves leadership to the node that the operator prefers, or else to the one with the nearest
+//! quorum, because every signature waits for the leader's quorum.
 
 use crate::cluster::Cluster;
 use crate::types::{Leadership, NodeStatus};
@@ -12,7 +12,8 @@ use std::time::Duration;
 /// How often a leader checks for a better one.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 
-/// In how many checks in a row the same node must be better: a machine that is busy for a moment looks far away.
+/// In how many checks in a row the same node must be better: a machine that is busy for a moment
+/// looks far away.
 const LOOKS: u32 = 3;
 
 /// Timeout for moving leadership.
@@ -31,20 +32,38 @@ struct Suitability {
 
 impl Suitability {
     fn of(status: &NodeStatus, voters: &BTreeSet<u64>) -> Self {
-        let trip = |node| status.description.round_trips_us.get(&node).copied().map(Duration::from_micros);
+        let trip = |node| {
+            status
+                .description
+                .round_trips_us
+                .get(&node)
+                .copied()
+                .map(Duration::from_micros)
+        };
         let sets = std::slice::from_ref(voters);
-        let reached = status.description.round_trips_us.keys().copied().chain([status.id]).collect();
+        let reached = status
+            .description
+            .round_trips_us
+            .keys()
+            .copied()
+            .chain([status.id])
+            .collect();
         let distance = is_quorum(sets, &reached).then(|| distance(sets, status.id, trip));
-        Self { is_preferred: status.description.prefers_to_lead, distance }
+        Self {
+            is_preferred: status.description.prefers_to_lead,
+            distance,
+        }
     }
 
     fn is_better_than(&self, other: &Self) -> bool {
         match (self.is_preferred, other.is_preferred) {
             (true, false) => true,
             (false, true) => false,
-            _ => self
-                .distance
-                .is_some_and(|here| other.distance.is_none_or(|there| here + GAIN_MIN.max(there / 4) < there)),
+            _ => self.distance.is_some_and(|here| {
+                other
+                    .distance
+                    .is_none_or(|there| here + GAIN_MIN.max(there / 4) < there)
+            }),
         }
     }
 }
@@ -54,12 +73,21 @@ fn better_leader(me: u64, said: &BTreeMap<u64, NodeStatus>) -> Option<u64> {
     let own = said.get(&me)?;
     let voters = &own.voters.iter().copied().collect();
     let here = Suitability::of(own, voters);
-    let others = voters.iter().filter(|node| **node != me).filter_map(|node| said.get(node));
+    let others = voters
+        .iter()
+        .filter(|node| **node != me)
+        .filter_map(|node| said.get(node));
     let may_lead = others.filter(|status| status.may_lead());
     let better = may_lead.map(|status| (Suitability::of(status, voters), status.id));
     let better = better.filter(|(place, _)| place.is_better_than(&here));
     better
-        .min_by_key(|(place, node)| (!place.is_preferred, place.distance.unwrap_or(Duration::MAX), *node))
+        .min_by_key(|(place, node)| {
+            (
+                !place.is_preferred,
+                place.distance.unwrap_or(Duration::MAX),
+                *node,
+            )
+        })
         .map(|(_, node)| node)
 }
 
@@ -69,18 +97,26 @@ pub async fn place_leader(cluster: Cluster) {
     let mut found = (None, 0);
     loop {
         tick.tick().await;
-        if cluster.leadership() != Leadership::This || cluster.liveness.elections.is_wanted.load(Ordering::Relaxed) {
+        if cluster.leadership() != Leadership::This
+            || cluster.liveness.elections.is_wanted.load(Ordering::Relaxed)
+        {
             found = (None, 0);
             continue;
         }
         let said = cluster.cluster_status().await;
-        let said: BTreeMap<u64, NodeStatus> =
-            said.into_iter().filter_map(|(id, said)| Some((id, said.ok()?))).collect();
+        let said: BTreeMap<u64, NodeStatus> = said
+            .into_iter()
+            .filter_map(|(id, said)| Some((id, said.ok()?)))
+            .collect();
         let better = better_leader(cluster.node_id(), &said);
         found = (better, if better == found.0 { found.1 + 1 } else { 1 });
-        let (Some(node), LOOKS..) = found else { continue };
+        let (Some(node), LOOKS..) = found else {
+            continue;
+        };
         // A membership change finishes on the leader that started it.
-        let Ok(_turn) = cluster.proposals.membership_change.try_lock() else { continue };
+        let Ok(_turn) = cluster.proposals.membership_change.try_lock() else {
+            continue;
+        };
         tracing::info!(node, "moving leadership to a preferred or nearer member");
         if let Err(error) = cluster.hand_over(Some(node), MOVE).await {
             tracing::info!(node, %error, "leadership could not be moved");
@@ -97,7 +133,10 @@ mod tests {
     use crate::types::{Member, Role};
 
     fn said(id: u64, trips_ms: &[(u64, u64)], prefers_to_lead: bool) -> (u64, NodeStatus) {
-        let round_trips_us = trips_ms.iter().map(|(node, trip)| (*node, trip * 1_000)).collect();
+        let round_trips_us = trips_ms
+            .iter()
+            .map(|(node, trip)| (*node, trip * 1_000))
+            .collect();
         let status = NodeStatus {
             id,
             member: Member::default(),
@@ -121,7 +160,11 @@ mod tests {
             outbox_rows: 0,
             agrees_to_nothing: None,
             activity: None,
-            description: Description { round_trips_us, prefers_to_lead, ..Description::default() },
+            description: Description {
+                round_trips_us,
+                prefers_to_lead,
+                ..Description::default()
+            },
         };
         (id, status)
     }
@@ -140,16 +183,38 @@ mod tests {
         assert_eq!(better_leader(3, &all), Some(2));
         all.extend([said(3, &[(1, 90), (2, 80)], true)]);
         all.get_mut(&3).unwrap().description.not_ready = Some("no keyholder".to_owned());
-        assert_eq!(better_leader(2, &all), None, "node 3 could not sign what is redirected to it");
+        assert_eq!(
+            better_leader(2, &all),
+            None,
+            "node 3 could not sign what is redirected to it"
+        );
         all.extend([said(3, &[(1, 90), (2, 80)], true)]);
-        assert_eq!((better_leader(2, &all), better_leader(3, &all)), (Some(3), None));
+        assert_eq!(
+            (better_leader(2, &all), better_leader(3, &all)),
+            (Some(3), None)
+        );
         all.extend([said(3, &[(1, 90)], true)]);
-        assert_eq!(better_leader(2, &all), Some(3), "although node 2 may be down for it");
-        all.extend([said(1, &[(2, 5)], false), said(3, &[(1, 90), (2, 80)], false)]);
+        assert_eq!(
+            better_leader(2, &all),
+            Some(3),
+            "although node 2 may be down for it"
+        );
+        all.extend([
+            said(1, &[(2, 5)], false),
+            said(3, &[(1, 90), (2, 80)], false),
+        ]);
         all.get_mut(&2).unwrap().ready = false;
-        assert_eq!(better_leader(3, &all), Some(1), "it knows how far its nearest quorum is");
+        assert_eq!(
+            better_leader(3, &all),
+            Some(1),
+            "it knows how far its nearest quorum is"
+        );
         all.extend([said(1, &[], false)]);
-        assert_eq!(better_leader(3, &all), None, "nobody knows how far node 1 is from a quorum");
+        assert_eq!(
+            better_leader(3, &all),
+            None,
+            "nobody knows how far node 1 is from a quorum"
+        );
         assert_eq!(better_leader(1, &all), Some(3), "far is better than lossy");
     }
 }

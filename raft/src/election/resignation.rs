@@ -1,7 +1,7 @@
 //! Makes a leader resign that keeps its office but cannot serve its followers.
 //!
-//! A leader transfer would not work in these cases, because it needs calls to and from this node. A resigned leader
-//! falls silent instead, and the others elect a new one.
+//! A leader transfer would not work in these cases, because it needs calls to and from this node. A
+//! resigned leader falls silent instead, and the others elect a new one.
 
 use super::placement::MOVE;
 use crate::cluster::Cluster;
@@ -11,8 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Members call each other several times in this period, through a tunnel if necessary. A node that no quorum calls is
-/// refusing them, for example because its clock or trust settings are wrong.
+/// Members call each other several times in this period, through a tunnel if necessary. A node that
+/// no quorum calls is refusing them, for example because its clock or trust settings are wrong.
 const DEAF: Duration = Duration::from_millis(1_200);
 
 /// How often a leader checks its links.
@@ -21,7 +21,8 @@ const LISTEN_EVERY: Duration = Duration::from_millis(200);
 /// A leader's links flap if it is cut off twice within this time.
 const FLAP_WINDOW: Duration = Duration::from_secs(5);
 
-/// How long a leader with flapping links waits for a successor, in leases. The others need at most one to miss it.
+/// How long a leader with flapping links waits for a successor, in leases. The others need at most
+/// one to miss it.
 const SUCCESSION_LEASES: u32 = 2;
 
 /// The starts of the last two periods in which this leader was cut off.
@@ -41,7 +42,8 @@ impl Outages {
     }
 
     fn are_frequent(&self, now: Instant) -> bool {
-        self.previous.is_some_and(|previous| now < previous + FLAP_WINDOW)
+        self.previous
+            .is_some_and(|previous| now < previous + FLAP_WINDOW)
     }
 }
 
@@ -67,16 +69,23 @@ pub async fn resign_if_unfit(cluster: Cluster) {
             tracing::error!(
                 "the other members cannot call this leader: check its clock, and its log for refused peers"
             );
-            cluster.resign_while(MOVE, || cluster.is_unreachable_leader(led_since.elapsed())).await;
+            cluster
+                .resign_while(MOVE, || cluster.is_unreachable_leader(led_since.elapsed()))
+                .await;
             led_since = Instant::now();
         } else if outages.are_frequent(Instant::now())
             && cluster.others_have_a_quorum().await
             && cluster.leads_in_raft()
         {
-            // Each short return would otherwise restart the followers' timeouts, and some would rarely get through.
-            tracing::warn!("this leader's links to the other members keep failing, so it resigns: check the network");
+            // Each short return would otherwise restart the followers' timeouts, and some would
+            // rarely get through.
+            tracing::warn!(
+                "this leader's links to the other members keep failing, so it resigns: check the network"
+            );
             let time_limit = cluster.liveness.lease.length() * SUCCESSION_LEASES;
-            cluster.resign_while(time_limit, || cluster.leads_in_raft()).await;
+            cluster
+                .resign_while(time_limit, || cluster.leads_in_raft())
+                .await;
             led_since = Instant::now();
         }
     }
@@ -84,14 +93,26 @@ pub async fn resign_if_unfit(cluster: Cluster) {
 
 /// Whether a voter other than `me` has sound links to a quorum that does not need `me`.
 ///
-/// `links` has an entry for each voter that has just answered and can vote: the peers to which it has such a link. A
-/// peer without an entry does not count, because a link is called sound for seconds after the peer has died.
-fn has_quorum_without(me: u64, voters: &[BTreeSet<u64>], links: &BTreeMap<u64, BTreeSet<u64>>) -> bool {
-    links.iter().filter(|(node, _)| **node != me).any(|(node, peers)| {
-        let reached =
-            peers.iter().copied().chain([*node]).filter(|peer| *peer != me && links.contains_key(peer)).collect();
-        is_quorum(voters, &reached)
-    })
+/// `links` has an entry for each voter that has just answered and can vote: the peers to which it
+/// has such a link. A peer without an entry does not count, because a link is called sound for
+/// seconds after the peer has died.
+fn has_quorum_without(
+    me: u64,
+    voters: &[BTreeSet<u64>],
+    links: &BTreeMap<u64, BTreeSet<u64>>,
+) -> bool {
+    links
+        .iter()
+        .filter(|(node, _)| **node != me)
+        .any(|(node, peers)| {
+            let reached = peers
+                .iter()
+                .copied()
+                .chain([*node])
+                .filter(|peer| *peer != me && links.contains_key(peer))
+                .collect();
+            is_quorum(voters, &reached)
+        })
 }
 
 impl Cluster {
@@ -99,8 +120,8 @@ impl Cluster {
         self.leadership_in_raft() == Leadership::This
     }
 
-    /// Whether this node leads and reaches a quorum. After a cut in both directions, the others need as long to find a
-    /// way to it as it needed to find one to them.
+    /// Whether this node leads and reaches a quorum. After a cut in both directions, the others
+    /// need as long to find a way to it as it needed to find one to them.
     fn expects_calls(&self) -> bool {
         self.leads_in_raft() && !self.liveness.elections.lacks_quorum()
     }
@@ -112,21 +133,34 @@ impl Cluster {
         let voters = membership.get_joint_config();
         // Followers renew their lease several times per lease length.
         let deaf = DEAF.max(self.liveness.lease.length());
-        let calls = |node: &u64| links.silence(*node).map_or(led_for, |silence| silence.min(led_for)) < deaf;
-        let others = || membership.voter_ids().filter(|node| *node != self.node_id());
+        let calls = |node: &u64| {
+            links
+                .silence(*node)
+                .map_or(led_for, |silence| silence.min(led_for))
+                < deaf
+        };
+        let others = || {
+            membership
+                .voter_ids()
+                .filter(|node| *node != self.node_id())
+        };
         let up = others().filter(|node| links.is_connected(*node)).collect();
         let calling = others().filter(calls).chain([self.node_id()]).collect();
         is_quorum(voters, &up) && !is_quorum(voters, &calling)
     }
 
-    /// Whether this leader's lease is overdue because its connections fell silent, rather than because it is busy.
+    /// Whether this leader's lease is overdue because its connections fell silent, rather than
+    /// because it is busy.
     fn is_cut_off(&self) -> bool {
         if self.liveness.lease.vouches_for(self.node_id()) {
             return false;
         }
 
         let membership = self.consensus.membership();
-        let answering = membership.voter_ids().filter(|node| !self.peers.links.fell_silent(*node)).collect();
+        let answering = membership
+            .voter_ids()
+            .filter(|node| !self.peers.links.fell_silent(*node))
+            .collect();
         !is_quorum(membership.get_joint_config(), &answering)
     }
 
@@ -138,7 +172,12 @@ impl Cluster {
         let answers = self.cluster_status().await.into_values().flatten();
         let links = answers
             .filter(|status| voters.contains(&status.id) && status.agrees_to_nothing.is_none())
-            .map(|status| (status.id, status.description.round_trips_us.into_keys().collect()))
+            .map(|status| {
+                (
+                    status.id,
+                    status.description.round_trips_us.into_keys().collect(),
+                )
+            })
             .collect();
         has_quorum_without(self.node_id(), membership.get_joint_config(), &links)
     }
@@ -174,7 +213,10 @@ mod tests {
         };
 
         assert!(!flaps_at(0, true) && !flaps_at(1, true), "one long outage");
-        assert!(!flaps_at(2, false) && !flaps_at(6, true), "two that are far apart");
+        assert!(
+            !flaps_at(2, false) && !flaps_at(6, true),
+            "two that are far apart"
+        );
         assert!(!flaps_at(7, false));
         assert!(flaps_at(8, true) && flaps_at(9, false));
         assert!(!flaps_at(11, false), "it is forgotten");
@@ -184,12 +226,21 @@ mod tests {
     fn a_leader_gives_way_only_to_a_quorum_that_does_not_need_it() {
         let voters = [BTreeSet::from([1, 2, 3])];
         let has_quorum = |links: &[(u64, &[u64])]| {
-            let links = links.iter().map(|(node, peers)| (*node, peers.iter().copied().collect())).collect();
+            let links = links
+                .iter()
+                .map(|(node, peers)| (*node, peers.iter().copied().collect()))
+                .collect();
             has_quorum_without(1, &voters, &links)
         };
 
         assert!(has_quorum(&[(2, &[3]), (3, &[])]));
-        assert!(!has_quorum(&[(2, &[1, 3])]), "node 3 has just stopped answering");
-        assert!(!has_quorum(&[(1, &[2, 3]), (2, &[1]), (3, &[1])]), "the link between the others is lossy");
+        assert!(
+            !has_quorum(&[(2, &[1, 3])]),
+            "node 3 has just stopped answering"
+        );
+        assert!(
+            !has_quorum(&[(1, &[2, 3]), (2, &[1]), (3, &[1])]),
+            "the link between the others is lossy"
+        );
     }
 }

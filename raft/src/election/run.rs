@@ -17,7 +17,8 @@ use tokio::time::Instant;
 /// Minimum timeout for a pre-vote.
 const ASK_MIN: Duration = Duration::from_millis(60);
 
-/// How long to reconnect after a connection drops: the kernel closes connections before the listener.
+/// How long to reconnect after a connection drops: the kernel closes connections before the
+/// listener.
 const PROBE: Duration = Duration::from_millis(100);
 
 /// Deadline of one try.
@@ -26,7 +27,8 @@ const PROBE_TRY: Duration = Duration::from_millis(40);
 /// Pause between attempts.
 const PROBE_PAUSE: Duration = Duration::from_millis(3);
 
-/// While the cluster is not stable, the leader is checked this often even without a change notification.
+/// While the cluster is not stable, the leader is checked this often even without a change
+/// notification.
 const LED_LOOK: Duration = Duration::from_millis(100);
 
 impl Cluster {
@@ -36,7 +38,10 @@ impl Cluster {
         let stands = actions.contains(&Action::Elect);
         tracing::info!(stands, "asked to stand for election");
         self.perform(actions);
-        self.liveness.elections.is_wanted.store(is_wanted, Ordering::Relaxed);
+        self.liveness
+            .elections
+            .is_wanted
+            .store(is_wanted, Ordering::Relaxed);
         stands
     }
 
@@ -45,11 +50,14 @@ impl Cluster {
         if self.liveness.elections.is_leaving.load(Ordering::Relaxed) {
             return;
         }
-        self.liveness.elections.note(if stands { Input::Return } else { Input::Retire });
-        self.consensus
-            .raft
-            .runtime_config()
-            .elect(stands && self.rejoin.guard.is_open() && self.liveness.timing.election == Election::Builtin);
+        self.liveness
+            .elections
+            .note(if stands { Input::Return } else { Input::Retire });
+        self.consensus.raft.runtime_config().elect(
+            stands
+                && self.rejoin.guard.is_open()
+                && self.liveness.timing.election == Election::Builtin,
+        );
     }
 
     /// Handles a peer's notice that it is stopping.
@@ -88,7 +96,11 @@ impl Cluster {
     fn until_next_look(&self) -> Duration {
         let driver = self.liveness.elections.lock();
         let now = self.liveness.elections.now();
-        let longest = if driver.is_at_ease(now) { until_next_multiple(driver.look_interval()) } else { LOOK };
+        let longest = if driver.is_at_ease(now) {
+            until_next_multiple(driver.look_interval())
+        } else {
+            LOOK
+        };
         driver.until_wake(now, longest)
     }
 
@@ -98,7 +110,11 @@ impl Cluster {
         let writes = now.fsyncs - before.fsyncs;
         let took = now.fsync_total_us - before.fsync_total_us;
         if let Some(mean) = took.checked_div(writes) {
-            self.peers.links.latencies.note(self.node_id(), Work::Write, Duration::from_micros(mean));
+            self.peers.links.latencies.note(
+                self.node_id(),
+                Work::Write,
+                Duration::from_micros(mean),
+            );
         }
         now
     }
@@ -127,13 +143,18 @@ impl Cluster {
             is_stable,
         };
         let leader = now.current_leader.filter(|_| !leads);
-        (view, leader.and_then(|id| Some((id, membership.get_node(&id)?.clone()))))
+        (
+            view,
+            leader.and_then(|id| Some((id, membership.get_node(&id)?.clone()))),
+        )
     }
 
     /// How long the nearest quorum takes to answer, writes to its disks and this one included.
     pub(crate) fn pace(&self) -> Duration {
         let latencies = &self.peers.links.latencies;
-        let disk = latencies.usual(self.node_id(), Work::Write).unwrap_or_default();
+        let disk = latencies
+            .usual(self.node_id(), Work::Write)
+            .unwrap_or_default();
         let metrics = self.consensus.raft.metrics();
         let trip = latencies.to_quorum(&metrics.borrow());
         trip + disk * 2
@@ -144,7 +165,10 @@ impl Cluster {
             match action {
                 Action::Ask { asked, to } => self.ask_voters(asked, &to),
                 Action::Elect => {
-                    self.liveness.elections.is_wanted.store(false, Ordering::Relaxed);
+                    self.liveness
+                        .elections
+                        .is_wanted
+                        .store(false, Ordering::Relaxed);
                     *self.liveness.elections.stood() = Some(clock::Instant::now());
                     metrics::counter!("consigner_elections_total").increment(1);
                     tracing::info!("standing for election");
@@ -156,7 +180,10 @@ impl Cluster {
                     });
                 }
                 Action::Heartbeats(are_sent) => {
-                    self.liveness.elections.without_quorum.store(!are_sent, Ordering::Relaxed);
+                    self.liveness
+                        .elections
+                        .without_quorum
+                        .store(!are_sent, Ordering::Relaxed);
                     if !self.liveness.elections.is_handing_over() {
                         self.consensus.raft.runtime_config().heartbeat(are_sent);
                     }
@@ -164,7 +191,8 @@ impl Cluster {
                         tracing::warn!(
                             "this leader has heard of no quorum for too long: it refuses requests until it does"
                         );
-                        // Peers that still hear this leader must not wait for it or block an election.
+                        // Peers that still hear this leader must not wait for it or block an
+                        // election.
                         let cluster = self.clone();
                         tokio::spawn(async move { cluster.say_goodbye().await });
                     }
@@ -177,14 +205,28 @@ impl Cluster {
         let membership = self.consensus.membership();
         let own = self.liveness.elections.answer();
         for node in to.iter().copied() {
-            let Some(member) = membership.get_node(&node).cloned() else { continue };
+            let Some(member) = membership.get_node(&node).cloned() else {
+                continue;
+            };
             let cluster = self.clone();
             tokio::spawn(async move {
-                let deadline = cluster.peers.links.latencies.time_limit(node, Work::None, ASK_MIN);
-                let call = cluster.peers.links.call((node, &member), wire::PRE_VOTE, &own, deadline);
+                let deadline = cluster
+                    .peers
+                    .links
+                    .latencies
+                    .time_limit(node, Work::None, ASK_MIN);
+                let call =
+                    cluster
+                        .peers
+                        .links
+                        .call((node, &member), wire::PRE_VOTE, &own, deadline);
                 let answered: Result<PreVote, _> = call.await;
                 if let Ok(answer) = answered {
-                    let actions = cluster.liveness.elections.step(Input::Answered { node, asked, answer });
+                    let actions = cluster.liveness.elections.step(Input::Answered {
+                        node,
+                        asked,
+                        answer,
+                    });
                     cluster.perform(actions);
                     // The step may have set an earlier wake-up time.
                     cluster.liveness.elections.news.notify_one();
@@ -193,13 +235,20 @@ impl Cluster {
         }
     }
 
-    /// Detects a dropped connection to the leader. Returns the leader that this node is connected to.
+    /// Detects a dropped connection to the leader. Returns the leader that this node is connected
+    /// to.
     fn watch_link(&self, linked: Option<u64>, leader: Option<(u64, Member)>) -> Option<u64> {
         let (id, member) = leader?;
         if self.peers.links.is_connected(id) {
             return Some(id);
         }
-        if linked == Some(id) && !self.liveness.elections.is_probing.swap(true, Ordering::Relaxed) {
+        if linked == Some(id)
+            && !self
+                .liveness
+                .elections
+                .is_probing
+                .swap(true, Ordering::Relaxed)
+        {
             // A leader that is merely slow gets its full timeout.
             if !self.peers.links.fell_silent(id) {
                 self.liveness.elections.note(Input::Dropped(id));
@@ -208,7 +257,11 @@ impl Cluster {
             let cluster = self.clone();
             tokio::spawn(async move {
                 cluster.probe(id, &member).await;
-                cluster.liveness.elections.is_probing.store(false, Ordering::Relaxed);
+                cluster
+                    .liveness
+                    .elections
+                    .is_probing
+                    .store(false, Ordering::Relaxed);
             });
         }
         None
@@ -218,16 +271,31 @@ impl Cluster {
     async fn probe(&self, id: u64, member: &Member) {
         let until = Instant::now() + PROBE + self.pace();
         while Instant::now() < until {
-            let time_limit = self.peers.links.latencies.time_limit(id, Work::None, PROBE_TRY);
-            let call = self.peers.links.call((id, member), wire::PING, &(), time_limit);
+            let time_limit = self
+                .peers
+                .links
+                .latencies
+                .time_limit(id, Work::None, PROBE_TRY);
+            let call = self
+                .peers
+                .links
+                .call((id, member), wire::PING, &(), time_limit);
             let answered: Result<Pong, _> = call.await;
             match answered {
-                Ok(Pong { leads: true, .. } | Pong { overdue: Some(_), .. }) => {
+                Ok(
+                    Pong { leads: true, .. }
+                    | Pong {
+                        overdue: Some(_), ..
+                    },
+                ) => {
                     return self.liveness.elections.note(Input::Reconnected);
                 }
                 Ok(_) => return,
                 Err(error) if error.is_refused() => {
-                    tracing::info!(node = id, "the connection to the leader dropped, and it refuses new ones");
+                    tracing::info!(
+                        node = id,
+                        "the connection to the leader dropped, and it refuses new ones"
+                    );
                     return self.liveness.elections.gone(id);
                 }
                 Err(_) => tokio::time::sleep(PROBE_PAUSE).await,
@@ -256,10 +324,12 @@ impl Cluster {
                 }
                 elections.led.send_replace(leader);
             }
-            // Between the election and the term's first applied entry, every openraft update matters.
+            // Between the election and the term's first applied entry, every openraft update
+            // matters.
             let applies = is_leading && leader.is_none();
             let next_look = async {
-                // A leader that loses its quorum, hands over or stops changes nothing in openraft's metrics.
+                // A leader that loses its quorum, hands over or stops changes nothing in openraft's
+                // metrics.
                 tokio::time::sleep(LED_LOOK).await;
                 self.liveness.stability.until_unstable().await;
             };
@@ -271,8 +341,9 @@ impl Cluster {
         }
     }
 
-    /// A term's first entry is proposed after the leader stood for election, and applied once a quorum has acknowledged
-    /// it. That equals a quorum confirmation requested at the time it stood.
+    /// A term's first entry is proposed after the leader stood for election, and applied once a
+    /// quorum has acknowledged it. That equals a quorum confirmation requested at the time it
+    /// stood.
     fn begin_lease(&self) {
         let stood = *self.liveness.elections.stood();
         if let Some(stood) = stood {

@@ -38,7 +38,11 @@ impl Elections {
     pub fn new(me: u64, timing: &Timing) -> Self {
         let mut seed = [0; 8];
         // Without randomness the ids alone keep nodes out of step.
-        let seed = if getrandom::fill(&mut seed).is_ok() { u64::from_le_bytes(seed) } else { me.wrapping_mul(7_919) };
+        let seed = if getrandom::fill(&mut seed).is_ok() {
+            u64::from_le_bytes(seed)
+        } else {
+            me.wrapping_mul(7_919)
+        };
         let settings = Settings {
             me,
             silence: timing.lease,
@@ -67,7 +71,8 @@ impl Elections {
         self.origin.elapsed()
     }
 
-    /// Whether a leader here must not propose or vouch: it has no quorum, or is transferring leadership.
+    /// Whether a leader here must not propose or vouch: it has no quorum, or is transferring
+    /// leadership.
     pub fn is_suspended(&self) -> bool {
         self.lacks_quorum() || self.is_handing_over()
     }
@@ -104,23 +109,32 @@ impl Elections {
 
     /// Records that a quorum acknowledged an append sent after `since`.
     pub fn quorum_acked(&self, since: clock::Instant) {
-        let mut quorum_acked = self.quorum_acked.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut quorum_acked = self
+            .quorum_acked
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         *quorum_acked = quorum_acked.map(|before| before.max(since));
     }
 
-    /// Time since a quorum acknowledged an append of this leader. The lease does not show this: openraft may hang on
-    /// the disk while voters still name this node as their leader.
+    /// Time since a quorum acknowledged an append of this leader. The lease does not show this:
+    /// openraft may hang on the disk while voters still name this node as their leader.
     pub fn quorum_silence(&self) -> Duration {
         if self.has_resigned() {
             return Duration::MAX;
         }
-        let mut quorum_acked = self.quorum_acked.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut quorum_acked = self
+            .quorum_acked
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         quorum_acked.get_or_insert_with(clock::Instant::now).age()
     }
 
     /// This node does not lead: [`Elections::quorum_silence`] starts over when it does.
     pub(super) fn forget_quorum(&self) {
-        *self.quorum_acked.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self
+            .quorum_acked
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner) = None;
     }
 
     /// When this node last stood for election.
@@ -131,27 +145,41 @@ impl Elections {
     /// An append or a part of a snapshot came in under this vote.
     pub fn heard(&self, vote: &Vote, arrived: Now, accepted: bool) {
         let leader = vote.leader_id();
-        self.note(Input::Heard { leader: leader.node_id, term: leader.term, arrived, accepted });
+        self.note(Input::Heard {
+            leader: leader.node_id,
+            term: leader.term,
+            arrived,
+            accepted,
+        });
     }
 
-    /// The answer to a peer's pre-vote, which brings that peer's own answer, or to its poll, which does not.
+    /// The answer to a peer's pre-vote, which brings that peer's own answer, or to its poll, which
+    /// does not.
     pub fn pre_vote(&self, node: u64, theirs: Option<PreVote>) -> PreVote {
-        let Some(answer) = theirs else { return self.lock().answer_poll(self.now()) };
+        let Some(answer) = theirs else {
+            return self.lock().answer_poll(self.now());
+        };
 
         self.note(Input::Asked { node, answer });
         self.news.notify_one();
         self.answer()
     }
 
-    /// Delays a vote request while openraft would refuse it in favour of a leader that this node has given up on.
+    /// Delays a vote request while openraft would refuse it in favour of a leader that this node
+    /// has given up on.
     pub async fn outwait_lease(&self) {
-        let PreVote { agrees, lease_left_us, .. } = self.answer();
+        let PreVote {
+            agrees,
+            lease_left_us,
+            ..
+        } = self.answer();
         if agrees && lease_left_us > 0 {
             tokio::time::sleep(Duration::from_micros(lease_left_us)).await;
         }
     }
 
-    /// Delays an append of a leader that this node has just given up on, so that an election can finish first.
+    /// Delays an append of a leader that this node has just given up on, so that an election can
+    /// finish first.
     pub async fn outwait_election(&self, sender: u64) {
         let delay = self.lock().append_delay(self.now(), sender);
         if !delay.is_zero() {

@@ -17,7 +17,13 @@ struct Follower {
 
 impl Follower {
     fn new() -> Self {
-        let settings = Settings { me: 1, silence: X, lease: LEASE, campaigns: true, seed: 3 };
+        let settings = Settings {
+            me: 1,
+            silence: X,
+            lease: LEASE,
+            campaigns: true,
+            seed: 3,
+        };
         let view = RaftView {
             term: TERM,
             voted_for: LEADER,
@@ -27,7 +33,11 @@ impl Follower {
             ..RaftView::default()
         };
 
-        let mut follower = Self { driver: Driver::new(settings, Now::ZERO), view, now: Now::ZERO };
+        let mut follower = Self {
+            driver: Driver::new(settings, Now::ZERO),
+            view,
+            now: Now::ZERO,
+        };
         follower.look();
         follower
     }
@@ -42,7 +52,12 @@ impl Follower {
     }
 
     fn hear(&mut self) {
-        self.step(Input::Heard { leader: LEADER, term: TERM, arrived: self.now, accepted: true });
+        self.step(Input::Heard {
+            leader: LEADER,
+            term: TERM,
+            arrived: self.now,
+            accepted: true,
+        });
     }
 
     /// The silence that it sits out before it asks for pre-votes.
@@ -61,7 +76,10 @@ fn an_append_after_a_goodbye_earns_no_full_timeout() {
 
     assert_eq!(follower.until_it_asks(), LEASE * 2);
     assert!(follower.driver.answer(follower.now).agrees);
-    assert!(!follower.driver.answer_poll(follower.now).agrees, "the leader may still commit");
+    assert!(
+        !follower.driver.answer_poll(follower.now).agrees,
+        "the leader may still commit"
+    );
 }
 
 #[test]
@@ -111,12 +129,30 @@ fn a_candidate_waits_for_a_rival_but_not_for_an_election_that_has_already_failed
         let mut follower = Follower::new();
         follower.until_it_asks();
 
-        let answer = PreVote { agrees: true, term: peer_term, last: None, lease_left_us: 0 };
-        follower.step(Input::Answered { node: 2, asked: follower.now, answer });
+        let answer = PreVote {
+            agrees: true,
+            term: peer_term,
+            last: None,
+            lease_left_us: 0,
+        };
+        follower.step(Input::Answered {
+            node: 2,
+            asked: follower.now,
+            answer,
+        });
         assert!((0..30).any(|_| follower.look() == [Action::Elect]));
 
-        follower.view = RaftView { term: TERM + 1, voted_for: 2, leader: None, ..follower.view };
-        assert_eq!(follower.until_it_asks() > LOOK, waits, "the peer was in term {peer_term}");
+        follower.view = RaftView {
+            term: TERM + 1,
+            voted_for: 2,
+            leader: None,
+            ..follower.view
+        };
+        assert_eq!(
+            follower.until_it_asks() > LOOK,
+            waits,
+            "the peer was in term {peer_term}"
+        );
     }
 }
 
@@ -125,8 +161,17 @@ fn nobody_defers_to_the_leader_that_is_to_be_replaced() {
     let mut follower = Follower::new();
     follower.until_it_asks();
 
-    let answer = PreVote { agrees: true, term: TERM, last: None, lease_left_us: 0 };
-    follower.step(Input::Answered { node: LEADER, asked: follower.now, answer });
+    let answer = PreVote {
+        agrees: true,
+        term: TERM,
+        last: None,
+        lease_left_us: 0,
+    };
+    follower.step(Input::Answered {
+        node: LEADER,
+        asked: follower.now,
+        answer,
+    });
 
     assert!((0..3).any(|_| follower.look() == [Action::Elect]));
 }
@@ -142,8 +187,17 @@ fn a_distant_voter_counts_although_the_nearest_quorum_was_near() {
             follower.look();
         }
 
-        let answer = PreVote { agrees: true, term: TERM, last: None, lease_left_us: 0 };
-        let actions = follower.step(Input::Answered { node: LEADER, asked, answer });
+        let answer = PreVote {
+            agrees: true,
+            term: TERM,
+            last: None,
+            lease_left_us: 0,
+        };
+        let actions = follower.step(Input::Answered {
+            node: LEADER,
+            asked,
+            answer,
+        });
         assert_eq!(actions == [Action::Elect], counts, "{round_trip:?}");
     }
 }
@@ -156,7 +210,10 @@ fn appends_of_a_suspected_leader_wait_for_one_election_at_most() {
     follower.until_it_asks();
     let delay = |after, node| follower.driver.append_delay(follower.now + ms(after), node);
 
-    assert_eq!([delay(0, LEADER), delay(200, LEADER), delay(300, LEADER)], [ms(300), ms(100), ms(0)]);
+    assert_eq!(
+        [delay(0, LEADER), delay(200, LEADER), delay(300, LEADER)],
+        [ms(300), ms(100), ms(0)]
+    );
     assert_eq!(delay(0, 2), ms(0), "a successor does not wait");
 }
 
@@ -193,11 +250,19 @@ fn in_a_stable_cluster_rare_looks_are_not_taken_for_a_frozen_process() {
 
     let mut actions = Vec::new();
     while actions.is_empty() {
-        follower.now += if follower.driver.is_at_ease(follower.now) { ms(150) } else { LOOK };
+        follower.now += if follower.driver.is_at_ease(follower.now) {
+            ms(150)
+        } else {
+            LOOK
+        };
         actions = follower.step(Input::Look(follower.view.clone()));
     }
 
-    assert_eq!(follower.now, heard + X + LOOK, "the leader is suspected as early as with frequent looks");
+    assert_eq!(
+        follower.now,
+        heard + X + LOOK,
+        "the leader is suspected as early as with frequent looks"
+    );
 }
 
 #[test]
@@ -210,10 +275,20 @@ fn a_dropped_connection_deposes_a_nearby_leader_only_once_a_renewal_is_overdue()
         let heard = follower.now;
         follower.step(Input::Dropped(LEADER));
 
-        // The other follower has lost its connection too. Its lower term makes this node the better candidate.
-        let answer = PreVote { agrees: true, term: TERM - 1, last: None, lease_left_us: 0 };
+        // The other follower has lost its connection too. Its lower term makes this node the better
+        // candidate.
+        let answer = PreVote {
+            agrees: true,
+            term: TERM - 1,
+            last: None,
+            lease_left_us: 0,
+        };
         while !follower.look().contains(&Action::Elect) {
-            follower.step(Input::Answered { node: 2, asked: follower.now, answer });
+            follower.step(Input::Answered {
+                node: 2,
+                asked: follower.now,
+                answer,
+            });
         }
 
         assert_eq!(follower.now, heard + time_limit + LOOK, "{pace:?}");

@@ -1,7 +1,7 @@
 //! Leadership transfer: before a stop, at an operator's request, or before the leader is removed.
 //!
-//! Nothing is lost on the way: new proposals wait at their nodes, those in flight finish first, and openraft elects
-//! nobody whose log is shorter.
+//! Nothing is lost on the way: new proposals wait at their nodes, those in flight finish first, and
+//! openraft elects nobody whose log is shorter.
 
 use crate::cluster::Cluster;
 use crate::consensus::raft_types::Metrics;
@@ -15,7 +15,8 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Timeout for a successor to confirm that it stands. [`Cluster::pace`] is added to this and the times below.
+/// Timeout for a successor to confirm that it stands. [`Cluster::pace`] is added to this and the
+/// times below.
 const ASK: Duration = Duration::from_millis(200);
 
 /// Timeout from then until this node follows it: two fsyncs and three messages on a busy machine.
@@ -58,11 +59,19 @@ struct TransferGuard<'c>(&'c Cluster);
 
 impl<'c> TransferGuard<'c> {
     fn take(cluster: &'c Cluster) -> Result<Self, TransferError> {
-        let is_taken = cluster.liveness.elections.handing_over.swap(true, Ordering::Relaxed);
+        let is_taken = cluster
+            .liveness
+            .elections
+            .handing_over
+            .swap(true, Ordering::Relaxed);
         // Renewals stop now, so the next look must bring the heartbeats back.
         cluster.liveness.elections.news.notify_one();
 
-        if is_taken { Err(TransferError::InProgress) } else { Ok(Self(cluster)) }
+        if is_taken {
+            Err(TransferError::InProgress)
+        } else {
+            Ok(Self(cluster))
+        }
     }
 }
 
@@ -72,16 +81,29 @@ impl Drop for TransferGuard<'_> {
         let is_stopping = cluster.liveness.is_stopping();
         cluster.consensus.raft.runtime_config().heartbeat(true);
         let stands = !is_stopping && !cluster.disk.is_stopped();
-        cluster.consensus.raft.runtime_config().elect(cluster.liveness.timing.election == Election::Builtin && stands);
-        cluster.liveness.elections.handing_over.store(false, Ordering::Relaxed);
+        cluster
+            .consensus
+            .raft
+            .runtime_config()
+            .elect(cluster.liveness.timing.election == Election::Builtin && stands);
+        cluster
+            .liveness
+            .elections
+            .handing_over
+            .store(false, Ordering::Relaxed);
     }
 }
 
 type Successor = (u64, Member);
 
 impl Cluster {
-    /// Moves leadership from this node to `to`, or to the first voter that has caught up. Returns the new leader.
-    pub async fn hand_over(&self, to: Option<u64>, deadline: Duration) -> Result<u64, TransferError> {
+    /// Moves leadership from this node to `to`, or to the first voter that has caught up. Returns
+    /// the new leader.
+    pub async fn hand_over(
+        &self,
+        to: Option<u64>,
+        deadline: Duration,
+    ) -> Result<u64, TransferError> {
         self.transfer_leadership(false, to, deadline).await
     }
 
@@ -122,8 +144,8 @@ impl Cluster {
         }
     }
 
-    /// This node is about to stop: it stands for no election any more, and hands over leadership while it still serves
-    /// as a follower.
+    /// This node is about to stop: it stands for no election any more, and hands over leadership
+    /// while it still serves as a follower.
     pub async fn step_aside(&self, deadline: Duration) {
         self.liveness.elections.retire();
         self.consensus.raft.runtime_config().elect(false);
@@ -138,13 +160,28 @@ impl Cluster {
     pub(crate) async fn say_goodbye(&self) {
         let membership = self.consensus.membership();
         let me = self.node_id();
-        let told = membership.nodes().filter(|(id, _)| **id != me).map(|(id, member)| async move {
-            let time_limit = self.peers.links.latencies.time_limit(*id, Work::None, GOODBYE);
-            let told: Result<(), _> = self.peers.links.call((*id, member), wire::GOODBYE, &(), time_limit).await;
-            if let Err(error) = told {
-                tracing::debug!(node = id, error = one_line(&error), "a peer could not be told that this node stops");
-            }
-        });
+        let told = membership
+            .nodes()
+            .filter(|(id, _)| **id != me)
+            .map(|(id, member)| async move {
+                let time_limit = self
+                    .peers
+                    .links
+                    .latencies
+                    .time_limit(*id, Work::None, GOODBYE);
+                let told: Result<(), _> = self
+                    .peers
+                    .links
+                    .call((*id, member), wire::GOODBYE, &(), time_limit)
+                    .await;
+                if let Err(error) = told {
+                    tracing::debug!(
+                        node = id,
+                        error = one_line(&error),
+                        "a peer could not be told that this node stops"
+                    );
+                }
+            });
         futures::future::join_all(told).await;
     }
 
@@ -157,11 +194,14 @@ impl Cluster {
         let mut refused = BTreeSet::new();
         // A peer without a connection cannot catch up either.
         let may_yet = |refused: &BTreeSet<u64>| {
-            successors.iter().any(|(id, _)| !refused.contains(id) && self.peers.links.is_connected(*id))
+            successors
+                .iter()
+                .any(|(id, _)| !refused.contains(id) && self.peers.links.is_connected(*id))
         };
         while may_yet(&refused) {
             let Some((id, member)) = self.caught_up_successor(&successors, &mut tried).await else {
-                // Deposed, perhaps by a successor that seemed to have timed out: the transfer is done.
+                // Deposed, perhaps by a successor that seemed to have timed out: the transfer is
+                // done.
                 match self.successor().await {
                     Some(leader) => return Some(leader),
                     None => continue,
@@ -172,8 +212,11 @@ impl Cluster {
                 // A third voter must agree, and none does while it heard a leader within its lease.
                 tokio::time::sleep(self.liveness.timing.voter_lease() + LEASE_MARGIN).await;
             }
-            let asked: Result<bool, _> =
-                self.peers.links.call((id, &member), wire::ELECT, &is_wanted, ASK + self.pace()).await;
+            let asked: Result<bool, _> = self
+                .peers
+                .links
+                .call((id, &member), wire::ELECT, &is_wanted, ASK + self.pace())
+                .await;
             match asked {
                 Ok(true) => {
                     if let Some(leader) = self.successor().await {
@@ -183,7 +226,11 @@ impl Cluster {
                 Ok(false) => {
                     refused.insert(id);
                 }
-                Err(error) => tracing::debug!(node = id, error = one_line(&error), "a successor was not reached"),
+                Err(error) => tracing::debug!(
+                    node = id,
+                    error = one_line(&error),
+                    "a successor was not reached"
+                ),
             }
             tried.insert(id);
             // The next successor must catch up, which needs heartbeats.
@@ -193,9 +240,13 @@ impl Cluster {
         None
     }
 
-    /// The first voter that holds this leader's whole log, preferring those not yet tried. `None` if this node no
-    /// longer leads, because it then knows no other log.
-    async fn caught_up_successor(&self, successors: &[Successor], tried: &mut BTreeSet<u64>) -> Option<Successor> {
+    /// The first voter that holds this leader's whole log, preferring those not yet tried. `None`
+    /// if this node no longer leads, because it then knows no other log.
+    async fn caught_up_successor(
+        &self,
+        successors: &[Successor],
+        tried: &mut BTreeSet<u64>,
+    ) -> Option<Successor> {
         let mut metrics = self.consensus.raft.metrics();
         loop {
             let level: Vec<&Successor> = {
@@ -203,7 +254,10 @@ impl Cluster {
                 if now.state != ServerState::Leader {
                     return None;
                 }
-                successors.iter().filter(|(id, _)| has_caught_up(&now, *id)).collect()
+                successors
+                    .iter()
+                    .filter(|(id, _)| has_caught_up(&now, *id))
+                    .collect()
             };
             if !level.is_empty() && level.iter().all(|(id, _)| tried.contains(id)) {
                 tried.clear();
@@ -222,16 +276,25 @@ impl Cluster {
     async fn successor(&self) -> Option<u64> {
         let me = self.node_id();
         let mut metrics = self.consensus.raft.metrics();
-        let succeeded = metrics.wait_for(|now| now.current_leader.is_some_and(|leader| leader != me));
-        timeout(TAKE_OVER + self.pace() * 3, succeeded).await.ok()?.ok()?.current_leader
+        let succeeded =
+            metrics.wait_for(|now| now.current_leader.is_some_and(|leader| leader != me));
+        timeout(TAKE_OVER + self.pace() * 3, succeeded)
+            .await
+            .ok()?
+            .ok()?
+            .current_leader
     }
 
-    /// Whether this node and that one can elect it by themselves: a leader's lease for itself ended long ago.
+    /// Whether this node and that one can elect it by themselves: a leader's lease for itself ended
+    /// long ago.
     fn is_quorum_with(&self, other: u64) -> bool {
         let metrics = self.consensus.raft.metrics();
         let now = metrics.borrow();
         let both = BTreeSet::from([self.node_id(), other]);
-        consigner_safety::quorum::is_quorum(now.membership_config.membership().get_joint_config(), &both)
+        consigner_safety::quorum::is_quorum(
+            now.membership_config.membership().get_joint_config(),
+            &both,
+        )
     }
 
     fn successors(&self, to: Option<u64>) -> Result<Vec<Successor>, TransferError> {
@@ -244,13 +307,22 @@ impl Cluster {
             Some(to) => vec![to],
             None => voters.into_iter().collect(),
         };
-        let successors: Vec<Successor> =
-            wanted.into_iter().filter_map(|id| Some((id, membership.get_node(&id)?.clone()))).collect();
-        if successors.is_empty() { Err(TransferError::NobodyElse) } else { Ok(successors) }
+        let successors: Vec<Successor> = wanted
+            .into_iter()
+            .filter_map(|id| Some((id, membership.get_node(&id)?.clone())))
+            .collect();
+        if successors.is_empty() {
+            Err(TransferError::NobodyElse)
+        } else {
+            Ok(successors)
+        }
     }
 }
 
 fn has_caught_up(now: &Metrics, id: u64) -> bool {
-    let matched = now.replication.as_ref().and_then(|replication| replication.get(&id).copied().flatten());
+    let matched = now
+        .replication
+        .as_ref()
+        .and_then(|replication| replication.get(&id).copied().flatten());
     matched.map(|log| log.index) == now.last_log_index
 }

@@ -15,13 +15,16 @@ use tokio::time::Instant;
 /// See [`crate::ClusterOptions::on_settle`].
 pub type OnSettle = Arc<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
 
-/// See [`crate::ClusterOptions::on_keyholder_call`]. It gets the caller's id and question, and answers or says why not.
-pub type OnKeyholderCall = Arc<dyn Fn(u64, Vec<u8>) -> BoxFuture<'static, Result<Vec<u8>, String>> + Send + Sync>;
+/// See [`crate::ClusterOptions::on_keyholder_call`]. It gets the caller's id and question, and
+/// answers or says why not.
+pub type OnKeyholderCall =
+    Arc<dyn Fn(u64, Vec<u8>) -> BoxFuture<'static, Result<Vec<u8>, String>> + Send + Sync>;
 
 /// Limit on peer calls waiting here at once, each a sleeping task; further callers must retry.
 const WAITERS_MAX: usize = 64;
 
-/// How long a member waits for its own keyring before it answers "not yet": a slow member must not look like a dead one.
+/// How long a member waits for its own keyring before it answers "not yet": a slow member must not
+/// look like a dead one.
 const TURN: Duration = Duration::from_millis(500);
 
 /// Waits for this node's keyring.
@@ -34,21 +37,34 @@ pub struct KeyringSync {
 
 impl KeyringSync {
     pub fn new(on_settle: OnSettle, on_keyholder_call: Option<OnKeyholderCall>) -> Self {
-        Self { on_settle, on_keyholder_call, waiters: Semaphore::new(WAITERS_MAX) }
+        Self {
+            on_settle,
+            on_keyholder_call,
+            waiters: Semaphore::new(WAITERS_MAX),
+        }
     }
 
     /// The answer to another node's call, bounded in time and number.
     pub async fn wait_for_peer(&self, consensus: &Consensus, question: wire::Settle) -> Settling {
         match self.waiters.try_acquire() {
             Ok(_place) => {
-                self.wait_until_applied(consensus, question.index, Duration::from_millis(question.turn_ms).min(TURN))
-                    .await
+                self.wait_until_applied(
+                    consensus,
+                    question.index,
+                    Duration::from_millis(question.turn_ms).min(TURN),
+                )
+                .await
             }
             Err(_) => Settling::Busy,
         }
     }
 
-    pub async fn wait_until_applied(&self, consensus: &Consensus, index: Option<u64>, turn: Duration) -> Settling {
+    pub async fn wait_until_applied(
+        &self,
+        consensus: &Consensus,
+        index: Option<u64>,
+        turn: Duration,
+    ) -> Settling {
         let until = Instant::now() + turn;
         if consensus.await_applied(index, until).await.is_err() {
             return Settling::Applying;

@@ -12,15 +12,33 @@ const DEADLINE: Duration = Duration::from_secs(3);
 
 impl Cluster {
     /// Asks the keyholder of another member.
-    pub async fn ask_keyholder(&self, member: (u64, &Member), question: Vec<u8>) -> Result<Vec<u8>, String> {
+    pub async fn ask_keyholder(
+        &self,
+        member: (u64, &Member),
+        question: Vec<u8>,
+    ) -> Result<Vec<u8>, String> {
         let question = ByteBuf::from(question);
-        let called = self.peers.links.call(member, wire::KEYHOLDER, &question, DEADLINE).await;
+        let called = self
+            .peers
+            .links
+            .call(member, wire::KEYHOLDER, &question, DEADLINE)
+            .await;
         let answer: Result<ByteBuf, String> = called.map_err(|error| one_line(&error))?;
         answer.map(ByteBuf::into_vec)
     }
 
-    pub(crate) async fn answer_for_keyholder(&self, caller: u64, question: ByteBuf) -> Result<ByteBuf, String> {
-        let on_call = self.keyring.on_keyholder_call.as_ref().ok_or("it has no keyholder")?;
-        on_call(caller, question.into_vec()).await.map(ByteBuf::from)
+    pub(crate) async fn answer_for_keyholder(
+        &self,
+        caller: u64,
+        question: ByteBuf,
+    ) -> Result<ByteBuf, String> {
+        let on_call = self
+            .keyring
+            .on_keyholder_call
+            .as_ref()
+            .ok_or("it has no keyholder")?;
+        on_call(caller, question.into_vec())
+            .await
+            .map(ByteBuf::from)
     }
 }

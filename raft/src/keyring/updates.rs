@@ -1,7 +1,7 @@
 //! Tells the keyring what `apply` did to the keys.
 //!
-//! The calls are synchronous and come before the index is reported as applied: a node never claims to have applied a
-//! deletion while its keyring still signs with the key.
+//! The calls are synchronous and come before the index is reported as applied: a node never claims
+//! to have applied a deletion while its keyring still signs with the key.
 
 use consigner_rules::command::DataKey;
 use consigner_rules::state::TouchedKeys;
@@ -26,7 +26,8 @@ pub enum KeyringUpdate<'a> {
     DataKeyAdded(&'a DataKey),
     /// A data key was removed; no key is sealed under it any more.
     DataKeyRemoved(&'a [u8; 16]),
-    /// The whole state was replaced (start, snapshot): rebuild from it. What it does not hold is removed.
+    /// The whole state was replaced (start, snapshot): rebuild from it. What it does not hold is
+    /// removed.
     Replaced(&'a State),
 }
 
@@ -38,13 +39,19 @@ pub fn feed(on_keys: &dyn Fn(KeyringUpdate<'_>), state: &State, touched: &Touche
         on_keys(KeyringUpdate::DataKeyAdded(data_key));
     }
     for public_key in &touched.keys {
-        let sealed = state.validator(public_key).and_then(|validator| validator.key.as_deref());
+        let sealed = state
+            .validator(public_key)
+            .and_then(|validator| validator.key.as_deref());
         match sealed.and_then(|sealed| Some((sealed, state.data_key(&sealed.data_key)?))) {
             Some((sealed, data_key)) => on_keys(KeyringUpdate::Added { sealed, data_key }),
             None => on_keys(KeyringUpdate::Removed(public_key)),
         }
     }
-    for id in touched.data_keys.iter().filter(|id| state.data_key(id).is_none()) {
+    for id in touched
+        .data_keys
+        .iter()
+        .filter(|id| state.data_key(id).is_none())
+    {
         on_keys(KeyringUpdate::DataKeyRemoved(id));
     }
 }

@@ -1,10 +1,12 @@
-//! Waits until every node has applied a change of keys or policy, and checks each signature before it leaves.
+//! Waits until every node has applied a change of keys or policy, and checks each signature before
+//! it leaves.
 //!
-//! Why a member that cannot be reached releases nothing after a strict wait: it signs only under a live serving lease,
-//! of length X. A ping sent after the deletion was committed renews the lease only once the deletion is applied, and
-//! earlier renewals end after X. The answer of a leader that was deposed unnoticed counts from X/2 after its last quorum
-//! at the latest, so it ends 1.5 X after the successor's election, which lies before the barrier. Waiting 2 X after the
-//! barrier leaves X/2 for clock drift. X is the longest lease of all nodes that have called this one.
+//! Why a member that cannot be reached releases nothing after a strict wait: it signs only under a
+//! live serving lease, of length X. A ping sent after the deletion was committed renews the lease
+//! only once the deletion is applied, and earlier renewals end after X. The answer of a leader that
+//! was deposed unnoticed counts from X/2 after its last quorum at the latest, so it ends 1.5 X
+//! after the successor's election, which lies before the barrier. Waiting 2 X after the barrier
+//! leaves X/2 for clock drift. X is the longest lease of all nodes that have called this one.
 
 use crate::clock;
 use crate::cluster::Cluster;
@@ -24,7 +26,8 @@ pub struct Settlement {
     pub index: Option<u64>,
     /// Ids of the members that have applied it and updated their keyrings.
     pub settled: Vec<u64>,
-    /// Members, by node id, that gave no answer. After a strict settlement their leases have run out.
+    /// Members, by node id, that gave no answer. After a strict settlement their leases have run
+    /// out.
     pub unreached: Vec<u64>,
 }
 
@@ -34,7 +37,8 @@ const ANSWER_MARGIN: Duration = Duration::from_secs(1);
 /// Pause between tries at one member.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
-/// Lease lengths after which a member that was not reached releases nothing from before the barrier; see above.
+/// Lease lengths after which a member that was not reached releases nothing from before the
+/// barrier; see above.
 pub const LEASES_WAITED: u32 = 2;
 
 /// How long an unresponsive member is retried, on the clock that leases use.
@@ -51,19 +55,22 @@ impl Grace {
 }
 
 impl Cluster {
-    /// Waits until every member in contact (voters, learners, this node) has applied what was committed when this was
-    /// called and its keyring follows. Members that give no answer are named in the result and not waited for.
+    /// Waits until every member in contact (voters, learners, this node) has applied what was
+    /// committed when this was called and its keyring follows. Members that give no answer are
+    /// named in the result and not waited for.
     ///
     /// # Errors
-    /// [`Unavailable`] when no leader confirms, or a member answers but has not settled, within `deadline` (which may
-    /// be passed by the second that a last answer may take).
+    /// [`Unavailable`] when no leader confirms, or a member answers but has not settled, within
+    /// `deadline` (which may be passed by the second that a last answer may take).
     pub async fn settle(&self, deadline: Duration) -> Result<Settlement, Unavailable> {
         // One lost connection is no reason to leave a member out.
-        self.wait_for_members(deadline, self.liveness.lease.length() / 2).await
+        self.wait_for_members(deadline, self.liveness.lease.length() / 2)
+            .await
     }
 
-    /// As [`Cluster::settle`], but waits, for members that give no answer, until their serving leases must have run
-    /// out: afterwards no node releases a signature of a key whose deletion was agreed before.
+    /// As [`Cluster::settle`], but waits, for members that give no answer, until their serving
+    /// leases must have run out: afterwards no node releases a signature of a key whose deletion
+    /// was agreed before.
     ///
     /// # Errors
     /// As [`Cluster::settle`]; also when `deadline` ends before such a lease must have.
@@ -76,19 +83,21 @@ impl Cluster {
         if left < grace {
             let over = Instant::now() + (grace - left);
             if over > until {
-                return Err(Unavailable::because("a node that left the cluster just now may still serve"));
+                return Err(Unavailable::because(
+                    "a node that left the cluster just now may still serve",
+                ));
             }
             tokio::time::sleep_until(over).await;
         }
         Ok(settlement)
     }
 
-    /// Whether the signature of each request may be released now: the lease is alive, the key is still held, and the
-    /// client is still admitted.
+    /// Whether the signature of each request may be released now: the lease is alive, the key is
+    /// still held, and the client is still admitted.
     ///
-    /// The order of the checks matters. With a live lease, this node has applied every deletion and policy change that
-    /// may have been acknowledged. So a process that was frozen between signing and responding finds the key or the
-    /// right gone.
+    /// The order of the checks matters. With a live lease, this node has applied every deletion and
+    /// policy change that may have been acknowledged. So a process that was frozen between signing
+    /// and responding finds the key or the right gone.
     ///
     /// # Errors
     /// The lease is not alive at the deadline, or a restored cluster waits for its floor.
@@ -112,14 +121,27 @@ impl Cluster {
         })
     }
 
-    async fn wait_for_members(&self, deadline: Duration, grace: Duration) -> Result<Settlement, Unavailable> {
+    async fn wait_for_members(
+        &self,
+        deadline: Duration,
+        grace: Duration,
+    ) -> Result<Settlement, Unavailable> {
         let until = Instant::now() + deadline;
         let index = self.barrier_index(until).await?;
-        let grace = Grace { since: clock::Instant::now(), length: grace };
+        let grace = Grace {
+            since: clock::Instant::now(),
+            length: grace,
+        };
         let members = self.consensus.applied_members();
-        let asked = members.iter().map(|(id, member)| self.wait_for_member(*id, member, index, until, grace));
+        let asked = members
+            .iter()
+            .map(|(id, member)| self.wait_for_member(*id, member, index, until, grace));
         let answers = futures::future::join_all(asked).await;
-        let mut settlement = Settlement { index, settled: Vec::new(), unreached: Vec::new() };
+        let mut settlement = Settlement {
+            index,
+            settled: Vec::new(),
+            unreached: Vec::new(),
+        };
         let mut reasons = Vec::new();
         for ((id, member), answer) in members.iter().zip(answers) {
             match answer {
@@ -128,10 +150,15 @@ impl Cluster {
                 Err(reason) => reasons.push(format!("node {id} ({}) {reason}", member.name)),
             }
         }
-        if reasons.is_empty() { Ok(settlement) } else { Err(Unavailable::because(reasons.join("; "))) }
+        if reasons.is_empty() {
+            Ok(settlement)
+        } else {
+            Err(Unavailable::because(reasons.join("; ")))
+        }
     }
 
-    /// Whether the member settled (or could not be asked until the end of `grace`), or why that is not known.
+    /// Whether the member settled (or could not be asked until the end of `grace`), or why that is
+    /// not known.
     async fn wait_for_member(
         &self,
         id: u64,
@@ -141,13 +168,23 @@ impl Cluster {
         grace: Grace,
     ) -> Result<bool, String> {
         loop {
-            // The wait fits into the remaining time, so a member that only has to wait still answers in time.
+            // The wait fits into the remaining time, so a member that only has to wait still
+            // answers in time.
             let turn = until.saturating_duration_since(Instant::now()).min(TURN);
             let answered = if id == self.node_id() {
-                Ok(self.keyring.wait_until_applied(&self.consensus, index, turn).await)
+                Ok(self
+                    .keyring
+                    .wait_until_applied(&self.consensus, index, turn)
+                    .await)
             } else {
-                let question = wire::Settle { index, turn_ms: clock::millis(turn) };
-                self.peers.links.call((id, member), wire::SETTLE, &question, turn + ANSWER_MARGIN).await
+                let question = wire::Settle {
+                    index,
+                    turn_ms: clock::millis(turn),
+                };
+                self.peers
+                    .links
+                    .call((id, member), wire::SETTLE, &question, turn + ANSWER_MARGIN)
+                    .await
             };
             let reason = match answered {
                 Ok(Settling::Done) => return Ok(true),

@@ -58,13 +58,18 @@ const PURGE_BATCH: u64 = 256;
 /// Snapshot bytes per call between nodes.
 const SNAPSHOT_CHUNK_BYTES: u64 = 1024 * 1024;
 
-/// How long one snapshot chunk may take over a far and lossy link, installation included. A dead connection ends sooner.
+/// How long one snapshot chunk may take over a far and lossy link, installation included. A dead
+/// connection ends sooner.
 const SNAPSHOT_CHUNK_DEADLINE: Duration = Duration::from_secs(60);
 
-const _: () = assert!(APPEND_BYTES_MAX < wire::BODY_BYTES_MAX / 2, "an append must fit a body with room to spare");
+const _: () = assert!(
+    APPEND_BYTES_MAX < wire::BODY_BYTES_MAX / 2,
+    "an append must fit a body with room to spare"
+);
 
 impl Cluster {
-    /// Opens and checks the data directory, and starts Raft. An error says why this node must not take part.
+    /// Opens and checks the data directory, and starts Raft. An error says why this node must not
+    /// take part.
     pub fn open(options: ClusterOptions) -> BoxFuture<'static, Result<(Self, PeerService), Error>> {
         // Boxed so that crates and tests that open a cluster do not each compile openraft again.
         Self::open_parts(options).boxed()
@@ -73,10 +78,16 @@ impl Cluster {
     async fn open_parts(options: ClusterOptions) -> Result<(Self, PeerService), Error> {
         let config = Arc::new(raft_config(&options.timing, options.snapshot_every)?);
         let (mut recovered, same_network) = recover_checked(&options).await?;
-        let shared = Arc::new(SharedState::new(std::mem::take(&mut recovered.state), recovered.applied_meta.clone()));
+        let shared = Arc::new(SharedState::new(
+            std::mem::take(&mut recovered.state),
+            recovered.applied_meta.clone(),
+        ));
         shared.accept_digest(options.accept_digest);
         let (durable, covered) = watch::channel(recovered.snapshots.position());
-        let machine = StateMachine::new(Arc::clone(&shared), machine_parts(&recovered, &options, durable));
+        let machine = StateMachine::new(
+            Arc::clone(&shared),
+            machine_parts(&recovered, &options, durable),
+        );
         let wal = Arc::clone(&recovered.wal);
         let me = LocalIdentity {
             node_id: options.node_id,
@@ -86,8 +97,12 @@ impl Cluster {
         };
         let rejoin_quorum = std::mem::take(&mut recovered.rejoin_quorum);
         let rolled_back = recovered.dir.note(ROLLED_BACK);
-        let rejoin =
-            Rejoin::new(Arc::clone(&recovered.incarnations), &rejoin_quorum, options.timing.lease, rolled_back);
+        let rejoin = Rejoin::new(
+            Arc::clone(&recovered.incarnations),
+            &rejoin_quorum,
+            options.timing.lease,
+            rolled_back,
+        );
         let clocks = Arc::new(Clocks::new(Arc::clone(&wal)));
         let incarnations = || Arc::clone(&rejoin.incarnations);
         let links = Links::new(
@@ -98,30 +113,60 @@ impl Cluster {
             Arc::clone(&clocks),
             &options.on_fatal,
         );
-        let log =
-            LogStore::new(Arc::clone(&wal), Some(covered)).with_past(Arc::clone(&recovered.past)).with_clocks(clocks);
-        let network = Network::new(Arc::clone(&links), Arc::clone(&wal), Arc::clone(&rejoin.acked), log.flushed());
+        let log = LogStore::new(Arc::clone(&wal), Some(covered))
+            .with_past(Arc::clone(&recovered.past))
+            .with_clocks(clocks);
+        let network = Network::new(
+            Arc::clone(&links),
+            Arc::clone(&wal),
+            Arc::clone(&rejoin.acked),
+            log.flushed(),
+        );
         Phase::Replay.begin(Some(recovered.entries_to_replay()));
         let is_stable = watch::Sender::new(false);
-        let raft = with_tick_pause(is_stable.subscribe(), Raft::new(options.node_id, config, network, log, machine));
+        let raft = with_tick_pause(
+            is_stable.subscribe(),
+            Raft::new(options.node_id, config, network, log, machine),
+        );
         let raft = raft.await.context("raft could not start")?;
-        // While the rejoin guard is closed, openraft's own timers must not start an election either.
-        raft.runtime_config().elect(rejoin.guard.is_open() && options.timing.election == Election::Builtin);
+        // While the rejoin guard is closed, openraft's own timers must not start an election
+        // either.
+        raft.runtime_config()
+            .elect(rejoin.guard.is_open() && options.timing.election == Election::Builtin);
         let floor = DueFloor::open(recovered.dir.note(FLOOR_DUE), options.floor_at)
             .context("the file floor-due of the data directory cannot be read")?;
-        let guard = PeerGuard::new(me, Arc::clone(&wal), Arc::clone(&shared), incarnations(), Arc::clone(&links.moved));
-        let consensus = Consensus { raft, wal, applied: shared };
+        let guard = PeerGuard::new(
+            me,
+            Arc::clone(&wal),
+            Arc::clone(&shared),
+            incarnations(),
+            Arc::clone(&links.moved),
+        );
+        let consensus = Consensus {
+            raft,
+            wal,
+            applied: shared,
+        };
         let liveness = Arc::new(Liveness::new(options.node_id, options.timing, is_stable));
         let cluster = Self(Arc::new(Handles {
             local: LocalNode {
                 version: options.version,
-                member: Member { incarnation: recovered.boot.incarnation_hex(), ..options.member },
+                member: Member {
+                    incarnation: recovered.boot.incarnation_hex(),
+                    ..options.member
+                },
                 rules_max: options.rules_max.min(consigner_rules::supported_rules()),
                 time: options.time,
                 describe: options.describe,
                 join_token: options.join_token,
             },
-            proposals: Proposals::start(&consensus, &links, Arc::clone(&liveness), options.time, &options.on_fatal),
+            proposals: Proposals::start(
+                &consensus,
+                &links,
+                Arc::clone(&liveness),
+                options.time,
+                &options.on_fatal,
+            ),
             consensus,
             peers: Peers { links, guard },
             rejoin,
@@ -142,26 +187,41 @@ impl Cluster {
 
     fn spawn_tasks(&self, rejoin_quorum: RejoinQuorum) {
         crate::status::telemetry::start_at_zero();
-        self.tasks.spawn("entry", handshake::run_handshake(self.clone(), rejoin_quorum));
-        self.tasks.spawn("witness", Arc::clone(&self.peers.links.clocks).keep_awake());
+        self.tasks.spawn(
+            "entry",
+            handshake::run_handshake(self.clone(), rejoin_quorum),
+        );
+        self.tasks
+            .spawn("witness", Arc::clone(&self.peers.links.clocks).keep_awake());
         self.tasks.spawn("network", self.clone().watch_network());
         self.tasks.spawn("tunnels", lend_tunnels(self.clone()));
         self.tasks.spawn("probes", self.clone().probe_links());
         self.tasks.spawn("voters", watch_voters(self.clone()));
         self.tasks.spawn("due floor", raise_due_floor(self.clone()));
-        self.tasks.spawn("positions", positions::note_positions(self.clone()));
-        self.tasks.spawn("elections", self.clone().drive_elections());
-        self.tasks.spawn("leader watch", self.clone().watch_leader());
-        self.tasks.spawn("election log", self.clone().note_elections(self.consensus.disk_position().1));
+        self.tasks
+            .spawn("positions", positions::note_positions(self.clone()));
+        self.tasks
+            .spawn("elections", self.clone().drive_elections());
+        self.tasks
+            .spawn("leader watch", self.clone().watch_leader());
+        self.tasks.spawn(
+            "election log",
+            self.clone()
+                .note_elections(self.consensus.disk_position().1),
+        );
         self.tasks.spawn("disk", self.clone().watch_disk());
         self.tasks.spawn("outbox", self.clone().keep_outbox());
         self.tasks.spawn("lease", keep_lease(self.clone()));
-        self.tasks.spawn("placement", placement::place_leader(self.clone()));
-        self.tasks.spawn("resignation", resignation::resign_if_unfit(self.clone()));
-        self.tasks.spawn("membership", finish_joint_changes(self.clone()));
+        self.tasks
+            .spawn("placement", placement::place_leader(self.clone()));
+        self.tasks
+            .spawn("resignation", resignation::resign_if_unfit(self.clone()));
+        self.tasks
+            .spawn("membership", finish_joint_changes(self.clone()));
         self.tasks.spawn("metrics", publish_metrics(self.clone()));
         self.tasks.spawn("raft watch", watch_raft(self.clone()));
-        self.tasks.spawn("rules", rules_version::raise_rules(self.clone()));
+        self.tasks
+            .spawn("rules", rules_version::raise_rules(self.clone()));
     }
 }
 
@@ -185,8 +245,13 @@ async fn recover_blocking(options: &ClusterOptions) -> Result<Recovered, Error> 
     let path = options.data_dir.clone();
     let node_id = options.node_id;
     let cluster_id = options.cluster_id;
-    let wal = WalOptions { on_fatal: Arc::clone(&options.on_fatal), ..WalOptions::default() };
-    let recovered = tokio::task::spawn_blocking(move || recover::recover(&path, node_id, cluster_id, wal)).await;
+    let wal = WalOptions {
+        on_fatal: Arc::clone(&options.on_fatal),
+        ..WalOptions::default()
+    };
+    let recovered =
+        tokio::task::spawn_blocking(move || recover::recover(&path, node_id, cluster_id, wal))
+            .await;
     recovered.context("raft could not start: recovery panicked")?
 }
 

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long a stopping node waits for a successor. A transfer usually takes about 20 ms, and this is the second
-/// attempt.
+/// How long a stopping node waits for a successor. A transfer usually takes about 20 ms, and this
+/// is the second attempt.
 const HAND_OVER_DEADLINE: Duration = Duration::from_millis(1_500);
 
 /// How long a stopping node waits for the last users of its store. Writing one segment takes less.
@@ -28,19 +28,25 @@ impl Cluster {
         self.close_storage().await;
     }
 
-    /// Refuses new proposals, finishes those in flight, hands leadership over as well as possible and stops Raft.
+    /// Refuses new proposals, finishes those in flight, hands leadership over as well as possible
+    /// and stops Raft.
     pub async fn stop_raft(&self, deadline: Duration) {
         let until = Instant::now() + deadline;
         let led = self.leadership() == Leadership::This;
         self.liveness.stop();
         if led {
-            let left = until.saturating_duration_since(Instant::now()).min(HAND_OVER_DEADLINE);
+            let left = until
+                .saturating_duration_since(Instant::now())
+                .min(HAND_OVER_DEADLINE);
             match self.move_leadership(false, None, left).await {
                 Ok(_) | Err(TransferError::NobodyElse | TransferError::Refused) => {}
                 Err(error) => tracing::warn!(%error, "this leader stops without a successor"),
             }
         }
-        if tokio::time::timeout_at(until, self.proposals.batcher.drain()).await.is_err() {
+        if tokio::time::timeout_at(until, self.proposals.batcher.drain())
+            .await
+            .is_err()
+        {
             tracing::warn!("entries were still in flight at the shutdown deadline");
         }
         if Instant::now() < until {
@@ -52,10 +58,14 @@ impl Cluster {
         }
     }
 
-    /// Saves the state and closes the storage, once Raft has stopped. With 100,000 validators that takes seconds; if it
-    /// is cut, the next start rebuilds the state.
+    /// Saves the state and closes the storage, once Raft has stopped. With 100,000 validators that
+    /// takes seconds; if it is cut, the next start rebuilds the state.
     pub async fn close_storage(&self) {
-        let recovered = self.recovered.lock().ok().and_then(|mut recovered| recovered.take());
+        let recovered = self
+            .recovered
+            .lock()
+            .ok()
+            .and_then(|mut recovered| recovered.take());
         let Some(recovered) = recovered else { return };
         let applied = Arc::clone(&self.consensus.applied);
         let is_full = self.disk.is_stopped();
@@ -71,10 +81,20 @@ impl Cluster {
     }
 }
 
-/// Closes the storage in order: the clean-shutdown marker is the last write, and only follows a `save` that has brought
-/// the store up to date.
-pub async fn close(recovered: Recovered, save: impl FnOnce(&StateStore) -> Result<()> + Send + 'static) {
-    let Recovered { dir, store, outbox, wal, snapshots, .. } = recovered;
+/// Closes the storage in order: the clean-shutdown marker is the last write, and only follows a
+/// `save` that has brought the store up to date.
+pub async fn close(
+    recovered: Recovered,
+    save: impl FnOnce(&StateStore) -> Result<()> + Send + 'static,
+) {
+    let Recovered {
+        dir,
+        store,
+        outbox,
+        wal,
+        snapshots,
+        ..
+    } = recovered;
     drop((outbox, wal, snapshots));
     // The outbox keeper or a reader may still be using the store on another thread.
     let until = Instant::now() + LAST_USE;
@@ -92,6 +112,8 @@ pub async fn close(recovered: Recovered, save: impl FnOnce(&StateStore) -> Resul
     });
     match closing.await.unwrap_or_else(|panic| Err(panic.into())) {
         Ok(()) => tracing::info!("storage closed cleanly"),
-        Err(reason) => tracing::warn!(%reason, "state store not closed cleanly; the next start rebuilds it"),
+        Err(reason) => {
+            tracing::warn!(%reason, "state store not closed cleanly; the next start rebuilds it")
+        }
     }
 }

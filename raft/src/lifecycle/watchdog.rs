@@ -10,8 +10,8 @@ use tokio::time::Instant;
 /// How often metrics are published.
 const PUBLISH_EVERY: Duration = Duration::from_secs(1);
 
-/// How long a leader that hears its quorum may fail to commit its log. openraft's replication tasks can end silently; a
-/// new leader starts new ones.
+/// How long a leader that hears its quorum may fail to commit its log. openraft's replication tasks
+/// can end silently; a new leader starts new ones.
 const STUCK_MAX: Duration = Duration::from_secs(10);
 
 pub async fn publish_metrics(cluster: Cluster) {
@@ -20,15 +20,24 @@ pub async fn publish_metrics(cluster: Cluster) {
     loop {
         let status = cluster.status();
         crate::status::telemetry::publish(&status, &cluster.consensus.wal.stats());
-        let transfer = |node: &u64| cluster.peers.links.probes.transfer_time(*node, APPEND_BYTES_MAX);
+        let transfer = |node: &u64| {
+            cluster
+                .peers
+                .links
+                .probes
+                .transfer_time(*node, APPEND_BYTES_MAX)
+        };
         let time_limit = STUCK_MAX + status.voters.iter().map(transfer).max().unwrap_or_default();
         let waited = stuck.look(&status, cluster.ready().is_ok(), Instant::now());
         if waited > time_limit && !cluster.liveness.is_stopping() {
-            (cluster.tasks.on_fatal)("entries are not agreed although a quorum answers: replication has ended");
+            (cluster.tasks.on_fatal)(
+                "entries are not agreed although a quorum answers: replication has ended",
+            );
         }
         // A term that is published late looks like an election at a time when there was none.
         let mut metrics = cluster.consensus.raft.metrics();
-        let elected = metrics.wait_for(|now| (now.current_term, now.current_leader) != (status.term, status.leader));
+        let elected = metrics
+            .wait_for(|now| (now.current_term, now.current_leader) != (status.term, status.leader));
         tokio::select! {
             Ok(_) = elected => {}
             () = tick.tick() => {}
@@ -45,13 +54,16 @@ struct StallDetector {
 impl StallDetector {
     /// How long the commit index has been stuck.
     fn look(&mut self, status: &NodeStatus, is_ready: bool, now: Instant) -> Duration {
-        let waits = status.role == Role::Leader && is_ready && status.last_log_index > status.commit_index;
+        let waits =
+            status.role == Role::Leader && is_ready && status.last_log_index > status.commit_index;
         if !waits {
             self.at = None;
             return Duration::ZERO;
         }
         match self.at {
-            Some((commit, since)) if commit == status.commit_index => now.saturating_duration_since(since),
+            Some((commit, since)) if commit == status.commit_index => {
+                now.saturating_duration_since(since)
+            }
             Some(_) | None => {
                 self.at = Some((status.commit_index, now));
                 Duration::ZERO

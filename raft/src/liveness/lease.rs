@@ -1,7 +1,8 @@
 //! The serving lease: how long a node may release signatures without hearing of a quorum.
 //!
-//! It never decides whether a slashable message may be signed. But no signature of any type leaves a node without a
-//! live lease, because a deletion that could not reach the node relies on that (S6).
+//! It never decides whether a slashable message may be signed. But no signature of any type leaves
+//! a node without a live lease, because a deletion that could not reach the node relies on that
+//! (S6).
 
 use crate::clock::Instant;
 use std::sync::{Mutex, PoisonError};
@@ -17,7 +18,8 @@ pub struct Lease {
 
 #[derive(Debug, Default)]
 struct Renewal {
-    /// Last instant at which a quorum was known to stand behind the leader this node follows (or is).
+    /// Last instant at which a quorum was known to stand behind the leader this node follows (or
+    /// is).
     renewed: Option<Instant>,
     /// The leader of the last renewal.
     leader: Option<u64>,
@@ -26,7 +28,11 @@ struct Renewal {
 impl Lease {
     /// A lease of length X that was never renewed.
     pub fn new(length: Duration) -> Self {
-        Self { length, began: Instant::now(), state: Mutex::default() }
+        Self {
+            length,
+            began: Instant::now(),
+            state: Mutex::default(),
+        }
     }
 
     /// Length X.
@@ -34,23 +40,33 @@ impl Lease {
         self.length
     }
 
-    /// Renews from `since`: the time the ping was sent, or of the leader's own quorum acknowledgement.
+    /// Renews from `since`: the time the ping was sent, or of the leader's own quorum
+    /// acknowledgement.
     pub fn renew(&self, leader: u64, since: Instant) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if state.renewed.is_none_or(|renewed| renewed < since) {
-            *state = Renewal { renewed: Some(since), leader: Some(leader) };
+            *state = Renewal {
+                renewed: Some(since),
+                leader: Some(leader),
+            };
         }
     }
 
     /// Whether the lease is alive now.
     pub fn is_alive(&self) -> bool {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        state.renewed.is_some_and(|renewed| renewed.age() < self.length)
+        state
+            .renewed
+            .is_some_and(|renewed| renewed.age() < self.length)
     }
 
     /// Whether the last renewal counts from `since` or later.
     pub fn is_renewed_since(&self, since: Instant) -> bool {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).renewed >= Some(since)
+        self.state
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .renewed
+            >= Some(since)
     }
 
     /// Time since the last renewal.
@@ -86,7 +102,10 @@ mod tests {
         assert!(!lease.is_alive(), "counted from when the ping was sent");
         lease.renew(2, Instant::now());
         lease.renew(1, Instant::now().before(Duration::from_secs(59)));
-        assert!(lease.is_alive() && lease.vouches_for(2), "an older answer changes nothing");
+        assert!(
+            lease.is_alive() && lease.vouches_for(2),
+            "an older answer changes nothing"
+        );
         assert!(!lease.vouches_for(1));
     }
 
@@ -100,7 +119,11 @@ mod tests {
             let follower = Lease::new(Duration::from_secs(60));
             follower.renew(1, pong.renews_from(Instant::now()).unwrap());
             assert_eq!(follower.is_alive(), is_alive, "{age} s");
-            assert!(Pong::new(7, None, leader.overdue(2)).renews_from(Instant::now()).is_none());
+            assert!(
+                Pong::new(7, None, leader.overdue(2))
+                    .renews_from(Instant::now())
+                    .is_none()
+            );
         }
     }
 

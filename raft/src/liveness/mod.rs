@@ -60,7 +60,9 @@ impl Liveness {
     pub async fn await_lease(&self, deadline: Instant) -> Result<(), Unavailable> {
         while !self.lease.is_alive() {
             if Instant::now() >= deadline {
-                return Err(Unavailable::because("this node has not heard of a leader with a quorum lately"));
+                return Err(Unavailable::because(
+                    "this node has not heard of a leader with a quorum lately",
+                ));
             }
             tokio::time::sleep(POLL_PAUSE).await;
         }

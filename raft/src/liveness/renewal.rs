@@ -16,21 +16,23 @@ use tokio::time::Instant;
 /// Renewals per lease length where the round trip alone uses up a quarter of the lease.
 const RENEWALS_PER_FAR_LEASE: u32 = 10;
 
-/// Renewals per lease length while the lease is not alive: signatures wait for it, after an election above all.
+/// Renewals per lease length while the lease is not alive: signatures wait for it, after an
+/// election above all.
 const RENEWALS_PER_DEAD_LEASE: u32 = 50;
 
-/// The age, in tenths of the lease, from which a leader also reads the votes. Appends renew it at two tenths unless a
-/// disk holds them up, and redirects end at five.
+/// The age, in tenths of the lease, from which a leader also reads the votes. Appends renew it at
+/// two tenths unless a disk holds them up, and redirects end at five.
 const VOTES_FROM_TENTHS: u32 = 3;
 
 /// Renewals in flight at once.
 const RENEWALS_MAX: usize = 8;
 
-/// Renews the lease: a leader by confirming its quorum, a follower by pinging the leader. A renewal counts from before
-/// its request was sent.
+/// Renews the lease: a leader by confirming its quorum, a follower by pinging the leader. A renewal
+/// counts from before its request was sent.
 ///
-/// The leader's confirmations are separate appends, outside the replication streams. openraft sends no heartbeats to a
-/// follower that is receiving a snapshot, and only these appends keep it from standing for election.
+/// The leader's confirmations are separate appends, outside the replication streams. openraft sends
+/// no heartbeats to a follower that is receiving a snapshot, and only these appends keep it from
+/// standing for election.
 pub async fn keep_lease(cluster: Cluster) {
     let lease = cluster.liveness.lease.length();
     let mut leader = cluster.liveness.elections.watch_leader();
@@ -38,7 +40,8 @@ pub async fn keep_lease(cluster: Cluster) {
     // On a long link the next request is sent before the last is answered.
     let mut renewals = FuturesUnordered::new();
     loop {
-        // A new leader is pinged at once, because clients are only redirected to a leader that has answered.
+        // A new leader is pinged at once, because clients are only redirected to a leader that has
+        // answered.
         tokio::select! {
             Some(()) = renewals.next() => continue,
             () = tokio::time::sleep_until(next) => {}
@@ -48,8 +51,12 @@ pub async fn keep_lease(cluster: Cluster) {
             renewals.push(renew_lease(&cluster));
         }
         // A leader without a quorum need not retry as often as a node that waits for a leader.
-        let is_urgent = !cluster.liveness.lease.is_alive() && !cluster.liveness.elections.lacks_quorum();
-        let is_far = cluster.link_qualities().values().any(|link| link.round_trip > Some(lease / 4));
+        let is_urgent =
+            !cluster.liveness.lease.is_alive() && !cluster.liveness.elections.lacks_quorum();
+        let is_far = cluster
+            .link_qualities()
+            .values()
+            .any(|link| link.round_trip > Some(lease / 4));
         let pause = if is_urgent {
             lease / RENEWALS_PER_DEAD_LEASE
         } else if is_far {
@@ -74,13 +81,15 @@ async fn renew_lease(cluster: &Cluster) {
     match cluster.leadership_in_raft() {
         // Its voters would go on hearing it, and elect nobody.
         Leadership::This if cluster.liveness.elections.has_resigned() => {}
-        Leadership::This if cluster.liveness.elections.lacks_quorum() && !cluster.rejoin.completeness.sees_quorum() => {
-        }
+        Leadership::This
+            if cluster.liveness.elections.lacks_quorum()
+                && !cluster.rejoin.completeness.sees_quorum() => {}
         Leadership::This => {
             let is_renewed = || cluster.liveness.lease.is_renewed_since(sent);
             let renewed_by_appends = Notify::new();
             let by_appends = async {
-                let confirmed = tokio::time::timeout_at(until, cluster.confirm_commit_index()).await;
+                let confirmed =
+                    tokio::time::timeout_at(until, cluster.confirm_commit_index()).await;
                 if let Ok(Ok(index)) = confirmed {
                     cluster.liveness.elections.quorum_acked(sent);
                     renew(cluster.node_id(), index, sent).await;
@@ -90,16 +99,19 @@ async fn renew_lease(cluster: &Cluster) {
                 }
             };
             let by_votes = async {
-                // Give the appends a head start: if they renew the lease in time, no vote need be read.
+                // Give the appends a head start: if they renew the lease in time, no vote need be
+                // read.
                 let age = cluster.liveness.lease.silence();
                 if cluster.liveness.lease.is_alive() {
                     let head_start = (lease * VOTES_FROM_TENTHS / 10).saturating_sub(age);
-                    let _timed_out = tokio::time::timeout(head_start, renewed_by_appends.notified()).await;
+                    let _timed_out =
+                        tokio::time::timeout(head_start, renewed_by_appends.notified()).await;
                 }
 
                 if !is_renewed()
                     && !cluster.liveness.elections.lacks_quorum()
-                    && let Ok(Some(index)) = tokio::time::timeout_at(until, cluster.confirm_by_votes()).await
+                    && let Ok(Some(index)) =
+                        tokio::time::timeout_at(until, cluster.confirm_by_votes()).await
                 {
                     renew(cluster.node_id(), index, sent).await;
                 }
@@ -107,15 +119,25 @@ async fn renew_lease(cluster: &Cluster) {
             tokio::join!(by_appends, by_votes);
         }
         Leadership::Other { id, member } => {
-            let time_limit = cluster.peers.links.latencies.time_limit(id, Work::None, lease / 2);
-            let call = cluster.peers.links.call((id, &member), wire::PING, &(), time_limit);
+            let time_limit = cluster
+                .peers
+                .links
+                .latencies
+                .time_limit(id, Work::None, lease / 2);
+            let call = cluster
+                .peers
+                .links
+                .call((id, &member), wire::PING, &(), time_limit);
             let pong: Option<Result<Pong, _>> = cluster.consensus.unless_deposed(id, call).await;
             let term = cluster.consensus.raft.metrics().borrow().current_term;
             let pong = pong.and_then(Result::ok).filter(|pong| pong.term == term);
             if let Some(pong) = pong
                 && let Some(since) = pong.renews_from(sent)
             {
-                cluster.liveness.leader_lacks_keys.store(pong.lacks_keys, Ordering::Relaxed);
+                cluster
+                    .liveness
+                    .leader_lacks_keys
+                    .store(pong.lacks_keys, Ordering::Relaxed);
                 renew(id, pong.commit_index, since).await;
             }
         }
@@ -129,14 +151,24 @@ impl Cluster {
         let metrics = self.consensus.raft.metrics();
         let now = metrics.borrow();
         let leads = leadership(&now, self.liveness.elections.lacks_quorum()) == Leadership::This;
-        let overdue = self.liveness.lease.overdue(self.node_id()).filter(|_| leads);
+        let overdue = self
+            .liveness
+            .lease
+            .overdue(self.node_id())
+            .filter(|_| leads);
         let commit_index = self.consensus.commit_index();
         let lacks_keys = self.liveness.lacks_keys.load(Ordering::Relaxed);
-        Pong { lacks_keys, ..Pong::new(now.current_term, commit_index, overdue) }
+        Pong {
+            lacks_keys,
+            ..Pong::new(now.current_term, commit_index, overdue)
+        }
     }
 
-    /// While this is set on the leader, followers sign for their clients instead of redirecting them.
+    /// While this is set on the leader, followers sign for their clients instead of redirecting
+    /// them.
     pub fn set_lacks_keys(&self, lacks_keys: bool) {
-        self.liveness.lacks_keys.store(lacks_keys, Ordering::Relaxed);
+        self.liveness
+            .lacks_keys
+            .store(lacks_keys, Ordering::Relaxed);
     }
 }

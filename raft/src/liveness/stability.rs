@@ -1,8 +1,9 @@
 //! Whether the cluster is stable, so that this node can send fewer calls and wake less often.
 //!
-//! An idle node spends nearly all of its CPU time on heartbeats, polls and timers that only matter around a fault. While
-//! the cluster is stable it keeps just the renewals of the lease, which detect faults, and does its remaining periodic
-//! work at the same instants. The lease stays as it is, and safety does not depend on this.
+//! An idle node spends nearly all of its CPU time on heartbeats, polls and timers that only matter
+//! around a fault. While the cluster is stable it keeps just the renewals of the lease, which
+//! detect faults, and does its remaining periodic work at the same instants. The lease stays as it
+//! is, and safety does not depend on this.
 
 use crate::clock::Instant;
 use crate::cluster::Cluster;
@@ -18,8 +19,8 @@ const STABLE_AFTER: Duration = Duration::from_secs(3);
 /// A voter calls every other at least once in two renewal intervals. The third is a margin.
 const SILENT_INTERVALS_MAX: u32 = 3;
 
-/// Followers that are further away than the voters' lease count on heartbeats to notice a dead leader early. This many
-/// round trips must fit into that lease, which leaves room for their disks.
+/// Followers that are further away than the voters' lease count on heartbeats to notice a dead
+/// leader early. This many round trips must fit into that lease, which leaves room for their disks.
 const ROUND_TRIPS_PER_VOTER_LEASE: u32 = 4;
 
 /// This node's current judgement.
@@ -31,7 +32,10 @@ pub struct Stability {
 impl Stability {
     /// Publishes its judgement on `is_stable`.
     pub fn new(is_stable: watch::Sender<bool>) -> Self {
-        Self { is_stable, last_trouble: Mutex::new(Instant::now()) }
+        Self {
+            is_stable,
+            last_trouble: Mutex::new(Instant::now()),
+        }
     }
 
     pub fn is_stable(&self) -> bool {
@@ -41,36 +45,47 @@ impl Stability {
     /// Returns at once if the cluster is not stable.
     pub async fn until_unstable(&self) {
         // `self` holds the sender, so the channel cannot close.
-        drop(self.is_stable.subscribe().wait_for(|is_stable| !is_stable).await);
+        drop(
+            self.is_stable
+                .subscribe()
+                .wait_for(|is_stable| !is_stable)
+                .await,
+        );
     }
 
     /// Waits for the next multiple of `interval`, but only while the cluster is stable.
     pub async fn rest(&self, interval: Duration) {
-        let _timed_out = tokio::time::timeout(until_next_multiple(interval), self.until_unstable()).await;
+        let _timed_out =
+            tokio::time::timeout(until_next_multiple(interval), self.until_unstable()).await;
     }
 
     /// Records one check, and returns whether the cluster is stable now.
     fn record(&self, is_in_order: bool) -> bool {
-        let mut last_trouble = self.last_trouble.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last_trouble = self
+            .last_trouble
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         if !is_in_order {
             *last_trouble = Instant::now();
         }
 
         let is_stable = last_trouble.elapsed() >= STABLE_AFTER;
-        self.is_stable.send_if_modified(|was_stable| std::mem::replace(was_stable, is_stable) != is_stable);
+        self.is_stable
+            .send_if_modified(|was_stable| std::mem::replace(was_stable, is_stable) != is_stable);
         is_stable
     }
 }
 
 impl Cluster {
-    /// Whether this node has reduced its calls and timers, because everything has been in order for some seconds.
+    /// Whether this node has reduced its calls and timers, because everything has been in order for
+    /// some seconds.
     #[must_use]
     pub fn is_stable(&self) -> bool {
         self.liveness.stability.is_stable()
     }
 
-    /// Checks whether the cluster is stable. While it is, openraft's tick pauses, and with it the heartbeats. The
-    /// leader's lease renewals are appends too, so the voters still hear it.
+    /// Checks whether the cluster is stable. While it is, openraft's tick pauses, and with it the
+    /// heartbeats. The leader's lease renewals are appends too, so the voters still hear it.
     pub(crate) fn check_stability(&self) -> bool {
         self.liveness.stability.record(self.is_in_order())
     }
@@ -91,7 +106,9 @@ impl Cluster {
         !needs_tick
             && self.liveness.lease.vouches_for(leader)
             && self.ready_to_sign().is_ok()
-            && membership.voter_ids().all(|node| node == self.node_id() || self.is_link_in_order(node))
+            && membership
+                .voter_ids()
+                .all(|node| node == self.node_id() || self.is_link_in_order(node))
     }
 
     fn is_link_in_order(&self, node: u64) -> bool {

@@ -11,10 +11,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
 
-const STAYS_A_LEARNER: &str = "it stays a learner: try again, or remove it with `consigner cluster remove`";
+const STAYS_A_LEARNER: &str =
+    "it stays a learner: try again, or remove it with `consigner cluster remove`";
 
 impl Cluster {
-    pub(super) async fn add_here(&self, new: &AddMember, warnings: &mut Vec<String>) -> Result<(), MembershipError> {
+    pub(super) async fn add_here(
+        &self,
+        new: &AddMember,
+        warnings: &mut Vec<String>,
+    ) -> Result<(), MembershipError> {
         let view = MembersView::of(&self.consensus);
         if new.promote && view.voters.len() >= VOTERS_MAX {
             return Err(MembershipRefusal::TooManyVoters.into());
@@ -42,8 +47,10 @@ impl Cluster {
         if view.is_learner(old) {
             return Err(MembershipRefusal::NotVoter { node: old }.into());
         }
-        // Checked before any change. The new node is not a member yet and is not asked; it will have caught up.
-        self.check_live_quorum(&successors(&view, old, new.node), &view.nodes).await?;
+        // Checked before any change. The new node is not a member yet and is not asked; it will
+        // have caught up.
+        self.check_live_quorum(&successors(&view, old, new.node), &view.nodes)
+            .await?;
         if old == self.node_id() && view.voters.len() > 1 {
             return self.step_down().await;
         }
@@ -52,34 +59,47 @@ impl Cluster {
         let member = match view.nodes.get(&new.node) {
             Some(member) if is_second_half && member.peer_addr == new.peer_addr => member.clone(),
             Some(_) | None => {
-                // The same machine with a new disk keeps its address and name. Calls carry the id and the disk that they
-                // are meant for, so the new node never answers for the old one.
+                // The same machine with a new disk keeps its address and name. Calls carry the id
+                // and the disk that they are meant for, so the new node never answers for the old
+                // one.
                 let is_gone = self.fetch_status(old, replaced).await.is_err();
-                self.add_learner_and_catch_up(new, &view, is_gone.then_some(old)).await?
+                self.add_learner_and_catch_up(new, &view, is_gone.then_some(old))
+                    .await?
             }
         };
         if old == self.node_id() {
             // The only voter: the new one must vote before it can lead, and goes on as the leader.
-            self.agree_members(ChangeMembers::AddVoterIds(BTreeSet::from([new.node]))).await?;
+            self.agree_members(ChangeMembers::AddVoterIds(BTreeSet::from([new.node])))
+                .await?;
             return self.step_down().await;
         }
         // Somebody may have joined or left while the new node caught up.
         let view = MembersView::of(&self.consensus);
         let after = successors(&view, old, new.node);
         self.check_live_quorum(&after, &view.nodes).await?;
-        self.agree_members(ChangeMembers::ReplaceAllVoters(after)).await?;
+        self.agree_members(ChangeMembers::ReplaceAllVoters(after))
+            .await?;
         warnings.extend(self.retire(old).await);
         warnings.extend(self.not_ready_yet(new.node, &member).await);
         Ok(())
     }
 
-    pub(super) async fn promote_here(&self, nodes: BTreeSet<u64>, catch_up: Duration) -> Result<(), MembershipError> {
+    pub(super) async fn promote_here(
+        &self,
+        nodes: BTreeSet<u64>,
+        catch_up: Duration,
+    ) -> Result<(), MembershipError> {
         let view = MembersView::of(&self.consensus);
         for node in nodes.iter().copied() {
             view.member(node)?;
             if !view.is_learner(node) {
                 let way_out = "there is nothing to promote".to_owned();
-                return Err(MembershipRefusal::IsMember { node, role: "voter".to_owned(), way_out }.into());
+                return Err(MembershipRefusal::IsMember {
+                    node,
+                    role: "voter".to_owned(),
+                    way_out,
+                }
+                .into());
             }
         }
         if view.voters.len() + nodes.len() > VOTERS_MAX {
@@ -98,7 +118,8 @@ impl Cluster {
     async fn make_voters(&self, nodes: BTreeSet<u64>) -> Result<(), MembershipError> {
         let view = MembersView::of(&self.consensus);
         for node in &nodes {
-            // An interrupted replacement leaves a learner with a voter's certificate; no machine may get two votes.
+            // An interrupted replacement leaves a learner with a voter's certificate; no machine
+            // may get two votes.
             check_distinct(&view.without(&[*node]), view.member(*node)?)?;
         }
         let after = view.voters.union(&nodes).copied().collect();
@@ -114,11 +135,19 @@ impl Cluster {
         }
         if view.is_learner(node) {
             let way_out = format!("promote it with `consigner cluster promote --id {node}`");
-            return Err(MembershipRefusal::IsMember { node, role: "learner".to_owned(), way_out });
+            return Err(MembershipRefusal::IsMember {
+                node,
+                role: "learner".to_owned(),
+                way_out,
+            });
         }
         if view.nodes.contains_key(&node) {
             let way_out = "a new node needs an id that was never used".to_owned();
-            return Err(MembershipRefusal::IsMember { node, role: "voter".to_owned(), way_out });
+            return Err(MembershipRefusal::IsMember {
+                node,
+                role: "voter".to_owned(),
+                way_out,
+            });
         }
         if self.read(|state| state.node_record(node).is_some_and(|record| record.retired)) {
             return Err(MembershipRefusal::IdUsed { node });
@@ -126,7 +155,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Adds the node at an address as a learner. An interrupted change continues with the learner that it left.
+    /// Adds the node at an address as a learner. An interrupted change continues with the learner
+    /// that it left.
     ///
     /// `gone` is the member being replaced, whose address and name the new node may reuse.
     async fn add_learner(
@@ -136,7 +166,10 @@ impl Cluster {
         gone: Option<u64>,
     ) -> Result<Member, MembershipError> {
         let others = view.without(&[new.node, gone.unwrap_or(new.node)]);
-        if let Some(member) = view.nodes.get(&new.node).filter(|_| view.is_learner(new.node))
+        if let Some(member) = view
+            .nodes
+            .get(&new.node)
+            .filter(|_| view.is_learner(new.node))
             && member.peer_addr == new.peer_addr
             && (new.api_url.is_empty() || member.api_url == new.api_url)
         {
@@ -144,14 +177,26 @@ impl Cluster {
             return Ok(member.clone());
         }
         self.check_id_is_free(new.node)?;
-        check_not_taken(&others, "peer address", &new.peer_addr, |member| &member.peer_addr)?;
+        check_not_taken(&others, "peer address", &new.peer_addr, |member| {
+            &member.peer_addr
+        })?;
         let (identified, question) = self.ask_who(new.node, &new.peer_addr).await?;
         let member = check_identity(new, &identified)?;
         check_distinct(&others, &member)?;
         let needed = self.read(consigner_rules::State::rules_version);
         if identified.rules_max < needed {
-            let Identified { version, rules_max: knows, .. } = identified;
-            return Err(MembershipRefusal::RulesTooOld { node: new.node, version, knows, needed }.into());
+            let Identified {
+                version,
+                rules_max: knows,
+                ..
+            } = identified;
+            return Err(MembershipRefusal::RulesTooOld {
+                node: new.node,
+                version,
+                knows,
+                needed,
+            }
+            .into());
         }
         let incarnation = incarnation(&member.incarnation)?;
         let held = self.read(|state| state.node_record(new.node).map(|record| record.incarnation));
@@ -164,7 +209,11 @@ impl Cluster {
                 self.admit(new.node, &member, incarnation, token).await?;
             }
         }
-        self.agree_members(ChangeMembers::AddNodes(BTreeMap::from([(new.node, member.clone())]))).await?;
+        self.agree_members(ChangeMembers::AddNodes(BTreeMap::from([(
+            new.node,
+            member.clone(),
+        )])))
+        .await?;
         Ok(member)
     }
 
@@ -175,10 +224,17 @@ impl Cluster {
         incarnation: [u8; 16],
         token: [u8; 8],
     ) -> Result<(), MembershipError> {
-        self.propose_one(proposal::admit_node(node, member.name.clone(), incarnation, token)).await
+        self.propose_one(proposal::admit_node(
+            node,
+            member.name.clone(),
+            incarnation,
+            token,
+        ))
+        .await
     }
 
-    /// Adds a learner and waits for it to catch up. On timeout it is removed again, unless it was a learner before.
+    /// Adds a learner and waits for it to catch up. On timeout it is removed again, unless it was a
+    /// learner before.
     async fn add_learner_and_catch_up(
         &self,
         new: &AddMember,
@@ -187,12 +243,19 @@ impl Cluster {
     ) -> Result<Member, MembershipError> {
         let node = new.node;
         let member = self.add_learner(new, view, gone).await?;
-        let Err(at) = self.await_caught_up(node, &member, new.catch_up).await? else { return Ok(member) };
+        let Err(at) = self.await_caught_up(node, &member, new.catch_up).await? else {
+            return Ok(member);
+        };
         if view.is_learner(node) {
             return Err(at.into_error(node, new.catch_up, STAYS_A_LEARNER.to_owned()));
         }
-        self.agree_members(ChangeMembers::RemoveNodes(BTreeSet::from([node]))).await?;
-        let unnoted = self.retire(node).await.map(|why| format!(" ({why})")).unwrap_or_default();
+        self.agree_members(ChangeMembers::RemoveNodes(BTreeSet::from([node])))
+            .await?;
+        let unnoted = self
+            .retire(node)
+            .await
+            .map(|why| format!(" ({why})"))
+            .unwrap_or_default();
         let then = format!(
             "it was removed again, and its id cannot be reused; fix the cause or allow more time (--catch-up), then \
              add it with an empty data directory, a new id and a new join token{unnoted}"
@@ -200,7 +263,8 @@ impl Cluster {
         Err(at.into_error(node, new.catch_up, then))
     }
 
-    /// Why a new voter is not ready yet: it opens its keys with its own sealers, and adding does not wait for that.
+    /// Why a new voter is not ready yet: it opens its keys with its own sealers, and adding does
+    /// not wait for that.
     async fn not_ready_yet(&self, node: u64, member: &Member) -> Option<String> {
         let why = match self.fetch_status(node, member).await {
             Ok(status) => status.description.not_ready.or(status.not_ready)?,
@@ -212,12 +276,19 @@ impl Cluster {
 
 /// The voters after `new` has replaced `old`.
 fn successors(view: &MembersView, old: u64, new: u64) -> BTreeSet<u64> {
-    view.voters.iter().copied().filter(|voter| *voter != old).chain([new]).collect()
+    view.voters
+        .iter()
+        .copied()
+        .filter(|voter| *voter != old)
+        .chain([new])
+        .collect()
 }
 
 /// Refuses a node that could be mistaken for one of `others`.
 pub(super) fn check_distinct(others: &MembersView, node: &Member) -> Result<(), MembershipRefusal> {
-    check_not_taken(others, "peer address", &node.peer_addr, |member| &member.peer_addr)?;
+    check_not_taken(others, "peer address", &node.peer_addr, |member| {
+        &member.peer_addr
+    })?;
     check_not_taken(others, "name", &node.name, |member| &member.name)?;
     if node.api_url.is_empty() {
         return Ok(());
@@ -232,9 +303,11 @@ pub(super) fn check_not_taken(
     of: impl Fn(&Member) -> &String,
 ) -> Result<(), MembershipRefusal> {
     match view.nodes.iter().find(|(_, member)| of(member) == value) {
-        Some((member, _)) => {
-            Err(MembershipRefusal::Taken { member: *member, what: what.to_owned(), value: value.to_owned() })
-        }
+        Some((member, _)) => Err(MembershipRefusal::Taken {
+            member: *member,
+            what: what.to_owned(),
+            value: value.to_owned(),
+        }),
         None => Ok(()),
     }
 }
@@ -262,6 +335,10 @@ fn check_identity(new: &AddMember, identified: &Identified) -> Result<Member, Me
 }
 
 fn incarnation(hexadecimal: &str) -> Result<[u8; 16], MembershipError> {
-    let decoded = hex::decode(hexadecimal).ok().and_then(|bytes| bytes.try_into().ok());
-    decoded.ok_or_else(|| MembershipRefusal::Rejected("the node reports no incarnation of its disk".to_owned()).into())
+    let decoded = hex::decode(hexadecimal)
+        .ok()
+        .and_then(|bytes| bytes.try_into().ok());
+    decoded.ok_or_else(|| {
+        MembershipRefusal::Rejected("the node reports no incarnation of its disk".to_owned()).into()
+    })
 }

@@ -9,7 +9,8 @@ use tokio::time::Instant;
 /// One check may pass by luck on a busy cluster; two in a row mean that the learner has caught up.
 const LOOKS: u32 = 2;
 
-/// Pause between two checks: longer than an append takes to be answered, and than a burst of a slot.
+/// Pause between two checks: longer than an append takes to be answered, and than a burst of a
+/// slot.
 const BETWEEN_LOOKS: Duration = Duration::from_secs(1);
 
 /// How long a learner may take to have applied what was committed when a check began.
@@ -29,8 +30,19 @@ pub(super) struct CatchUp {
 impl CatchUp {
     /// `then` says what became of the node.
     pub fn into_error(self, node: u64, catch_up: Duration, then: String) -> MembershipError {
-        let Self { applied, committed, why } = self;
-        MembershipError::NotLevel { node, seconds: catch_up.as_secs(), applied, committed, why, then }
+        let Self {
+            applied,
+            committed,
+            why,
+        } = self;
+        MembershipError::NotLevel {
+            node,
+            seconds: catch_up.as_secs(),
+            applied,
+            committed,
+            why,
+            then,
+        }
     }
 }
 
@@ -60,7 +72,9 @@ impl Cluster {
             }
             // According to Raft alone: a leader that briefly misses its quorum continues.
             if self.leadership_in_raft() != Leadership::This {
-                return Err(MembershipError::NotLeader { node: self.node_id() });
+                return Err(MembershipError::NotLeader {
+                    node: self.node_id(),
+                });
             }
             if Instant::now() >= until {
                 return Ok(Err(progress));

@@ -17,13 +17,15 @@ use tokio::time::Instant;
 /// How long a change waits for a leader while none is known.
 const LEADER_WAIT: Duration = Duration::from_secs(15);
 
-/// How long a change waits for the lock, which the leader's check for interrupted changes holds briefly.
+/// How long a change waits for the lock, which the leader's check for interrupted changes holds
+/// briefly.
 const TURN_WAIT: Duration = Duration::from_millis(250);
 
 /// Pause between two checks for a leader.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// Timeout for a change, excluding catch-up: identification, two commits of each kind, a leader transfer.
+/// Timeout for a change, excluding catch-up: identification, two commits of each kind, a leader
+/// transfer.
 const CHANGE_DEADLINE: Duration = Duration::from_secs(60);
 
 /// Timeout for committing one membership entry; openraft has none.
@@ -46,13 +48,17 @@ impl Cluster {
         if let Change::Replace { old, new } = &mut change
             && new.peer_addr.is_empty()
         {
-            new.peer_addr.clone_from(&MembersView::of(&self.consensus).member(*old)?.peer_addr);
+            new.peer_addr
+                .clone_from(&MembersView::of(&self.consensus).member(*old)?.peer_addr);
         }
         if let Change::Move { node, peer_addr } = &change {
-            // Apply it locally first: if all members have moved, there is no leader until they find each other.
+            // Apply it locally first: if all members have moved, there is no leader until they find
+            // each other.
             self.follow_move(*node, peer_addr, true).await?;
             if let Some(reason) = self.rejoin_waits_for() {
-                let alone = format!("only this node knows the new address until there is a leader; {reason}");
+                let alone = format!(
+                    "only this node knows the new address until there is a leader; {reason}"
+                );
                 return Ok(self.membership(0, vec![alone]));
             }
         }
@@ -63,22 +69,30 @@ impl Cluster {
         loop {
             let tried = match self.leadership() {
                 Leadership::This => self.change_here(change.clone()).await,
-                Leadership::Other { id, member } => self.change_there((id, &member), &change, deadline).await,
-                Leadership::Unknown => Err(MembershipError::NotLeader { node: self.node_id() }),
+                Leadership::Other { id, member } => {
+                    self.change_there((id, &member), &change, deadline).await
+                }
+                Leadership::Unknown => Err(MembershipError::NotLeader {
+                    node: self.node_id(),
+                }),
             };
             match tried {
-                // Leadership is moving, perhaps because of this change, which continues at the next leader.
+                // Leadership is moving, perhaps because of this change, which continues at the next
+                // leader.
                 Err(MembershipError::NotLeader { .. }) => {}
                 // The leader may already be committing the move that was noted here.
                 Err(MembershipError::Busy)
-                    if matches!(change, Change::Move { .. }) && began.elapsed() < AGREE_DEADLINE => {}
+                    if matches!(change, Change::Move { .. })
+                        && began.elapsed() < AGREE_DEADLINE => {}
                 answered => return answered,
             }
             if self.leadership() != Leadership::Unknown {
                 leader_seen = Instant::now();
             }
             if leader_seen.elapsed() >= LEADER_WAIT || Instant::now() >= until {
-                return Err(MembershipError::Unavailable("no leader is known".to_owned()));
+                return Err(MembershipError::Unavailable(
+                    "no leader is known".to_owned(),
+                ));
             }
             tokio::time::sleep(RETRY_PAUSE).await;
         }
@@ -90,20 +104,33 @@ impl Cluster {
         change: &Change,
         deadline: Duration,
     ) -> Result<MembershipChange, MembershipError> {
-        let called = self.peers.links.call((leader, member), wire::MEMBERSHIP, change, deadline).await;
+        let called = self
+            .peers
+            .links
+            .call((leader, member), wire::MEMBERSHIP, change, deadline)
+            .await;
         match called {
             Ok(answer) => answer,
             // The request certainly did not arrive.
-            Err(error) if error.is_unreachable() => Err(MembershipError::NotLeader { node: leader }),
+            Err(error) if error.is_unreachable() => {
+                Err(MembershipError::NotLeader { node: leader })
+            }
             Err(error) => Err(MembershipError::Unavailable(one_line(&error))),
         }
     }
 
     /// Makes a change on this node. It runs to completion even if the caller goes away.
-    pub(crate) async fn change_here(&self, change: Change) -> Result<MembershipChange, MembershipError> {
+    pub(crate) async fn change_here(
+        &self,
+        change: Change,
+    ) -> Result<MembershipChange, MembershipError> {
         let cluster = self.clone();
         let made = tokio::spawn(async move { cluster.change_alone(change).await });
-        made.await.unwrap_or_else(|_| Err(MembershipError::Unavailable("the change ended unexpectedly".to_owned())))
+        made.await.unwrap_or_else(|_| {
+            Err(MembershipError::Unavailable(
+                "the change ended unexpectedly".to_owned(),
+            ))
+        })
     }
 
     async fn change_alone(&self, change: Change) -> Result<MembershipChange, MembershipError> {
@@ -128,8 +155,12 @@ impl Cluster {
         match change {
             Change::Transfer { to } => leader = self.transfer_here(to).await?,
             Change::Add(new) => self.add_here(&new, &mut warnings).await?,
-            Change::Promote { node, catch_up } => self.promote_here(BTreeSet::from([node]), catch_up).await?,
-            Change::PromoteTogether { nodes, catch_up } => self.promote_here(nodes, catch_up).await?,
+            Change::Promote { node, catch_up } => {
+                self.promote_here(BTreeSet::from([node]), catch_up).await?
+            }
+            Change::PromoteTogether { nodes, catch_up } => {
+                self.promote_here(nodes, catch_up).await?
+            }
             Change::Move { node, peer_addr } => {
                 self.follow_move(node, &peer_addr, false).await?;
                 self.write_moves().await?;
@@ -144,35 +175,64 @@ impl Cluster {
     fn membership(&self, leader: u64, warnings: Vec<String>) -> MembershipChange {
         let view = MembersView::of(&self.consensus);
         let learners = view.learners();
-        MembershipChange { voters: view.voters.into_iter().collect(), learners, leader, warnings }
+        MembershipChange {
+            voters: view.voters.into_iter().collect(),
+            learners,
+            leader,
+            warnings,
+        }
     }
 
     pub(super) fn check_leads(&self) -> Result<(), MembershipError> {
         match self.leadership() {
             Leadership::This => Ok(()),
-            Leadership::Other { .. } | Leadership::Unknown => Err(MembershipError::NotLeader { node: self.node_id() }),
+            Leadership::Other { .. } | Leadership::Unknown => Err(MembershipError::NotLeader {
+                node: self.node_id(),
+            }),
         }
     }
 
     /// Proposes one change to openraft (two entries if voters change) and waits until it is agreed.
-    pub(super) async fn agree_members(&self, change: ChangeMembers<u64, Member>) -> Result<(), MembershipError> {
-        let late = |_| MembershipError::Unavailable("no quorum agreed on the membership in time".to_owned());
+    pub(super) async fn agree_members(
+        &self,
+        change: ChangeMembers<u64, Member>,
+    ) -> Result<(), MembershipError> {
+        let late = |_| {
+            MembershipError::Unavailable("no quorum agreed on the membership in time".to_owned())
+        };
         // Nodes dropped from the voters do not stay as learners.
-        let agreed = tokio::time::timeout(AGREE_DEADLINE, self.consensus.raft.change_membership(change, false)).await;
-        agreed.map_err(late)?.map(drop).map_err(|error| self.refused_by_raft(error))
+        let agreed = tokio::time::timeout(
+            AGREE_DEADLINE,
+            self.consensus.raft.change_membership(change, false),
+        )
+        .await;
+        agreed
+            .map_err(late)?
+            .map(drop)
+            .map_err(|error| self.refused_by_raft(error))
     }
 
-    fn refused_by_raft(&self, error: RaftError<u64, ClientWriteError<u64, Member>>) -> MembershipError {
+    fn refused_by_raft(
+        &self,
+        error: RaftError<u64, ClientWriteError<u64, Member>>,
+    ) -> MembershipError {
         match error {
             RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => {
-                MembershipError::NotLeader { node: self.node_id() }
+                MembershipError::NotLeader {
+                    node: self.node_id(),
+                }
             }
-            RaftError::APIError(ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_))) => {
-                MembershipError::Busy
+            RaftError::APIError(ClientWriteError::ChangeMembershipError(
+                ChangeMembershipError::InProgress(_),
+            )) => MembershipError::Busy,
+            error @ (RaftError::APIError(_) | RaftError::Fatal(_)) => {
+                MembershipError::Unavailable(one_line(&error))
             }
-            error @ (RaftError::APIError(_) | RaftError::Fatal(_)) => MembershipError::Unavailable(one_line(&error)),
         }
     }
 }
 
-const _: () = assert!(VOTERS_MAX % 2 == 1, "an even number of voters only adds a node that can fail");
+const _: () = assert!(
+    VOTERS_MAX % 2 == 1,
+    "an even number of voters only adds a node that can fail"
+);

@@ -1,4 +1,5 @@
-//! Why the membership was not changed. A refusal changed nothing; after other errors the outcome may be unknown.
+//! Why the membership was not changed. A refusal changed nothing; after other errors the outcome
+//! may be unknown.
 
 use super::VOTERS_MAX;
 use serde::{Deserialize, Serialize};
@@ -16,7 +17,9 @@ pub enum MembershipError {
         node: u64,
     },
     /// One change at a time.
-    #[error("another membership change is in progress; wait until it ends (`consigner cluster status`)")]
+    #[error(
+        "another membership change is in progress; wait until it ends (`consigner cluster status`)"
+    )]
     Busy,
     /// The node that should join gives no answer.
     #[error("node {node} does not answer at {address}: {why}")]
@@ -71,7 +74,9 @@ pub enum MembershipRefusal {
         way_out: String,
     },
     /// Ids are used once.
-    #[error("the id {node} belonged to an earlier node, and ids are never reused: choose a new one")]
+    #[error(
+        "the id {node} belonged to an earlier node, and ids are never reused: choose a new one"
+    )]
     IdUsed {
         /// The id.
         node: u64,
@@ -103,7 +108,9 @@ pub enum MembershipRefusal {
         why: String,
     },
     /// The node's configuration differs from the request.
-    #[error("node {node} is configured with the {what} {configured}, not {asked}: change one of the two")]
+    #[error(
+        "node {node} is configured with the {what} {configured}, not {asked}: change one of the two"
+    )]
     Configured {
         /// The node.
         node: u64,
@@ -115,7 +122,9 @@ pub enum MembershipRefusal {
         asked: String,
     },
     /// Its data directory is not empty.
-    #[error("node {node} already holds a log or a state: give it an empty data directory and an unused id")]
+    #[error(
+        "node {node} already holds a log or a state: give it an empty data directory and an unused id"
+    )]
     NotFresh {
         /// The node.
         node: u64,

@@ -1,4 +1,5 @@
-//! Finishes what an earlier leader left undone: joint memberships, ids of removed nodes, new addresses of members.
+//! Finishes what an earlier leader left undone: joint memberships, ids of removed nodes, new
+//! addresses of members.
 
 use super::MembershipError;
 use crate::cluster::Cluster;
@@ -18,10 +19,12 @@ impl Cluster {
             return Ok(());
         }
         tracing::info!(voters = ?view.voters, "finishing an interrupted membership change");
-        self.agree_members(ChangeMembers::ReplaceAllVoters(view.voters)).await
+        self.agree_members(ChangeMembers::ReplaceAllVoters(view.voters))
+            .await
     }
 
-    /// Retires the ids of former members. The leader that removed them may have died first, or been refused.
+    /// Retires the ids of former members. The leader that removed them may have died first, or been
+    /// refused.
     async fn retire_removed_nodes(&self) {
         let view = MembersView::of(&self.consensus);
         if view.joint {
@@ -29,7 +32,10 @@ impl Cluster {
         }
         let gone: Vec<u64> = self.read(|state| {
             let is_gone = |node: &u64| {
-                !view.nodes.contains_key(node) && state.node_record(*node).is_none_or(|record| !record.retired)
+                !view.nodes.contains_key(node)
+                    && state
+                        .node_record(*node)
+                        .is_none_or(|record| !record.retired)
             };
             state.positions().keys().copied().filter(is_gone).collect()
         });
@@ -46,19 +52,24 @@ pub(crate) async fn finish_joint_changes(cluster: Cluster) {
     let mut tick = Ticker::new(LOOK_EVERY);
     let mut leader = cluster.liveness.elections.watch_leader();
     loop {
-        // A member's new address is committed at once: the next member may be stopped as soon as this one is ready.
+        // A member's new address is committed at once: the next member may be stopped as soon as
+        // this one is ready.
         tokio::select! {
             () = tick.tick() => {}
             () = cluster.peers.links.moved.news.notified() => {}
             Ok(()) = leader.changed() => {}
         }
-        let Ok(_turn) = cluster.proposals.membership_change.try_lock() else { continue };
+        let Ok(_turn) = cluster.proposals.membership_change.try_lock() else {
+            continue;
+        };
         if cluster.check_leads().is_err() {
             continue;
         }
         match cluster.finish_joint().await {
             Ok(()) => cluster.retire_removed_nodes().await,
-            Err(error) => tracing::warn!(%error, "an interrupted membership change could not be finished"),
+            Err(error) => {
+                tracing::warn!(%error, "an interrupted membership change could not be finished")
+            }
         }
         if let Err(error) = cluster.write_moves().await {
             tracing::warn!(%error, "a member's new address is not committed yet");

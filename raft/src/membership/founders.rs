@@ -1,5 +1,5 @@
-//! Initialises a cluster. The first members are identified before the membership is written, so that each is bound to
-//! its disk from the start.
+//! Initialises a cluster. The first members are identified before the membership is written, so
+//! that each is bound to its disk from the start.
 
 use super::MembershipError;
 use super::identify::Identified;
@@ -33,8 +33,8 @@ pub enum InitialiseError {
 const INITIALISE_DEADLINE: Duration = Duration::from_secs(20);
 
 impl Cluster {
-    /// The members, each with the incarnation of its disk. Fails if one does not answer, is not the listed node, or is
-    /// not fresh.
+    /// The members, each with the incarnation of its disk. Fails if one does not answer, is not the
+    /// listed node, or is not fresh.
     async fn identify_founders(
         &self,
         members: BTreeMap<u64, Member>,
@@ -53,7 +53,8 @@ impl Cluster {
         futures::future::join_all(asked).await.into_iter().collect()
     }
 
-    /// Makes a new cluster out of these members; called once, on one node, which must be among them.
+    /// Makes a new cluster out of these members; called once, on one node, which must be among
+    /// them.
     ///
     /// # Errors
     /// [`InitialiseError`]; after `Unavailable` the call may be repeated.
@@ -74,11 +75,23 @@ impl Cluster {
                 Err(error) => return Err(InitialiseError::Raft(one_line(&error))),
             }
         }
-        let outcomes = self.propose(vec![Command::Initialise(identity.clone())], INITIALISE_DEADLINE).await;
-        match outcomes.map_err(|error| InitialiseError::Unavailable(error.to_string()))?.first() {
+        let outcomes = self
+            .propose(
+                vec![Command::Initialise(identity.clone())],
+                INITIALISE_DEADLINE,
+            )
+            .await;
+        match outcomes
+            .map_err(|error| InitialiseError::Unavailable(error.to_string()))?
+            .first()
+        {
             Some(Outcome::Initialised) => Ok(()),
             // An earlier attempt may have been committed although its answer was lost.
-            Some(Outcome::Rejected(Rejection::AlreadyInitialised(id))) if *id == identity.cluster_id => Ok(()),
+            Some(Outcome::Rejected(Rejection::AlreadyInitialised(id)))
+                if *id == identity.cluster_id =>
+            {
+                Ok(())
+            }
             _ => Err(InitialiseError::AlreadyInitialised),
         }
     }
@@ -89,8 +102,14 @@ impl Cluster {
             return Err(InitialiseError::Members("node ids begin at 1".to_owned()));
         }
         let expected = &self.local.member;
-        let same = |member: &Member| Member { incarnation: String::new(), ..member.clone() };
-        if members.get(&me).is_none_or(|member| same(member) != same(expected)) {
+        let same = |member: &Member| Member {
+            incarnation: String::new(),
+            ..member.clone()
+        };
+        if members
+            .get(&me)
+            .is_none_or(|member| same(member) != same(expected))
+        {
             return Err(InitialiseError::Members(format!(
                 "the member list must name this node as it advertises itself: id {me}, name {}, peer address {}, API \
                  URL {}",
@@ -106,13 +125,19 @@ impl Cluster {
         let names = members.values().map(|member| &member.name).collect();
         let addresses = members.values().map(|member| &member.peer_addr).collect();
         if !unique(names) || !unique(addresses) {
-            return Err(InitialiseError::Members("two members have the same name or peer address".to_owned()));
+            return Err(InitialiseError::Members(
+                "two members have the same name or peer address".to_owned(),
+            ));
         }
         Ok(())
     }
 }
 
-fn founder(node: u64, member: Member, identified: Identified) -> Result<(u64, Member), InitialiseError> {
+fn founder(
+    node: u64,
+    member: Member,
+    identified: Identified,
+) -> Result<(u64, Member), InitialiseError> {
     let theirs = identified.member;
     if theirs.name != member.name {
         return Err(InitialiseError::Members(format!(
@@ -126,5 +151,11 @@ fn founder(node: u64, member: Member, identified: Identified) -> Result<(u64, Me
             member.peer_addr
         )));
     }
-    Ok((node, Member { incarnation: theirs.incarnation, ..member }))
+    Ok((
+        node,
+        Member {
+            incarnation: theirs.incarnation,
+            ..member
+        },
+    ))
 }

@@ -1,8 +1,8 @@
 //! Members tell each other who joined while one was down, and who has moved.
 //!
-//! A node only deals with the members in its own log. A node that joined later is a stranger to it, and if the members
-//! that it knows are gone, nobody can send it a newer log. An operator may then vouch for the stranger; Raft still
-//! compares the logs.
+//! A node only deals with the members in its own log. A node that joined later is a stranger to it,
+//! and if the members that it knows are gone, nobody can send it a newer log. An operator may then
+//! vouch for the stranger; Raft still compares the logs.
 
 use super::add::check_not_taken;
 use super::{MembershipError, MembershipRefusal};
@@ -49,15 +49,29 @@ impl Cluster {
             (*node, moved.unwrap_or_else(|| member.clone()))
         });
         let nodes: BTreeMap<u64, Member> = nodes.collect();
-        StoredMembership::new(*known.log_id(), Membership::new(known.membership().get_joint_config().clone(), nodes))
+        StoredMembership::new(
+            *known.log_id(),
+            Membership::new(known.membership().get_joint_config().clone(), nodes),
+        )
     }
 
     /// Sends a member the membership. Returns whether that is done.
     pub(crate) async fn send_membership(&self, node: u64, member: &Member) -> bool {
         let gossip = self.membership_as_reached();
-        let called = self.peers.links.call((node, member), wire::MEMBERS, &gossip, ANNOUNCE_DEADLINE).await;
+        let called = self
+            .peers
+            .links
+            .call((node, member), wire::MEMBERS, &gossip, ANNOUNCE_DEADLINE)
+            .await;
         // An older version does not know the call.
-        matches!(called, Ok(()) | Err(CallError::Refused { status: StatusCode::NOT_FOUND, .. }))
+        matches!(
+            called,
+            Ok(())
+                | Err(CallError::Refused {
+                    status: StatusCode::NOT_FOUND,
+                    ..
+                })
+        )
     }
 
     /// Handles a membership sent by another node.
@@ -70,30 +84,55 @@ impl Cluster {
         if !from.is_member {
             return Err(self.receive_claim(from, certificate, &gossip));
         }
-        let looks = gossip.membership().nodes().map(|(node, theirs)| self.look_for_moved(*node, theirs));
+        let looks = gossip
+            .membership()
+            .nodes()
+            .map(|(node, theirs)| self.look_for_moved(*node, theirs));
         futures::future::join_all(looks).await;
         Ok(())
     }
 
-    /// Keeps a stranger's claim for the operator to decide: its certificate may be that of a removed node.
-    fn receive_claim(&self, from: Admitted, certificate: &str, gossip: &StoredMembership) -> Refusal {
+    /// Keeps a stranger's claim for the operator to decide: its certificate may be that of a
+    /// removed node.
+    fn receive_claim(
+        &self,
+        from: Admitted,
+        certificate: &str,
+        gossip: &StoredMembership,
+    ) -> Refusal {
         let me = self.peers.links.me();
-        let members: BTreeMap<u64, Member> =
-            gossip.membership().nodes().take(MEMBERS_MAX).map(|(node, member)| (*node, member.clone())).collect();
-        let knows_this_disk =
-            members.get(&me.node_id).is_some_and(|here| here.incarnation == me.boot.incarnation_hex());
-        let is_itself = members
-            .get(&from.node)
-            .is_some_and(|caller| caller.name == certificate && caller.incarnation == from.boot.incarnation_hex());
+        let members: BTreeMap<u64, Member> = gossip
+            .membership()
+            .nodes()
+            .take(MEMBERS_MAX)
+            .map(|(node, member)| (*node, member.clone()))
+            .collect();
+        let knows_this_disk = members
+            .get(&me.node_id)
+            .is_some_and(|here| here.incarnation == me.boot.incarnation_hex());
+        let is_itself = members.get(&from.node).is_some_and(|caller| {
+            caller.name == certificate && caller.incarnation == from.boot.incarnation_hex()
+        });
         // Known members keep their identities, so that nobody gets a second vote, or another's.
         let known = self.consensus.members();
         let keeps_identities = members.iter().all(|(node, gossip)| {
             let is_same = |(id, member): (&u64, &Member)| {
-                if id == node { is_disk_of(member, gossip) } else { member.name != gossip.name }
+                if id == node {
+                    is_disk_of(member, gossip)
+                } else {
+                    member.name != gossip.name
+                }
             };
             gossip.name.len() <= NAME_LENGTH_MAX && known.iter().all(is_same)
         });
-        let is_newer = gossip.log_id() > self.consensus.raft.metrics().borrow().membership_config.log_id();
+        let is_newer = gossip.log_id()
+            > self
+                .consensus
+                .raft
+                .metrics()
+                .borrow()
+                .membership_config
+                .log_id();
         let is_credible = knows_this_disk && is_itself && keeps_identities && is_newer;
         if is_credible && self.liveness.lease.silence() >= STRANGERS_WAIT {
             self.rejoin.guard.hear_claim(MembershipClaim {
@@ -109,9 +148,14 @@ impl Cluster {
 
     /// Switches to a member's new address if its disk answers there and no longer at the known one.
     async fn look_for_moved(&self, node: u64, theirs: &Member) {
-        let Some(known) = self.peers.guard.member(node) else { return };
+        let Some(known) = self.peers.guard.member(node) else {
+            return;
+        };
         let links = &self.peers.links;
-        let reached = links.moved.now(node, &known).unwrap_or_else(|| known.clone());
+        let reached = links
+            .moved
+            .now(node, &known)
+            .unwrap_or_else(|| known.clone());
         let is_same = theirs.peer_addr == reached.peer_addr && theirs.name == reached.name;
         if is_same || !is_disk_of(&known, theirs) {
             return;
@@ -125,7 +169,9 @@ impl Cluster {
             }
             return;
         }
-        if theirs.peer_addr == reached.peer_addr || links.serves_at((node, &reached), AT_OLD_ADDRESS).await {
+        if theirs.peer_addr == reached.peer_addr
+            || links.serves_at((node, &reached), AT_OLD_ADDRESS).await
+        {
             return;
         }
         // Only an operator can rename a member, because a new name means a new certificate.
@@ -142,19 +188,40 @@ impl Cluster {
     }
 
     /// A member's own description, if its disk answers at `address`.
-    async fn find_member(&self, node: u64, known: &Member, address: &str) -> Result<Member, MembershipError> {
+    async fn find_member(
+        &self,
+        node: u64,
+        known: &Member,
+        address: &str,
+    ) -> Result<Member, MembershipError> {
         let (identified, _) = self.ask_who(node, address).await?;
         let said = identified.member;
         if !is_disk_of(known, &said) {
             let why = "its disk is not the one that was admitted".to_owned();
-            return Err(MembershipRefusal::OtherIdentity { node, address: address.to_owned(), why }.into());
+            return Err(MembershipRefusal::OtherIdentity {
+                node,
+                address: address.to_owned(),
+                why,
+            }
+            .into());
         }
-        Ok(as_reached(known, Member { peer_addr: address.to_owned(), ..said }))
+        Ok(as_reached(
+            known,
+            Member {
+                peer_addr: address.to_owned(),
+                ..said
+            },
+        ))
     }
 
-    /// Adopts a member's own description at this address. A new name is accepted only from this node's operator:
-    /// another member could use it to give the vote to somebody else.
-    pub(super) async fn follow_move(&self, node: u64, address: &str, is_operator: bool) -> Result<(), MembershipError> {
+    /// Adopts a member's own description at this address. A new name is accepted only from this
+    /// node's operator: another member could use it to give the vote to somebody else.
+    pub(super) async fn follow_move(
+        &self,
+        node: u64,
+        address: &str,
+        is_operator: bool,
+    ) -> Result<(), MembershipError> {
         let mut view = MembersView::of(&self.consensus);
         let known = view.member(node)?.clone();
         if node == self.node_id() {
@@ -177,7 +244,12 @@ impl Cluster {
         let now = self.find_member(node, &known, address).await?;
         view.nodes.remove(&node);
         check_not_taken(&view, "name", &now.name, |member| &member.name)?;
-        let reached = self.peers.links.moved.now(node, &known).unwrap_or_else(|| known.clone());
+        let reached = self
+            .peers
+            .links
+            .moved
+            .now(node, &known)
+            .unwrap_or_else(|| known.clone());
         if now.name != reached.name && !is_operator {
             return Err(MembershipRefusal::Rejected(format!(
                 "node {node} has another name now, {}: only the leader accepts a new name; run the command at node {}",
@@ -198,8 +270,11 @@ impl Cluster {
         let is_alone = view.voters.iter().eq([&self.node_id()]);
         let own_name = &self.local.member.name;
         let moved = view.nodes.iter().filter_map(|(node, known)| {
-            let renamed = (is_alone && *node == self.node_id() && known.name != *own_name)
-                .then(|| Member { name: own_name.clone(), ..known.clone() });
+            let renamed =
+                (is_alone && *node == self.node_id() && known.name != *own_name).then(|| Member {
+                    name: own_name.clone(),
+                    ..known.clone()
+                });
             Some((*node, self.peers.links.moved.now(*node, known).or(renamed)?))
         });
         let moved: BTreeMap<u64, Member> = moved.collect();
@@ -212,7 +287,11 @@ impl Cluster {
 
 /// A member's own description, except that an empty API URL stays empty.
 fn as_reached(known: &Member, said: Member) -> Member {
-    let api_url = if known.api_url.is_empty() { String::new() } else { said.api_url };
+    let api_url = if known.api_url.is_empty() {
+        String::new()
+    } else {
+        said.api_url
+    };
     Member { api_url, ..said }
 }
 

@@ -1,7 +1,7 @@
 //! Identifies the node at an address before it becomes a member.
 //!
-//! The join token's text is never sent. The node proves possession with a hash over the token's hash, the leader's
-//! challenge and its own identity, so one node's proof is useless to another.
+//! The join token's text is never sent. The node proves possession with a hash over the token's
+//! hash, the leader's challenge and its own identity, so one node's proof is useless to another.
 
 use super::{MembershipError, MembershipRefusal};
 use crate::cluster::Cluster;
@@ -49,7 +49,12 @@ pub struct Identified {
 }
 
 /// The proof that a node with this token hash returns.
-pub(super) fn join_proof(token_hash: &[u8; 32], challenge: &[u8; 32], node: u64, member: &Member) -> [u8; 32] {
+pub(super) fn join_proof(
+    token_hash: &[u8; 32],
+    challenge: &[u8; 32],
+    node: u64,
+    member: &Member,
+) -> [u8; 32] {
     let mut hash = Sha256::new();
     hash.update(PROOF_DOMAIN);
     hash.update(token_hash);
@@ -66,8 +71,8 @@ impl Cluster {
     pub(crate) fn identify_myself(&self, question: Identify) -> Identified {
         let member = self.local.member.clone();
         let node = self.node_id();
-        let join_proof =
-            (self.local.join_token)().map(|token_hash| join_proof(&token_hash, &question.challenge, node, &member));
+        let join_proof = (self.local.join_token)()
+            .map(|token_hash| join_proof(&token_hash, &question.challenge, node, &member));
         Identified {
             node,
             member,
@@ -80,35 +85,59 @@ impl Cluster {
     }
 
     /// Checks that node `node` of this cluster answers at `address`.
-    pub(super) async fn ask_who(&self, node: u64, address: &str) -> Result<(Identified, Identify), MembershipError> {
+    pub(super) async fn ask_who(
+        &self,
+        node: u64,
+        address: &str,
+    ) -> Result<(Identified, Identify), MembershipError> {
         let mut question = Identify { challenge: [0; 32] };
         getrandom::fill(&mut question.challenge)
             .map_err(|_| MembershipError::Unavailable("the system has no randomness".to_owned()))?;
         if node == self.node_id() {
             return Ok((self.identify_myself(question), question));
         }
-        let target = Member { peer_addr: address.to_owned(), ..Member::default() };
+        let target = Member {
+            peer_addr: address.to_owned(),
+            ..Member::default()
+        };
         let links = &self.peers.links;
         let called = links
-            .call_numbered(links.next_number(), (node, &target), wire::IDENTIFY, &question, IDENTIFY_DEADLINE)
+            .call_numbered(
+                links.next_number(),
+                (node, &target),
+                wire::IDENTIFY,
+                &question,
+                IDENTIFY_DEADLINE,
+            )
             .await;
-        let other = |why: String| MembershipRefusal::OtherIdentity { node, address: address.to_owned(), why };
+        let other = |why: String| MembershipRefusal::OtherIdentity {
+            node,
+            address: address.to_owned(),
+            why,
+        };
         let (identified, server): (Identified, _) = called.map_err(|error| match error {
             // The node answers, and says why it is not the expected one.
-            CallError::Refused { status: StatusCode::FORBIDDEN, reason, .. } => other(reason).into(),
+            CallError::Refused {
+                status: StatusCode::FORBIDDEN,
+                reason,
+                ..
+            } => other(reason).into(),
             CallError::Stranger { .. } => other(one_line(&error)).into(),
             CallError::Refused { .. }
             | CallError::Expelled { .. }
             | CallError::Decode { .. }
-            | CallError::Channel { .. } => {
-                MembershipError::Silent { node, address: address.to_owned(), why: one_line(&error) }
-            }
+            | CallError::Channel { .. } => MembershipError::Silent {
+                node,
+                address: address.to_owned(),
+                why: one_line(&error),
+            },
         })?;
         if identified.node != node {
             return Err(other(format!("this is node {}", identified.node)).into());
         }
         let certificate = server.map(|server| server.name()).unwrap_or_default();
-        // Peers check every call against this name: on a mismatch it would have a vote but be refused by all.
+        // Peers check every call against this name: on a mismatch it would have a vote but be
+        // refused by all.
         if certificate != identified.member.name {
             let name = &identified.member.name;
             return Err(other(format!(
@@ -149,13 +178,31 @@ mod tests {
 
     #[test]
     fn earlier_versions_read_the_answer_and_are_understood() {
-        let member = Member { name: "node4".to_owned(), incarnation: "0a".repeat(16), ..Member::default() };
+        let member = Member {
+            name: "node4".to_owned(),
+            incarnation: "0a".repeat(16),
+            ..Member::default()
+        };
         let network = Some(NetworkSpec::of(&Network::by_name("hoodi").unwrap(), true));
         let version = "0.1.0".to_owned();
         let join_proof = Some([7; 32]);
-        let now = Identified { node: 4, member, rules_max: 4, fresh: true, version, join_proof, network };
+        let now = Identified {
+            node: 4,
+            member,
+            rules_max: 4,
+            fresh: true,
+            version,
+            join_proof,
+            network,
+        };
         assert_eq!(decode::<Identified>(&encode_named(&now)).unwrap(), now);
         let earlier: Earlier = decode(&encode_named(&now)).unwrap();
-        assert_eq!(decode::<Identified>(&encode(&earlier)).unwrap(), Identified { network: None, ..now });
+        assert_eq!(
+            decode::<Identified>(&encode(&earlier)).unwrap(),
+            Identified {
+                network: None,
+                ..now
+            }
+        );
     }
 }

@@ -44,22 +44,41 @@ pub fn join_token_hash(text: &str) -> [u8; 32] {
 }
 
 impl Cluster {
-    /// Creates a token with which node `node`, and no other, may be added once within `lifetime`. Fails if the id is
-    /// used or the lifetime is out of bounds.
-    pub async fn join_token_create(&self, node: u64, lifetime: Duration) -> Result<NewJoinToken, MembershipError> {
+    /// Creates a token with which node `node`, and no other, may be added once within `lifetime`.
+    /// Fails if the id is used or the lifetime is out of bounds.
+    pub async fn join_token_create(
+        &self,
+        node: u64,
+        lifetime: Duration,
+    ) -> Result<NewJoinToken, MembershipError> {
         if lifetime < LIFETIME_MIN || lifetime > LIFETIME_MAX {
             let min = LIFETIME_MIN.as_secs();
             let max = LIFETIME_MAX.as_secs();
-            return Err(MembershipRefusal::TokenLifetime { min, max, asked: lifetime.as_secs() }.into());
+            return Err(MembershipRefusal::TokenLifetime {
+                min,
+                max,
+                asked: lifetime.as_secs(),
+            }
+            .into());
         }
         self.check_id_is_free(node)?;
         let (id, text) = random_text()?;
         let created_ms = now_ms();
         let lifetime_ms = clock::millis(lifetime);
         let expires_ms = created_ms.saturating_add(lifetime_ms);
-        let token = JoinToken { id, node, hash: join_token_hash(&text), created_ms, expires_ms };
+        let token = JoinToken {
+            id,
+            node,
+            hash: join_token_hash(&text),
+            created_ms,
+            expires_ms,
+        };
         self.propose_one(proposal::add_join_token(token)).await?;
-        Ok(NewJoinToken { id, text, expires_ms })
+        Ok(NewJoinToken {
+            id,
+            text,
+            expires_ms,
+        })
     }
 
     /// Revokes a token. Returns whether the cluster held it.
@@ -74,16 +93,24 @@ impl Cluster {
         question: &Identify,
     ) -> Result<[u8; 8], MembershipRefusal> {
         let node = identified.node;
-        let Some(shown) = identified.join_proof else { return Err(MembershipRefusal::NoToken { node }) };
+        let Some(shown) = identified.join_proof else {
+            return Err(MembershipRefusal::NoToken { node });
+        };
         let found = self.read(|state| {
-            let proves =
-                |token: &&JoinToken| join_proof(&token.hash, &question.challenge, node, &identified.member) == shown;
+            let proves = |token: &&JoinToken| {
+                join_proof(&token.hash, &question.challenge, node, &identified.member) == shown
+            };
             state.join_tokens().find(proves).cloned()
         });
         match found {
             None => Err(MembershipRefusal::TokenUnknown { node }),
-            Some(token) if token.node != node => Err(MembershipRefusal::TokenOfOther { node, owner: token.node }),
-            Some(token) if token.expires_ms <= now_ms() => Err(MembershipRefusal::TokenExpired { node }),
+            Some(token) if token.node != node => Err(MembershipRefusal::TokenOfOther {
+                node,
+                owner: token.node,
+            }),
+            Some(token) if token.expires_ms <= now_ms() => {
+                Err(MembershipRefusal::TokenExpired { node })
+            }
             Some(token) => Ok(token.id),
         }
     }
@@ -92,7 +119,9 @@ impl Cluster {
     pub(super) async fn propose_one<T>(&self, proposal: Proposal<T>) -> Result<T, MembershipError> {
         match self.commit(proposal, PROPOSE_DEADLINE).await {
             Ok(logged) => Ok(logged.answer),
-            Err(ProposeError::Rejected(rejection)) => Err(MembershipRefusal::Rejected(rejection.to_string()).into()),
+            Err(ProposeError::Rejected(rejection)) => {
+                Err(MembershipRefusal::Rejected(rejection.to_string()).into())
+            }
             Err(error) => Err(MembershipError::Unavailable(one_line(&error))),
         }
     }
@@ -104,5 +133,12 @@ fn random_text() -> Result<([u8; 8], Zeroizing<String>), MembershipError> {
     let random = getrandom::fill(&mut id).and_then(|()| getrandom::fill(&mut *secret));
     random.map_err(|_| MembershipError::Unavailable("the system has no randomness".to_owned()))?;
     let digits = Zeroizing::new(hex::encode(*secret));
-    Ok((id, Zeroizing::new(format!("{JOIN_TOKEN_PREFIX}{}_{}", hex::encode(id), digits.as_str()))))
+    Ok((
+        id,
+        Zeroizing::new(format!(
+            "{JOIN_TOKEN_PREFIX}{}_{}",
+            hex::encode(id),
+            digits.as_str()
+        )),
+    ))
 }

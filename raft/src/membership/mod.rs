@@ -6,8 +6,8 @@
 //!                                                  replace: as add, then both in one joint step
 //!                                                  move:    identify, another address or name
 //! ```
-//! openraft's joint consensus makes each step safe. This module refuses steps that would leave the cluster without a
-//! quorum, and nodes that are not who they should be.
+//! openraft's joint consensus makes each step safe. This module refuses steps that would leave the
+//! cluster without a quorum, and nodes that are not who they should be.
 
 mod add;
 mod catch_up;

@@ -16,7 +16,10 @@ pub(super) const fn majority(voters: usize) -> usize {
 }
 
 /// Checks that `voters` have a quorum without those in `down`, which maps each id to a reason.
-pub(super) fn check_quorum(voters: &BTreeSet<u64>, down: &BTreeMap<u64, String>) -> Result<(), MembershipRefusal> {
+pub(super) fn check_quorum(
+    voters: &BTreeSet<u64>,
+    down: &BTreeMap<u64, String>,
+) -> Result<(), MembershipRefusal> {
     let missing: Vec<String> = down
         .iter()
         .filter(|(node, _)| voters.contains(node))
@@ -26,7 +29,11 @@ pub(super) fn check_quorum(voters: &BTreeSet<u64>, down: &BTreeMap<u64, String>)
     if voters.len() - missing.len() >= needed {
         return Ok(());
     }
-    Err(MembershipRefusal::QuorumLost { voters: list(voters), needed, down: missing.join(", ") })
+    Err(MembershipRefusal::QuorumLost {
+        voters: list(voters),
+        needed,
+        down: missing.join(", "),
+    })
 }
 
 /// The warning for an even number of voters.
@@ -48,15 +55,21 @@ impl Cluster {
         voters: &BTreeSet<u64>,
         members: &BTreeMap<u64, Member>,
     ) -> Result<(), MembershipError> {
-        let asked = voters.iter().filter_map(|node| Some((*node, members.get(node)?)));
-        let asked = asked.map(|(node, member)| async move { (node, self.check_voter(node, member).await) });
+        let asked = voters
+            .iter()
+            .filter_map(|node| Some((*node, members.get(node)?)));
+        let asked =
+            asked.map(|(node, member)| async move { (node, self.check_voter(node, member).await) });
         let answers = futures::future::join_all(asked).await;
-        let down = answers.into_iter().filter_map(|(node, answer)| Some((node, answer.err()?))).collect();
+        let down = answers
+            .into_iter()
+            .filter_map(|(node, answer)| Some((node, answer.err()?)))
+            .collect();
         Ok(check_quorum(voters, &down)?)
     }
 
-    /// Checks that a voter answers and takes part. One that is not admitted, or whose disk is full, acknowledges
-    /// nothing.
+    /// Checks that a voter answers and takes part. One that is not admitted, or whose disk is full,
+    /// acknowledges nothing.
     async fn check_voter(&self, node: u64, member: &Member) -> Result<(), String> {
         match self.fetch_status(node, member).await?.agrees_to_nothing {
             None => Ok(()),
@@ -65,7 +78,11 @@ impl Cluster {
     }
 
     /// A member's status, or why there is none.
-    pub(super) async fn fetch_status(&self, node: u64, member: &Member) -> Result<NodeStatus, String> {
+    pub(super) async fn fetch_status(
+        &self,
+        node: u64,
+        member: &Member,
+    ) -> Result<NodeStatus, String> {
         self.status_within(node, member, STATUS_TIMEOUT).await
     }
 }

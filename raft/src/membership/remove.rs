@@ -13,10 +13,16 @@ impl Cluster {
         let view = MembersView::of(&self.consensus);
         view.member(node)?;
         if view.is_learner(node) {
-            self.agree_members(ChangeMembers::RemoveNodes(BTreeSet::from([node]))).await?;
+            self.agree_members(ChangeMembers::RemoveNodes(BTreeSet::from([node])))
+                .await?;
             return Ok(self.retire(node).await);
         }
-        let after: BTreeSet<u64> = view.voters.iter().copied().filter(|voter| *voter != node).collect();
+        let after: BTreeSet<u64> = view
+            .voters
+            .iter()
+            .copied()
+            .filter(|voter| *voter != node)
+            .collect();
         if after.is_empty() {
             return Err(MembershipRefusal::LastVoter { node }.into());
         }
@@ -24,13 +30,16 @@ impl Cluster {
         if node == self.node_id() {
             return self.step_down().await;
         }
-        self.agree_members(ChangeMembers::RemoveVoters(BTreeSet::from([node]))).await?;
+        self.agree_members(ChangeMembers::RemoveVoters(BTreeSet::from([node])))
+            .await?;
         Ok(self.retire(node).await)
     }
 
     /// Retires the id; returns a warning if that failed. The node is out already.
     pub(super) async fn retire(&self, node: u64) -> Option<String> {
         let retired = self.propose_one(proposal::retire_node(node)).await.err()?;
-        Some(format!("node {node} was removed, but its id could not be retired; never use it again: {retired}"))
+        Some(format!(
+            "node {node} was removed, but its id could not be retired; never use it again: {retired}"
+        ))
     }
 }

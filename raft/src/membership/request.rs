@@ -9,7 +9,8 @@ use std::time::Duration;
 pub struct AddMember {
     /// Its id, which no node ever had.
     pub node: u64,
-    /// Where the other nodes reach it, `host:port`. In a replacement, empty means the address of the node that goes.
+    /// Where the other nodes reach it, `host:port`. In a replacement, empty means the address of
+    /// the node that goes.
     pub peer_addr: String,
     /// Where clients reach it; empty: as it advertises itself.
     pub api_url: String,

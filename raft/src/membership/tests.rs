@@ -12,7 +12,10 @@ fn voters(count: u64) -> BTreeSet<u64> {
 }
 
 fn down(nodes: &[u64]) -> BTreeMap<u64, String> {
-    nodes.iter().map(|node| (*node, "refused".to_owned())).collect()
+    nodes
+        .iter()
+        .map(|node| (*node, "refused".to_owned()))
+        .collect()
 }
 
 #[test]
@@ -29,12 +32,22 @@ fn those_that_remain_must_have_a_quorum_among_those_that_live() {
         // Who leaves does not count, dead or alive.
         (2, &[9][..], true),
     ] {
-        assert_eq!(check_quorum(&voters(count), &down(dead)).is_ok(), holds, "{count} voters without {dead:?}");
+        assert_eq!(
+            check_quorum(&voters(count), &down(dead)).is_ok(),
+            holds,
+            "{count} voters without {dead:?}"
+        );
     }
     let refusal = check_quorum(&voters(2), &down(&[2])).unwrap_err();
-    assert!(matches!(refusal, MembershipRefusal::QuorumLost { needed: 2, .. }));
+    assert!(matches!(
+        refusal,
+        MembershipRefusal::QuorumLost { needed: 2, .. }
+    ));
     let said = refusal.to_string();
-    assert!(said.contains("node 2 is down (refused)") && said.contains("1, 2"), "{said}");
+    assert!(
+        said.contains("node 2 is down (refused)") && said.contains("1, 2"),
+        "{said}"
+    );
 }
 
 #[test]
@@ -43,7 +56,11 @@ fn only_even_numbers_are_warned_of() {
         assert_eq!(warning(count).is_some(), count % 2 == 0, "{count}");
         assert!(majority(count) * 2 > count);
     }
-    assert!(warning(4).unwrap().starts_with("4 voters survive the loss of 1, no more than 3 voters do"));
+    assert!(
+        warning(4)
+            .unwrap()
+            .starts_with("4 voters survive the loss of 1, no more than 3 voters do")
+    );
 }
 
 #[test]
@@ -61,10 +78,19 @@ fn a_proof_is_for_one_token_one_question_and_one_disk() {
         join_proof(&token, &[2; 32], 4, &member("node4", disk)),
         join_proof(&token, &[1; 32], 5, &member("node4", disk)),
         join_proof(&token, &[1; 32], 4, &member("node5", disk)),
-        join_proof(&token, &[1; 32], 4, &member("node4", "ff112233445566778899aabbccddeeff")),
+        join_proof(
+            &token,
+            &[1; 32],
+            4,
+            &member("node4", "ff112233445566778899aabbccddeeff"),
+        ),
     ];
     assert!(others.iter().all(|other| *other != proof));
-    assert_eq!(join_token_hash(" cjt_a\n"), token, "space around it does not count");
+    assert_eq!(
+        join_token_hash(" cjt_a\n"),
+        token,
+        "space around it does not count"
+    );
 }
 
 #[test]
@@ -75,11 +101,26 @@ fn a_learner_shares_a_machine_only_with_the_member_that_it_replaces() {
         api_url: api_url.to_owned(),
         ..Member::default()
     };
-    let nodes = [(1, machine("a", "a:1", "")), (2, machine("b", "b:1", "https://b"))].into();
-    let view = MembersView { voters: voters(2), nodes, joint: false };
-    for heir in [machine("b", "c:1", ""), machine("c", "b:1", ""), machine("c", "c:1", "https://b")] {
+    let nodes = [
+        (1, machine("a", "a:1", "")),
+        (2, machine("b", "b:1", "https://b")),
+    ]
+    .into();
+    let view = MembersView {
+        voters: voters(2),
+        nodes,
+        joint: false,
+    };
+    for heir in [
+        machine("b", "c:1", ""),
+        machine("c", "b:1", ""),
+        machine("c", "c:1", "https://b"),
+    ] {
         assert_eq!(check_distinct(&view.without(&[2]), &heir), Ok(()));
         let refused = check_distinct(&view.without(&[1]), &heir);
-        assert!(matches!(refused, Err(MembershipRefusal::Taken { member: 2, .. })), "{heir:?}");
+        assert!(
+            matches!(refused, Err(MembershipRefusal::Taken { member: 2, .. })),
+            "{heir:?}"
+        );
     }
 }

@@ -20,12 +20,18 @@ impl Cluster {
                 return Err(MembershipRefusal::NotVoter { node: to }.into());
             }
             if to == self.node_id() {
-                self.liveness.elections.is_wanted.store(true, Ordering::Relaxed);
+                self.liveness
+                    .elections
+                    .is_wanted
+                    .store(true, Ordering::Relaxed);
                 return Ok(to);
             }
         }
         if view.voters.len() < 2 {
-            return Err(MembershipRefusal::LastVoter { node: self.node_id() }.into());
+            return Err(MembershipRefusal::LastVoter {
+                node: self.node_id(),
+            }
+            .into());
         }
         self.check_live_quorum(&view.voters, &view.nodes).await?;
         self.transfer_leadership(true, to, HAND_OVER_DEADLINE)

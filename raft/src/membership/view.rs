@@ -32,7 +32,11 @@ impl MembersView {
     }
 
     pub fn learners(&self) -> Vec<u64> {
-        self.nodes.keys().copied().filter(|node| !self.voters.contains(node)).collect()
+        self.nodes
+            .keys()
+            .copied()
+            .filter(|node| !self.voters.contains(node))
+            .collect()
     }
 
     /// The view without these members.
@@ -45,11 +49,20 @@ impl MembersView {
 
     /// The member with this id.
     pub fn member(&self, node: u64) -> Result<&Member, MembershipRefusal> {
-        self.nodes.get(&node).ok_or_else(|| MembershipRefusal::NotMember { node, members: list(self.nodes.keys()) })
+        self.nodes
+            .get(&node)
+            .ok_or_else(|| MembershipRefusal::NotMember {
+                node,
+                members: list(self.nodes.keys()),
+            })
     }
 }
 
 /// `1, 2, 3`.
 pub(super) fn list<'n>(nodes: impl IntoIterator<Item = &'n u64>) -> String {
-    nodes.into_iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+    nodes
+        .into_iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(", ")
 }

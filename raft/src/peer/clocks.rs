@@ -29,7 +29,11 @@ impl Stamp {
         let mut numbers = headers.get(wire::HEADER_TIME)?.to_str().ok()?.split('/');
         let mut next = || numbers.next()?.parse().ok();
         Some(Self {
-            report: Report { clock_ms: next()?, running_since_ms: next()?, quiet_since_ms: next()? },
+            report: Report {
+                clock_ms: next()?,
+                running_since_ms: next()?,
+                quiet_since_ms: next()?,
+            },
             log_term: next()?,
         })
     }
@@ -52,10 +56,18 @@ struct State {
 impl Clocks {
     pub fn new(wal: Arc<Wal>) -> Self {
         let witness = Witness::new(now_ms(), millis(since_boot()));
-        Self { wal, state: Mutex::new(State { witness, stamps: BTreeMap::new(), reports: BTreeMap::new() }) }
+        Self {
+            wal,
+            state: Mutex::new(State {
+                witness,
+                stamps: BTreeMap::new(),
+                reports: BTreeMap::new(),
+            }),
+        }
     }
 
-    /// Shows the witness that this process runs, also while it sends nothing. Runs until it is cancelled.
+    /// Shows the witness that this process runs, also while it sends nothing. Runs until it is
+    /// cancelled.
     pub async fn keep_awake(self: Arc<Self>) {
         let mut ticker = Ticker::new(Duration::from_millis(PAUSE_MAX_MS / 8));
         loop {
@@ -78,10 +90,17 @@ impl Clocks {
     }
 
     pub fn header(&self) -> (HeaderName, HeaderValue) {
-        let Report { clock_ms, running_since_ms, quiet_since_ms } = self.own_report();
+        let Report {
+            clock_ms,
+            running_since_ms,
+            quiet_since_ms,
+        } = self.own_report();
         (
             HeaderName::from_static(wire::HEADER_TIME),
-            value(&format!("{clock_ms}/{running_since_ms}/{quiet_since_ms}/{}", self.log_term())),
+            value(&format!(
+                "{clock_ms}/{running_since_ms}/{quiet_since_ms}/{}",
+                self.log_term()
+            )),
         )
     }
 
@@ -101,16 +120,26 @@ impl Clocks {
 
     /// Whether what this peer says about rollbacks counts: see [`must_believe`].
     pub fn believes(&self, node: u64) -> bool {
-        let vote = self.wal.vote().and_then(|bytes| codec::decode::<Vote>(&bytes).ok()).unwrap_or_default();
+        let vote = self
+            .wal
+            .vote()
+            .and_then(|bytes| codec::decode::<Vote>(&bytes).ok())
+            .unwrap_or_default();
         let own_vote = vote.leader_id().term;
         let own_log = self.log_term();
-        self.lock().stamps.get(&node).is_none_or(|(stamp, _)| must_believe(own_log, own_vote, stamp.log_term))
+        self.lock()
+            .stamps
+            .get(&node)
+            .is_none_or(|(stamp, _)| must_believe(own_log, own_vote, stamp.log_term))
     }
 
     /// A warning for each peer whose clock has just been seen to differ from this node's.
     pub fn disagreements(&self) -> BTreeMap<u64, String> {
         let state = self.lock();
-        let recent = state.stamps.iter().filter(|(_, (_, arrived_ms))| clocks_agree(*arrived_ms, now_ms()));
+        let recent = state
+            .stamps
+            .iter()
+            .filter(|(_, (_, arrived_ms))| clocks_agree(*arrived_ms, now_ms()));
         recent
             .filter(|(_, (stamp, arrived_ms))| !clocks_agree(stamp.report.clock_ms, *arrived_ms))
             .map(|(node, (stamp, arrived_ms))| {

@@ -59,7 +59,11 @@ pub enum CallError {
 impl CallError {
     /// The refusal that an answer holds.
     pub fn refused(node: u64, answer: &Response<Bytes>) -> Self {
-        Self::Refused { node, status: answer.status(), reason: String::from_utf8_lossy(answer.body()).into_owned() }
+        Self::Refused {
+            node,
+            status: answer.status(),
+            reason: String::from_utf8_lossy(answer.body()).into_owned(),
+        }
     }
 
     /// Whether the request certainly did not reach the peer's process.
@@ -69,6 +73,12 @@ impl CallError {
 
     /// Whether nobody listens at the peer's address.
     pub const fn is_refused(&self) -> bool {
-        matches!(self, Self::Channel { source: ChannelError::ConnectRefused { .. }, .. })
+        matches!(
+            self,
+            Self::Channel {
+                source: ChannelError::ConnectRefused { .. },
+                ..
+            }
+        )
     }
 }

@@ -29,7 +29,8 @@ pub struct PeerGuard {
     incarnations: Arc<PeerIncarnations>,
     moved: Arc<Moved>,
     appends: Appends,
-    /// The membership that each member last reported. It may include nodes that joined while this one was down.
+    /// The membership that each member last reported. It may include nodes that joined while this
+    /// one was down.
     gossip: Mutex<BTreeMap<u64, BTreeMap<u64, Member>>>,
     /// Whether this process started without a membership, and none has included it since.
     is_joining: AtomicBool,
@@ -58,11 +59,20 @@ impl PeerGuard {
         moved: Arc<Moved>,
     ) -> Self {
         let is_joining = AtomicBool::new(false);
-        Self { me, wal, shared, incarnations, moved, appends: Appends::default(), gossip: Mutex::default(), is_joining }
+        Self {
+            me,
+            wal,
+            shared,
+            incarnations,
+            moved,
+            appends: Appends::default(),
+            gossip: Mutex::default(),
+            is_joining,
+        }
     }
 
-    /// Records the membership that a member reports. It applies only to nodes that this node does not know yet: after
-    /// being down, it must be able to follow a leader that joined meanwhile.
+    /// Records the membership that a member reports. It applies only to nodes that this node does
+    /// not know yet: after being down, it must be able to follow a leader that joined meanwhile.
     pub fn learn_members(&self, from: u64, members: BTreeMap<u64, Member>) {
         let mut gossip = self.gossip.lock().unwrap_or_else(PoisonError::into_inner);
         gossip.insert(from, members);
@@ -70,38 +80,66 @@ impl PeerGuard {
 
     /// Drops the gossip once the log has the current membership.
     pub fn forget_gossip(&self) {
-        self.gossip.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.gossip
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clear();
     }
 
     /// The members known from gossip, without retired ids.
     pub fn gossiped_members(&self) -> BTreeMap<u64, Member> {
-        let gossip = self.gossip.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let is_gone =
-            |node: u64| self.shared.read(|state| state.node_record(node).is_some_and(|record| record.retired));
-        gossip.into_values().flatten().filter(|(node, _)| !is_gone(*node)).collect()
+        let gossip = self
+            .gossip
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
+        let is_gone = |node: u64| {
+            self.shared
+                .read(|state| state.node_record(node).is_some_and(|record| record.retired))
+        };
+        gossip
+            .into_values()
+            .flatten()
+            .filter(|(node, _)| !is_gone(*node))
+            .collect()
     }
 
     /// A member known from gossip.
     fn gossiped_member(&self, node: u64) -> Option<Member> {
         let gossip = self.gossip.lock().unwrap_or_else(PoisonError::into_inner);
-        gossip.values().find_map(|members| members.get(&node).cloned())
+        gossip
+            .values()
+            .find_map(|members| members.get(&node).cloned())
     }
 
-    /// Admits or refuses a caller of `path`. `certificate` is the name in its certificate. The first start seen of a
-    /// member is stored, which blocks for a disk write.
-    pub fn admit(&self, certificate: &str, headers: &HeaderMap, path: &str) -> Result<Admitted, Refusal> {
+    /// Admits or refuses a caller of `path`. `certificate` is the name in its certificate. The
+    /// first start seen of a member is stored, which blocks for a disk write.
+    pub fn admit(
+        &self,
+        certificate: &str,
+        headers: &HeaderMap,
+        path: &str,
+    ) -> Result<Admitted, Refusal> {
         let theirs = text(headers, wire::HEADER_PROTOCOL)?;
         if theirs != wire::PROTOCOL {
-            return Err(Refusal::Protocol { theirs: theirs.to_owned() });
+            return Err(Refusal::Protocol {
+                theirs: theirs.to_owned(),
+            });
         }
         let theirs = text(headers, wire::HEADER_CLUSTER)?;
         let here = self.me.cluster_id.to_string();
         if theirs != here {
-            return Err(Refusal::OtherCluster { here, theirs: theirs.to_owned() });
+            return Err(Refusal::OtherCluster {
+                here,
+                theirs: theirs.to_owned(),
+            });
         }
         let meant = number(headers, wire::HEADER_TO)?;
         if meant != self.me.node_id {
-            return Err(Refusal::Misdirected { here: self.me.node_id, meant });
+            return Err(Refusal::Misdirected {
+                here: self.me.node_id,
+                meant,
+            });
         }
         let node = number(headers, wire::HEADER_FROM)?;
         // Only to see which start of this disk serves at its address.
@@ -117,7 +155,10 @@ impl PeerGuard {
             // Whoever took this node in knows its disk.
             return Err(Refusal::Header(wire::HEADER_TO_INCARNATION));
         }
-        let boot = Boot::parse(text(headers, wire::HEADER_INCARNATION)?, text(headers, wire::HEADER_BOOT)?);
+        let boot = Boot::parse(
+            text(headers, wire::HEADER_INCARNATION)?,
+            text(headers, wire::HEADER_BOOT)?,
+        );
         let boot = boot.ok_or(Refusal::Header(wire::HEADER_BOOT))?;
         let sequence = number(headers, wire::HEADER_SEQUENCE)?;
         let is_member = incarnation.is_some();
@@ -128,26 +169,40 @@ impl PeerGuard {
                 self.incarnations.judge(node, &boot, &incarnation)?;
             }
         }
-        Ok(Admitted { node, boot, sequence, is_member })
+        Ok(Admitted {
+            node,
+            boot,
+            sequence,
+            is_member,
+        })
     }
 
-    /// If the caller knows this node by another disk, this one was wiped. A fresh node cannot verify that, and refuses
-    /// such a caller.
+    /// If the caller knows this node by another disk, this one was wiped. A fresh node cannot
+    /// verify that, and refuses such a caller.
     fn check_disk(&self, headers: &HeaderMap) -> Result<(), Refusal> {
-        let Some(meant) = headers.get(wire::HEADER_TO_INCARNATION) else { return Ok(()) };
-        let meant = meant.to_str().map_err(|_| Refusal::Header(wire::HEADER_TO_INCARNATION))?;
+        let Some(meant) = headers.get(wire::HEADER_TO_INCARNATION) else {
+            return Ok(());
+        };
+        let meant = meant
+            .to_str()
+            .map_err(|_| Refusal::Header(wire::HEADER_TO_INCARNATION))?;
         let disk = self.me.boot.incarnation_hex();
         if meant == disk {
             return Ok(());
         }
         let here = self.me.node_id;
-        let is_ours =
-            self.member(here).is_some_and(|member| !member.incarnation.is_empty() && member.incarnation != disk);
-        Err(Refusal::OtherDisk { here, meant: meant.to_owned(), is_ours })
+        let is_ours = self
+            .member(here)
+            .is_some_and(|member| !member.incarnation.is_empty() && member.incarnation != disk);
+        Err(Refusal::OtherDisk {
+            here,
+            meant: meant.to_owned(),
+            is_ours,
+        })
     }
 
-    /// Returns the caller's incarnation in the membership. A fresh node has no membership, accepts one from any
-    /// certificate of the peer CA, and returns `None`.
+    /// Returns the caller's incarnation in the membership. A fresh node has no membership, accepts
+    /// one from any certificate of the peer CA, and returns `None`.
     fn check_member(
         &self,
         node: u64,
@@ -160,7 +215,11 @@ impl PeerGuard {
             if member.name == certificate {
                 return Ok(Some(member.incarnation.clone()));
             }
-            Err(Refusal::Certificate { node, member: member.name.clone(), certificate: certificate.to_owned() })
+            Err(Refusal::Certificate {
+                node,
+                member: member.name.clone(),
+                certificate: certificate.to_owned(),
+            })
         };
         self.shared.read_with_meta(|state, applied_meta| {
             let membership = applied_meta.membership.membership();
@@ -180,11 +239,14 @@ impl PeerGuard {
             {
                 return called(&member);
             }
-            // Only a leader sends these. A removed member may not know that it was removed, but it does not lead; and
-            // only members know this disk.
+            // Only a leader sends these. A removed member may not know that it was removed, but it
+            // does not lead; and only members know this disk.
             let leads = matches!(path, wire::APPEND | wire::SNAPSHOT) && names_this_disk;
             // A node that joins replays memberships from before its leader's time.
-            if leads && self.is_joining.load(Ordering::Relaxed) && record.is_none_or(|record| !record.retired) {
+            if leads
+                && self.is_joining.load(Ordering::Relaxed)
+                && record.is_none_or(|record| !record.retired)
+            {
                 return Ok(None);
             }
             let is_alone = membership.voter_ids().eq([here]);
@@ -192,7 +254,11 @@ impl PeerGuard {
                 return Err(Refusal::Outgrown { leader: node, here });
             }
             // It may have joined while this node was down, and is announcing that.
-            if path == wire::MEMBERS && names_this_disk && !is_alone && record.is_none_or(|record| !record.retired) {
+            if path == wire::MEMBERS
+                && names_this_disk
+                && !is_alone
+                && record.is_none_or(|record| !record.retired)
+            {
                 return Ok(None);
             }
             Err(Refusal::NotMember(node))
@@ -201,34 +267,56 @@ impl PeerGuard {
 
     /// A member of the applied membership; `None` also before one is known.
     pub fn member(&self, node: u64) -> Option<Member> {
-        self.shared.read_with_meta(|_, applied_meta| applied_meta.membership.membership().get_node(&node).cloned())
+        self.shared.read_with_meta(|_, applied_meta| {
+            applied_meta
+                .membership
+                .membership()
+                .get_node(&node)
+                .cloned()
+        })
     }
 
     /// Checks an append before openraft sees it.
     ///
     /// # Errors
-    /// The inner [`Refusal`] when this append must not be followed; the outer error when the log cannot be read.
-    pub fn check_append(&self, from: Admitted, append: &wire::Append) -> Result<Result<(), Refusal>, WalError> {
-        // Read before the append is sequenced, so that a later append written meanwhile does not count against this
-        // one.
+    /// The inner [`Refusal`] when this append must not be followed; the outer error when the log
+    /// cannot be read.
+    pub fn check_append(
+        &self,
+        from: Admitted,
+        append: &wire::Append,
+    ) -> Result<Result<(), Refusal>, WalError> {
+        // Read before the append is sequenced, so that a later append written meanwhile does not
+        // count against this one.
         let last = self.wal.last();
         let committed = self.wal.committed();
-        self.appends.check(self.me.node_id, from, append, (last, committed), |indexes| self.held(indexes))
+        self.appends.check(
+            self.me.node_id,
+            from,
+            append,
+            (last, committed),
+            |indexes| self.held(indexes),
+        )
     }
 
-    /// Refuses a snapshot from another branch of the log. openraft would install it over committed records.
+    /// Refuses a snapshot from another branch of the log. openraft would install it over committed
+    /// records.
     pub fn check_snapshot(&self, part: &InstallRequest) -> Result<(), Refusal> {
         // Read first: whatever is applied by then is also committed.
         let own = self.shared.read(|state| state.timeline().lineage().clone());
         let end = part.meta.last_log_id.as_ref().map(raft_types::position);
-        let Some((end, committed)) = end.zip(self.wal.committed()) else { return Ok(()) };
+        let Some((end, committed)) = end.zip(self.wal.committed()) else {
+            return Ok(());
+        };
         if part.offset > 0 {
             // Later parts follow a checked one.
             return Ok(());
         }
 
         // A record that cannot be read stops the installation later, with a better message.
-        let Ok(start) = State::from_records(snapshot_body::first_record(&part.data)) else { return Ok(()) };
+        let Ok(start) = State::from_records(snapshot_body::first_record(&part.data)) else {
+            return Ok(());
+        };
         if snapshot_keeps((end, start.timeline().lineage()), (committed, &own)) {
             return Ok(());
         }
@@ -237,9 +325,14 @@ impl PeerGuard {
 
     fn held(&self, indexes: RangeInclusive<u64>) -> Result<Held, WalError> {
         let (first, end) = indexes.into_inner();
-        let Some(last) = self.wal.last().filter(|last| first <= last.index) else { return Ok(Held::new()) };
+        let Some(last) = self.wal.last().filter(|last| first <= last.index) else {
+            return Ok(Held::new());
+        };
         let held = self.wal.read(first..=end.min(last.index), usize::MAX)?;
-        Ok(held.into_iter().map(|(at, bytes)| (at, raft_types::decode_entry(&at, &bytes).ok())).collect())
+        Ok(held
+            .into_iter()
+            .map(|(at, bytes)| (at, raft_types::decode_entry(&at, &bytes).ok()))
+            .collect())
     }
 }
 
@@ -263,12 +356,17 @@ impl Appends {
         let request = &append.request;
         let term = request.vote.leader_id().term;
         let node = request.vote.leader_id().node_id;
-        // Entries are compared as values: another version may have written the same entry in other bytes.
+        // Entries are compared as values: another version may have written the same entry in other
+        // bytes.
         let append = Append {
             leader: (term, node),
             leader_last: append.leader_last,
             previous: request.prev_log_id.as_ref().map(raft_types::position),
-            entries: request.entries.iter().map(|entry| (raft_types::position(&entry.log_id), entry)).collect(),
+            entries: request
+                .entries
+                .iter()
+                .map(|entry| (raft_types::position(&entry.log_id), entry))
+                .collect(),
         };
         let log = FollowerLog { last, committed };
         if append.is_outdated(log) {
@@ -282,16 +380,25 @@ impl Appends {
             None => Held::new(),
         };
 
-        Ok(append.check(log, &stored, is_overtaken).map_err(|conflict| match conflict {
-            Conflict::Deposed(last) => Refusal::Deposed { term, node, last },
-            Conflict::LostOwnEntry(here) => Refusal::LostLog { term, theirs: append.leader_last, here },
-            Conflict::LacksCommitted(committed) => Refusal::AgreedIsLost { committed },
-            Conflict::Rewritten(position) => Refusal::Rewritten { position, is_ours: position.node == me },
-        }))
+        Ok(append
+            .check(log, &stored, is_overtaken)
+            .map_err(|conflict| match conflict {
+                Conflict::Deposed(last) => Refusal::Deposed { term, node, last },
+                Conflict::LostOwnEntry(here) => Refusal::LostLog {
+                    term,
+                    theirs: append.leader_last,
+                    here,
+                },
+                Conflict::LacksCommitted(committed) => Refusal::AgreedIsLost { committed },
+                Conflict::Rewritten(position) => Refusal::Rewritten {
+                    position,
+                    is_ours: position.node == me,
+                },
+            }))
     }
 
-    /// Only the newest append of a process shows where its log ends now. An overtaken one comes from the same process,
-    /// and so from the same log; openraft handles it.
+    /// Only the newest append of a process shows where its log ends now. An overtaken one comes
+    /// from the same process, and so from the same log; openraft handles it.
     fn is_newest(&self, from: Admitted) -> bool {
         let mut appends = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let (boot, last) = appends.entry(from.node).or_insert((from.boot, 0));
@@ -306,11 +413,16 @@ impl Appends {
 }
 
 fn text<'a>(headers: &'a HeaderMap, name: &'static str) -> Result<&'a str, Refusal> {
-    headers.get(name).and_then(|value| value.to_str().ok()).ok_or(Refusal::Header(name))
+    headers
+        .get(name)
+        .and_then(|value| value.to_str().ok())
+        .ok_or(Refusal::Header(name))
 }
 
 fn number(headers: &HeaderMap, name: &'static str) -> Result<u64, Refusal> {
-    text(headers, name)?.parse().map_err(|_| Refusal::Header(name))
+    text(headers, name)?
+        .parse()
+        .map_err(|_| Refusal::Header(name))
 }
 
 #[cfg(test)]

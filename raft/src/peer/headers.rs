@@ -22,15 +22,24 @@ pub struct LocalIdentity {
 impl LocalIdentity {
     /// The node id alone, which reveals nothing about its disk.
     pub fn node_header(&self) -> (HeaderName, HeaderValue) {
-        (HeaderName::from_static(wire::HEADER_FROM), HeaderValue::from(self.node_id))
+        (
+            HeaderName::from_static(wire::HEADER_FROM),
+            HeaderValue::from(self.node_id),
+        )
     }
 
     /// The node id, incarnation and start, for every call and answer.
     pub fn headers(&self) -> [(HeaderName, HeaderValue); 3] {
         [
             self.node_header(),
-            (HeaderName::from_static(wire::HEADER_INCARNATION), value(&self.boot.incarnation_hex())),
-            (HeaderName::from_static(wire::HEADER_BOOT), value(&self.boot.tag())),
+            (
+                HeaderName::from_static(wire::HEADER_INCARNATION),
+                value(&self.boot.incarnation_hex()),
+            ),
+            (
+                HeaderName::from_static(wire::HEADER_BOOT),
+                value(&self.boot.tag()),
+            ),
         ]
     }
 }

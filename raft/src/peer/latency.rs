@@ -1,6 +1,7 @@
 //! Measures how long other nodes take to answer, from the calls that are made anyway.
 //!
-//! Timeouts follow these measurements, so that neither distance nor a slow disk is mistaken for a failure.
+//! Timeouts follow these measurements, so that neither distance nor a slow disk is mistaken for a
+//! failure.
 
 use crate::consensus::raft_types::Metrics;
 use crate::consensus::runtime::CALL_TIMEOUT_MAX;
@@ -10,8 +11,8 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// Appends in flight to one follower after the one that openraft awaits. Earlier versions accept eight at once,
-/// including the leader's lease confirmations.
+/// Appends in flight to one follower after the one that openraft awaits. Earlier versions accept
+/// eight at once, including the leader's lease confirmations.
 const AHEAD_MAX: usize = 6;
 
 /// The work that a peer does before it answers; latency is measured for each kind.
@@ -26,7 +27,8 @@ pub enum Work {
 }
 
 impl Work {
-    /// The work behind a call, if that call is measured. Appends are measured by their sender: only some write anything.
+    /// The work behind a call, if that call is measured. Appends are measured by their sender: only
+    /// some write anything.
     pub fn of(path: &str) -> Option<Self> {
         match path {
             wire::PING | wire::PRE_VOTE | wire::VOTED | wire::HOLDINGS => Some(Self::None),
@@ -37,8 +39,8 @@ impl Work {
     }
 }
 
-/// How long a batch in flight delays the next. Between nearby nodes, whatever waits meanwhile is sent together; on a
-/// long link four batches share a round trip.
+/// How long a batch in flight delays the next. Between nearby nodes, whatever waits meanwhile is
+/// sent together; on a long link four batches share a round trip.
 pub fn turn(round_trip: Duration) -> Duration {
     (round_trip / 4).max(TURN_MIN)
 }
@@ -67,21 +69,35 @@ impl Latency {
 impl Latencies {
     /// Records how long an answer took, or the time after which the call timed out.
     pub fn note(&self, node: u64, work: Work, took: Duration) {
-        let first = Latency { mean: took, deviation: took / 2 };
-        self.lock().entry((node, work)).and_modify(|pace| pace.note(took)).or_insert(first);
+        let first = Latency {
+            mean: took,
+            deviation: took / 2,
+        };
+        self.lock()
+            .entry((node, work))
+            .and_modify(|pace| pace.note(took))
+            .or_insert(first);
     }
 
-    /// The timeout for a call: twice the usual time, between `least` and [`CALL_TIMEOUT_MAX`]. A timeout lengthens the
-    /// next one.
+    /// The timeout for a call: twice the usual time, between `least` and [`CALL_TIMEOUT_MAX`]. A
+    /// timeout lengthens the next one.
     pub fn time_limit(&self, node: u64, work: Work, least: Duration) -> Duration {
         let latencies = self.lock();
-        // A peer with no measured write yet, as before an election, is assumed to write as slowly as the others.
+        // A peer with no measured write yet, as before an election, is assumed to write as slowly
+        // as the others.
         let is_unknown = work == Work::Write && !latencies.contains_key(&(node, Work::Write));
         // More work never takes less time.
-        let counts = |(of, done): (u64, Work)| (of == node && done <= work) || (is_unknown && done == Work::Write);
-        let usual =
-            latencies.iter().filter(|(key, _)| counts(**key)).map(|(_, pace)| pace.mean + pace.deviation * 4).max();
-        (usual.unwrap_or_default() * 2).min(CALL_TIMEOUT_MAX).max(least)
+        let counts = |(of, done): (u64, Work)| {
+            (of == node && done <= work) || (is_unknown && done == Work::Write)
+        };
+        let usual = latencies
+            .iter()
+            .filter(|(key, _)| counts(**key))
+            .map(|(_, pace)| pace.mean + pace.deviation * 4)
+            .max();
+        (usual.unwrap_or_default() * 2)
+            .min(CALL_TIMEOUT_MAX)
+            .max(least)
     }
 
     /// How long a node usually takes; `None` before it has answered.
@@ -89,10 +105,14 @@ impl Latencies {
         self.lock().get(&(node, work)).map(|pace| pace.mean)
     }
 
-    /// How many appends may follow an unanswered one; the more of its latency is distance, the more. On a slow disk
-    /// each would queue for its own write, where one larger append needs only one.
+    /// How many appends may follow an unanswered one; the more of its latency is distance, the
+    /// more. On a slow disk each would queue for its own write, where one larger append needs only
+    /// one.
     pub fn appends_ahead(&self, node: u64) -> usize {
-        let Some((trip, write)) = self.usual(node, Work::None).zip(self.usual(node, Work::Write)) else {
+        let Some((trip, write)) = self
+            .usual(node, Work::None)
+            .zip(self.usual(node, Work::Write))
+        else {
             return AHEAD_MAX;
         };
         let eighths = trip.as_micros() * 8 / write.as_micros().max(1);
@@ -121,7 +141,9 @@ mod tests {
     #[test]
     fn appends_are_sent_ahead_over_a_distance_but_not_to_a_slow_disk() {
         let latencies = Latencies::default();
-        for (node, trip, write, ahead) in [(2, 290, 320, AHEAD_MAX), (3, 1, 70, 0), (4, 100, 400, 2)] {
+        for (node, trip, write, ahead) in
+            [(2, 290, 320, AHEAD_MAX), (3, 1, 70, 0), (4, 100, 400, 2)]
+        {
             latencies.note(node, Work::None, ms(trip));
             latencies.note(node, Work::Write, ms(write));
             assert_eq!(latencies.appends_ahead(node), ahead, "node {node}");
@@ -131,19 +153,38 @@ mod tests {
     #[test]
     fn patience_follows_what_is_measured_within_bounds() {
         let latencies = Latencies::default();
-        assert_eq!(latencies.time_limit(2, Work::Write, ms(250)), ms(250), "nothing is known");
+        assert_eq!(
+            latencies.time_limit(2, Work::Write, ms(250)),
+            ms(250),
+            "nothing is known"
+        );
         (0..50).for_each(|_| latencies.note(2, Work::Write, ms(1)));
         assert_eq!(latencies.time_limit(2, Work::Write, ms(250)), ms(250));
         // The peer moves to another continent: each timeout lengthens the next.
         let mut missed = 0;
         while latencies.time_limit(2, Work::Write, ms(250)) < ms(600) {
-            latencies.note(2, Work::Write, latencies.time_limit(2, Work::Write, ms(250)));
+            latencies.note(
+                2,
+                Work::Write,
+                latencies.time_limit(2, Work::Write, ms(250)),
+            );
             missed += 1;
         }
         assert!(missed <= 3, "{missed}");
         (0..50).for_each(|_| latencies.note(2, Work::Write, ms(5_000)));
-        assert_eq!(latencies.time_limit(2, Work::Write, ms(250)), CALL_TIMEOUT_MAX);
-        assert_eq!(latencies.time_limit(2, Work::None, ms(60)), ms(60), "its disk is slow, not its link");
-        assert_eq!(latencies.time_limit(3, Work::Write, ms(250)), CALL_TIMEOUT_MAX, "it may vote on such a disk, too");
+        assert_eq!(
+            latencies.time_limit(2, Work::Write, ms(250)),
+            CALL_TIMEOUT_MAX
+        );
+        assert_eq!(
+            latencies.time_limit(2, Work::None, ms(60)),
+            ms(60),
+            "its disk is slow, not its link"
+        );
+        assert_eq!(
+            latencies.time_limit(3, Work::Write, ms(250)),
+            CALL_TIMEOUT_MAX,
+            "it may vote on such a disk, too"
+        );
     }
 }

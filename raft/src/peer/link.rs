@@ -1,7 +1,7 @@
 //! Outgoing calls, over one pooled connection for each peer.
 //!
-//! An answer is used only if it comes from an admitted start of that member. A peer that refuses this node for good
-//! stops it.
+//! An answer is used only if it comes from an admitted start of that member. A peer that refuses
+//! this node for good stops it.
 
 use crate::peer::clocks::Clocks;
 use crate::peer::error::CallError;
@@ -36,7 +36,10 @@ use std::time::{Duration, Instant};
 /// A channel to `host:port`, whose certificate must name that host.
 pub fn channel_to(address: &str, tls: &Arc<ClientConfig>) -> Result<PeerChannel, ChannelError> {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-    let host = host.trim_start_matches('[').trim_end_matches(']').to_owned();
+    let host = host
+        .trim_start_matches('[')
+        .trim_end_matches(']')
+        .to_owned();
     PeerChannel::new(address.to_owned(), host, Arc::clone(tls))
 }
 
@@ -114,12 +117,19 @@ impl Links {
     /// Whether a connection to the peer is open, as far as is known.
     pub fn is_connected(&self, node: u64) -> bool {
         let channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
-        channels.get(&node).is_some_and(|(_, channel)| channel.is_connected())
+        channels
+            .get(&node)
+            .is_some_and(|(_, channel)| channel.is_connected())
     }
 
     /// Returns when the connection to the peer ends; at once if there is none.
     pub async fn closed(&self, node: u64) {
-        let channel = self.channels.lock().unwrap_or_else(PoisonError::into_inner).get(&node).cloned();
+        let channel = self
+            .channels
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .get(&node)
+            .cloned();
         if let Some((_, channel)) = channel {
             channel.closed().await;
         }
@@ -128,14 +138,21 @@ impl Links {
     /// Whether this node gave up its last connection to the peer because no answers came.
     pub fn fell_silent(&self, node: u64) -> bool {
         let channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
-        channels.get(&node).is_some_and(|(_, channel)| channel.fell_silent())
+        channels
+            .get(&node)
+            .is_some_and(|(_, channel)| channel.fell_silent())
     }
 
-    /// The other members with an open connection. A node that was alone also has one to itself, which is left out.
+    /// The other members with an open connection. A node that was alone also has one to itself,
+    /// which is left out.
     pub fn connected(&self) -> Vec<(u64, Member, Arc<PeerChannel>)> {
         let channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
-        let connected = channels.iter().filter(|(id, (_, channel))| **id != self.me.node_id && channel.is_connected());
-        connected.map(|(node, (member, channel))| (*node, member.clone(), Arc::clone(channel))).collect()
+        let connected = channels
+            .iter()
+            .filter(|(id, (_, channel))| **id != self.me.node_id && channel.is_connected());
+        connected
+            .map(|(node, (member, channel))| (*node, member.clone(), Arc::clone(channel)))
+            .collect()
     }
 
     /// The pooled channel to a peer at its present address.
@@ -166,7 +183,9 @@ impl Links {
         question: &Q,
         deadline: Duration,
     ) -> Result<A, CallError> {
-        let called = self.call_numbered(self.next_number(), (node, member), path, question, deadline).await;
+        let called = self
+            .call_numbered(self.next_number(), (node, member), path, question, deadline)
+            .await;
         called.map(|(answer, _server)| answer)
     }
 
@@ -177,8 +196,8 @@ impl Links {
 
     /// Like [`Links::call`], and also returns the responder's certificate.
     ///
-    /// The caller takes `number` before it builds the request, so a request with a higher number never carries older
-    /// data.
+    /// The caller takes `number` before it builds the request, so a request with a higher number
+    /// never carries older data.
     pub async fn call_numbered<Q: Serialize, A: DeserializeOwned>(
         self: &Arc<Self>,
         number: u64,
@@ -187,7 +206,8 @@ impl Links {
         question: &Q,
         deadline: Duration,
     ) -> Result<(A, Option<Arc<PeerCertificate>>), CallError> {
-        self.call_with(None, number, (node, member), path, question, deadline).await
+        self.call_with(None, number, (node, member), path, question, deadline)
+            .await
     }
 
     /// Like [`Links::call_numbered`], with one more header.
@@ -202,45 +222,78 @@ impl Links {
     ) -> Result<(A, Option<Arc<PeerCertificate>>), CallError> {
         let known = self.seen(node);
         let body = codec::encode(question).into();
-        let (answer, server) = self.exchange(header, number, (node, member), path, body, deadline).await?;
+        let (answer, server) = self
+            .exchange(header, number, (node, member), path, body, deadline)
+            .await?;
         if wire::is_raft(path) && self.rejoin_guard.is_expelled() {
-            return Err(CallError::Expelled { node, reason: "this node takes no part any more".to_owned() });
+            return Err(CallError::Expelled {
+                node,
+                reason: "this node takes no part any more".to_owned(),
+            });
         }
         self.check_answer((node, member), path, &answer)?;
-        self.clocks.note(node, answer.headers(), wire::is_raft(path) && answer.status() == StatusCode::OK);
+        self.clocks.note(
+            node,
+            answer.headers(),
+            wire::is_raft(path) && answer.status() == StatusCode::OK,
+        );
         self.check_time((node, member), known, answer.headers())?;
         if answer.status() != StatusCode::OK {
             let status = answer.status();
             let reason = String::from_utf8_lossy(answer.body()).into_owned();
-            // A node that is only being identified may not be a member, and may belong to an earlier cluster.
+            // A node that is only being identified may not be a member, and may belong to an
+            // earlier cluster.
             let is_member = path != wire::IDENTIFY && sender(answer.headers()) == Some(node);
-            let is_credible = is_member && named(answer.headers()).is_some() && self.clocks.believes(node);
+            let is_credible =
+                is_member && named(answer.headers()).is_some() && self.clocks.believes(node);
             if is_credible && expels(self.me.node_id, status, &reason) {
                 self.expelled(node, &reason);
                 return Err(CallError::Expelled { node, reason });
             }
-            return Err(CallError::Refused { node, status, reason });
+            return Err(CallError::Refused {
+                node,
+                status,
+                reason,
+            });
         }
-        let decoded = codec::decode(answer.body()).map_err(|source| CallError::Decode { node, source })?;
+        let decoded =
+            codec::decode(answer.body()).map_err(|source| CallError::Decode { node, source })?;
         Ok((decoded, server))
     }
 
     /// Whether a member serves at exactly this address, rather than through a detour.
     pub async fn serves_at(&self, (node, member): (u64, &Member), deadline: Duration) -> bool {
-        let Ok(channel) = channel_to(&member.peer_addr, &self.tls) else { return false };
-        self.start_behind(&channel, (node, member), deadline).await.is_ok()
+        let Ok(channel) = channel_to(&member.peer_addr, &self.tls) else {
+            return false;
+        };
+        self.start_behind(&channel, (node, member), deadline)
+            .await
+            .is_ok()
     }
 
     /// The start that serves at a member's address, admitted or not.
-    pub async fn who(&self, (node, member): (u64, &Member), deadline: Duration) -> Result<Boot, CallError> {
-        self.start_behind(&*self.channel(node, member)?, (node, member), deadline).await
+    pub async fn who(
+        &self,
+        (node, member): (u64, &Member),
+        deadline: Duration,
+    ) -> Result<Boot, CallError> {
+        self.start_behind(&*self.channel(node, member)?, (node, member), deadline)
+            .await
     }
 
-    async fn start_behind(&self, way: &PeerChannel, to: (u64, &Member), deadline: Duration) -> Result<Boot, CallError> {
+    async fn start_behind(
+        &self,
+        way: &PeerChannel,
+        to: (u64, &Member),
+        deadline: Duration,
+    ) -> Result<Boot, CallError> {
         let headers = self.headers(self.next_number(), to.0, to.1);
         let body = codec::encode(&()).into();
-        let asked = way.call_whole(wire::WHO, &headers, body, deadline, wire::BODY_BYTES_MAX).await;
-        let (answer, _server) = asked.map_err(|source| CallError::Channel { node: to.0, source })?;
+        let asked = way
+            .call_whole(wire::WHO, &headers, body, deadline, wire::BODY_BYTES_MAX)
+            .await;
+        let (answer, _server) =
+            asked.map_err(|source| CallError::Channel { node: to.0, source })?;
         let start = named(answer.headers()).filter(|_| answer.status() == StatusCode::OK);
         start.ok_or_else(|| CallError::refused(to.0, &answer))
     }
@@ -252,8 +305,8 @@ impl Links {
         (self.on_fatal)(&reason);
     }
 
-    /// Handles a rollback of this process. It stops taking part at once, and exits after the others have had time to
-    /// see the rollback in its answers, because an operator reads their logs.
+    /// Handles a rollback of this process. It stops taking part at once, and exits after the others
+    /// have had time to see the rollback in its answers, because an operator reads their logs.
     pub fn put_back(self: &Arc<Self>, by: u64, reason: String) {
         self.rejoin_guard.expel_for_good(&reason);
         let links = Arc::clone(self);
@@ -276,17 +329,32 @@ impl Links {
         let mut headers = self.headers(number, node, member);
         headers.extend(header);
         let asked = Instant::now();
-        let transfer = if path == wire::APPEND { self.probes.transfer_time(node, body.len()) } else { Duration::ZERO };
-        let called = channel.call_whole(path, &headers, body, deadline + transfer, wire::BODY_BYTES_MAX).await;
-        let is_measured = matches!(&called, Ok(_) | Err(ChannelError::Deadline { sent: true, .. }));
+        let transfer = if path == wire::APPEND {
+            self.probes.transfer_time(node, body.len())
+        } else {
+            Duration::ZERO
+        };
+        let called = channel
+            .call_whole(
+                path,
+                &headers,
+                body,
+                deadline + transfer,
+                wire::BODY_BYTES_MAX,
+            )
+            .await;
+        let is_measured = matches!(
+            &called,
+            Ok(_) | Err(ChannelError::Deadline { sent: true, .. })
+        );
         if let Some(work) = Work::of(path).filter(|_| is_measured) {
             self.latencies.note(node, work, asked.elapsed());
         }
         called.map_err(|source| CallError::Channel { node, source })
     }
 
-    /// Discards answers from another disk, an older start or a copy. Raft answers must come from an admitted start. The
-    /// first start seen of a member is stored.
+    /// Discards answers from another disk, an older start or a copy. Raft answers must come from an
+    /// admitted start. The first start seen of a member is stored.
     fn check_answer(
         &self,
         (node, member): (u64, &Member),
@@ -294,7 +362,8 @@ impl Links {
         answer: &Response<Bytes>,
     ) -> Result<(), CallError> {
         let refused = |source: BootRefusal| {
-            metrics::counter!("consigner_peer_boot_refusals_total", "reason" => source.name()).increment(1);
+            metrics::counter!("consigner_peer_boot_refusals_total", "reason" => source.name())
+                .increment(1);
             if source.is_final() {
                 tracing::error!(node, reason = %source, "an answer is not used");
             }
@@ -303,18 +372,25 @@ impl Links {
             }
             CallError::Stranger { node, source }
         };
-        let Some(boot) = named(answer.headers()).filter(|_| sender(answer.headers()) == Some(node)) else {
+        let Some(boot) = named(answer.headers()).filter(|_| sender(answer.headers()) == Some(node))
+        else {
             if answer.status() != StatusCode::OK {
                 // A refusal from another node or another version.
                 return Ok(());
             }
             let reason = "the answer does not come from this node".to_owned();
-            return Err(CallError::Refused { node, status: StatusCode::BAD_GATEWAY, reason });
+            return Err(CallError::Refused {
+                node,
+                status: StatusCode::BAD_GATEWAY,
+                reason,
+            });
         };
         let checked = if wire::requires_admitted_start(path) {
             self.incarnations.check(node, &boot, &member.incarnation)
         } else {
-            self.incarnations.judge(node, &boot, &member.incarnation).map(drop)
+            self.incarnations
+                .judge(node, &boot, &member.incarnation)
+                .map(drop)
         };
         checked.map_err(refused)
     }
@@ -323,10 +399,18 @@ impl Links {
     ///
     /// # Errors
     /// Why this node must stop.
-    pub fn note_call(&self, from: u64, boot: Boot, sequence: u64, headers: &HeaderMap) -> Result<(), String> {
+    pub fn note_call(
+        &self,
+        from: u64,
+        boot: Boot,
+        sequence: u64,
+        headers: &HeaderMap,
+    ) -> Result<(), String> {
         let now = Instant::now();
         let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
-        let calls = seen.entry(from).or_insert_with(|| Calls::new(boot, sequence, now));
+        let calls = seen
+            .entry(from)
+            .or_insert_with(|| Calls::new(boot, sequence, now));
         if calls.boot != boot {
             *calls = Calls::new(boot, sequence, now);
         }
@@ -334,7 +418,9 @@ impl Links {
             // The peer sees this from the answer and stops itself.
             tracing::error!(node = from, reason = %BootRefusal::PutBack { node: from }, "a peer was put back");
         }
-        let lease = headers.get(wire::HEADER_LEASE).and_then(|lease| lease.to_str().ok()?.parse().ok());
+        let lease = headers
+            .get(wire::HEADER_LEASE)
+            .and_then(|lease| lease.to_str().ok()?.parse().ok());
         calls.lease = lease.map_or(Duration::ZERO, Duration::from_millis);
         drop(seen);
         self.clocks.note(from, headers, false);
@@ -344,7 +430,9 @@ impl Links {
     /// The longest serving lease of this node and all that have called it.
     pub fn longest_lease(&self) -> Duration {
         let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
-        seen.values().map(|calls| calls.lease).fold(self.me.lease, Duration::max)
+        seen.values()
+            .map(|calls| calls.lease)
+            .fold(self.me.lease, Duration::max)
     }
 
     /// The serving lease that a node named in its last call.
@@ -367,32 +455,47 @@ impl Links {
     /// The sequence headers by which both ends detect a rollback.
     pub fn time_headers(&self, to: u64) -> Vec<(HeaderName, HeaderValue)> {
         let number = self.sequence.load(Ordering::Relaxed);
-        let mut headers = vec![(HeaderName::from_static(wire::HEADER_SEQUENCE), HeaderValue::from(number))];
+        let mut headers = vec![(
+            HeaderName::from_static(wire::HEADER_SEQUENCE),
+            HeaderValue::from(number),
+        )];
         headers.extend(self.seen_header(to));
         headers
     }
 
     fn seen_header(&self, to: u64) -> Option<(HeaderName, HeaderValue)> {
         let (boot, number) = self.seen(to)?;
-        Some((HeaderName::from_static(wire::HEADER_SEEN), value(&format!("{}/{number}", boot.tag()))))
+        Some((
+            HeaderName::from_static(wire::HEADER_SEEN),
+            value(&format!("{}/{number}", boot.tag())),
+        ))
     }
 
-    /// Fails if a peer has seen more calls from this start than it has made: then this process was rolled back together
-    /// with its memory.
+    /// Fails if a peer has seen more calls from this start than it has made: then this process was
+    /// rolled back together with its memory.
     fn check_own_time(&self, peer: u64, headers: &HeaderMap) -> Result<(), String> {
-        let said = headers.get(wire::HEADER_SEEN).and_then(|seen| seen.to_str().ok()?.split_once('/'));
-        let Some((tag, number)) = said else { return Ok(()) };
+        let said = headers
+            .get(wire::HEADER_SEEN)
+            .and_then(|seen| seen.to_str().ok()?.split_once('/'));
+        let Some((tag, number)) = said else {
+            return Ok(());
+        };
         let next = self.sequence.load(Ordering::Relaxed);
-        if number.parse().is_ok_and(|seen| is_put_back((tag, seen), (&self.me.boot.tag(), next)))
+        if number
+            .parse()
+            .is_ok_and(|seen| is_put_back((tag, seen), (&self.me.boot.tag(), next)))
             && self.clocks.believes(peer)
         {
-            return Err(BootRefusal::PutBack { node: self.me.node_id }.to_string());
+            return Err(BootRefusal::PutBack {
+                node: self.me.node_id,
+            }
+            .to_string());
         }
         Ok(())
     }
 
-    /// Stops this node if it was rolled back, and refuses the answer of a peer that was. `known` is what had been seen
-    /// of the peer before the call.
+    /// Stops this node if it was rolled back, and refuses the answer of a peer that was. `known` is
+    /// what had been seen of the peer before the call.
     fn check_time(
         self: &Arc<Self>,
         (node, member): (u64, &Member),
@@ -403,7 +506,9 @@ impl Links {
             self.put_back(node, reason.clone());
             return Err(CallError::Expelled { node, reason });
         }
-        let number = headers.get(wire::HEADER_SEQUENCE).and_then(|number| number.to_str().ok()?.parse::<u64>().ok());
+        let number = headers
+            .get(wire::HEADER_SEQUENCE)
+            .and_then(|number| number.to_str().ok()?.parse::<u64>().ok());
         match (known, named(headers).zip(number)) {
             (Some(seen), Some(claimed)) if is_put_back(seen, claimed) => {
                 let source = BootRefusal::PutBack { node };
@@ -417,24 +522,43 @@ impl Links {
     pub fn headers(&self, number: u64, to: u64, member: &Member) -> Vec<(HeaderName, HeaderValue)> {
         let [from, incarnation, boot] = self.me.headers();
         let mut headers = vec![
-            (HeaderName::from_static(wire::HEADER_PROTOCOL), HeaderValue::from_static(wire::PROTOCOL)),
-            (HeaderName::from_static(wire::HEADER_CLUSTER), value(&self.me.cluster_id.to_string())),
+            (
+                HeaderName::from_static(wire::HEADER_PROTOCOL),
+                HeaderValue::from_static(wire::PROTOCOL),
+            ),
+            (
+                HeaderName::from_static(wire::HEADER_CLUSTER),
+                value(&self.me.cluster_id.to_string()),
+            ),
             from,
-            (HeaderName::from_static(wire::HEADER_TO), HeaderValue::from(to)),
+            (
+                HeaderName::from_static(wire::HEADER_TO),
+                HeaderValue::from(to),
+            ),
             boot,
             incarnation,
-            (HeaderName::from_static(wire::HEADER_SEQUENCE), HeaderValue::from(number)),
-            (HeaderName::from_static(wire::HEADER_LEASE), value(&self.me.lease.as_millis().to_string())),
+            (
+                HeaderName::from_static(wire::HEADER_SEQUENCE),
+                HeaderValue::from(number),
+            ),
+            (
+                HeaderName::from_static(wire::HEADER_LEASE),
+                value(&self.me.lease.as_millis().to_string()),
+            ),
             self.clocks.header(),
         ];
         headers.extend(self.seen_header(to));
         if !member.incarnation.is_empty() {
-            headers.push((HeaderName::from_static(wire::HEADER_TO_INCARNATION), value(&member.incarnation)));
+            headers.push((
+                HeaderName::from_static(wire::HEADER_TO_INCARNATION),
+                value(&member.incarnation),
+            ));
         }
         headers
     }
 
-    /// Opens a tunnel to a member for bytes addressed to `to`. `from` is their origin, if they are relayed.
+    /// Opens a tunnel to a member for bytes addressed to `to`. `from` is their origin, if they are
+    /// relayed.
     pub async fn tunnel(
         &self,
         (id, member, channel): (u64, Member, Arc<PeerChannel>),
@@ -442,11 +566,17 @@ impl Links {
         from: Option<SocketAddr>,
     ) -> io::Result<Tunnel> {
         let mut headers = self.headers(self.next_number(), id, &member);
-        headers.push((HeaderName::from_static(wire::HEADER_TUNNEL), HeaderValue::from(to)));
+        headers.push((
+            HeaderName::from_static(wire::HEADER_TUNNEL),
+            HeaderValue::from(to),
+        ));
         if let Some(from) = from.and_then(|from| HeaderValue::from_str(&from.to_string()).ok()) {
             headers.push((HeaderName::from_static(wire::HEADER_TUNNEL_FROM), from));
         }
-        channel.tunnel(&headers, TUNNEL_DEADLINE).await.map_err(io::Error::other)
+        channel
+            .tunnel(&headers, TUNNEL_DEADLINE)
+            .await
+            .map_err(io::Error::other)
     }
 }
 
@@ -460,8 +590,13 @@ fn detour(links: &Weak<Links>, node: u64) -> Detour {
             if let Some(lent) = links.tunnels.take(node) {
                 return Ok(lent);
             }
-            let helpers = links.connected().into_iter().filter(|(helper, ..)| *helper != node);
-            let asked: Vec<_> = helpers.map(|helper| Box::pin(links.tunnel(helper, node, None))).collect();
+            let helpers = links
+                .connected()
+                .into_iter()
+                .filter(|(helper, ..)| *helper != node);
+            let asked: Vec<_> = helpers
+                .map(|helper| Box::pin(links.tunnel(helper, node, None)))
+                .collect();
             if asked.is_empty() {
                 return Err(io::ErrorKind::HostUnreachable.into());
             }

@@ -1,4 +1,5 @@
-//! Calls between nodes: HTTP/2 over mutual TLS on a port of its own, with versioned bodies of limited size.
+//! Calls between nodes: HTTP/2 over mutual TLS on a port of its own, with versioned bodies of
+//! limited size.
 
 pub mod clocks;
 pub mod error;

@@ -8,23 +8,36 @@ use tokio::sync::Notify;
 /// The members that have moved.
 #[derive(Debug, Default)]
 pub struct Moved {
-    /// By node id: what the membership said when the node was found elsewhere, and how it is reached.
+    /// By node id: what the membership said when the node was found elsewhere, and how it is
+    /// reached.
     found: Mutex<BTreeMap<u64, (Member, Member)>>,
     /// Notified when another is found.
     pub news: Notify,
 }
 
 impl Moved {
-    /// Records that a member's disk answers at another address, or under another name, than `known`.
+    /// Records that a member's disk answers at another address, or under another name, than
+    /// `known`.
     pub fn note(&self, node: u64, known: Member, now: Member) {
-        tracing::info!(node, address = now.peer_addr, name = now.name, "a member has moved");
-        self.found.lock().unwrap_or_else(PoisonError::into_inner).insert(node, (known, now));
+        tracing::info!(
+            node,
+            address = now.peer_addr,
+            name = now.name,
+            "a member has moved"
+        );
+        self.found
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(node, (known, now));
         self.news.notify_one();
     }
 
     /// How a member is reached, if that differs from `known`. A later membership takes precedence.
     pub fn now(&self, node: u64, known: &Member) -> Option<Member> {
         let found = self.found.lock().unwrap_or_else(PoisonError::into_inner);
-        found.get(&node).filter(|(before, _)| before == known).map(|(_, now)| now.clone())
+        found
+            .get(&node)
+            .filter(|(before, _)| before == known)
+            .map(|(_, now)| now.clone())
     }
 }

@@ -1,13 +1,13 @@
 //! openraft's outgoing calls.
 //!
-//! openraft sends a follower one append at a time, so on a long link entries would queue for a round trip each. While
-//! an answer is pending, this module pipelines the entries written since; when openraft asks to send those, their call
-//! is already in flight.
+//! openraft sends a follower one append at a time, so on a long link entries would queue for a
+//! round trip each. While an answer is pending, this module pipelines the entries written since;
+//! when openraft asks to send those, their call is already in flight.
 
 use crate::consensus::log_store::{self, APPEND_BYTES_MAX};
 use crate::consensus::raft_types::{
-    self, AppendRequest, AppendResponse, InstallRequest, InstallResponse, LogId, TypeConfig, Vote, VoteRequest,
-    VoteResponse,
+    self, AppendRequest, AppendResponse, InstallRequest, InstallResponse, LogId, TypeConfig, Vote,
+    VoteRequest, VoteResponse,
 };
 use crate::consensus::runtime::CALL_TIMEOUT_MAX;
 use crate::peer::error::CallError;
@@ -21,7 +21,9 @@ use crate::types::Member;
 use consigner_storage::LogPosition;
 use consigner_storage::log::Wal;
 use http::StatusCode;
-use openraft::error::{InstallSnapshotError, NetworkError, RPCError, RaftError, RemoteError, Unreachable};
+use openraft::error::{
+    InstallSnapshotError, NetworkError, RPCError, RaftError, RemoteError, Unreachable,
+};
 use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -33,7 +35,8 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-/// Pause before an unreachable peer is tried again: a restarted peer should be found within a heartbeat or two.
+/// Pause before an unreachable peer is tried again: a restarted peer should be found within a
+/// heartbeat or two.
 const UNREACHABLE_PAUSE: Duration = Duration::from_millis(50);
 
 /// Minimum timeout for a follower to report what its disk holds.
@@ -42,10 +45,12 @@ const HOLDINGS_DEADLINE: Duration = Duration::from_millis(200);
 /// Minimum timeout for an append or a vote: a busy machine is not a dead one.
 pub const CALL_TIMEOUT_MIN: Duration = Duration::from_millis(250);
 
-/// Entries per append, within [`APPEND_BYTES_MAX`]. A follower writes once for each append, so a slow disk needs large ones.
+/// Entries per append, within [`APPEND_BYTES_MAX`]. A follower writes once for each append, so a
+/// slow disk needs large ones.
 pub const APPEND_ENTRIES_MAX: u64 = 128;
 
-/// Larger appends are not pipelined: on a slow link several of them would block all other calls for seconds.
+/// Larger appends are not pipelined: on a slow link several of them would block all other calls for
+/// seconds.
 const AHEAD_BYTES_MAX: usize = APPEND_BYTES_MAX / 2;
 
 /// This node no longer leads under the vote of an append.
@@ -69,9 +74,21 @@ pub struct Network {
 type Ends = Mutex<BTreeMap<u64, (Vote, Option<LogId>)>>;
 
 impl Network {
-    /// `wal` supplies the leader's last position for every append; `acked` records the acknowledgements.
-    pub fn new(links: Arc<Links>, wal: Arc<Wal>, acked: Arc<AckedPositions>, flushed: Flushed) -> Self {
-        Self { links, wal, acked, flushed, ends: Arc::default() }
+    /// `wal` supplies the leader's last position for every append; `acked` records the
+    /// acknowledgements.
+    pub fn new(
+        links: Arc<Links>,
+        wal: Arc<Wal>,
+        acked: Arc<AckedPositions>,
+        flushed: Flushed,
+    ) -> Self {
+        Self {
+            links,
+            wal,
+            acked,
+            flushed,
+            ends: Arc::default(),
+        }
     }
 }
 
@@ -79,8 +96,9 @@ impl Network {
 pub struct PeerNetwork {
     peer: Arc<Peer>,
     flushed: Flushed,
-    /// Appends in flight, in log order. The first stays here while it is awaited: a large one outlives openraft's
-    /// deadline, and sending it again would only queue the same bytes behind it.
+    /// Appends in flight, in log order. The first stays here while it is awaited: a large one
+    /// outlives openraft's deadline, and sending it again would only queue the same bytes behind
+    /// it.
     in_flight: VecDeque<Sent>,
     /// The newest entry that the peer is known to hold under this vote.
     held: Option<(Vote, LogId)>,
@@ -136,53 +154,90 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             member: node.clone(),
         };
         let flushed = self.flushed.clone();
-        PeerNetwork { peer: Arc::new(peer), flushed, in_flight: VecDeque::new(), held: None, end_known: None }
+        PeerNetwork {
+            peer: Arc::new(peer),
+            flushed,
+            in_flight: VecDeque::new(),
+            held: None,
+            end_known: None,
+        }
     }
 }
 
 impl Peer {
-    /// The peer's disk holds this node's log up to `matched`, of which `committed` was agreed when it was sent.
+    /// The peer's disk holds this node's log up to `matched`, of which `committed` was agreed when
+    /// it was sent.
     fn acknowledged(&self, vote: &Vote, matched: Option<LogId>, committed: Option<LogPosition>) {
         let matched = matched.as_ref().map(raft_types::position);
-        self.acked.acknowledged(self.target, vote.leader_id().term, matched, committed);
+        self.acked
+            .acknowledged(self.target, vote.leader_id().term, matched, committed);
     }
 
     /// Whether the peer has acknowledged this entry under `vote`.
     fn has_taken(&self, vote: &Vote, entry: Option<LogId>) -> bool {
-        self.acked.matched(self.target, vote.leader_id().term) >= entry.as_ref().map(raft_types::position)
+        self.acked.matched(self.target, vote.leader_id().term)
+            >= entry.as_ref().map(raft_types::position)
     }
 
-    /// Whether this node still leads under `vote`. Once it is deposed, its log follows its successor's, and a
-    /// replication task that is still running would send the successor's entries, committed or not, under the old vote.
+    /// Whether this node still leads under `vote`. Once it is deposed, its log follows its
+    /// successor's, and a replication task that is still running would send the successor's
+    /// entries, committed or not, under the old vote.
     fn leads_under(&self, vote: &Vote) -> bool {
         log_store::read_vote(&self.wal)
             .is_ok_and(|stored| stored.is_some_and(|stored| stored.leader_id() == vote.leader_id()))
     }
 
-    /// Stops this leader if the follower holds more of its own entries than it does: the leader was rolled back.
+    /// Stops this leader if the follower holds more of its own entries than it does: the leader was
+    /// rolled back.
     async fn stop_if_put_back(&self, vote: &Vote) {
-        let time_limit = self.links.latencies.time_limit(self.target, Work::None, HOLDINGS_DEADLINE);
-        let asked = self.links.call((self.target, &self.member), wire::HOLDINGS, &(), time_limit).await;
-        let Ok(Holdings { last: Some(theirs), .. }) = asked else { return };
+        let time_limit =
+            self.links
+                .latencies
+                .time_limit(self.target, Work::None, HOLDINGS_DEADLINE);
+        let asked = self
+            .links
+            .call((self.target, &self.member), wire::HOLDINGS, &(), time_limit)
+            .await;
+        let Ok(Holdings {
+            last: Some(theirs), ..
+        }) = asked
+        else {
+            return;
+        };
         let leader = vote.leader_id();
         let is_own = (theirs.term, theirs.node) == (leader.term, leader.node_id);
         if is_own && self.wal.last() < Some(theirs) {
-            let reason = BootRefusal::PutBack { node: leader.node_id }.to_string();
+            let reason = BootRefusal::PutBack {
+                node: leader.node_id,
+            }
+            .to_string();
             self.links.expelled(self.target, &reason);
         }
     }
 
-    async fn call<Q, A, E>(&self, path: &str, question: &Q, deadline: Duration) -> Result<A, RpcError<E>>
+    async fn call<Q, A, E>(
+        &self,
+        path: &str,
+        question: &Q,
+        deadline: Duration,
+    ) -> Result<A, RpcError<E>>
     where
         Q: Serialize,
         A: DeserializeOwned,
         E: std::error::Error + DeserializeOwned,
     {
-        self.answered(self.links.call((self.target, &self.member), path, question, deadline).await)
+        self.answered(
+            self.links
+                .call((self.target, &self.member), path, question, deadline)
+                .await,
+        )
     }
 
     #[expect(clippy::result_large_err, reason = "the error is openraft's")]
-    fn answered<A, E>(&self, called: Result<Result<A, RaftError<u64, E>>, CallError>) -> Result<A, RpcError<E>>
+    fn answered<A, E>(
+        &self,
+        called: Result<Result<A, RaftError<u64, E>>, CallError>,
+    ) -> Result<A, RpcError<E>>
     where
         E: std::error::Error + DeserializeOwned,
     {
@@ -198,7 +253,8 @@ impl Peer {
 /// A refusal (another cluster, two processes of one id) is not worth an immediate retry either.
 fn transport_error<E: std::error::Error>(error: &CallError) -> RpcError<E> {
     match error {
-        // The peer or this node is starting, or has a wrong clock. That is logged elsewhere if it lasts.
+        // The peer or this node is starting, or has a wrong clock. That is logged elsewhere if it
+        // lasts.
         CallError::Refused {
             status:
                 StatusCode::PRECONDITION_FAILED
@@ -214,48 +270,89 @@ fn transport_error<E: std::error::Error>(error: &CallError) -> RpcError<E> {
             RPCError::Unreachable(Unreachable::new(error))
         }
         CallError::Decode { .. } => RPCError::Unreachable(Unreachable::new(error)),
-        CallError::Channel { .. } if error.is_unreachable() => RPCError::Unreachable(Unreachable::new(error)),
+        CallError::Channel { .. } if error.is_unreachable() => {
+            RPCError::Unreachable(Unreachable::new(error))
+        }
         CallError::Channel { .. } => RPCError::Network(NetworkError::new(error)),
     }
 }
 
 impl Peer {
     /// `is_ahead`: the append is pipelined, so its predecessor may not have arrived yet.
-    async fn append(&self, mut request: AppendRequest, is_ahead: bool) -> Result<AppendResponse, RpcError> {
-        let kind = if request.entries.is_empty() { "heartbeat" } else { "entries" };
+    async fn append(
+        &self,
+        mut request: AppendRequest,
+        is_ahead: bool,
+    ) -> Result<AppendResponse, RpcError> {
+        let kind = if request.entries.is_empty() {
+            "heartbeat"
+        } else {
+            "entries"
+        };
         metrics::counter!("consigner_raft_append_rpcs_total", "kind" => kind).increment(1);
         // Before the call: the answer to a later append may come first.
-        let had_previous = request.prev_log_id.is_some() && self.has_taken(&request.vote, request.prev_log_id);
+        let had_previous =
+            request.prev_log_id.is_some() && self.has_taken(&request.vote, request.prev_log_id);
         if !had_previous {
             let follower = (self.target, self.end.load(Ordering::Relaxed));
-            overlap::extend(&mut request, follower, |indexes| overlap::read(&self.wal, indexes));
+            overlap::extend(&mut request, follower, |indexes| {
+                overlap::read(&self.wal, indexes)
+            });
         }
         let committed = self.wal.committed();
-        // The follower compares the end of this log with its own, unless an append with a higher number has arrived.
+        // The follower compares the end of this log with its own, unless an append with a higher
+        // number has arrived.
         let number = self.links.next_number();
-        let append = wire::Append { leader_last: self.wal.last(), request };
+        let append = wire::Append {
+            leader_last: self.wal.last(),
+            request,
+        };
         let request = &append.request;
         if !self.leads_under(&request.vote) {
             return Err(RPCError::Unreachable(Unreachable::new(&Deposed)));
         }
         let asked = Instant::now();
-        let time_limit = self.links.latencies.time_limit(self.target, Work::Write, CALL_TIMEOUT_MIN);
+        let time_limit =
+            self.links
+                .latencies
+                .time_limit(self.target, Work::Write, CALL_TIMEOUT_MIN);
         let to = (self.target, &self.member);
-        let called = self.links.call_numbered(number, to, wire::APPEND, &append, time_limit).await;
+        let called = self
+            .links
+            .call_numbered(number, to, wire::APPEND, &append, time_limit)
+            .await;
         let called = called.map(|(answer, _server)| answer);
         let is_measured = matches!(&called, Ok(_) | Err(CallError::Channel { .. }));
-        if !request.entries.is_empty() && is_measured && !called.as_ref().is_err_and(CallError::is_unreachable) {
-            self.links.latencies.note(self.target, Work::Write, asked.elapsed().min(CALL_TIMEOUT_MAX));
+        if !request.entries.is_empty()
+            && is_measured
+            && !called.as_ref().is_err_and(CallError::is_unreachable)
+        {
+            self.links.latencies.note(
+                self.target,
+                Work::Write,
+                asked.elapsed().min(CALL_TIMEOUT_MAX),
+            );
         }
-        if let Err(CallError::Refused { status: StatusCode::CONFLICT, .. }) = &called {
+        if let Err(CallError::Refused {
+            status: StatusCode::CONFLICT,
+            ..
+        }) = &called
+        {
             self.stop_if_put_back(&request.vote).await;
         }
         let answer = self.answered(called)?;
-        let sent = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
+        let sent = request
+            .entries
+            .last()
+            .map(|entry| entry.log_id)
+            .or(request.prev_log_id);
         match &answer {
             AppendResponse::Success => self.acknowledged(&request.vote, sent, committed),
-            AppendResponse::PartialSuccess(matched) => self.acknowledged(&request.vote, *matched, committed),
-            // A follower that no longer holds what it had acknowledged was put back. openraft would stop this leader for it.
+            AppendResponse::PartialSuccess(matched) => {
+                self.acknowledged(&request.vote, *matched, committed)
+            }
+            // A follower that no longer holds what it had acknowledged was put back. openraft would
+            // stop this leader for it.
             AppendResponse::Conflict if had_previous && !is_ahead => {
                 let lost = BootRefusal::PutBack { node: self.target };
                 tracing::error!(node = self.target, reason = %lost, "replication to a follower that was rolled back is stopped");
@@ -268,12 +365,24 @@ impl Peer {
 
     /// Where the peer's log ends, if that is an entry of this log.
     async fn common_end(&self, vote: Vote) -> Result<Option<LogId>, RpcError> {
-        let voted = self.ends.lock().unwrap_or_else(PoisonError::into_inner).get(&self.target).copied();
+        let voted = self
+            .ends
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .get(&self.target)
+            .copied();
         let end = match voted.filter(|(under, _)| under.leader_id() == vote.leader_id()) {
             Some((_, end)) => end,
             None => {
-                let time_limit = self.links.latencies.time_limit(self.target, Work::None, CALL_TIMEOUT_MIN);
-                match self.links.call((self.target, &self.member), wire::HOLDINGS, &(), time_limit).await {
+                let time_limit =
+                    self.links
+                        .latencies
+                        .time_limit(self.target, Work::None, CALL_TIMEOUT_MIN);
+                match self
+                    .links
+                    .call((self.target, &self.member), wire::HOLDINGS, &(), time_limit)
+                    .await
+                {
                     Ok(Holdings { last, .. }) => last.as_ref().map(raft_types::log_id),
                     // Earlier versions do not know the call.
                     Err(CallError::Refused { .. }) => None,
@@ -281,19 +390,33 @@ impl Peer {
                 }
             }
         };
-        self.end.store(end.map_or(0, |end| end.index), Ordering::Relaxed);
+        self.end
+            .store(end.map_or(0, |end| end.index), Ordering::Relaxed);
         let is_here = |end: &LogId| {
-            let here = self.wal.read(end.index..=end.index, APPEND_BYTES_MAX).unwrap_or_default();
-            here.first().is_some_and(|(position, _)| raft_types::log_id(position) == *end)
+            let here = self
+                .wal
+                .read(end.index..=end.index, APPEND_BYTES_MAX)
+                .unwrap_or_default();
+            here.first()
+                .is_some_and(|(position, _)| raft_types::log_id(position) == *end)
         };
         Ok(end.filter(is_here))
     }
 
-    /// An append of the flushed entries after `previous`, if there are any and they are small enough to pipeline.
-    fn next_append(&self, vote: Vote, previous: LogId, flushed: Option<LogPosition>) -> Option<AppendRequest> {
+    /// An append of the flushed entries after `previous`, if there are any and they are small
+    /// enough to pipeline.
+    fn next_append(
+        &self,
+        vote: Vote,
+        previous: LogId,
+        flushed: Option<LogPosition>,
+    ) -> Option<AppendRequest> {
         let first = previous.index + 1;
         // Read errors are left to openraft.
-        let written = self.wal.read(first..first + APPEND_ENTRIES_MAX, APPEND_BYTES_MAX).ok()?;
+        let written = self
+            .wal
+            .read(first..first + APPEND_ENTRIES_MAX, APPEND_BYTES_MAX)
+            .ok()?;
         if written.iter().map(|(_, bytes)| bytes.len()).sum::<usize>() > AHEAD_BYTES_MAX {
             return None;
         }
@@ -306,13 +429,20 @@ impl Peer {
             return None;
         }
         let leader_commit = self.wal.committed().as_ref().map(raft_types::log_id);
-        Some(AppendRequest { vote, prev_log_id: Some(previous), entries, leader_commit })
+        Some(AppendRequest {
+            vote,
+            prev_log_id: Some(previous),
+            entries,
+            leader_commit,
+        })
     }
 }
 
 impl PeerNetwork {
     fn held_under(&self, vote: Vote) -> Option<LogId> {
-        self.held.filter(|(under, _)| *under == vote).map(|(_, last)| last)
+        self.held
+            .filter(|(under, _)| *under == vote)
+            .map(|(_, last)| last)
     }
 
     fn has_room(&self) -> bool {
@@ -321,11 +451,20 @@ impl PeerNetwork {
 
     fn send(&self, request: AppendRequest, is_ahead: bool) -> Sent {
         let previous = request.prev_log_id;
-        let last = request.entries.last().map(|entry| entry.log_id).or(previous);
+        let last = request
+            .entries
+            .last()
+            .map(|entry| entry.log_id)
+            .or(previous);
         let vote = request.vote;
         let peer = Arc::clone(&self.peer);
         let answer = tokio::spawn(async move { peer.append(request, is_ahead).await });
-        Sent { vote, previous, last, answer }
+        Sent {
+            vote,
+            previous,
+            last,
+            answer,
+        }
     }
 
     /// Pipelines newly written entries, once the end of the peer's log is known.
@@ -337,21 +476,33 @@ impl PeerNetwork {
         }
         while self.has_room() {
             let end = self.in_flight.back().and_then(|sent| sent.last).max(held);
-            let Some(next) = end.and_then(|end| self.peer.next_append(vote, end, flushed)) else { return };
+            let Some(next) = end.and_then(|end| self.peer.next_append(vote, end, flushed)) else {
+                return;
+            };
             let sent = self.send(next, true);
             self.in_flight.push_back(sent);
         }
     }
 
-    /// The first append under a vote. openraft finds the end of a follower's log by bisection, which takes ten round
-    /// trips for a thousand entries. Asking the follower takes one.
+    /// The first append under a vote. openraft finds the end of a follower's log by bisection,
+    /// which takes ten round trips for a thousand entries. Asking the follower takes one.
     async fn find_log_end(&mut self, vote: Vote) -> Result<(), RpcError> {
         let end = self.peer.common_end(vote).await?;
         self.end_known = Some((vote, end.is_some()));
         let Some(end) = end else { return Ok(()) };
         let flushed = *self.flushed.borrow();
-        let heartbeat = AppendRequest { vote, prev_log_id: Some(end), entries: Vec::new(), leader_commit: None };
-        let first = self.send(self.peer.next_append(vote, end, flushed).unwrap_or(heartbeat), true);
+        let heartbeat = AppendRequest {
+            vote,
+            prev_log_id: Some(end),
+            entries: Vec::new(),
+            leader_commit: None,
+        };
+        let first = self.send(
+            self.peer
+                .next_append(vote, end, flushed)
+                .unwrap_or(heartbeat),
+            true,
+        );
         // If it fails, openraft's own search follows.
         drop(self.answer(first).await);
         Ok(())
@@ -395,26 +546,40 @@ impl PeerNetwork {
 }
 
 impl RaftNetwork<TypeConfig> for PeerNetwork {
-    async fn append_entries(&mut self, request: AppendRequest, _: RPCOption) -> Result<AppendResponse, RpcError> {
+    async fn append_entries(
+        &mut self,
+        request: AppendRequest,
+        _: RPCOption,
+    ) -> Result<AppendResponse, RpcError> {
         let vote = request.vote;
         let wanted = request.entries.last().map(|entry| entry.log_id);
-        self.in_flight.retain(|sent| sent.vote == vote && !sent.is_heartbeat());
-        if wanted.is_some() && self.held_under(vote).is_none() && self.end_known.is_none_or(|(under, _)| under != vote)
+        self.in_flight
+            .retain(|sent| sent.vote == vote && !sent.is_heartbeat());
+        if wanted.is_some()
+            && self.held_under(vote).is_none()
+            && self.end_known.is_none_or(|(under, _)| under != vote)
         {
             self.find_log_end(vote).await?;
         }
         while wanted.is_some() {
             match self.held_under(vote) {
                 held if held >= wanted => return Ok(AppendResponse::Success),
-                held if held > request.prev_log_id => return Ok(AppendResponse::PartialSuccess(held)),
+                held if held > request.prev_log_id => {
+                    return Ok(AppendResponse::PartialSuccess(held));
+                }
                 _ => {}
             }
-            let Some(sent) = self.in_flight.pop_front() else { break };
+            let Some(sent) = self.in_flight.pop_front() else {
+                break;
+            };
             let is_asked_for = sent.previous == request.prev_log_id;
             match self.answer(sent).await {
                 higher @ Ok(AppendResponse::HigherVote(_)) => return higher,
-                // No conflict is real if the peer has taken the previous entry since: this append overtook that one.
-                Ok(AppendResponse::Conflict) if is_asked_for && !self.peer.has_taken(&vote, request.prev_log_id) => {
+                // No conflict is real if the peer has taken the previous entry since: this append
+                // overtook that one.
+                Ok(AppendResponse::Conflict)
+                    if is_asked_for && !self.peer.has_taken(&vote, request.prev_log_id) =>
+                {
                     return Ok(AppendResponse::Conflict);
                 }
                 Ok(_) | Err(_) => {}
@@ -425,8 +590,16 @@ impl RaftNetwork<TypeConfig> for PeerNetwork {
     }
 
     async fn vote(&mut self, request: VoteRequest, _: RPCOption) -> Result<VoteResponse, RpcError> {
-        let Peer { links, target, acked, ends, .. } = &*self.peer;
-        let time_limit = links.latencies.time_limit(*target, Work::Write, CALL_TIMEOUT_MIN);
+        let Peer {
+            links,
+            target,
+            acked,
+            ends,
+            ..
+        } = &*self.peer;
+        let time_limit = links
+            .latencies
+            .time_limit(*target, Work::Write, CALL_TIMEOUT_MIN);
         let answer: VoteResponse = self.peer.call(wire::VOTE, &request, time_limit).await?;
         if answer.vote_granted {
             acked.voted(*target, request.vote.leader_id().term);
@@ -441,11 +614,19 @@ impl RaftNetwork<TypeConfig> for PeerNetwork {
         request: InstallRequest,
         option: RPCOption,
     ) -> Result<InstallResponse, RpcError<InstallSnapshotError>> {
-        let answer: InstallResponse = self.peer.call(wire::SNAPSHOT, &request, option.hard_ttl()).await?;
+        let answer: InstallResponse = self
+            .peer
+            .call(wire::SNAPSHOT, &request, option.hard_ttl())
+            .await?;
         if request.done && answer.vote == request.vote {
             // What a snapshot covers is committed.
             let covered = request.meta.last_log_id.as_ref().map(raft_types::position);
-            self.peer.acked.acknowledged(self.peer.target, request.vote.leader_id().term, covered, covered);
+            self.peer.acked.acknowledged(
+                self.peer.target,
+                request.vote.leader_id().term,
+                covered,
+                covered,
+            );
         }
         Ok(answer)
     }

@@ -1,7 +1,8 @@
 //! Resends entries that the follower seems to hold, so that its guard compares their content.
 //!
-//! A leader that was rolled back with its memory may write different entries under log ids that it has already used,
-//! before it is stopped. After a restart they would pass for the committed ones, because Raft compares only ids.
+//! A leader that was rolled back with its memory may write different entries under log ids that it
+//! has already used, before it is stopped. After a restart they would pass for the committed ones,
+//! because Raft compares only ids.
 
 use crate::consensus::log_store::APPEND_BYTES_MAX;
 use crate::consensus::raft_types::{self, AppendRequest, Entry};
@@ -11,15 +12,19 @@ use std::ops::RangeInclusive;
 /// More than are pipelined: a follower may have accepted those after an entry that it refused.
 const ENTRIES: u64 = 8;
 
-/// Extends an append backwards if it follows an entry that its sender or `follower` wrote under an earlier vote. The
-/// follower's log ended at index `end` when this leader first asked. `read` may omit the first entries.
+/// Extends an append backwards if it follows an entry that its sender or `follower` wrote under an
+/// earlier vote. The follower's log ended at index `end` when this leader first asked. `read` may
+/// omit the first entries.
 pub fn extend(
     request: &mut AppendRequest,
     (follower, end): (u64, u64),
     read: impl FnOnce(RangeInclusive<u64>) -> Vec<Entry>,
 ) {
-    // Past that end the append must conflict: an earlier start could match an entry that was never compared.
-    let Some(previous) = request.prev_log_id.filter(|previous| previous.index <= end) else { return };
+    // Past that end the append must conflict: an earlier start could match an entry that was never
+    // compared.
+    let Some(previous) = request.prev_log_id.filter(|previous| previous.index <= end) else {
+        return;
+    };
     let author = previous.leader_id;
     let leader = request.vote.leader_id;
     if author == leader || ![leader.node_id, follower].contains(&author.node_id) {
@@ -39,8 +44,15 @@ pub fn read(wal: &Wal, indexes: RangeInclusive<u64>) -> Vec<Entry> {
     let mut entries = Vec::new();
     let mut size = 0;
     // Read errors are left to openraft.
-    for (at, bytes) in wal.read(indexes, usize::MAX).unwrap_or_default().iter().rev() {
-        let Ok(entry) = raft_types::decode_entry(at, bytes) else { break };
+    for (at, bytes) in wal
+        .read(indexes, usize::MAX)
+        .unwrap_or_default()
+        .iter()
+        .rev()
+    {
+        let Ok(entry) = raft_types::decode_entry(at, bytes) else {
+            break;
+        };
         entries.insert(0, entry);
         size += bytes.len();
         if size > APPEND_BYTES_MAX {

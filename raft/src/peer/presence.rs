@@ -33,29 +33,49 @@ pub enum PresenceChange {
 
 impl Presence {
     /// Records the result of a probe sent at `sent`.
-    pub fn note(&mut self, node: u64, sent: Instant, failure: Option<&CallError>) -> Option<PresenceChange> {
-        let fresh = |since| ProbeHistory { since, missed: 0, is_refusal_logged: false };
+    pub fn note(
+        &mut self,
+        node: u64,
+        sent: Instant,
+        failure: Option<&CallError>,
+    ) -> Option<PresenceChange> {
+        let fresh = |since| ProbeHistory {
+            since,
+            missed: 0,
+            is_refusal_logged: false,
+        };
         let seen = self.0.entry(node).or_insert_with(|| fresh(sent));
         let Some(failure) = failure else {
             let before = std::mem::replace(seen, fresh(Instant::now()));
-            return (before.missed >= MISSED_MAX).then(|| PresenceChange::Back(before.since.elapsed().as_secs()));
+            return (before.missed >= MISSED_MAX)
+                .then(|| PresenceChange::Back(before.since.elapsed().as_secs()));
         };
         // Probes from the time of an outage still fail after its end.
         if sent < seen.since {
             return None;
         }
         seen.missed = seen.missed.saturating_add(1);
-        // A peer that comes back with a wrong certificate or configuration needs another remedy than one that is down.
-        let refuses =
-            matches!(failure, CallError::Refused { .. } | CallError::Channel { source: ChannelError::Tls { .. }, .. });
-        let is_news = seen.missed == MISSED_MAX || (seen.missed > MISSED_MAX && refuses && !seen.is_refusal_logged);
+        // A peer that comes back with a wrong certificate or configuration needs another remedy
+        // than one that is down.
+        let refuses = matches!(
+            failure,
+            CallError::Refused { .. }
+                | CallError::Channel {
+                    source: ChannelError::Tls { .. },
+                    ..
+                }
+        );
+        let is_news = seen.missed == MISSED_MAX
+            || (seen.missed > MISSED_MAX && refuses && !seen.is_refusal_logged);
         seen.is_refusal_logged |= is_news && refuses;
         is_news.then(|| PresenceChange::Gone(one_line(failure)))
     }
 
     /// Whether the peer was last reported as gone.
     pub fn is_gone(&self, node: u64) -> bool {
-        self.0.get(&node).is_some_and(|seen| seen.missed >= MISSED_MAX)
+        self.0
+            .get(&node)
+            .is_some_and(|seen| seen.missed >= MISSED_MAX)
     }
 }
 
@@ -67,18 +87,51 @@ mod tests {
 
     #[test]
     fn an_outage_is_told_once_and_so_are_a_refusal_and_the_return() {
-        let deadline = ChannelError::Deadline { addr: "n2:9001".into(), deadline: Duration::from_secs(3), sent: true };
-        let silent = CallError::Channel { node: 2, source: deadline };
-        let refused = CallError::Refused { node: 2, status: StatusCode::FORBIDDEN, reason: "who?".to_owned() };
+        let deadline = ChannelError::Deadline {
+            addr: "n2:9001".into(),
+            deadline: Duration::from_secs(3),
+            sent: true,
+        };
+        let silent = CallError::Channel {
+            node: 2,
+            source: deadline,
+        };
+        let refused = CallError::Refused {
+            node: 2,
+            status: StatusCode::FORBIDDEN,
+            reason: "who?".to_owned(),
+        };
         let long_ago = Instant::now() - Duration::from_millis(1);
         let mut presence = Presence::default();
-        let mut probes = |count: usize, sent: Option<Instant>, failure: Option<&CallError>| -> Vec<PresenceChange> {
-            (0..count).filter_map(|_| presence.note(2, sent.unwrap_or_else(Instant::now), failure)).collect()
+        let mut probes = |count: usize,
+                          sent: Option<Instant>,
+                          failure: Option<&CallError>|
+         -> Vec<PresenceChange> {
+            (0..count)
+                .filter_map(|_| presence.note(2, sent.unwrap_or_else(Instant::now), failure))
+                .collect()
         };
-        assert_eq!((probes(2, None, Some(&silent)), probes(1, None, None)), (vec![], vec![]), "a hiccup");
-        assert_eq!(probes(50, None, Some(&silent)), [PresenceChange::Gone(one_line(&silent))]);
-        assert_eq!(probes(50, None, Some(&refused)), [PresenceChange::Gone(one_line(&refused))]);
-        assert!(matches!(probes(50, None, None)[..], [PresenceChange::Back(_)]));
-        assert_eq!(probes(6, Some(long_ago), Some(&silent)), [], "sent before the return");
+        assert_eq!(
+            (probes(2, None, Some(&silent)), probes(1, None, None)),
+            (vec![], vec![]),
+            "a hiccup"
+        );
+        assert_eq!(
+            probes(50, None, Some(&silent)),
+            [PresenceChange::Gone(one_line(&silent))]
+        );
+        assert_eq!(
+            probes(50, None, Some(&refused)),
+            [PresenceChange::Gone(one_line(&refused))]
+        );
+        assert!(matches!(
+            probes(50, None, None)[..],
+            [PresenceChange::Back(_)]
+        ));
+        assert_eq!(
+            probes(6, Some(long_ago), Some(&silent)),
+            [],
+            "sent before the return"
+        );
     }
 }

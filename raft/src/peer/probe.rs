@@ -1,6 +1,8 @@
-//! The quality of the link to each member, measured by probes that wait for nothing but the network.
+//! The quality of the link to each member, measured by probes that wait for nothing but the
+//! network.
 //!
-//! Other calls cannot tell: they give up early, so that a far member, a lossy link and a dead machine look alike to them.
+//! Other calls cannot tell: they give up early, so that a far member, a lossy link and a dead
+//! machine look alike to them.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -9,10 +11,12 @@ use std::time::Duration;
 /// How many probes of a link are kept.
 const WINDOW: usize = 20;
 
-/// TCP waits at least this long before it resends, so a probe that is this much slower than the fastest has met a loss.
+/// TCP waits at least this long before it resends, so a probe that is this much slower than the
+/// fastest has met a loss.
 const RESEND: Duration = Duration::from_millis(200);
 
-/// A busy moment delays a probe or two; a link that loses 30 % of its packets delays more than half.
+/// A busy moment delays a probe or two; a link that loses 30 % of its packets delays more than
+/// half.
 const LOSS_PERCENT_MAX: u8 = 25;
 
 /// The throughput of a call on a shared link that loses a few percent of its packets.
@@ -50,17 +54,24 @@ impl Probes {
     /// The link to one member.
     pub fn quality(&self, node: u64) -> Quality {
         let all = self.lock();
-        let Some(probes) = all.get(&node) else { return Quality::default() };
+        let Some(probes) = all.get(&node) else {
+            return Quality::default();
+        };
         let mut answered: Vec<Duration> = probes.iter().flatten().copied().collect();
         answered.sort_unstable();
         let fastest = answered.first().copied().unwrap_or_default();
         let on_time = answered.partition_point(|took| *took < fastest + RESEND);
-        // A share of the whole window: one failure right after the start is not a link that loses everything.
+        // A share of the whole window: one failure right after the start is not a link that loses
+        // everything.
         let loss_percent = u8::try_from((probes.len() - on_time) * 100 / WINDOW).unwrap_or(100);
-        Quality { round_trip: answered.get(on_time / 2).copied(), loss_percent }
+        Quality {
+            round_trip: answered.get(on_time / 2).copied(),
+            loss_percent,
+        }
     }
 
-    /// The round trip of the latest probe of a member; `None` if that got no answer, or there was none.
+    /// The round trip of the latest probe of a member; `None` if that got no answer, or there was
+    /// none.
     pub fn latest(&self, node: u64) -> Option<Duration> {
         *self.lock().get(&node)?.front()?
     }
@@ -92,9 +103,15 @@ mod tests {
                 probes.note(2, took.map(Duration::from_millis));
             }
             let quality = probes.quality(2);
-            (quality.round_trip.map(|trip| trip.as_millis()), quality.loss_percent)
+            (
+                quality.round_trip.map(|trip| trip.as_millis()),
+                quality.loss_percent,
+            )
         };
-        assert_eq!(after(&[Some(650), Some(700), Some(700), Some(780)]), (Some(700), 0));
+        assert_eq!(
+            after(&[Some(650), Some(700), Some(700), Some(780)]),
+            (Some(700), 0)
+        );
         assert_eq!(after(&[Some(2), Some(410), Some(820), None]), (Some(2), 75));
         assert_eq!(after(&[None]), (None, 100));
         assert_eq!(after(&[Some(1)]), (Some(1), 0));

@@ -13,7 +13,10 @@ pub enum Refusal {
     #[error("header {0} is missing or malformed")]
     Header(&'static str),
     /// Another protocol version.
-    #[error("peer protocol {theirs} is not spoken here (this node speaks {})", wire::PROTOCOL)]
+    #[error(
+        "peer protocol {theirs} is not spoken here (this node speaks {})",
+        wire::PROTOCOL
+    )]
     Protocol {
         /// The caller's.
         theirs: String,
@@ -109,8 +112,8 @@ pub enum Refusal {
     /// Not a member of an initialised cluster.
     #[error("node {0} is not a member of this cluster")]
     NotMember(u64),
-    /// The sender was deposed and its log now follows its successor's, so it may send entries that were never
-    /// committed.
+    /// The sender was deposed and its log now follows its successor's, so it may send entries that
+    /// were never committed.
     #[error(
         "an append under the vote of node {node} in term {term} comes from a log that ends at {last:?}, after that vote"
     )]
@@ -144,7 +147,9 @@ pub enum Refusal {
         committed: LogPosition,
     },
     /// A leader that lost entries of its own term must not be followed.
-    #[error("leader of term {term} has its log end at {theirs:?}, before {here:?}, which it sent in the same term")]
+    #[error(
+        "leader of term {term} has its log end at {theirs:?}, before {here:?}, which it sent in the same term"
+    )]
     LostLog {
         /// The term.
         term: u64,
@@ -173,7 +178,9 @@ impl Refusal {
             | Self::Rewritten { is_ours: false, .. }
             | Self::RolledBack { .. } => StatusCode::GONE,
             Self::TwoStarts { .. } | Self::Starting(_) => StatusCode::SERVICE_UNAVAILABLE,
-            Self::LostLog { .. } | Self::Deposed { .. } | Self::AgreedIsLost { .. } => StatusCode::CONFLICT,
+            Self::LostLog { .. } | Self::Deposed { .. } | Self::AgreedIsLost { .. } => {
+                StatusCode::CONFLICT
+            }
             Self::Header(_)
             | Self::Protocol { .. }
             | Self::OtherCluster { .. }
@@ -195,7 +202,8 @@ impl Refusal {
         )
     }
 
-    /// Whether the caller did not prove to be a member. It is not told which disk this is: only members know that.
+    /// Whether the caller did not prove to be a member. It is not told which disk this is: only
+    /// members know that.
     pub fn is_to_stranger(&self) -> bool {
         matches!(
             self,
@@ -216,15 +224,23 @@ fn describe_loss(last: Option<LogPosition>, term: u64, behind: Behind) -> String
     match behind.floor.filter(|floor| last < Some(*floor)) {
         Some(floor) => {
             let end = last.map_or_else(|| "no entry".to_owned(), entry);
-            format!("it acknowledged {}, but its log ends with {end}", entry(floor))
+            format!(
+                "it acknowledged {}, but its log ends with {end}",
+                entry(floor)
+            )
         }
-        None => format!("it voted in term {}, but its disk shows term {term}", behind.term),
+        None => format!(
+            "it voted in term {}, but its disk shows term {term}",
+            behind.term
+        ),
     }
 }
 
-/// Whether a member's answer tells node `me` to stop. Older versions send that status to whichever node exposes a
-/// rewritten entry; only their text names the entry's author.
+/// Whether a member's answer tells node `me` to stop. Older versions send that status to whichever
+/// node exposes a rewritten entry; only their text names the entry's author.
 pub fn expels(me: u64, status: StatusCode, reason: &str) -> bool {
-    let author = reason.strip_prefix("node ").and_then(|rest| rest.split_once(" wrote entry "));
+    let author = reason
+        .strip_prefix("node ")
+        .and_then(|rest| rest.split_once(" wrote entry "));
     status == StatusCode::GONE && author.is_none_or(|(author, _)| author.parse() == Ok(me))
 }

@@ -15,7 +15,8 @@ use tokio::time::Instant;
 /// How long the handshake inside a tunnel may take.
 const HANDSHAKE: Duration = Duration::from_secs(5);
 
-/// Members call each other several times in this period; one that stays silent longer cannot connect.
+/// Members call each other several times in this period; one that stays silent longer cannot
+/// connect.
 const SILENCE: Duration = Duration::from_millis(600);
 
 /// Pause between two checks for silent members.
@@ -25,12 +26,17 @@ const LOOK: Duration = Duration::from_millis(200);
 const LENT: Duration = Duration::from_secs(10);
 
 impl Cluster {
-    /// The members that call this node regularly: voters poll each other, and the leader calls everybody.
+    /// The members that call this node regularly: voters poll each other, and the leader calls
+    /// everybody.
     fn callers(&self) -> BTreeSet<u64> {
         let metrics = self.consensus.raft.metrics();
         let now = metrics.borrow();
         let voters: BTreeSet<u64> = now.membership_config.membership().voter_ids().collect();
-        if voters.contains(&now.id) { voters } else { now.current_leader.into_iter().collect() }
+        if voters.contains(&now.id) {
+            voters
+        } else {
+            now.current_leader.into_iter().collect()
+        }
     }
 
     /// Answers a member's CONNECT call; the tunnel is open once the answer is written.
@@ -41,24 +47,33 @@ impl Cluster {
         request: Request<Incoming>,
     ) -> StatusCode {
         let links = Arc::clone(&self.peers.links);
-        let to = headers.get(wire::HEADER_TUNNEL).and_then(|to| to.to_str().ok()?.parse::<u64>().ok());
+        let to = headers
+            .get(wire::HEADER_TUNNEL)
+            .and_then(|to| to.to_str().ok()?.parse::<u64>().ok());
         // The relaying member was checked when it connected.
-        let first = headers.get(wire::HEADER_TUNNEL_FROM).and_then(|from| from.to_str().ok()?.parse().ok());
+        let first = headers
+            .get(wire::HEADER_TUNNEL_FROM)
+            .and_then(|from| from.to_str().ok()?.parse().ok());
         let addr = first.unwrap_or(addr);
         let onward = match to {
             None => return StatusCode::BAD_REQUEST,
             Some(to) if to == from || to == self.node_id() => None,
             Some(to) => {
-                // Relay only to members that are known to answer; the caller must try other routes itself.
+                // Relay only to members that are known to answer; the caller must try other routes
+                // itself.
                 let Some(next) = links.connected().into_iter().find(|(id, ..)| *id == to) else {
                     return StatusCode::SERVICE_UNAVAILABLE;
                 };
-                let Ok(onward) = links.tunnel(next, to, Some(addr)).await else { return StatusCode::BAD_GATEWAY };
+                let Ok(onward) = links.tunnel(next, to, Some(addr)).await else {
+                    return StatusCode::BAD_GATEWAY;
+                };
                 Some(onward)
             }
         };
         tokio::spawn(async move {
-            let Ok(mut tunnel) = tunnel_behind(request).await else { return };
+            let Ok(mut tunnel) = tunnel_behind(request).await else {
+                return;
+            };
             if let Some(mut onward) = onward {
                 // However it ends, both ends notice.
                 drop(tokio::io::copy_bidirectional(&mut tunnel, &mut onward).await);
@@ -72,7 +87,8 @@ impl Cluster {
     }
 }
 
-/// Lends a tunnel to each member that this node reaches and that does not call: something keeps it from connecting.
+/// Lends a tunnel to each member that this node reaches and that does not call: something keeps it
+/// from connecting.
 pub async fn lend_tunnels(cluster: Cluster) {
     let mut lent = BTreeMap::<u64, Instant>::new();
     let mut began = Instant::now();
@@ -82,14 +98,20 @@ pub async fn lend_tunnels(cluster: Cluster) {
         cluster.liveness.stability.until_unstable().await;
 
         let links = &cluster.peers.links;
-        let Some(tunnel_acceptor) = links.tunnels.tunnel_acceptor.get().filter(|_| cluster.rejoin.guard.is_open())
+        let Some(tunnel_acceptor) = links
+            .tunnels
+            .tunnel_acceptor
+            .get()
+            .filter(|_| cluster.rejoin.guard.is_open())
         else {
             began = Instant::now();
             continue;
         };
-        // A tunnel serves one connection: a member that has called since, or was gone, may need the next one.
-        let is_unused =
-            |id: u64, age: Duration| links.is_connected(id) && links.silence(id).is_none_or(|silence| silence >= age);
+        // A tunnel serves one connection: a member that has called since, or was gone, may need the
+        // next one.
+        let is_unused = |id: u64, age: Duration| {
+            links.is_connected(id) && links.silence(id).is_none_or(|silence| silence >= age)
+        };
         lent.retain(|id, since| since.elapsed() < LENT && is_unused(*id, since.elapsed()));
         let callers = cluster.callers();
         for (id, member, channel) in links.connected() {
@@ -101,11 +123,20 @@ pub async fn lend_tunnels(cluster: Cluster) {
                 continue;
             }
             lent.insert(id, Instant::now());
-            let Ok(Some(addr)) = dial::resolve(&member.peer_addr).await.map(|found| found.first().copied()) else {
+            let Ok(Some(addr)) = dial::resolve(&member.peer_addr)
+                .await
+                .map(|found| found.first().copied())
+            else {
                 continue;
             };
-            if let Ok(tunnel) = links.tunnel((id, member, channel), cluster.node_id(), None).await {
-                tracing::info!(node = id, "this member does not connect to this node; offering it a tunnel");
+            if let Ok(tunnel) = links
+                .tunnel((id, member, channel), cluster.node_id(), None)
+                .await
+            {
+                tracing::info!(
+                    node = id,
+                    "this member does not connect to this node; offering it a tunnel"
+                );
                 tunnel_acceptor.enter(tunnel, addr, LENT);
             }
         }

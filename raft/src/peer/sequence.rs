@@ -24,7 +24,14 @@ pub struct Calls {
 
 impl Calls {
     pub const fn new(boot: Boot, number: u64, now: Instant) -> Self {
-        Self { boot, newest: number, settled: 0, settles: (now, number), last: now, lease: Duration::ZERO }
+        Self {
+            boot,
+            newest: number,
+            settled: 0,
+            settles: (now, number),
+            last: now,
+            lease: Duration::ZERO,
+        }
     }
 
     /// Records a call. Returns whether it can only come from a rollback of the same start.
@@ -48,10 +55,24 @@ mod tests {
     fn a_call_from_an_earlier_moment_is_told_from_one_that_was_overtaken() {
         let begin = Instant::now();
         let at = |milliseconds| begin + Duration::from_millis(milliseconds);
-        let mut calls = Calls::new(Boot { incarnation: [1; 16], counter: 1, nonce: [2; 16] }, 1_000, begin);
-        assert!(!calls.take(1_100, at(10)) && !calls.take(1_050, at(20)), "overtaken");
+        let mut calls = Calls::new(
+            Boot {
+                incarnation: [1; 16],
+                counter: 1,
+                nonce: [2; 16],
+            },
+            1_000,
+            begin,
+        );
+        assert!(
+            !calls.take(1_100, at(10)) && !calls.take(1_050, at(20)),
+            "overtaken"
+        );
         assert!(!calls.take(2_000, at(3_000)) && !calls.take(1_001, at(3_010)));
-        assert!(calls.take(999, at(3_020)), "nothing from before the first moment is on its way any more");
+        assert!(
+            calls.take(999, at(3_020)),
+            "nothing from before the first moment is on its way any more"
+        );
         assert!(!calls.take(2_001, at(6_000)) && calls.take(1_500, at(6_010)));
         assert_eq!(calls.newest, 2_001);
     }

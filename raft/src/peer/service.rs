@@ -27,13 +27,15 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 
-/// Serves the peer listener; a tower service to be handed to [`consigner_net::HttpListener::serve`].
+/// Serves the peer listener; a tower service to be handed to
+/// [`consigner_net::HttpListener::serve`].
 #[derive(Clone)]
 pub struct PeerService {
     cluster: Cluster,
     /// When it was last logged that a caller knows this node by another disk.
     logged_at: Arc<Mutex<Option<Instant>>>,
-    /// Throttles log lines about refusals, which anybody with a certificate of the peer CA can cause.
+    /// Throttles log lines about refusals, which anybody with a certificate of the peer CA can
+    /// cause.
     lines: LogThrottle,
     /// One permit for each append that openraft has not answered yet.
     appends: Arc<Semaphore>,
@@ -49,16 +51,23 @@ const APPENDS_MAX: usize = 16;
 /// A refusal with its status.
 struct Refused(StatusCode, String);
 
-/// How often it is logged that a caller knows this node by another disk: a leader calls all the time.
+/// How often it is logged that a caller knows this node by another disk: a leader calls all the
+/// time.
 const LOG_EVERY: Duration = Duration::from_secs(10);
 
 impl PeerService {
     pub(crate) fn new(cluster: Cluster) -> Self {
         let appends = Arc::new(Semaphore::new(APPENDS_MAX));
-        Self { cluster, appends, logged_at: Arc::default(), lines: LogThrottle::default() }
+        Self {
+            cluster,
+            appends,
+            logged_at: Arc::default(),
+            lines: LogThrottle::default(),
+        }
     }
 
-    /// Also accepts tunnelled calls. `tunnel_acceptor` belongs to the listener that serves this service.
+    /// Also accepts tunnelled calls. `tunnel_acceptor` belongs to the listener that serves this
+    /// service.
     #[must_use]
     pub fn with_tunnel_acceptor(self, tunnel_acceptor: TunnelAcceptor) -> Self {
         self.cluster.peers.links.tunnels.open(tunnel_acceptor);
@@ -71,14 +80,21 @@ impl PeerService {
             return StatusCode::INTERNAL_SERVER_ERROR;
         };
         match self.cluster.peers.guard.admit(name, &headers, wire::TUNNEL) {
-            Ok(from) if from.is_member => self.cluster.take_tunnel((from.node, addr), &headers, request).await,
+            Ok(from) if from.is_member => {
+                self.cluster
+                    .take_tunnel((from.node, addr), &headers, request)
+                    .await
+            }
             Ok(_) => StatusCode::FORBIDDEN,
             Err(refusal) => self.refused(name, refusal).0,
         }
     }
 
     async fn answer(self, request: Request<Incoming>) -> Response<Full<Bytes>> {
-        let name = request.extensions().get::<Peer>().map_or_else(String::new, Peer::name);
+        let name = request
+            .extensions()
+            .get::<Peer>()
+            .map_or_else(String::new, Peer::name);
         if request.method() == Method::CONNECT {
             let mut response = Response::new(Full::default());
             *response.status_mut() = self.tunnel(&name, request).await;
@@ -86,18 +102,32 @@ impl PeerService {
         }
         let (parts, body) = request.into_parts();
         let me = self.cluster.peers.links.me();
-        let own_headers = || me.headers().into_iter().chain([self.cluster.peers.links.clocks.header()]);
+        let own_headers = || {
+            me.headers()
+                .into_iter()
+                .chain([self.cluster.peers.links.clocks.header()])
+        };
         let path = parts.uri.path();
-        let (answered, headers) = match self.cluster.peers.guard.admit(&name, &parts.headers, path) {
+        let (answered, headers) = match self.cluster.peers.guard.admit(&name, &parts.headers, path)
+        {
             // A caller that is not admitted is refused before a byte of the body is read.
             Err(refusal) => {
-                let headers = if refusal.is_to_stranger() { vec![me.node_header()] } else { own_headers().collect() };
+                let headers = if refusal.is_to_stranger() {
+                    vec![me.node_header()]
+                } else {
+                    own_headers().collect()
+                };
                 (Err(self.refused(&name, refusal)), headers)
             }
             Ok(from) => {
-                let answered = self.answer_member(&name, from, &parts.headers, path, body).await;
+                let answered = self
+                    .answer_member(&name, from, &parts.headers, path, body)
+                    .await;
                 let links = &self.cluster.peers.links;
-                (answered, own_headers().chain(links.time_headers(from.node)).collect())
+                (
+                    answered,
+                    own_headers().chain(links.time_headers(from.node)).collect(),
+                )
             }
         };
         let (status, body) = match answered {
@@ -119,7 +149,11 @@ impl PeerService {
         body: Incoming,
     ) -> Result<Bytes, Refused> {
         if from.is_member {
-            let noted = self.cluster.peers.links.note_call(from.node, from.boot, from.sequence, headers);
+            let noted =
+                self.cluster
+                    .peers
+                    .links
+                    .note_call(from.node, from.boot, from.sequence, headers);
             noted.map_err(|reason| {
                 self.cluster.peers.links.put_back(from.node, reason.clone());
                 Refused(StatusCode::SERVICE_UNAVAILABLE, reason)
@@ -132,18 +166,30 @@ impl PeerService {
             // Before the rejoin guard is checked, because it may close during the wait.
             self.cluster.liveness.elections.outwait_lease().await;
         } else if path == wire::APPEND {
-            self.cluster.liveness.elections.outwait_election(from.node).await;
+            self.cluster
+                .liveness
+                .elections
+                .outwait_election(from.node)
+                .await;
         }
         match self.cluster.rejoin_waits_for() {
-            Some(reason) if wire::is_raft(path) => Err(self.refused(name, Refusal::Starting(reason))),
+            Some(reason) if wire::is_raft(path) => {
+                Err(self.refused(name, Refusal::Starting(reason)))
+            }
             Some(_) | None => {
                 let body = read_body(body).await?;
                 match path {
                     wire::APPEND => self.append(from, &body).await,
-                    wire::AUTHORIZE => answer(&self.cluster.authorize_forwarded(read(&body)?, headers).await),
+                    wire::AUTHORIZE => answer(
+                        &self
+                            .cluster
+                            .authorize_forwarded(read(&body)?, headers)
+                            .await,
+                    ),
                     wire::VOTED => answer(&self.cluster.consensus.voted()),
                     wire::PING => Ok(codec::encode_named(&self.cluster.pong()).into()),
-                    // Boxed, or the frequent calls above carry the kilobytes of the others' futures.
+                    // Boxed, or the frequent calls above carry the kilobytes of the others'
+                    // futures.
                     _ => Box::pin(self.answer_rare(name, from, path, body)).await,
                 }
             }
@@ -152,32 +198,63 @@ impl PeerService {
 
     /// A node with a wrong clock can neither lead nor follow, so it counts as one node down.
     fn check_clock(&self, headers: &HeaderMap) -> Result<(), Refused> {
-        let is_apart = Stamp::read(headers).is_some_and(|stamp| !clocks_agree(stamp.report.clock_ms, now_ms()));
-        if is_apart && self.cluster.read(|state| self.cluster.local.time.needs_agreed_time(state)) {
+        let is_apart = Stamp::read(headers)
+            .is_some_and(|stamp| !clocks_agree(stamp.report.clock_ms, now_ms()));
+        if is_apart
+            && self
+                .cluster
+                .read(|state| self.cluster.local.time.needs_agreed_time(state))
+        {
             let reason = "the clocks of the two nodes differ, or the call was delayed";
             return Err(Refused(StatusCode::PRECONDITION_FAILED, reason.to_owned()));
         }
         Ok(())
     }
 
-    async fn answer_rare(&self, name: &str, from: Admitted, path: &str, body: Bytes) -> Result<Bytes, Refused> {
+    async fn answer_rare(
+        &self,
+        name: &str,
+        from: Admitted,
+        path: &str,
+        body: Bytes,
+    ) -> Result<Bytes, Refused> {
         let cluster = &self.cluster;
         match path {
             wire::VOTE => self.vote(from.node, read(&body)?).await,
             wire::SNAPSHOT => {
                 let part = read::<InstallRequest>(&body)?;
-                cluster.peers.guard.check_snapshot(&part).map_err(|refusal| self.refuse_append(from, &refusal))?;
-                cluster.liveness.elections.heard(&part.vote, cluster.liveness.elections.now(), false);
+                cluster
+                    .peers
+                    .guard
+                    .check_snapshot(&part)
+                    .map_err(|refusal| self.refuse_append(from, &refusal))?;
+                cluster.liveness.elections.heard(
+                    &part.vote,
+                    cluster.liveness.elections.now(),
+                    false,
+                );
                 answer(&cluster.consensus.raft.install_snapshot(part).await)
             }
-            wire::PRE_VOTE => answer(&cluster.liveness.elections.pre_vote(from.node, read(&body).ok())),
+            wire::PRE_VOTE => answer(
+                &cluster
+                    .liveness
+                    .elections
+                    .pre_vote(from.node, read(&body).ok()),
+            ),
             wire::GOODBYE => answer(&cluster.peer_said_goodbye(from.node)),
             // An older leader does not send whether an operator chose the successor.
             wire::ELECT => answer(&cluster.stand_for_election(read(&body).unwrap_or(false))),
             wire::PROPOSE => answer(&cluster.propose_here(read(&body)?).await),
             wire::BARRIER => answer(&cluster.confirm_together().await),
-            wire::SETTLE => answer(&cluster.keyring.wait_for_peer(&cluster.consensus, read(&body)?).await),
-            wire::STATUS => Ok(codec::encode_named(&cluster.status_in(read(&body).unwrap_or(0))).into()),
+            wire::SETTLE => answer(
+                &cluster
+                    .keyring
+                    .wait_for_peer(&cluster.consensus, read(&body)?)
+                    .await,
+            ),
+            wire::STATUS => {
+                Ok(codec::encode_named(&cluster.status_in(read(&body).unwrap_or(0))).into())
+            }
             wire::RECORDED => self.recorded(&body).await,
             wire::HELLO => match cluster.greet(from, read(&body)?).await {
                 Ok(greeting) => answer(&greeting),
@@ -189,8 +266,12 @@ impl PeerService {
             },
             wire::HOLDINGS => answer(&cluster.holdings()),
             wire::FLOOR_DUE => answer(&(from.is_member && cluster.take_floor(read(&body)?).await)),
-            wire::KEYHOLDER if from.is_member => answer(&cluster.answer_for_keyholder(from.node, read(&body)?).await),
-            wire::AUDIT_SEARCH if from.is_member => answer(&cluster.search_audit_here(read(&body)?).await),
+            wire::KEYHOLDER if from.is_member => {
+                answer(&cluster.answer_for_keyholder(from.node, read(&body)?).await)
+            }
+            wire::AUDIT_SEARCH if from.is_member => {
+                answer(&cluster.search_audit_here(read(&body)?).await)
+            }
             wire::WHO => answer(&()),
             wire::RESTORED => match cluster.restored_here().await {
                 Ok(restored) => answer(&restored),
@@ -198,19 +279,30 @@ impl PeerService {
             },
             wire::IDENTIFY => self.identify(&body).await,
             wire::MEMBERSHIP => answer(&cluster.change_here(read(&body)?).await),
-            _ => Err(Refused(StatusCode::NOT_FOUND, format!("no such call: {path}"))),
+            _ => Err(Refused(
+                StatusCode::NOT_FOUND,
+                format!("no such call: {path}"),
+            )),
         }
     }
 
     async fn vote(&self, candidate: u64, request: VoteRequest) -> Result<Bytes, Refused> {
         let theirs = request.last_log_id.as_ref().map(raft_types::position);
-        if !self.cluster.rejoin.guard.may_back(theirs, self.cluster.consensus.wal.last()) {
+        if !self
+            .cluster
+            .rejoin
+            .guard
+            .may_back(theirs, self.cluster.consensus.wal.last())
+        {
             let reason =
                 "this node has just started, and votes only for a log that holds what it may have lost".to_owned();
             return Err(Refused(StatusCode::SERVICE_UNAVAILABLE, reason));
         }
         if !self.cluster.knows_of_floor(candidate) {
-            return Err(Refused(StatusCode::SERVICE_UNAVAILABLE, FLOOR_IS_DUE.to_owned()));
+            return Err(Refused(
+                StatusCode::SERVICE_UNAVAILABLE,
+                FLOOR_IS_DUE.to_owned(),
+            ));
         }
         answer(&self.cluster.consensus.raft.vote(request).await)
     }
@@ -222,17 +314,24 @@ impl PeerService {
             self.cluster.rejoin.guard.reannounce();
         }
         if let Refusal::Boot(refusal) = &refusal {
-            metrics::counter!("consigner_peer_boot_refusals_total", "reason" => refusal.name()).increment(1);
+            metrics::counter!("consigner_peer_boot_refusals_total", "reason" => refusal.name())
+                .increment(1);
         }
         if refusal.is_fatal_here() {
             self.stop_for(&refusal);
         } else if let Refusal::OtherDisk { .. } = &refusal {
-            let mut logged_at = self.logged_at.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut logged_at = self
+                .logged_at
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner);
             if logged_at.is_none_or(|logged_at| logged_at.elapsed() >= LOG_EVERY) {
                 *logged_at = Some(Instant::now());
                 tracing::error!(caller, %refusal, "peer refused");
             }
-        } else if matches!(status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_EARLY) {
+        } else if matches!(
+            status,
+            StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_EARLY
+        ) {
             tracing::debug!(caller, %refusal, "peer refused for now");
         } else if self.lines.may_write() {
             let not_logged = self.lines.take_suppressed();
@@ -246,8 +345,14 @@ impl PeerService {
     }
 
     fn stop_for(&self, refusal: &Refusal) {
-        if matches!(refusal, Refusal::Outgrown { .. } | Refusal::Rewritten { .. }) {
-            self.cluster.rejoin.guard.expel_for_good(&refusal.to_string());
+        if matches!(
+            refusal,
+            Refusal::Outgrown { .. } | Refusal::Rewritten { .. }
+        ) {
+            self.cluster
+                .rejoin
+                .guard
+                .expel_for_good(&refusal.to_string());
         } else {
             self.cluster.rejoin.guard.expel(&refusal.to_string());
         }
@@ -258,22 +363,37 @@ impl PeerService {
     async fn identify(&self, body: &Bytes) -> Result<Bytes, Refused> {
         let cluster = self.cluster.clone();
         let question = read(body)?;
-        let identified = tokio::task::spawn_blocking(move || cluster.identify_myself(question)).await;
-        let failed = |_| Refused(StatusCode::INTERNAL_SERVER_ERROR, "this node failed to identify itself".to_owned());
+        let identified =
+            tokio::task::spawn_blocking(move || cluster.identify_myself(question)).await;
+        let failed = |_| {
+            Refused(
+                StatusCode::INTERNAL_SERVER_ERROR,
+                "this node failed to identify itself".to_owned(),
+            )
+        };
         Ok(codec::encode_named(&identified.map_err(failed)?).into())
     }
 
     async fn recorded(&self, body: &Bytes) -> Result<Bytes, Refused> {
         let failed = |error: OutboxTaskError| match error {
             OutboxTaskError::Busy => Refused(StatusCode::TOO_MANY_REQUESTS, error.to_string()),
-            OutboxTaskError::Stopping(_) | OutboxTaskError::Outbox(_) | OutboxTaskError::Panicked(_) => {
+            OutboxTaskError::Stopping(_)
+            | OutboxTaskError::Outbox(_)
+            | OutboxTaskError::Panicked(_) => {
                 Refused(StatusCode::INTERNAL_SERVER_ERROR, one_line(&error))
             }
         };
-        answer(&self.cluster.rows_for_peer(read(body)?).await.map_err(failed)?)
+        answer(
+            &self
+                .cluster
+                .rows_for_peer(read(body)?)
+                .await
+                .map_err(failed)?,
+        )
     }
 
-    /// Logs why an append or a snapshot is refused. This node stops only if it is the one that was rolled back.
+    /// Logs why an append or a snapshot is refused. This node stops only if it is the one that was
+    /// rolled back.
     fn refuse_append(&self, from: Admitted, refusal: &Refusal) -> Refused {
         if refusal.is_fatal_here() {
             self.stop_for(refusal);
@@ -294,45 +414,81 @@ impl PeerService {
             // A member with a newer binary sends entries that this one can never apply.
             if unread.is_newer() && from.is_member {
                 let reason = "sends entries that this binary does not know; run a newer binary";
-                (self.cluster.tasks.on_fatal)(&format!("node {} {reason}: {}", from.node, one_line(&unread)));
+                (self.cluster.tasks.on_fatal)(&format!(
+                    "node {} {reason}: {}",
+                    from.node,
+                    one_line(&unread)
+                ));
             }
-            Refused(StatusCode::BAD_REQUEST, "the append cannot be read by this binary".to_owned())
+            Refused(
+                StatusCode::BAD_REQUEST,
+                "the append cannot be read by this binary".to_owned(),
+            )
         })?;
-        // A failed log write would stop this node for good; by refusing, it can catch up later. The leader is alive.
+        // A failed log write would stop this node for good; by refusing, it can catch up later. The
+        // leader is alive.
         if self.cluster.disk.is_starved() {
-            self.cluster.liveness.elections.heard(&append.request.vote, self.cluster.liveness.elections.now(), false);
-            return Err(Refused(StatusCode::INSUFFICIENT_STORAGE, "the disk of this node is full".to_owned()));
+            self.cluster.liveness.elections.heard(
+                &append.request.vote,
+                self.cluster.liveness.elections.now(),
+                false,
+            );
+            return Err(Refused(
+                StatusCode::INSUFFICIENT_STORAGE,
+                "the disk of this node is full".to_owned(),
+            ));
         }
         match self.cluster.peers.guard.check_append(from, &append) {
             Ok(Ok(())) => {}
             Ok(Err(refusal)) => return Err(self.refuse_append(from, &refusal)),
             Err(error) => {
                 self.cluster.tasks.stop_for(&error);
-                return Err(Refused(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()));
+                return Err(Refused(
+                    StatusCode::INTERNAL_SERVER_ERROR,
+                    error.to_string(),
+                ));
             }
         }
-        if !self.cluster.rejoin.guard.may_back(append.leader_last, self.cluster.consensus.wal.last()) {
+        if !self
+            .cluster
+            .rejoin
+            .guard
+            .may_back(append.leader_last, self.cluster.consensus.wal.last())
+        {
             let reason =
                 "this node has just started, and follows only a log that holds what it may have lost".to_owned();
             return Err(Refused(StatusCode::SERVICE_UNAVAILABLE, reason));
         }
-        let busy = || Refused(StatusCode::TOO_MANY_REQUESTS, "earlier appends are still being written".to_owned());
-        let place = Arc::clone(&self.appends).try_acquire_owned().map_err(|_| busy())?;
+        let busy = || {
+            Refused(
+                StatusCode::TOO_MANY_REQUESTS,
+                "earlier appends are still being written".to_owned(),
+            )
+        };
+        let place = Arc::clone(&self.appends)
+            .try_acquire_owned()
+            .map_err(|_| busy())?;
         let cluster = self.cluster.clone();
         let arrived = self.cluster.liveness.elections.now();
         let vote = append.request.vote;
         // A leader that sends is alive, even if this node's disk keeps it waiting.
         cluster.liveness.elections.heard(&vote, arrived, false);
-        // In its own task, so the permit is held until openraft answers, even if the caller gives up.
+        // In its own task, so the permit is held until openraft answers, even if the caller gives
+        // up.
         let appended = tokio::spawn(async move {
             let answer = cluster.consensus.raft.append_entries(append.request).await;
-            if answer.as_ref().is_ok_and(|answer| !matches!(answer, AppendResponse::HigherVote(_))) {
+            if answer
+                .as_ref()
+                .is_ok_and(|answer| !matches!(answer, AppendResponse::HigherVote(_)))
+            {
                 cluster.liveness.elections.heard(&vote, arrived, true);
             }
             drop(place);
             answer
         });
-        let appended = appended.await.map_err(|error| Refused(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
+        let appended = appended
+            .await
+            .map_err(|error| Refused(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;
         answer(&appended)
     }
 }
@@ -353,10 +509,18 @@ impl tower::Service<Request<Incoming>> for PeerService {
 }
 
 async fn read_body(body: Incoming) -> Result<Bytes, Refused> {
-    match tokio::time::timeout(BODY_DEADLINE, Limited::new(body, wire::BODY_BYTES_MAX).collect()).await {
+    match tokio::time::timeout(
+        BODY_DEADLINE,
+        Limited::new(body, wire::BODY_BYTES_MAX).collect(),
+    )
+    .await
+    {
         Ok(Ok(body)) => Ok(body.to_bytes()),
         Ok(Err(error)) => Err(Refused(StatusCode::PAYLOAD_TOO_LARGE, error.to_string())),
-        Err(_) => Err(Refused(StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time".to_owned())),
+        Err(_) => Err(Refused(
+            StatusCode::REQUEST_TIMEOUT,
+            "the body did not arrive in time".to_owned(),
+        )),
     }
 }
 

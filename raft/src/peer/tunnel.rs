@@ -1,7 +1,9 @@
-//! Routes to a node that cannot be connected to: through a tunnel that it lent, or through a member that reaches it.
+//! Routes to a node that cannot be connected to: through a tunnel that it lent, or through a member
+//! that reaches it.
 //!
-//! Two members can call each other as long as either can connect to the other, directly or through other members. The
-//! two ends authenticate each other inside the tunnel, and a relay cannot read the traffic.
+//! Two members can call each other as long as either can connect to the other, directly or through
+//! other members. The two ends authenticate each other inside the tunnel, and a relay cannot read
+//! the traffic.
 
 use consigner_net::{Tunnel, TunnelAcceptor};
 use std::collections::BTreeMap;
@@ -25,10 +27,16 @@ impl Tunnels {
 
     /// Keeps a tunnel that `node` lent.
     pub fn keep(&self, node: u64, tunnel: Tunnel) {
-        self.lent.lock().unwrap_or_else(PoisonError::into_inner).insert(node, tunnel);
+        self.lent
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(node, tunnel);
     }
 
     pub fn take(&self, node: u64) -> Option<Tunnel> {
-        self.lent.lock().unwrap_or_else(PoisonError::into_inner).remove(&node)
+        self.lent
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .remove(&node)
     }
 }

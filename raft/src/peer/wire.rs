@@ -24,32 +24,36 @@ pub const HEADER_CLUSTER: &str = "x-consigner-cluster";
 pub const HEADER_FROM: &str = "x-consigner-from";
 /// Header: the node id that the sender means to reach.
 pub const HEADER_TO: &str = "x-consigner-to";
-/// Header, of calls and of answers: the incarnation of the sender's data directory, 32 hexadecimal digits.
+/// Header, of calls and of answers: the incarnation of the sender's data directory, 32 hexadecimal
+/// digits.
 pub const HEADER_INCARNATION: &str = "x-consigner-incarnation";
-/// Header, of calls and of answers: counter and nonce of the sender's start ([`consigner_storage::Boot::tag`]).
+/// Header, of calls and of answers: counter and nonce of the sender's start
+/// ([`consigner_storage::Boot::tag`]).
 pub const HEADER_BOOT: &str = "x-consigner-boot";
-/// Header: the incarnation of the node that the sender means to reach; absent when the sender does not know it.
+/// Header: the incarnation of the node that the sender means to reach; absent when the sender does
+/// not know it.
 pub const HEADER_TO_INCARNATION: &str = "x-consigner-to-incarnation";
 /// Header, of calls and of answers: number of the sender's newest call, rising within one process.
 pub const HEADER_SEQUENCE: &str = "x-consigner-sequence";
 /// The caller's serving lease in milliseconds; older versions do not say it.
 pub const HEADER_LEASE: &str = "x-consigner-lease";
-/// Header, of calls and of answers: the start of the receiver that called the sender last, and the number of that call:
-/// `<tag>/<number>`. A receiver that remembers fewer calls was rolled back.
+/// Header, of calls and of answers: the start of the receiver that called the sender last, and the
+/// number of that call: `<tag>/<number>`. A receiver that remembers fewer calls was rolled back.
 pub const HEADER_SEEN: &str = "x-consigner-seen";
-/// Header, of calls and of answers: `<clock>/<running since>/<quiet since>/<term of the last entry>`, the times in
-/// milliseconds since the Unix epoch. Every version with rules 5 sends it.
+/// Header, of calls and of answers: `<clock>/<running since>/<quiet since>/<term of the last
+/// entry>`, the times in milliseconds since the Unix epoch. Every version with rules 5 sends it.
 pub const HEADER_TIME: &str = "x-consigner-time";
 
-/// Header of a CONNECT call: the node at whose end of the tunnel the bytes are to arrive. The receiver passes them on, or
-/// keeps the tunnel for calls of its own if it is the sender's.
+/// Header of a CONNECT call: the node at whose end of the tunnel the bytes are to arrive. The
+/// receiver passes them on, or keeps the tunnel for calls of its own if it is the sender's.
 pub const HEADER_TUNNEL: &str = "x-consigner-tunnel";
 
-/// Header of a relayed CONNECT call: its original address, which the destination checks against its address rules too.
+/// Header of a relayed CONNECT call: its original address, which the destination checks against its
+/// address rules too.
 pub const HEADER_TUNNEL_FROM: &str = "x-consigner-tunnel-from";
 
-/// Header of [`AUTHORIZE`]: `<position>=<traceparent>` for each intent that is traced, separated by commas. Earlier
-/// versions of 0.1 ignore it.
+/// Header of [`AUTHORIZE`]: `<position>=<traceparent>` for each intent that is traced, separated by
+/// commas. Earlier versions of 0.1 ignore it.
 pub const HEADER_TRACES: &str = "x-consigner-traces";
 
 /// Largest body between nodes: one snapshot chunk or one full append, with room for framing.
@@ -63,8 +67,8 @@ pub const VOTE: &str = "/raft/vote";
 pub const SNAPSHOT: &str = "/raft/snapshot";
 /// Asks a follower to stand for election (leader transfer), and says whether an operator chose it.
 pub const ELECT: &str = "/raft/elect";
-/// Asks for the newest vote. A node answers from memory, also while appends wait for its disk. Earlier versions of 0.1 do
-/// not know the call.
+/// Asks for the newest vote. A node answers from memory, also while appends wait for its disk.
+/// Earlier versions of 0.1 do not know the call.
 pub const VOTED: &str = "/raft/voted";
 /// Asks whether a node, too, hears no leader.
 pub const PRE_VOTE: &str = "/raft/pre-vote";
@@ -82,7 +86,8 @@ pub const BARRIER: &str = "/cluster/barrier";
 pub const SETTLE: &str = "/cluster/settle";
 /// Renews a follower's serving lease.
 pub const PING: &str = "/cluster/ping";
-/// A node's own status. The question is [`STATUS_FORM`]; the answer names its fields, so that every version reads it.
+/// A node's own status. The question is [`STATUS_FORM`]; the answer names its fields, so that every
+/// version reads it.
 pub const STATUS: &str = "/cluster/status";
 /// Identifies a node before it becomes a member.
 pub const IDENTIFY: &str = "/cluster/identify";
@@ -100,7 +105,8 @@ pub const HOLDINGS: &str = "/cluster/holdings";
 pub const FLOOR_DUE: &str = "/cluster/floor-due";
 /// The note left by the restore that created a member's disk. Unknown to 0.1 before such notes.
 pub const RESTORED: &str = "/cluster/restored";
-/// Rows of a member's outbox, for one that misses some. Unknown to 0.1 before there was an archive: no such call.
+/// Rows of a member's outbox, for one that misses some. Unknown to 0.1 before there was an archive:
+/// no such call.
 pub const RECORDED: &str = "/cluster/recorded";
 /// A question of one keyholder to another. Unknown to 0.1 before there were keyholders.
 pub const KEYHOLDER: &str = "/cluster/keyholder";
@@ -124,7 +130,10 @@ pub const STATUS_FORM_ACTIVITY: u32 = 3;
 
 /// Whether a path requires an admitted start on both ends.
 pub fn requires_admitted_start(path: &str) -> bool {
-    !matches!(path, HELLO | HOLDINGS | MEMBERS | FLOOR_DUE | WHO | STATUS | IDENTIFY | TUNNEL)
+    !matches!(
+        path,
+        HELLO | HOLDINGS | MEMBERS | FLOOR_DUE | WHO | STATUS | IDENTIFY | TUNNEL
+    )
 }
 
 /// Whether a call is part of Raft. None may reach openraft while the rejoin guard is closed.
@@ -139,8 +148,8 @@ pub struct Hello {
     pub last: Option<LogPosition>,
     /// The term of its stored vote; 0 without one.
     pub term: u64,
-    /// Whether to store this start. The first round only asks, so that a copy that one member refuses has not replaced
-    /// the original at another.
+    /// Whether to store this start. The first round only asks, so that a copy that one member
+    /// refuses has not replaced the original at another.
     pub register: bool,
 }
 
@@ -151,7 +160,8 @@ pub enum Greeting {
     Welcome(Welcome),
     /// Its disk does not hold what it acknowledged.
     Behind {
-        /// The newest position that this node knows it to have acknowledged; its log must reach this.
+        /// The newest position that this node knows it to have acknowledged; its log must reach
+        /// this.
         floor: Option<LogPosition>,
         /// The term that its vote must have.
         term: u64,
@@ -192,8 +202,8 @@ pub struct Voted {
 }
 
 impl Voted {
-    /// Whether this voter knows of nothing newer than `leader`. A leader that was rolled back has its votes, but lacks
-    /// entries.
+    /// Whether this voter knows of nothing newer than `leader`. A leader that was rolled back has
+    /// its votes, but lacks entries.
     pub fn backs(&self, leader: &Self) -> bool {
         self.vote.leader_id() <= leader.vote.leader_id() && self.last <= leader.last
     }
@@ -278,7 +288,8 @@ pub struct Pong {
     pub term: u64,
     /// Its commit index.
     pub commit_index: Option<u64>,
-    /// If it leads: by how much its acknowledgement is too old for `leads`. One from a distant quorum nearly always is.
+    /// If it leads: by how much its acknowledgement is too old for `leads`. One from a distant
+    /// quorum nearly always is.
     #[serde(default)]
     pub overdue: Option<Duration>,
     /// Whether it cannot sign with all keys, so that no client should be redirected to it.
@@ -289,12 +300,23 @@ pub struct Pong {
 impl Pong {
     /// `overdue` is `None` for a node that does not lead.
     pub fn new(term: u64, commit_index: Option<u64>, overdue: Option<Duration>) -> Self {
-        Self { leads: overdue == Some(Duration::ZERO), term, commit_index, overdue, lacks_keys: false }
+        Self {
+            leads: overdue == Some(Duration::ZERO),
+            term,
+            commit_index,
+            overdue,
+            lacks_keys: false,
+        }
     }
 
-    /// The start of the follower's lease, if any. It is moved back by the time that the leader is overdue.
+    /// The start of the follower's lease, if any. It is moved back by the time that the leader is
+    /// overdue.
     pub fn renews_from(&self, sent: Instant) -> Option<Instant> {
-        if self.leads { Some(sent) } else { self.overdue.map(|overdue| sent.before(overdue)) }
+        if self.leads {
+            Some(sent)
+        } else {
+            self.overdue.map(|overdue| sent.before(overdue))
+        }
     }
 }
 
@@ -309,16 +331,18 @@ pub struct AskRows {
     pub max: u32,
 }
 
-/// The answer to [`AskRows`]. Rows up to `since` and after `upto` may be missing. The responder may still have rows
-/// between its own gaps; the next request starts there.
+/// The answer to [`AskRows`]. Rows up to `since` and after `upto` may be missing. The responder may
+/// still have rows between its own gaps; the next request starts there.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rows {
-    /// The requested index, if the responder has all rows right after it. Otherwise the index after which its next
-    /// complete range starts, and the answer has no rows; `u64::MAX` if there is no such range.
+    /// The requested index, if the responder has all rows right after it. Otherwise the index after
+    /// which its next complete range starts, and the answer has no rows; `u64::MAX` if there is no
+    /// such range.
     pub since: u64,
     /// The last index that it had applied.
     pub applied: u64,
-    /// The last index that this answer covers: the requested one, unless that is not applied yet or more rows remain.
+    /// The last index that this answer covers: the requested one, unless that is not applied yet or
+    /// more rows remain.
     pub upto: u64,
     /// In log order; entries that changed nothing have none.
     pub rows: Vec<Row>,
@@ -340,7 +364,14 @@ mod tests {
 
     #[test]
     fn a_voter_backs_no_leader_that_was_deposed_or_put_back() {
-        let at = |term, index| Voted { vote: Vote::new(term, 1), last: Some(LogPosition { term: 4, node: 1, index }) };
+        let at = |term, index| Voted {
+            vote: Vote::new(term, 1),
+            last: Some(LogPosition {
+                term: 4,
+                node: 1,
+                index,
+            }),
+        };
         let leader = at(4, 10);
         assert!(at(4, 9).backs(&leader) && at(4, 10).backs(&leader));
         assert!(!at(5, 10).backs(&leader));

@@ -13,8 +13,8 @@ pub enum Routing {
     Forward,
 }
 
-/// Checks that the applied state admits a request. Runs under the state lock: it must be short and must not take the
-/// lock again.
+/// Checks that the applied state admits a request. Runs under the state lock: it must be short and
+/// must not take the lock again.
 pub type Admit<'a> = &'a (dyn Fn(&State, &SignRequest) -> Result<(), String> + Send + Sync);
 
 /// Why there is no permit.
@@ -61,7 +61,9 @@ pub enum AuthorizeError {
 
 impl AuthorizeError {
     pub(crate) fn unavailable(reason: &str) -> Self {
-        Self::Unavailable { reason: reason.to_owned() }
+        Self::Unavailable {
+            reason: reason.to_owned(),
+        }
     }
 }
 

@@ -1,4 +1,5 @@
-//! Gets the verdicts on sign requests, here or from the leader. Permits are minted in [`crate::cluster`] alone.
+//! Gets the verdicts on sign requests, here or from the leader. Permits are minted in
+//! [`crate::cluster`] alone.
 
 use crate::cluster::Cluster;
 use crate::peer::latency::Work;
@@ -42,10 +43,12 @@ const RETRY_PAUSE: Duration = Duration::from_millis(10);
 /// How often a request is readmitted because the policy changed while it was in flight.
 const STALE_TRIES: u32 = 5;
 
-/// A forwarded try gets its time once more for so many intents: one that is given up too early is recorded twice.
+/// A forwarded try gets its time once more for so many intents: one that is given up too early is
+/// recorded twice.
 const INTENTS_PER_TRY_TIME: usize = 256;
 
-/// Longest client name kept with a record; names come from certificates that the operator's CA signed.
+/// Longest client name kept with a record; names come from certificates that the operator's CA
+/// signed.
 const PEER_CHARS_MAX: usize = 128;
 
 const NO_LEADER: &str = "no leader is known";
@@ -56,23 +59,34 @@ impl Cluster {
         &self,
         asked: Asked<'_>,
     ) -> impl Iterator<Item = Result<Authorization, AuthorizeError>> + use<> {
-        // Elections take longer between distant nodes; requests that wait for one must not time out because of that.
-        let deadline = Instant::now() + self.liveness.timing.leader_wait + (self.pace() * 2).min(FARTHER);
+        // Elections take longer between distant nodes; requests that wait for one must not time out
+        // because of that.
+        let deadline =
+            Instant::now() + self.liveness.timing.leader_wait + (self.pace() * 2).min(FARTHER);
         let mut screened = self.screen(asked.requests, asked.admit, deadline).await;
         if screened.progress.iter().any(Progress::is_open)
             && let Err(error) = self.agree(asked, &mut screened, deadline).await
         {
             screened.fail(Progress::is_open, &error);
         }
-        screened.progress.into_iter().map(|progress| match progress {
-            Progress::Done(answer) => answer,
-            Progress::Open(_) => Err(AuthorizeError::unavailable("there is no verdict")),
-        })
+        screened
+            .progress
+            .into_iter()
+            .map(|progress| match progress {
+                Progress::Done(answer) => answer,
+                Progress::Open(_) => Err(AuthorizeError::unavailable("there is no verdict")),
+            })
     }
 
-    /// Submits the open requests to the leader together, retrying through elections until the deadline. Sending an
-    /// intent twice is harmless: the second verdict is `Repeat`. An error is the answer to all that are still open.
-    async fn agree(&self, asked: Asked<'_>, screened: &mut Screened, deadline: Instant) -> Result<(), AuthorizeError> {
+    /// Submits the open requests to the leader together, retrying through elections until the
+    /// deadline. Sending an intent twice is harmless: the second verdict is `Repeat`. An error is
+    /// the answer to all that are still open.
+    async fn agree(
+        &self,
+        asked: Asked<'_>,
+        screened: &mut Screened,
+        deadline: Instant,
+    ) -> Result<(), AuthorizeError> {
         self.takes_proposals()?;
         let mut reason = None;
         let mut least = self.liveness.timing.forward_try;
@@ -82,10 +96,15 @@ impl Cluster {
             leader.borrow_and_update();
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
-                return Err(AuthorizeError::unavailable(reason.as_deref().unwrap_or(NO_LEADER)));
+                return Err(AuthorizeError::unavailable(
+                    reason.as_deref().unwrap_or(NO_LEADER),
+                ));
             }
             let intents = self.intents(asked, screened);
-            let setback = match self.try_once(intents.clone(), asked.routing, least, left).await? {
+            let setback = match self
+                .try_once(intents.clone(), asked.routing, least, left)
+                .await?
+            {
                 Some(Ok(verdicts)) => take_verdicts(screened, &intents, verdicts),
                 Some(Err(failure)) => Some(Setback::Failed(failure)),
                 None => {
@@ -104,7 +123,9 @@ impl Cluster {
                     why.to_owned()
                 }
                 Some(Setback::Failed(failure @ (Failure::Overloaded | Failure::TooLarge))) => {
-                    return Err(AuthorizeError::Unavailable { reason: failure.to_string() });
+                    return Err(AuthorizeError::Unavailable {
+                        reason: failure.to_string(),
+                    });
                 }
                 Some(Setback::Failed(failure)) => failure.to_string(),
                 Some(Setback::Misdirected) => "the verdict belongs to another request".to_owned(),
@@ -125,20 +146,33 @@ impl Cluster {
         left: Duration,
     ) -> Result<Option<Result<wire::Authorized, Failure>>, AuthorizeError> {
         if self.accepts_intents() {
-            let record = Span::child("record", Kind::Internal).around(self.submit(intents), trace::tried);
+            let record =
+                Span::child("record", Kind::Internal).around(self.submit(intents), trace::tried);
             return Ok(tokio::time::timeout(left, record).await.ok());
         }
         let Leadership::Other { id, member } = self.leadership() else {
             return Ok(Some(Err(Failure::Unreachable(NO_LEADER.to_owned()))));
         };
         if routing == Routing::Redirect && !member.api_url.is_empty() && self.is_there(id) {
-            return Err(AuthorizeError::Redirect { api_url: member.api_url });
+            return Err(AuthorizeError::Redirect {
+                api_url: member.api_url,
+            });
         }
         let times = u32::try_from(intents.len().div_ceil(INTENTS_PER_TRY_TIME)).unwrap_or(1);
-        let time_limit = self.peers.links.latencies.time_limit(id, Work::Agree, least.saturating_mul(times)).min(left);
-        let ask = self.proposals.forwarder.ask((id, member), intents, time_limit);
+        let time_limit = self
+            .peers
+            .links
+            .latencies
+            .time_limit(id, Work::Agree, least.saturating_mul(times))
+            .min(left);
+        let ask = self
+            .proposals
+            .forwarder
+            .ask((id, member), intents, time_limit);
         let asked = tokio::time::timeout(time_limit, self.consensus.unless_deposed(id, ask)).await;
-        Ok(asked.ok().map(|asked| asked.unwrap_or(Err(Failure::Unknown))))
+        Ok(asked
+            .ok()
+            .map(|asked| asked.unwrap_or(Err(Failure::Unknown))))
     }
 
     /// The pause between two tries; over at once when the leader changes.
@@ -147,8 +181,9 @@ impl Cluster {
         drop(tokio::time::timeout(RETRY_PAUSE, leader.changed()).await);
     }
 
-    /// Whether a client may be redirected to this leader: it answered recently and its process is not known to be gone.
-    /// Otherwise clients would be sent to a dead leader until the next election. It must also be able to sign.
+    /// Whether a client may be redirected to this leader: it answered recently and its process is
+    /// not known to be gone. Otherwise clients would be sent to a dead leader until the next
+    /// election. It must also be able to sign.
     fn is_there(&self, leader: u64) -> bool {
         self.liveness.lease.vouches_for(leader)
             && self.peers.links.is_connected(leader)
@@ -158,18 +193,28 @@ impl Cluster {
     /// Waits until this node has applied the given policy version. Returns whether it did in time.
     async fn await_policy(&self, version: u64, deadline: Instant) -> bool {
         let mut applied = self.consensus.applied.watch_index();
-        let known = applied.wait_for(|_| self.read(|state| state.cluster().policy_version >= version));
-        tokio::time::timeout_at(deadline, known).await.is_ok_and(|known| known.is_ok())
+        let known =
+            applied.wait_for(|_| self.read(|state| state.cluster().policy_version >= version));
+        tokio::time::timeout_at(deadline, known)
+            .await
+            .is_ok_and(|known| known.is_ok())
     }
 
     /// One intent for each open request, under the policy version that admitted it.
     fn intents(&self, asked: Asked<'_>, screened: &Screened) -> Vec<SignIntent> {
-        let count = screened.progress.iter().filter(|progress| progress.is_open()).count();
+        let count = screened
+            .progress
+            .iter()
+            .filter(|progress| progress.is_open())
+            .count();
         let peer = recorded_name(asked.peer, count);
         let intent = |(request, progress): (&SignRequest, &Progress)| {
-            let Progress::Open(duty) = progress else { return None };
+            let Progress::Open(duty) = progress else {
+                return None;
+            };
             Some(SignIntent {
-                // It need not be secret or unique: a verdict must also echo the key, the duty and the root.
+                // It need not be secret or unique: a verdict must also echo the key, the duty and
+                // the root.
                 request_id: RequestId::new(self.node_id(), fastrand::u64(..).to_be_bytes()),
                 public_key: request.public_key,
                 duty: *duty,
@@ -179,23 +224,41 @@ impl Cluster {
             })
         };
         let mut intents = Vec::with_capacity(count);
-        intents.extend(asked.requests.iter().zip(&screened.progress).filter_map(intent));
+        intents.extend(
+            asked
+                .requests
+                .iter()
+                .zip(&screened.progress)
+                .filter_map(intent),
+        );
         intents
     }
 }
 
 /// The client's name, cut short where so many intents would not fit one entry with it.
 fn recorded_name(name: &str, intents: usize) -> &str {
-    let end = name.char_indices().nth(PEER_CHARS_MAX).map_or(name.len(), |(end, _)| end);
+    let end = name
+        .char_indices()
+        .nth(PEER_CHARS_MAX)
+        .map_or(name.len(), |(end, _)| end);
     &name[..name.floor_char_boundary(end.min(name_bytes_max(intents)))]
 }
 
-/// Answers the open requests, whose `intents` these are, and tells why any stays open. Only a leader of an earlier
-/// release, which spreads them over entries, answers some and not others.
-fn take_verdicts(screened: &mut Screened, intents: &[SignIntent], verdicts: wire::Authorized) -> Option<Setback> {
+/// Answers the open requests, whose `intents` these are, and tells why any stays open. Only a
+/// leader of an earlier release, which spreads them over entries, answers some and not others.
+fn take_verdicts(
+    screened: &mut Screened,
+    intents: &[SignIntent],
+    verdicts: wire::Authorized,
+) -> Option<Setback> {
     let mut verdicts = verdicts.into_iter();
     let mut setback = None;
-    for (progress, intent) in screened.progress.iter_mut().filter(|progress| progress.is_open()).zip(intents) {
+    for (progress, intent) in screened
+        .progress
+        .iter_mut()
+        .filter(|progress| progress.is_open())
+        .zip(intents)
+    {
         match judged(intent, verdicts.next().unwrap_or(Err(Failure::Unknown))) {
             Ok(answer) => *progress = Progress::Done(answer),
             Err(why) => setback = Some(why),
@@ -214,7 +277,10 @@ fn judged(
     }
     Ok(match logged.answer.ruling {
         Ruling::Safe | Ruling::Repeat => Ok(Authorization::Agreed(logged)),
-        Ruling::Refused(violation) => Err(AuthorizeError::Refused { violation, log_index: logged.index }),
+        Ruling::Refused(violation) => Err(AuthorizeError::Refused {
+            violation,
+            log_index: logged.index,
+        }),
         Ruling::UnknownKey => Err(AuthorizeError::UnknownKey(intent.public_key)),
         Ruling::AwaitingFloor => Err(AuthorizeError::unavailable(
             "the cluster signs nothing until `consigner cluster resume`; `consigner cluster status` says why",
@@ -223,7 +289,8 @@ fn judged(
     })
 }
 
-/// Whether a verdict speaks of this very intent: a late, shifted or duplicated reply must not bless another root.
+/// Whether a verdict speaks of this very intent: a late, shifted or duplicated reply must not bless
+/// another root.
 fn answers(verdict: &Verdict, intent: &SignIntent) -> bool {
     verdict.request_id == intent.request_id
         && verdict.public_key == intent.public_key
@@ -255,9 +322,33 @@ mod tests {
             ruling: Ruling::Safe,
         };
         assert!(answers(&verdict, &intent));
-        assert!(!answers(&Verdict { signing_root: Root([5; 32]), ..verdict.clone() }, &intent));
-        assert!(!answers(&Verdict { request_id: RequestId([5; 16]), ..verdict.clone() }, &intent));
-        assert!(!answers(&Verdict { public_key: PublicKey([5; 48]), ..verdict.clone() }, &intent));
-        assert!(!answers(&Verdict { duty: AgreedDuty::Block { slot: 4 }, ..verdict }, &intent));
+        assert!(!answers(
+            &Verdict {
+                signing_root: Root([5; 32]),
+                ..verdict.clone()
+            },
+            &intent
+        ));
+        assert!(!answers(
+            &Verdict {
+                request_id: RequestId([5; 16]),
+                ..verdict.clone()
+            },
+            &intent
+        ));
+        assert!(!answers(
+            &Verdict {
+                public_key: PublicKey([5; 48]),
+                ..verdict.clone()
+            },
+            &intent
+        ));
+        assert!(!answers(
+            &Verdict {
+                duty: AgreedDuty::Block { slot: 4 },
+                ..verdict
+            },
+            &intent
+        ));
     }
 }

@@ -19,24 +19,37 @@ const BARRIER_TRY: Duration = Duration::from_secs(1);
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 impl Cluster {
-    /// Returns once this node has applied everything that was committed when it was called. Fails if no leader
-    /// confirms, or this node does not catch up, within the deadline.
+    /// Returns once this node has applied everything that was committed when it was called. Fails
+    /// if no leader confirms, or this node does not catch up, within the deadline.
     pub async fn barrier(&self, deadline: Duration) -> Result<(), Unavailable> {
-        self.barrier_index(Instant::now() + deadline).await.map(drop)
+        self.barrier_index(Instant::now() + deadline)
+            .await
+            .map(drop)
     }
 
     /// Like [`Cluster::barrier`]; returns the index that was waited for.
     ///
-    /// Callers that arrive while a request is in flight share the next one. Every sign request for an unknown key comes
-    /// here, and must not cost a quorum round of its own.
-    pub(crate) async fn barrier_index(&self, deadline: Instant) -> Result<Option<u64>, Unavailable> {
+    /// Callers that arrive while a request is in flight share the next one. Every sign request for
+    /// an unknown key comes here, and must not cost a quorum round of its own.
+    pub(crate) async fn barrier_index(
+        &self,
+        deadline: Instant,
+    ) -> Result<Option<u64>, Unavailable> {
         loop {
             // Boxed, or its kilobytes are part of every sign request, though few come here.
             let asked = Box::pin(self.proposals.barriers.ask(self.ask_commit_index()));
             let asked = tokio::time::timeout_at(deadline, asked).await;
             match asked.unwrap_or_else(|_| Err("no quorum confirmed in time".to_owned())) {
-                Ok(index) => return self.consensus.await_applied(index, deadline).await.map(|()| index),
-                Err(reason) if Instant::now() >= deadline => return Err(Unavailable::because(reason)),
+                Ok(index) => {
+                    return self
+                        .consensus
+                        .await_applied(index, deadline)
+                        .await
+                        .map(|()| index);
+                }
+                Err(reason) if Instant::now() >= deadline => {
+                    return Err(Unavailable::because(reason));
+                }
                 Err(_) => tokio::time::sleep(RETRY_PAUSE).await,
             }
         }
@@ -45,9 +58,15 @@ impl Cluster {
     /// One attempt to get the commit index from the leader, bounded by [`BARRIER_TRY`].
     async fn ask_commit_index(&self) -> Result<Option<u64>, String> {
         match self.leadership() {
-            Leadership::This => self.confirm_together().await.map_err(|failure| failure.to_string()),
+            Leadership::This => self
+                .confirm_together()
+                .await
+                .map_err(|failure| failure.to_string()),
             Leadership::Other { id, member } => {
-                let call = self.peers.links.call((id, &member), wire::BARRIER, &(), BARRIER_TRY);
+                let call = self
+                    .peers
+                    .links
+                    .call((id, &member), wire::BARRIER, &(), BARRIER_TRY);
                 let called: Option<Result<Result<Option<u64>, Failure>, _>> =
                     self.consensus.unless_deposed(id, call).await;
                 match called {
@@ -60,11 +79,15 @@ impl Cluster {
         }
     }
 
-    /// Like [`Cluster::confirm_commit_index`], but shared among concurrent callers, local and remote.
+    /// Like [`Cluster::confirm_commit_index`], but shared among concurrent callers, local and
+    /// remote.
     pub(crate) async fn confirm_together(&self) -> Result<Option<u64>, Failure> {
         if self.liveness.elections.lacks_quorum() {
-            // The confirmations are appends, and would keep the voters from electing another leader.
-            return Err(Failure::NotLeader { node: self.node_id() });
+            // The confirmations are appends, and would keep the voters from electing another
+            // leader.
+            return Err(Failure::NotLeader {
+                node: self.node_id(),
+            });
         }
 
         let confirm = async {
@@ -79,16 +102,21 @@ impl Cluster {
     pub(crate) async fn confirm_commit_index(&self) -> Result<Option<u64>, Failure> {
         if self.liveness.elections.is_handing_over() {
             // The confirmations are appends, and would renew the voters' leases for this leader.
-            return Err(Failure::NotLeader { node: self.node_id() });
+            return Err(Failure::NotLeader {
+                node: self.node_id(),
+            });
         }
         match self.consensus.raft.get_read_log_id().await {
             Ok((read, _)) => Ok(read.map(|read| read.index)),
-            Err(_) => Err(Failure::NotLeader { node: self.node_id() }),
+            Err(_) => Err(Failure::NotLeader {
+                node: self.node_id(),
+            }),
         }
     }
 
-    /// Like [`Cluster::confirm_commit_index`], but only reads the voters' votes, which waits for no disk. As long as a
-    /// quorum has voted for no newer leader, no newer leader has committed anything.
+    /// Like [`Cluster::confirm_commit_index`], but only reads the voters' votes, which waits for no
+    /// disk. As long as a quorum has voted for no newer leader, no newer leader has committed
+    /// anything.
     pub(crate) async fn confirm_by_votes(&self) -> Option<Option<u64>> {
         let now = self.consensus.raft.metrics().borrow().clone();
         let me = now.id;
@@ -98,21 +126,33 @@ impl Cluster {
             .voter_ids()
             .filter(|node| *node != me)
             .map(async |node| {
-                let time_limit = self.peers.links.latencies.time_limit(node, Work::None, self.liveness.lease.length());
+                let time_limit = self.peers.links.latencies.time_limit(
+                    node,
+                    Work::None,
+                    self.liveness.lease.length(),
+                );
                 let to = (node, membership.get_node(&node)?);
-                let voted: Result<Option<Voted>, _> = self.peers.links.call(to, wire::VOTED, &(), time_limit).await;
+                let voted: Result<Option<Voted>, _> = self
+                    .peers
+                    .links
+                    .call(to, wire::VOTED, &(), time_limit)
+                    .await;
                 Some((node, voted.ok().flatten()?))
             })
             .collect();
         let mut followers = BTreeSet::from([me]);
         while !is_quorum(membership.get_joint_config(), &followers) {
             if let Some((node, voted)) = answers.next().await?
-                && voted.backs(&Voted { vote, last: self.consensus.wal.last() })
+                && voted.backs(&Voted {
+                    vote,
+                    last: self.consensus.wal.last(),
+                })
             {
                 followers.insert(node);
             }
         }
-        let is_mine = vote.leader_id().node_id == me && self.consensus.voted()?.vote.leader_id() == vote.leader_id();
+        let is_mine = vote.leader_id().node_id == me
+            && self.consensus.voted()?.vote.leader_id() == vote.leader_id();
         is_mine.then(|| self.consensus.commit_index())
     }
 }

@@ -1,8 +1,8 @@
 //! Gathers commands into log entries: all that is queued when a slot frees goes into one entry.
 //!
-//! openraft 0.9 neither groups writes nor limits them, and livelocks above the speed of the disk. So all commands pass
-//! here, and one entry waits for the disks at a time. Callers retry; the batcher does not. Commands that are
-//! submitted together share an entry.
+//! openraft 0.9 neither groups writes nor limits them, and livelocks above the speed of the disk.
+//! So all commands pass here, and one entry waits for the disks at a time. Callers retry; the
+//! batcher does not. Commands that are submitted together share an entry.
 
 use crate::consensus::raft_types::{Proposal, Raft, TypeConfig};
 use crate::consensus::state_machine::SharedState;
@@ -29,7 +29,8 @@ use tokio::time::Instant;
 /// Entries in flight at once.
 const SLOTS: u32 = 8;
 
-/// Commands waiting at once; beyond, requests are shed. Half a minute of a large operator's attestations.
+/// Commands waiting at once; beyond, requests are shed. Half a minute of a large operator's
+/// attestations.
 const WAITING_MAX: usize = 16_384;
 
 /// A separate limit for commands other than intents, so that an import cannot crowd out a block.
@@ -69,19 +70,28 @@ pub struct Size {
 impl Size {
     /// An upper bound: the fields of an intent are of fixed size but for the client's name.
     pub const fn of_intent(intent: &SignIntent) -> Self {
-        Self { commands: 1, bytes: INTENT_BYTES + intent.peer.len() }
+        Self {
+            commands: 1,
+            bytes: INTENT_BYTES + intent.peer.len(),
+        }
     }
 
     fn of(command: &Command) -> Self {
         if let Command::Sign(intent) = command {
             Self::of_intent(intent)
         } else {
-            Self { commands: 1, bytes: codec::encode(command).len() }
+            Self {
+                commands: 1,
+                bytes: codec::encode(command).len(),
+            }
         }
     }
 
     pub const fn plus(self, other: Self) -> Self {
-        Self { commands: self.commands + other.commands, bytes: self.bytes + other.bytes }
+        Self {
+            commands: self.commands + other.commands,
+            bytes: self.bytes + other.bytes,
+        }
     }
 
     /// Whether one entry holds as much.
@@ -114,7 +124,18 @@ impl Batcher {
         on_fatal: &OnFatal,
     ) -> Self {
         let (batcher, queue) = Self::new();
-        supervise("batcher", on_fatal, Worker { raft, shared, links, liveness, clock }.run(queue));
+        supervise(
+            "batcher",
+            on_fatal,
+            Worker {
+                raft,
+                shared,
+                links,
+                liveness,
+                clock,
+            }
+            .run(queue),
+        );
         batcher
     }
 
@@ -124,39 +145,75 @@ impl Batcher {
         let (jobs, arrivals) = mpsc::unbounded_channel();
         let slots = Arc::new(Semaphore::new(SLOTS as usize));
         let line = Arc::new(Semaphore::new(1));
-        let queue = Queue { line, slots: Arc::clone(&slots), arrivals, lanes: Lanes::default() };
+        let queue = Queue {
+            line,
+            slots: Arc::clone(&slots),
+            arrivals,
+            lanes: Lanes::default(),
+        };
         let waiting = Arc::new(Semaphore::new(WAITING_MAX));
-        (Self { jobs, waiting, others: Arc::new(Semaphore::new(OTHERS_WAITING_MAX)), slots }, queue)
+        (
+            Self {
+                jobs,
+                waiting,
+                others: Arc::new(Semaphore::new(OTHERS_WAITING_MAX)),
+                slots,
+            },
+            queue,
+        )
     }
 
-    /// Proposes commands in one entry and waits for their outcomes. The first decides how urgent they are.
+    /// Proposes commands in one entry and waits for their outcomes. The first decides how urgent
+    /// they are.
     ///
     /// # Errors
-    /// [`Failure`]: nothing is known about their fate, except for `TooLarge`, `Overloaded` and `Stopping`, which never
-    /// reached the log.
+    /// [`Failure`]: nothing is known about their fate, except for `TooLarge`, `Overloaded` and
+    /// `Stopping`, which never reached the log.
     pub async fn submit(&self, commands: Vec<Command>) -> Agreed {
         let reply = self.enqueue(commands)?;
         reply.await.unwrap_or(Err(Failure::Stopping))
     }
 
-    /// Like [`Batcher::submit`], but returns once the commands are queued, so that several calls keep their order.
+    /// Like [`Batcher::submit`], but returns once the commands are queued, so that several calls
+    /// keep their order.
     ///
     /// # Errors
     /// `TooLarge`, `Overloaded` or `Stopping`.
     pub fn enqueue(&self, commands: Vec<Command>) -> Result<oneshot::Receiver<Agreed>, Failure> {
-        let size = commands.iter().map(Size::of).fold(Size::default(), Size::plus);
-        let count = u32::try_from(commands.len()).ok().filter(|_| size.fits()).ok_or(Failure::TooLarge)?;
-        let line = if matches!(commands.first(), Some(Command::Sign(_))) { &self.waiting } else { &self.others };
-        let waiting = Arc::clone(line).try_acquire_many_owned(count).map_err(|error| match error {
-            TryAcquireError::NoPermits => Failure::Overloaded,
-            TryAcquireError::Closed => Failure::Stopping,
-        })?;
+        let size = commands
+            .iter()
+            .map(Size::of)
+            .fold(Size::default(), Size::plus);
+        let count = u32::try_from(commands.len())
+            .ok()
+            .filter(|_| size.fits())
+            .ok_or(Failure::TooLarge)?;
+        let line = if matches!(commands.first(), Some(Command::Sign(_))) {
+            &self.waiting
+        } else {
+            &self.others
+        };
+        let waiting =
+            Arc::clone(line)
+                .try_acquire_many_owned(count)
+                .map_err(|error| match error {
+                    TryAcquireError::NoPermits => Failure::Overloaded,
+                    TryAcquireError::Closed => Failure::Stopping,
+                })?;
         let (reply, replied) = oneshot::channel();
-        self.jobs.send(Job { commands, size, reply, _waiting: waiting }).map_err(|_| Failure::Stopping)?;
+        self.jobs
+            .send(Job {
+                commands,
+                size,
+                reply,
+                _waiting: waiting,
+            })
+            .map_err(|_| Failure::Stopping)?;
         Ok(replied)
     }
 
-    /// Waits until no entry is in flight, and proposes none until the permit is dropped. `None` after a stop.
+    /// Waits until no entry is in flight, and proposes none until the permit is dropped. `None`
+    /// after a stop.
     pub async fn pause(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.slots).acquire_many_owned(SLOTS).await.ok()
     }
@@ -177,8 +234,9 @@ impl Batcher {
 pub struct Batch {
     pub commands: Vec<Command>,
     pub replies: Replies,
-    /// Keeps the next entry waiting until this one is committed, or has taken longer than the disks need: the rest is
-    /// network latency. A second place would only make entries smaller, and so a burst dearer and no faster.
+    /// Keeps the next entry waiting until this one is committed, or has taken longer than the disks
+    /// need: the rest is network latency. A second place would only make entries smaller, and so a
+    /// burst dearer and no faster.
     pub place: OwnedSemaphorePermit,
     /// One of [`SLOTS`].
     pub slot: OwnedSemaphorePermit,
@@ -201,20 +259,27 @@ impl Queue {
             }
             let slot = Arc::clone(&self.slots).acquire_owned().await.ok()?;
             let place = Arc::clone(&self.line).acquire_owned().await.ok()?;
-            // Requests that have reached this node join the entry, which costs far more than they do.
+            // Requests that have reached this node join the entry, which costs far more than they
+            // do.
             tokio::task::yield_now().await;
             while let Ok(job) = self.arrivals.try_recv() {
                 self.lanes.push(job);
             }
             let jobs = self.lanes.take();
             if !jobs.is_empty() {
-                let mut commands = Vec::with_capacity(jobs.iter().map(|job| job.size.commands).sum());
+                let mut commands =
+                    Vec::with_capacity(jobs.iter().map(|job| job.size.commands).sum());
                 let mut replies = Vec::with_capacity(jobs.len());
                 for job in jobs {
                     commands.extend(job.commands);
                     replies.push((job.size.commands, job.reply));
                 }
-                return Some(Batch { commands, replies, place, slot });
+                return Some(Batch {
+                    commands,
+                    replies,
+                    place,
+                    slot,
+                });
             }
         }
     }
@@ -237,10 +302,15 @@ impl Worker {
 
     fn lacks_quorum(&self) -> bool {
         let metrics = self.raft.metrics();
-        let since_replication = metrics.borrow().millis_since_quorum_ack.map(Duration::from_millis);
+        let since_replication = metrics
+            .borrow()
+            .millis_since_quorum_ack
+            .map(Duration::from_millis);
 
-        // openraft does not count the renewals of the lease, which are all that an idle and stable leader sends.
-        let silence = since_replication.map(|since| since.min(self.liveness.elections.quorum_silence()));
+        // openraft does not count the renewals of the lease, which are all that an idle and stable
+        // leader sends.
+        let silence =
+            since_replication.map(|since| since.min(self.liveness.elections.quorum_silence()));
         silence.is_some_and(|silence| silence > self.links.me().lease + self.turn())
     }
 
@@ -249,19 +319,31 @@ impl Worker {
         let latencies = &self.links.latencies;
         let metrics = self.raft.metrics();
         let distance = latencies.to_quorum(&metrics.borrow());
-        let disk = latencies.usual(self.links.me().node_id, Work::Write).unwrap_or_default();
+        let disk = latencies
+            .usual(self.links.me().node_id, Work::Write)
+            .unwrap_or_default();
         // An entry is written twice, one after the other: here and by the followers.
         turn(distance).max(disk * 2)
     }
 
-    /// Hands one entry to openraft, in this task so that entries keep the order of their commands, and awaits its
-    /// answer in another.
-    async fn propose(&mut self, Batch { mut commands, mut replies, place, slot }: Batch) {
+    /// Hands one entry to openraft, in this task so that entries keep the order of their commands,
+    /// and awaits its answer in another.
+    async fn propose(
+        &mut self,
+        Batch {
+            mut commands,
+            mut replies,
+            place,
+            slot,
+        }: Batch,
+    ) {
         if self.lacks_quorum() {
-            // A partitioned leader's log must not fill with intents that nobody awaits by the time it reconnects.
+            // A partitioned leader's log must not fill with intents that nobody awaits by the time
+            // it reconnects.
             return answer_all(replies, &Failure::Unknown);
         }
-        metrics::histogram!("consigner_batch_commands").record(f64::from(u32::try_from(commands.len()).unwrap_or(0)));
+        metrics::histogram!("consigner_batch_commands")
+            .record(f64::from(u32::try_from(commands.len()).unwrap_or(0)));
 
         let (proposed_at_ms, note) = match self.clock.next().await {
             Ok(time) => time,
@@ -274,7 +356,11 @@ impl Worker {
         }
 
         let checkpoint = self.shared.checkpoint();
-        let batch = CommandBatch { proposed_at_ms, checkpoint, commands };
+        let batch = CommandBatch {
+            proposed_at_ms,
+            checkpoint,
+            commands,
+        };
         let began = Instant::now();
         match self.raft.client_write_ff(Proposal(Arc::new(batch))).await {
             Err(_) => answer_all(replies, &Failure::Stopping),
@@ -290,10 +376,14 @@ impl Worker {
                         Err(_) => agreed.await,
                     };
                     drop(slot);
-                    metrics::histogram!("consigner_agreement_duration_seconds").record(began.elapsed().as_secs_f64());
+                    metrics::histogram!("consigner_agreement_duration_seconds")
+                        .record(began.elapsed().as_secs_f64());
                     match agreed {
-                        // A machine that was reverted with its memory finishes an entry from before the gap.
-                        Ok(_) if !clocks_agree(proposed_at_ms, now_ms()) => answer_all(replies, &Failure::Unknown),
+                        // A machine that was reverted with its memory finishes an entry from before
+                        // the gap.
+                        Ok(_) if !clocks_agree(proposed_at_ms, now_ms()) => {
+                            answer_all(replies, &Failure::Unknown)
+                        }
                         Ok(outcomes) => answer_each(replies, outcomes),
                         Err(failure) => answer_all(replies, &failure),
                     }
@@ -303,8 +393,9 @@ impl Worker {
     }
 }
 
-/// Waits for openraft's answer, but not for ever: openraft 0.9 never answers a write whose leader was deposed and
-/// caught up by snapshot, so a change of term or leader frees the slot with an unknown outcome.
+/// Waits for openraft's answer, but not for ever: openraft 0.9 never answers a write whose leader
+/// was deposed and caught up by snapshot, so a change of term or leader frees the slot with an
+/// unknown outcome.
 async fn agree(raft: &Raft, written: oneshot::Receiver<ClientWriteResult<TypeConfig>>) -> Agreed {
     let mut server = raft.server_metrics();
     let (leader_id, id) = {
@@ -333,11 +424,18 @@ pub type Replies = Vec<(usize, oneshot::Sender<Agreed>)>;
 
 /// Hands out the outcomes of an agreed entry.
 pub fn answer_each(replies: Replies, outcomes: Logged<Vec<Outcome>>) {
-    let Logged { index, answer: outcomes } = outcomes;
+    let Logged {
+        index,
+        answer: outcomes,
+    } = outcomes;
     let mut outcomes = outcomes.into_iter();
     for (count, reply) in replies {
         let answer: Vec<Outcome> = outcomes.by_ref().take(count).collect();
-        let agreed = if answer.len() == count { Ok(Logged { index, answer }) } else { Err(Failure::Unknown) };
+        let agreed = if answer.len() == count {
+            Ok(Logged { index, answer })
+        } else {
+            Err(Failure::Unknown)
+        };
         // A send fails only when nobody waits any more; the record stands, and a retry finds it.
         drop(reply.send(agreed));
     }
@@ -349,7 +447,8 @@ fn answer_all(replies: Replies, failure: &Failure) {
     }
 }
 
-/// Waiting commands by priority: a block is worth more than an attestation, both more than the rest.
+/// Waiting commands by priority: a block is worth more than an attestation, both more than the
+/// rest.
 #[derive(Default)]
 struct Lanes {
     blocks: VecDeque<Job>,
@@ -359,7 +458,11 @@ struct Lanes {
 
 impl Lanes {
     fn push(&mut self, job: Job) {
-        let duty = if let Some(Command::Sign(intent)) = job.commands.first() { Some(intent.duty) } else { None };
+        let duty = if let Some(Command::Sign(intent)) = job.commands.first() {
+            Some(intent.duty)
+        } else {
+            None
+        };
         let lane = match duty {
             Some(AgreedDuty::Block { .. }) => &mut self.blocks,
             Some(AgreedDuty::Attestation { .. }) => &mut self.attestations,

@@ -1,4 +1,5 @@
-//! Gives each entry its time. The ceiling and the gap rule rely on it, so a quorum has to confirm the leader's clock.
+//! Gives each entry its time. The ceiling and the gap rule rely on it, so a quorum has to confirm
+//! the leader's clock.
 
 use crate::clock::since_boot;
 use crate::consensus::Consensus;
@@ -19,13 +20,21 @@ pub struct EntryClock {
 
 impl EntryClock {
     pub fn new(consensus: Consensus, links: Arc<Links>, settings: TimeSettings) -> Self {
-        Self { consensus, links, settings, proposer: Proposer::default() }
+        Self {
+            consensus,
+            links,
+            settings,
+            proposer: Proposer::default(),
+        }
     }
 
-    /// The time of the next entry, and the note that must go with it. After an error nothing may be proposed.
+    /// The time of the next entry, and the note that must go with it. After an error nothing may be
+    /// proposed.
     pub async fn next(&mut self) -> Result<(u64, Option<TimeNote>), Failure> {
-        let (rules, timeline) =
-            self.consensus.applied.read(|state| (self.settings.rules(state), state.timeline().clone()));
+        let (rules, timeline) = self
+            .consensus
+            .applied
+            .read(|state| (self.settings.rules(state), state.timeline().clone()));
         let membership = Arc::clone(&self.consensus.raft.metrics().borrow().membership_config);
         let own = self.links.clocks.own_report();
         let mut reports = self.links.clocks.peer_reports();

@@ -1,7 +1,8 @@
 //! Sends a follower's intents to the leader, in batches.
 //!
-//! The leader only orders them: this node computed the signing root, and this node signs. A call never holds more than
-//! one entry does, and intents that are asked together share a call, so the leader need not part them.
+//! The leader only orders them: this node computed the signing root, and this node signs. A call
+//! never holds more than one entry does, and intents that are asked together share a call, so the
+//! leader need not part them.
 
 use crate::peer::latency::{Work, turn};
 use crate::peer::link::Links;
@@ -18,8 +19,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
-/// Calls in line at once: one that awaits a commit, one that fills, two for a leader that just changed. A call leaves
-/// the line when it is answered, or after [`turn`]: the rest is network latency.
+/// Calls in line at once: one that awaits a commit, one that fills, two for a leader that just
+/// changed. A call leaves the line when it is answered, or after [`turn`]: the rest is network
+/// latency.
 const LINE: usize = 4;
 
 /// Calls in flight at once.
@@ -51,7 +53,10 @@ impl Forwarder {
         // Unbounded in form only: every intent holds one of `waiting`.
         let (jobs, queue) = mpsc::unbounded_channel();
         supervise("forwarder", on_fatal, run(links, queue));
-        Self { jobs, waiting: Arc::new(Semaphore::new(WAITING_MAX)) }
+        Self {
+            jobs,
+            waiting: Arc::new(Semaphore::new(WAITING_MAX)),
+        }
     }
 
     /// Asks the leader for a verdict on each intent; gives up on this try after `deadline`.
@@ -64,13 +69,30 @@ impl Forwarder {
         intents: Vec<SignIntent>,
         deadline: Duration,
     ) -> Result<wire::Authorized, Failure> {
-        let size = intents.iter().map(Size::of_intent).fold(Size::default(), Size::plus);
-        let count = u32::try_from(intents.len()).ok().filter(|_| size.fits()).ok_or(Failure::TooLarge)?;
-        let waiting = Arc::clone(&self.waiting).try_acquire_many_owned(count).map_err(|_| Failure::Overloaded)?;
+        let size = intents
+            .iter()
+            .map(Size::of_intent)
+            .fold(Size::default(), Size::plus);
+        let count = u32::try_from(intents.len())
+            .ok()
+            .filter(|_| size.fits())
+            .ok_or(Failure::TooLarge)?;
+        let waiting = Arc::clone(&self.waiting)
+            .try_acquire_many_owned(count)
+            .map_err(|_| Failure::Overloaded)?;
         let (reply, replied) = oneshot::channel();
         let mut span = Span::child("forward", Kind::Client);
         span.annotate(|record| record.text("consigner.leader", member.name.clone()));
-        let job = Job { leader, member, intents, size, context: span.context(), deadline, reply, _waiting: waiting };
+        let job = Job {
+            leader,
+            member,
+            intents,
+            size,
+            context: span.context(),
+            deadline,
+            reply,
+            _waiting: waiting,
+        };
         self.jobs.send(job).map_err(|_| Failure::Stopping)?;
         let answer = replied.await.unwrap_or(Err(Failure::Stopping));
         span.end(|record| trace::tried(record, &answer));
@@ -87,8 +109,12 @@ async fn run(links: Arc<Links>, mut queue: mpsc::UnboundedReceiver<Job>) {
             next = queue.recv().await;
         }
         let Some(first) = next.take() else { return };
-        let Ok(call) = Arc::clone(&calls).acquire_owned().await else { return };
-        let Ok(place) = Arc::clone(&line).acquire_owned().await else { return };
+        let Ok(call) = Arc::clone(&calls).acquire_owned().await else {
+            return;
+        };
+        let Ok(place) = Arc::clone(&line).acquire_owned().await else {
+            return;
+        };
         // Requests that have reached this node join the call.
         tokio::task::yield_now().await;
         let mut traced = usize::from(first.context.is_some());
@@ -96,7 +122,9 @@ async fn run(links: Arc<Links>, mut queue: mpsc::UnboundedReceiver<Job>) {
         let mut jobs = vec![first];
         while traced < TRACED_MAX {
             let Ok(job) = queue.try_recv() else { break };
-            let same = jobs.first().is_some_and(|first| first.leader == job.leader && first.member == job.member);
+            let same = jobs
+                .first()
+                .is_some_and(|first| first.leader == job.leader && first.member == job.member);
             size = size.plus(job.size);
             if same && size.fits() {
                 traced += usize::from(job.context.is_some());
@@ -111,7 +139,12 @@ async fn run(links: Arc<Links>, mut queue: mpsc::UnboundedReceiver<Job>) {
             let links = Arc::clone(&links);
             tokio::spawn(async move {
                 let leader = jobs.first().map_or(0, |job| job.leader);
-                let turn = turn(links.latencies.usual(leader, Work::None).unwrap_or_default());
+                let turn = turn(
+                    links
+                        .latencies
+                        .usual(leader, Work::None)
+                        .unwrap_or_default(),
+                );
                 let mut sent = pin!(send(&links, jobs));
                 let answered = tokio::time::timeout(turn, &mut sent).await;
                 drop(place);
@@ -128,14 +161,31 @@ async fn send(links: &Arc<Links>, mut jobs: Vec<Job>) {
     let Some(first) = jobs.first() else { return };
     let leader = first.leader;
     let member = first.member.clone();
-    let deadline = jobs.iter().map(|job| job.deadline).max().unwrap_or_default();
-    let intents: wire::Authorize = jobs.iter().flat_map(|job| job.intents.iter().cloned()).collect();
-    metrics::histogram!("consigner_forward_intents").record(f64::from(u32::try_from(intents.len()).unwrap_or(0)));
+    let deadline = jobs
+        .iter()
+        .map(|job| job.deadline)
+        .max()
+        .unwrap_or_default();
+    let intents: wire::Authorize = jobs
+        .iter()
+        .flat_map(|job| job.intents.iter().cloned())
+        .collect();
+    metrics::histogram!("consigner_forward_intents")
+        .record(f64::from(u32::try_from(intents.len()).unwrap_or(0)));
     // The first intent of a job stands for all.
-    let contexts = jobs.iter().flat_map(|job| (0..job.intents.len()).map(|place| job.context.filter(|_| place == 0)));
+    let contexts = jobs
+        .iter()
+        .flat_map(|job| (0..job.intents.len()).map(|place| job.context.filter(|_| place == 0)));
     let traces = trace::header(contexts);
     let called: Result<(wire::Authorized, _), _> = {
-        let call = links.call_with(traces, links.next_number(), (leader, &member), wire::AUTHORIZE, &intents, deadline);
+        let call = links.call_with(
+            traces,
+            links.next_number(),
+            (leader, &member),
+            wire::AUTHORIZE,
+            &intents,
+            deadline,
+        );
         let abandoned = futures::future::join_all(jobs.iter_mut().map(|job| job.reply.closed()));
         tokio::select! {
             called = call => called,
@@ -143,11 +193,16 @@ async fn send(links: &Arc<Links>, mut jobs: Vec<Job>) {
             _ = abandoned => return,
         }
     };
-    let mut answers =
-        called.map(|(answers, _server)| answers.into_iter()).map_err(|error| Failure::Unreachable(one_line(&error)));
+    let mut answers = called
+        .map(|(answers, _server)| answers.into_iter())
+        .map_err(|error| Failure::Unreachable(one_line(&error)));
     for job in jobs {
         let answer = match &mut answers {
-            Ok(answers) => Ok(job.intents.iter().map(|_| answers.next().unwrap_or(Err(Failure::Unknown))).collect()),
+            Ok(answers) => Ok(job
+                .intents
+                .iter()
+                .map(|_| answers.next().unwrap_or(Err(Failure::Unknown)))
+                .collect()),
             Err(failure) => Err(failure.clone()),
         };
         // A send fails only when nobody waits any more.

@@ -48,7 +48,14 @@ impl Proposals {
         let applied = Arc::clone(&consensus.applied);
         let clock = EntryClock::new(consensus.clone(), Arc::clone(links), time);
         Self {
-            batcher: Batcher::start(consensus.raft.clone(), applied, Arc::clone(links), liveness, clock, on_fatal),
+            batcher: Batcher::start(
+                consensus.raft.clone(),
+                applied,
+                Arc::clone(links),
+                liveness,
+                clock,
+                on_fatal,
+            ),
             forwarder: Forwarder::start(Arc::clone(links), on_fatal),
             barriers: SingleFlight::default(),
             confirmations: SingleFlight::default(),

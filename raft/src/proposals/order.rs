@@ -1,4 +1,5 @@
-//! The leader's part in a sign request: it orders intents, its own and those of followers, and returns their verdicts.
+//! The leader's part in a sign request: it orders intents, its own and those of followers, and
+//! returns their verdicts.
 
 use crate::clock;
 use crate::cluster::Cluster;
@@ -16,33 +17,58 @@ use std::mem::discriminant;
 
 impl Cluster {
     /// Submits intents to the local batcher, for one entry; only a leader has use for it.
-    pub(super) async fn submit(&self, intents: Vec<SignIntent>) -> Result<wire::Authorized, Failure> {
+    pub(super) async fn submit(
+        &self,
+        intents: Vec<SignIntent>,
+    ) -> Result<wire::Authorized, Failure> {
         if self.floor.is_due() {
             return Err(Failure::Unreachable(FLOOR_IS_DUE.to_owned()));
         }
         let handed = clock::Instant::now();
-        let Logged { index, answer } =
-            order(&self.proposals.batcher, &self.liveness.lease, self.node_id(), intents).await?;
+        let Logged { index, answer } = order(
+            &self.proposals.batcher,
+            &self.liveness.lease,
+            self.node_id(),
+            intents,
+        )
+        .await?;
         self.liveness.elections.quorum_acked(handed);
         let verdict = |outcome| {
-            if let Outcome::Judged(answer) = outcome { Ok(Logged { index, answer }) } else { Err(Failure::Unknown) }
+            if let Outcome::Judged(answer) = outcome {
+                Ok(Logged { index, answer })
+            } else {
+                Err(Failure::Unknown)
+            }
         };
         Ok(answer.into_iter().map(verdict).collect())
     }
 
     /// Answers a follower's intents, in order.
-    pub(crate) async fn authorize_forwarded(&self, intents: wire::Authorize, headers: &HeaderMap) -> wire::Authorized {
+    pub(crate) async fn authorize_forwarded(
+        &self,
+        intents: wire::Authorize,
+        headers: &HeaderMap,
+    ) -> wire::Authorized {
         if !self.accepts_intents() {
-            return vec![Err(Failure::NotLeader { node: self.node_id() }); intents.len()];
+            return vec![
+                Err(Failure::NotLeader {
+                    node: self.node_id()
+                });
+                intents.len()
+            ];
         }
         if self.disk.is_starved() {
             return vec![Err(Failure::Unreachable("its disk is full".to_owned())); intents.len()];
         }
         let contexts = trace::contexts(headers).into_iter();
-        let spans: Vec<_> = contexts.map(|(position, from)| (position, Span::server("record", Some(from)))).collect();
+        let spans: Vec<_> = contexts
+            .map(|(position, from)| (position, Span::server("record", Some(from))))
+            .collect();
         let submit = async |run: Vec<SignIntent>| {
             let count = run.len();
-            self.submit(run).await.unwrap_or_else(|failure| vec![Err(failure); count])
+            self.submit(run)
+                .await
+                .unwrap_or_else(|failure| vec![Err(failure); count])
         };
         let answers = futures::future::join_all(runs(intents).into_iter().map(submit)).await;
         let answers: wire::Authorized = answers.into_iter().flatten().collect();
@@ -54,23 +80,27 @@ impl Cluster {
         answers
     }
 
-    /// Whether intents can be ordered here. Verdicts are reached in `apply`, so a newly elected leader need not have
-    /// applied an entry of its term, as it must for [`crate::Leadership::This`].
+    /// Whether intents can be ordered here. Verdicts are reached in `apply`, so a newly elected
+    /// leader need not have applied an entry of its term, as it must for
+    /// [`crate::Leadership::This`].
     pub(super) fn accepts_intents(&self) -> bool {
         let is_leader = self.consensus.raft.metrics().borrow().state == ServerState::Leader;
         is_leader && !self.liveness.is_stopping() && !self.liveness.elections.is_suspended()
     }
 }
 
-/// A call does not tell which intents belong together, so neighbours of one kind stay together. Other kinds wait in
-/// other lanes, and only a call of an earlier release holds more than an entry.
+/// A call does not tell which intents belong together, so neighbours of one kind stay together.
+/// Other kinds wait in other lanes, and only a call of an earlier release holds more than an entry.
 fn runs(intents: Vec<SignIntent>) -> Vec<Vec<SignIntent>> {
     let mut runs: Vec<Vec<SignIntent>> = Vec::new();
     let mut size = Size::default();
     for intent in intents {
         size = size.plus(Size::of_intent(&intent));
         let is_alike = |first: &SignIntent| discriminant(&first.duty) == discriminant(&intent.duty);
-        if let Some(run) = runs.last_mut().filter(|run| size.fits() && run.first().is_some_and(is_alike)) {
+        if let Some(run) = runs
+            .last_mut()
+            .filter(|run| size.fits() && run.first().is_some_and(is_alike))
+        {
             run.push(intent);
         } else {
             size = Size::of_intent(&intent);
@@ -80,13 +110,17 @@ fn runs(intents: Vec<SignIntent>) -> Vec<Vec<SignIntent>> {
     runs
 }
 
-/// Has intents agreed under the leader `me`. The agreement renews its lease; the lease never stands in for one.
+/// Has intents agreed under the leader `me`. The agreement renews its lease; the lease never stands
+/// in for one.
 pub async fn order(batcher: &Batcher, lease: &Lease, me: u64, intents: Vec<SignIntent>) -> Agreed {
     let handed = clock::Instant::now();
-    let agreed = batcher.submit(intents.into_iter().map(Command::Sign).collect()).await?;
-    // A quorum has acknowledged an entry that was proposed after `handed`, which says as much as a confirmation that
-    // was asked for then. On slow disks the entries come through while confirmations, which wait behind them, do
-    // not; what was agreed must not wait for those before it may leave.
+    let agreed = batcher
+        .submit(intents.into_iter().map(Command::Sign).collect())
+        .await?;
+    // A quorum has acknowledged an entry that was proposed after `handed`, which says as much as a
+    // confirmation that was asked for then. On slow disks the entries come through while
+    // confirmations, which wait behind them, do not; what was agreed must not wait for those before
+    // it may leave.
     lease.renew(me, handed);
     Ok(agreed)
 }
@@ -111,11 +145,20 @@ mod tests {
             };
             vec![intent; count]
         };
-        let vote = |target_epoch| AgreedDuty::Attestation { source_epoch: 0, target_epoch };
-        let lengths = |call: &[Vec<SignIntent>]| runs(call.concat()).iter().map(Vec::len).collect::<Vec<_>>();
+        let vote = |target_epoch| AgreedDuty::Attestation {
+            source_epoch: 0,
+            target_epoch,
+        };
+        let lengths =
+            |call: &[Vec<SignIntent>]| runs(call.concat()).iter().map(Vec::len).collect::<Vec<_>>();
         let block = intents(AgreedDuty::Block { slot: 1 }, 9, 1);
         assert_eq!(
-            lengths(&[intents(vote(1), 9, 2), intents(vote(2), 9, 900), block, intents(vote(1), 9, 3)]),
+            lengths(&[
+                intents(vote(1), 9, 2),
+                intents(vote(2), 9, 900),
+                block,
+                intents(vote(1), 9, 3)
+            ]),
             [902, 1, 3]
         );
         assert_eq!(lengths(&[intents(vote(1), 512, 1_024)]), [380, 380, 264]);

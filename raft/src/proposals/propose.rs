@@ -37,18 +37,23 @@ pub enum ProposeError {
         /// Members, by node id, whose binary does not know the version, or that gave no answer.
         waiting_for: Vec<u64>,
     },
-    /// The command was committed and changed nothing. Only [`Cluster::commit`] reports this as an error.
+    /// The command was committed and changed nothing. Only [`Cluster::commit`] reports this as an
+    /// error.
     #[error(transparent)]
     Rejected(Rejection),
 }
 
-/// Whether a command is allowed on a full disk because it empties the outbox. Raising the rules counts, because moving
-/// the archive cursor may need newer ones.
+/// Whether a command is allowed on a full disk because it empties the outbox. Raising the rules
+/// counts, because moving the archive cursor may need newer ones.
 const fn drains_the_outbox(command: &Command) -> bool {
-    matches!(command, Command::AdvanceArchive { .. } | Command::RaiseRules { .. })
+    matches!(
+        command,
+        Command::AdvanceArchive { .. } | Command::RaiseRules { .. }
+    )
 }
 
-/// Whether a command moves the archive cursor past entries that this node has applied; no archive can have those.
+/// Whether a command moves the archive cursor past entries that this node has applied; no archive
+/// can have those.
 const fn marks_beyond(command: &Command, applied: u64) -> bool {
     matches!(command, Command::AdvanceArchive { mark, .. } if mark.index > applied)
 }
@@ -57,8 +62,12 @@ fn mismatched_outcome() -> Unavailable {
     Unavailable::because("the leader's answer does not match the command")
 }
 
-/// The command's answer or its rejection. An outcome that belongs to another kind of command is an error.
-fn read_outcome<T>(outcome: Outcome, read: fn(Outcome) -> Option<T>) -> Result<Result<T, Rejection>, Unavailable> {
+/// The command's answer or its rejection. An outcome that belongs to another kind of command is an
+/// error.
+fn read_outcome<T>(
+    outcome: Outcome,
+    read: fn(Outcome) -> Option<T>,
+) -> Result<Result<T, Rejection>, Unavailable> {
     if let Outcome::Rejected(rejection) = outcome {
         return Ok(Err(rejection));
     }
@@ -76,8 +85,8 @@ fn waiting(nodes: &[u64]) -> String {
 /// Commands sent to the leader in one call: well below [`wire::BODY_BYTES_MAX`].
 const PROPOSE_BYTES: usize = 1024 * 1024;
 
-/// How long one try to propose at another node may take: a full chunk is agreed in far less, and a frozen leader keeps
-/// its sockets open.
+/// How long one try to propose at another node may take: a full chunk is agreed in far less, and a
+/// frozen leader keeps its sockets open.
 const PROPOSE_TRY: Duration = Duration::from_secs(3);
 
 /// Pause between tries of a proposal.
@@ -85,33 +94,55 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 impl Cluster {
     /// Proposes one command from any node and waits for its answer.
-    pub async fn commit<T>(&self, proposal: Proposal<T>, deadline: Duration) -> Result<Logged<T>, ProposeError> {
+    pub async fn commit<T>(
+        &self,
+        proposal: Proposal<T>,
+        deadline: Duration,
+    ) -> Result<Logged<T>, ProposeError> {
         let committed = self.commit_all(vec![proposal], deadline).await?.pop();
         let Logged { index, answer } = committed.ok_or_else(mismatched_outcome)?;
-        Ok(Logged { index, answer: answer.map_err(ProposeError::Rejected)? })
+        Ok(Logged {
+            index,
+            answer: answer.map_err(ProposeError::Rejected)?,
+        })
     }
 
-    /// Proposes commands from any node and waits for the answer to each, in order. After an error, some of them may
-    /// have been committed.
+    /// Proposes commands from any node and waits for the answer to each, in order. After an error,
+    /// some of them may have been committed.
     pub async fn commit_all<T>(
         &self,
         proposals: Vec<Proposal<T>>,
         deadline: Duration,
     ) -> Result<Vec<Logged<Result<T, Rejection>>>, ProposeError> {
-        let (commands, readers): (_, Vec<_>) = proposals.into_iter().map(|each| (each.command, each.answer)).unzip();
+        let (commands, readers): (_, Vec<_>) = proposals
+            .into_iter()
+            .map(|each| (each.command, each.answer))
+            .unzip();
         let mut answers = Vec::with_capacity(readers.len());
-        for (Logged { index, answer }, read) in self.propose_logged(commands, deadline).await?.into_iter().zip(readers)
+        for (Logged { index, answer }, read) in self
+            .propose_logged(commands, deadline)
+            .await?
+            .into_iter()
+            .zip(readers)
         {
-            answers.push(Logged { index, answer: read_outcome(answer, read)? });
+            answers.push(Logged {
+                index,
+                answer: read_outcome(answer, read)?,
+            });
         }
         Ok(answers)
     }
 
-    /// Proposes commands from any node (forwarded to the leader) and waits for their outcomes, in order.
+    /// Proposes commands from any node (forwarded to the leader) and waits for their outcomes, in
+    /// order.
     ///
     /// # Errors
     /// [`ProposeError`]; some of the commands may have been agreed.
-    pub async fn propose(&self, commands: Vec<Command>, deadline: Duration) -> Result<Vec<Outcome>, ProposeError> {
+    pub async fn propose(
+        &self,
+        commands: Vec<Command>,
+        deadline: Duration,
+    ) -> Result<Vec<Outcome>, ProposeError> {
         let outcomes = self.propose_logged(commands, deadline).await?;
         Ok(outcomes.into_iter().map(|logged| logged.answer).collect())
     }
@@ -134,7 +165,10 @@ impl Cluster {
             bytes += codec::encode(&command).len();
             chunk.push(command);
             if bytes >= PROPOSE_BYTES {
-                outcomes.extend(self.propose_chunk(std::mem::take(&mut chunk), deadline).await?);
+                outcomes.extend(
+                    self.propose_chunk(std::mem::take(&mut chunk), deadline)
+                        .await?,
+                );
                 bytes = 0;
             }
         }
@@ -156,28 +190,47 @@ impl Cluster {
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             let tried: wire::Proposed = match self.leadership() {
-                Leadership::This => match tokio::time::timeout(left, self.propose_here(commands.clone())).await {
-                    Ok(proposed) => proposed,
-                    Err(_) => vec![Err(Failure::Unknown)],
-                },
+                Leadership::This => {
+                    match tokio::time::timeout(left, self.propose_here(commands.clone())).await {
+                        Ok(proposed) => proposed,
+                        Err(_) => vec![Err(Failure::Unknown)],
+                    }
+                }
                 Leadership::Other { id, member } => {
-                    let call = self.peers.links.call((id, &member), wire::PROPOSE, &commands, left.min(PROPOSE_TRY));
+                    let call = self.peers.links.call(
+                        (id, &member),
+                        wire::PROPOSE,
+                        &commands,
+                        left.min(PROPOSE_TRY),
+                    );
                     match self.consensus.unless_deposed(id, call).await {
                         Some(Ok(proposed)) => proposed,
                         Some(Err(error)) => vec![Err(Failure::Unreachable(one_line(&error)))],
                         None => vec![Err(Failure::Unknown)],
                     }
                 }
-                Leadership::Unknown => vec![Err(Failure::Unreachable("no leader is known".to_owned()))],
+                Leadership::Unknown => {
+                    vec![Err(Failure::Unreachable("no leader is known".to_owned()))]
+                }
             };
             if tried.contains(&Err(Failure::TooLarge)) {
-                let bytes = commands.iter().map(|command| codec::encode(command).len()).max().unwrap_or(0);
-                return Err(ProposeError::TooLarge { bytes, limit: COMMAND_BYTES_MAX });
+                let bytes = commands
+                    .iter()
+                    .map(|command| codec::encode(command).len())
+                    .max()
+                    .unwrap_or(0);
+                return Err(ProposeError::TooLarge {
+                    bytes,
+                    limit: COMMAND_BYTES_MAX,
+                });
             }
             match tried.into_iter().collect::<Result<Vec<_>, _>>() {
                 Ok(outcomes) if outcomes.len() == commands.len() => return Ok(outcomes),
                 Ok(_) if left.is_zero() => {
-                    return Err(Unavailable::because("the leader answered a different number of commands").into());
+                    return Err(Unavailable::because(
+                        "the leader answered a different number of commands",
+                    )
+                    .into());
                 }
                 Ok(_) => {}
                 Err(failure) if left.is_zero() => {
@@ -192,7 +245,9 @@ impl Cluster {
     /// Proposes in order on this node, which should lead.
     pub(crate) async fn propose_here(&self, commands: wire::Propose) -> wire::Proposed {
         if self.leadership() != Leadership::This {
-            return vec![Err(Failure::NotLeader { node: self.node_id() })];
+            return vec![Err(Failure::NotLeader {
+                node: self.node_id(),
+            })];
         }
         if self.disk.is_starved() {
             return vec![Err(Failure::Unreachable("its disk is full".to_owned()))];
@@ -201,14 +256,19 @@ impl Cluster {
             return vec![Err(failure)];
         }
         let applied = self.applied_index();
-        if commands.iter().any(|command| marks_beyond(command, applied)) {
+        if commands
+            .iter()
+            .any(|command| marks_beyond(command, applied))
+        {
             // The caller may have applied it just before this node, and will retry.
             let reason = "the archive cursor would pass its last applied entry";
             return vec![Err(Failure::Unreachable(reason.to_owned()))];
         }
         let handed = clock::Instant::now();
-        let waiting: Vec<_> =
-            commands.into_iter().map(|command| self.proposals.batcher.enqueue(vec![command])).collect();
+        let waiting: Vec<_> = commands
+            .into_iter()
+            .map(|command| self.proposals.batcher.enqueue(vec![command]))
+            .collect();
         let mut proposed = Vec::with_capacity(waiting.len());
         for reply in waiting {
             let agreed = match reply {
@@ -216,7 +276,10 @@ impl Cluster {
                 Err(failure) => Err(failure),
             };
             proposed.push(agreed.and_then(|Logged { index, mut answer }| {
-                answer.pop().map(|answer| Logged { index, answer }).ok_or(Failure::Unknown)
+                answer
+                    .pop()
+                    .map(|answer| Logged { index, answer })
+                    .ok_or(Failure::Unknown)
             }));
         }
         if proposed.iter().any(Result::is_ok) {
@@ -234,9 +297,15 @@ mod tests {
     #[test]
     fn only_the_outcome_of_the_command_is_an_answer() {
         let read = proposal::remove_data_key([1; 16]).answer;
-        assert_eq!(read_outcome(Outcome::DataKeyRemoved { was_held: true }, read).unwrap(), Ok(true));
+        assert_eq!(
+            read_outcome(Outcome::DataKeyRemoved { was_held: true }, read).unwrap(),
+            Ok(true)
+        );
         let rejected = Outcome::Rejected(Rejection::UnknownDataKey);
-        assert_eq!(read_outcome(rejected, read).unwrap(), Err(Rejection::UnknownDataKey));
+        assert_eq!(
+            read_outcome(rejected, read).unwrap(),
+            Err(Rejection::UnknownDataKey)
+        );
         assert!(read_outcome(Outcome::DataKeyHeld, read).is_err());
 
         let delete = proposal::delete_key(consigner_rules::PublicKey([1; 48]), 0).answer;

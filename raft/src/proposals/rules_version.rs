@@ -12,26 +12,32 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Pauses after which a leader of a cluster under older rules asks again whether all members know newer ones. The
-/// first are short, because the members of a new cluster are admitted within moments.
+/// Pauses after which a leader of a cluster under older rules asks again whether all members know
+/// newer ones. The first are short, because the members of a new cluster are admitted within
+/// moments.
 const ASK_AGAIN: Backoff = Backoff::new(Duration::from_millis(25), Duration::from_secs(1));
 
 /// Timeout for the command that raises the rules; it is proposed again after a failure.
 const RAISE_DEADLINE: Duration = Duration::from_secs(5);
 
-/// How long a proposal waits for rules that are about to be raised, as in a cluster's first seconds or after an
-/// upgrade's last node: a few polling rounds.
+/// How long a proposal waits for rules that are about to be raised, as in a cluster's first seconds
+/// or after an upgrade's last node: a few polling rounds.
 const RULES_WAIT: Duration = Duration::from_secs(5);
 
 /// The version assumed for a binary that reports none: the first.
 const RULES_IF_UNREPORTED: u32 = 1;
 
-/// While this node leads, raises the rules as far as all members allow, and sets the instance id once the rules have
-/// one. Runs until it is cancelled.
+/// While this node leads, raises the rules as far as all members allow, and sets the instance id
+/// once the rules have one. Runs until it is cancelled.
 pub async fn raise_rules(cluster: Cluster) {
-    // Start right after initialisation: without an instance id, a cluster cannot be told from another.
+    // Start right after initialisation: without an instance id, a cluster cannot be told from
+    // another.
     let mut applied = cluster.consensus.applied.watch_index();
-    if applied.wait_for(|_| cluster.read(|state| state.identity().is_some())).await.is_err() {
+    if applied
+        .wait_for(|_| cluster.read(|state| state.identity().is_some()))
+        .await
+        .is_err()
+    {
         return;
     }
     drop(applied);
@@ -73,54 +79,88 @@ async fn name_instance(cluster: &Cluster) {
         return;
     }
     if let Err(error) = cluster.propose(vec![command], RAISE_DEADLINE).await {
-        tracing::info!(error = one_line(&error), "the cluster has no instance id yet");
+        tracing::info!(
+            error = one_line(&error),
+            "the cluster has no instance id yet"
+        );
     }
 }
 
 async fn raise(cluster: &Cluster, version: u32) {
-    match cluster.propose(vec![Command::RaiseRules { version }], RAISE_DEADLINE).await {
+    match cluster
+        .propose(vec![Command::RaiseRules { version }], RAISE_DEADLINE)
+        .await
+    {
         Ok(outcomes) if outcomes == [Outcome::RulesRaised(version)] => {}
         Ok(outcomes) => tracing::warn!(version, ?outcomes, "the rules were not raised"),
-        Err(error) => tracing::info!(version, error = one_line(&error), "the rules could not be raised yet"),
+        Err(error) => tracing::info!(
+            version,
+            error = one_line(&error),
+            "the rules could not be raised yet"
+        ),
     }
 }
 
 /// The newest rules version of each member; `None` for one that did not answer.
 type MemberRules = BTreeMap<u64, Option<u32>>;
 
-/// The newest rules that every member knows; `None` while one does not answer: it may be the one not upgraded yet.
+/// The newest rules that every member knows; `None` while one does not answer: it may be the one
+/// not upgraded yet.
 fn known_to_all(members: &MemberRules) -> Option<u32> {
-    members.values().copied().collect::<Option<Vec<u32>>>()?.into_iter().min()
+    members
+        .values()
+        .copied()
+        .collect::<Option<Vec<u32>>>()?
+        .into_iter()
+        .min()
 }
 
 /// The members that stand in the way of a version.
 fn lacking(members: &MemberRules, needed: u32) -> Vec<u64> {
-    members.iter().filter(|(_, known)| known.unwrap_or(0) < needed).map(|(id, _)| *id).collect()
+    members
+        .iter()
+        .filter(|(_, known)| known.unwrap_or(0) < needed)
+        .map(|(id, _)| *id)
+        .collect()
 }
 
 fn needed_by(commands: &[Command]) -> u32 {
-    commands.iter().map(Command::rules_needed).max().unwrap_or(0)
+    commands
+        .iter()
+        .map(Command::rules_needed)
+        .max()
+        .unwrap_or(0)
 }
 
 impl Cluster {
-    /// The members, by node id, whose binary does not know a version of the rules, or that give no answer.
+    /// The members, by node id, whose binary does not know a version of the rules, or that give no
+    /// answer.
     pub async fn members_lacking_rules(&self, needed: u32) -> Vec<u64> {
         lacking(&self.rules_known().await, needed)
     }
 
     /// Whether commands of these rules can be proposed: the cluster has them, or is about to.
     pub async fn supports_rules(&self, needed: u32) -> bool {
-        self.read(|state| state.rules_version()) >= needed || self.members_lacking_rules(needed).await.is_empty()
+        self.read(|state| state.rules_version()) >= needed
+            || self.members_lacking_rules(needed).await.is_empty()
     }
 
     /// Asks every member, voters and learners.
     async fn rules_known(&self) -> MemberRules {
         let known = |status: NodeStatus| status.rules_max.max(RULES_IF_UNREPORTED);
-        self.cluster_status().await.into_iter().map(|(id, status)| (id, status.ok().map(known))).collect()
+        self.cluster_status()
+            .await
+            .into_iter()
+            .map(|(id, status)| (id, status.ok().map(known)))
+            .collect()
     }
 
     /// Returns once the cluster's rules version has these commands.
-    pub(crate) async fn await_rules_for(&self, commands: &[Command], deadline: Instant) -> Result<(), ProposeError> {
+    pub(crate) async fn await_rules_for(
+        &self,
+        commands: &[Command],
+        deadline: Instant,
+    ) -> Result<(), ProposeError> {
         let needed = needed_by(commands);
         let current = || self.read(|state| state.rules_version());
         // Before the identity there are no rules to raise; the command is rejected for that reason.
@@ -130,11 +170,18 @@ impl Cluster {
         let mut applied = self.consensus.applied.watch_index();
         let raised = applied.wait_for(|_| current() >= needed);
         let until = deadline.min(Instant::now() + RULES_WAIT);
-        if tokio::time::timeout_at(until, raised).await.is_ok_and(|raised| raised.is_ok()) {
+        if tokio::time::timeout_at(until, raised)
+            .await
+            .is_ok_and(|raised| raised.is_ok())
+        {
             return Ok(());
         }
         let waiting_for = self.members_lacking_rules(needed).await;
-        Err(ProposeError::NeedsRules { needed, current: current(), waiting_for })
+        Err(ProposeError::NeedsRules {
+            needed,
+            current: current(),
+            waiting_for,
+        })
     }
 
     /// Refuses commands that a member may be unable to read, and rules that would stop this node.
@@ -148,7 +195,10 @@ impl Cluster {
             if let Command::RaiseRules { version } = command
                 && *version > supported_rules()
             {
-                return Err(Failure::NeedsRules { needed: *version, current: supported_rules() });
+                return Err(Failure::NeedsRules {
+                    needed: *version,
+                    current: supported_rules(),
+                });
             }
         }
         Ok(())
@@ -168,10 +218,16 @@ mod tests {
         let all = cluster(&[Some(3), Some(3), Some(3)]);
         assert_eq!((known_to_all(&all), lacking(&all, 3)), (Some(3), vec![]));
         let one_old = cluster(&[Some(3), Some(2), Some(3)]);
-        assert_eq!((known_to_all(&one_old), lacking(&one_old, 3)), (Some(2), vec![2]));
+        assert_eq!(
+            (known_to_all(&one_old), lacking(&one_old, 3)),
+            (Some(2), vec![2])
+        );
         // A member that does not answer may be the one that was not upgraded.
         let one_down = cluster(&[Some(3), Some(3), None]);
-        assert_eq!((known_to_all(&one_down), lacking(&one_down, 2)), (None, vec![3]));
+        assert_eq!(
+            (known_to_all(&one_down), lacking(&one_down, 2)),
+            (None, vec![3])
+        );
         assert_eq!(known_to_all(&MemberRules::new()), None);
     }
 }

@@ -1,4 +1,5 @@
-//! What a node decides about sign requests before it asks the log: policy, key and chain, in one look at the state.
+//! What a node decides about sign requests before it asks the log: policy, key and chain, in one
+//! look at the state.
 
 use crate::cluster::Cluster;
 use crate::proposals::authorization::{Admit, Authorization, AuthorizeError, awaited_resume};
@@ -21,14 +22,19 @@ impl Progress {
         matches!(self, Self::Open(_))
     }
 
-    /// "No" is said only by a node with a live lease: one that comes back may know an older policy than the cluster's.
-    /// So is a "yes" that no verdict follows: with a live lease this node knows every change that was acknowledged.
+    /// "No" is said only by a node with a live lease: one that comes back may know an older policy
+    /// than the cluster's. So is a "yes" that no verdict follows: with a live lease this node knows
+    /// every change that was acknowledged.
     const fn needs_lease(&self) -> bool {
-        matches!(self, Self::Done(Ok(Authorization::Local(_)) | Err(AuthorizeError::Denied { .. })))
+        matches!(
+            self,
+            Self::Done(Ok(Authorization::Local(_)) | Err(AuthorizeError::Denied { .. }))
+        )
     }
 
-    /// A key that is not held here may have just been imported elsewhere. So a node answers "unknown" only after
-    /// applying everything that the leader had committed when the request arrived.
+    /// A key that is not held here may have just been imported elsewhere. So a node answers
+    /// "unknown" only after applying everything that the leader had committed when the request
+    /// arrived.
     const fn needs_barrier(&self) -> bool {
         matches!(self, Self::Done(Err(AuthorizeError::UnknownKey(_))))
     }
@@ -38,45 +44,65 @@ impl Progress {
 pub struct Screened {
     /// One for each request, in order.
     pub progress: Vec<Progress>,
-    /// The version that the open ones are admitted under. It is read under the same lock: no policy can come between.
+    /// The version that the open ones are admitted under. It is read under the same lock: no policy
+    /// can come between.
     pub policy_version: u64,
 }
 
 impl Screened {
     /// Gives this answer to the requests that `is_meant` picks.
     pub fn fail(&mut self, is_meant: fn(&Progress) -> bool, error: &AuthorizeError) {
-        for progress in self.progress.iter_mut().filter(|progress| is_meant(progress)) {
+        for progress in self
+            .progress
+            .iter_mut()
+            .filter(|progress| is_meant(progress))
+        {
             *progress = Progress::Done(Err(error.clone()));
         }
     }
 }
 
 impl Cluster {
-    /// Looks at the state, and again after a wait if an answer needs the lease or a barrier. All share each wait.
-    pub(super) async fn screen(&self, requests: &[SignRequest], admit: Admit<'_>, deadline: Instant) -> Screened {
+    /// Looks at the state, and again after a wait if an answer needs the lease or a barrier. All
+    /// share each wait.
+    pub(super) async fn screen(
+        &self,
+        requests: &[SignRequest],
+        admit: Admit<'_>,
+        deadline: Instant,
+    ) -> Screened {
         let mut no_lease = None;
         let mut barrier = None;
         loop {
             let has_lease = self.liveness.lease.is_alive();
             let network = self.signs_for_its_network();
             let mut screened = self.read(|state| {
-                let judge =
-                    |request| look(state, request, admit, &network).unwrap_or_else(|no| Progress::Done(Err(no)));
+                let judge = |request| {
+                    look(state, request, admit, &network)
+                        .unwrap_or_else(|no| Progress::Done(Err(no)))
+                };
                 Screened {
                     progress: requests.iter().map(judge).collect(),
                     policy_version: state.cluster().policy_version,
                 }
             });
-            // Those that only lack a verdict keep most of their time, however long the others would wait.
+            // Those that only lack a verdict keep most of their time, however long the others would
+            // wait.
             let until = if screened.progress.iter().any(Progress::is_open) {
                 deadline - deadline.saturating_duration_since(Instant::now()) * 3 / 4
             } else {
                 deadline
             };
-            if !has_lease && no_lease.is_none() && screened.progress.iter().any(Progress::needs_lease) {
+            if !has_lease
+                && no_lease.is_none()
+                && screened.progress.iter().any(Progress::needs_lease)
+            {
                 no_lease = self.liveness.await_lease(until).await.err();
             } else if barrier.is_none() && screened.progress.iter().any(Progress::needs_barrier) {
-                barrier = Some(self.barrier(until.saturating_duration_since(Instant::now())).await);
+                barrier = Some(
+                    self.barrier(until.saturating_duration_since(Instant::now()))
+                        .await,
+                );
             } else {
                 if let Some(error) = no_lease {
                     screened.fail(Progress::needs_lease, &error.into());
@@ -90,7 +116,12 @@ impl Cluster {
     }
 
     /// Admits the open requests under the policy of now.
-    pub(super) fn readmit(&self, requests: &[SignRequest], admit: Admit<'_>, screened: &mut Screened) {
+    pub(super) fn readmit(
+        &self,
+        requests: &[SignRequest],
+        admit: Admit<'_>,
+        screened: &mut Screened,
+    ) {
         self.read(|state| {
             screened.policy_version = state.cluster().policy_version;
             for (request, progress) in requests.iter().zip(&mut screened.progress) {
@@ -115,9 +146,14 @@ fn look(
         return Err(AuthorizeError::UnknownKey(request.public_key));
     }
     network.clone()?;
-    let identity = state.identity().ok_or_else(|| AuthorizeError::unavailable("the cluster is not initialised yet"))?;
+    let identity = state
+        .identity()
+        .ok_or_else(|| AuthorizeError::unavailable("the cluster is not initialised yet"))?;
     let expected = identity.genesis_validators_root;
-    if let Some(got) = request.genesis_validators_root.filter(|got| *got != expected) {
+    if let Some(got) = request
+        .genesis_validators_root
+        .filter(|got| *got != expected)
+    {
         return Err(AuthorizeError::OtherChain { expected, got });
     }
     if let Some(reason) = awaited_resume(state) {
@@ -125,10 +161,12 @@ fn look(
     }
     match (&request.path, request.unslashable()) {
         (SignPath::Agreed(duty), _) => Ok(Progress::Open(*duty)),
-        (SignPath::Local(_), Some(unslashable)) => Ok(Progress::Done(Ok(Authorization::Local(unslashable)))),
-        // `unslashable` answers `Some` for every local path; without one there is no authorization.
-        (SignPath::Local(_), None) => {
-            Err(AuthorizeError::unavailable("the request is neither slashable nor unslashable"))
+        (SignPath::Local(_), Some(unslashable)) => {
+            Ok(Progress::Done(Ok(Authorization::Local(unslashable))))
         }
+        // `unslashable` answers `Some` for every local path; without one there is no authorization.
+        (SignPath::Local(_), None) => Err(AuthorizeError::unavailable(
+            "the request is neither slashable nor unslashable",
+        )),
     }
 }

@@ -1,11 +1,12 @@
 //! Lets concurrent callers share one answer.
 //!
-//! A caller joins the next round, never one that began before it came, so no answer is older than its call. The
-//! question must end by itself.
+//! A caller joins the next round, never one that began before it came, so no answer is older than
+//! its call. The question must end by itself.
 
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-/// Shares the answers to one question. At most one is being asked, and at most one is gathering callers.
+/// Shares the answers to one question. At most one is being asked, and at most one is gathering
+/// callers.
 pub struct SingleFlight<A> {
     /// Held while a round is asked.
     turn: tokio::sync::Mutex<()>,
@@ -17,13 +18,17 @@ type Round<A> = Arc<OnceLock<A>>;
 
 impl<A> Default for SingleFlight<A> {
     fn default() -> Self {
-        Self { turn: tokio::sync::Mutex::default(), gathering: Mutex::default() }
+        Self {
+            turn: tokio::sync::Mutex::default(),
+            gathering: Mutex::default(),
+        }
     }
 }
 
 impl<A: Clone> SingleFlight<A> {
-    /// The answer to a question that was asked after this call. `question` is asked only if no other caller of the same
-    /// round has asked its own; if that one gives up on the way, the next of the round asks.
+    /// The answer to a question that was asked after this call. `question` is asked only if no
+    /// other caller of the same round has asked its own; if that one gives up on the way, the next
+    /// of the round asks.
     pub async fn ask(&self, question: impl Future<Output = A>) -> A {
         let round = self.join();
         let _turn = self.turn.lock().await;
@@ -36,14 +41,23 @@ impl<A: Clone> SingleFlight<A> {
     }
 
     fn join(&self) -> Round<A> {
-        let mut gathering = self.gathering.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut gathering = self
+            .gathering
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         Arc::clone(gathering.get_or_insert_with(Arc::default))
     }
 
     /// From here on newcomers gather for the next round.
     fn close(&self, round: &Round<A>) {
-        let mut gathering = self.gathering.lock().unwrap_or_else(PoisonError::into_inner);
-        if gathering.as_ref().is_some_and(|gathering| Arc::ptr_eq(gathering, round)) {
+        let mut gathering = self
+            .gathering
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        if gathering
+            .as_ref()
+            .is_some_and(|gathering| Arc::ptr_eq(gathering, round))
+        {
             *gathering = None;
         }
     }

@@ -1,4 +1,5 @@
-//! The traces of intents. Their contexts travel in [`HEADER_TRACES`], beside the intents, so none can reach the log.
+//! The traces of intents. Their contexts travel in [`HEADER_TRACES`], beside the intents, so none
+//! can reach the log.
 
 use crate::peer::wire::{Authorized, Failure, HEADER_TRACES};
 use crate::types::Logged;
@@ -7,13 +8,18 @@ use consigner_rules::{Ruling, Verdict};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use std::collections::BTreeMap;
 
-/// Most traced intents in one call: their header takes half of the 32 KiB that every release accepts.
+/// Most traced intents in one call: their header takes half of the 32 KiB that every release
+/// accepts.
 pub const TRACED_MAX: usize = 256;
 
 /// The header for the contexts of a call's intents; `None` if none is traced.
-pub fn header(contexts: impl Iterator<Item = Option<Context>>) -> Option<(HeaderName, HeaderValue)> {
-    let entries: Vec<String> =
-        contexts.enumerate().filter_map(|(position, context)| Some(format!("{position}={}", context?))).collect();
+pub fn header(
+    contexts: impl Iterator<Item = Option<Context>>,
+) -> Option<(HeaderName, HeaderValue)> {
+    let entries: Vec<String> = contexts
+        .enumerate()
+        .filter_map(|(position, context)| Some(format!("{position}={}", context?)))
+        .collect();
     if entries.is_empty() {
         return None;
     }
@@ -25,12 +31,22 @@ pub fn header(contexts: impl Iterator<Item = Option<Context>>) -> Option<(Header
 
 /// The contexts of a call's intents, by position; none if this node does not trace.
 pub fn contexts(headers: &HeaderMap) -> BTreeMap<usize, Context> {
-    if trace::is_on() { headers.get(HEADER_TRACES).map(read).unwrap_or_default() } else { BTreeMap::new() }
+    if trace::is_on() {
+        headers.get(HEADER_TRACES).map(read).unwrap_or_default()
+    } else {
+        BTreeMap::new()
+    }
 }
 
 fn read(header: &HeaderValue) -> BTreeMap<usize, Context> {
-    let entries = header.to_str().unwrap_or_default().split(',').filter_map(|entry| entry.split_once('='));
-    entries.filter_map(|(position, context)| position.parse().ok().zip(Context::parse(context))).collect()
+    let entries = header
+        .to_str()
+        .unwrap_or_default()
+        .split(',')
+        .filter_map(|entry| entry.split_once('='));
+    entries
+        .filter_map(|(position, context)| position.parse().ok().zip(Context::parse(context)))
+        .collect()
 }
 
 /// Notes what became of an intent.
@@ -47,7 +63,10 @@ pub fn describe(record: &mut Record, answer: &Result<Logged<Verdict>, Failure>) 
 /// Notes what became of intents that were sent together. The first stands for all.
 pub fn tried(record: &mut Record, answers: &Result<Authorized, Failure>) {
     match answers {
-        Ok(answers) => answers.iter().take(1).for_each(|first| describe(record, first)),
+        Ok(answers) => answers
+            .iter()
+            .take(1)
+            .for_each(|first| describe(record, first)),
         Err(failure) => record.fail(failure),
     }
 }
@@ -69,14 +88,22 @@ mod tests {
     use consigner_net::ListenerLimits;
 
     const fn context(span_id: u64) -> Context {
-        Context { trace_id: 1, span_id, is_sampled: true }
+        Context {
+            trace_id: 1,
+            span_id,
+            is_sampled: true,
+        }
     }
 
     #[test]
     fn each_context_arrives_at_the_position_of_its_intent() {
         assert_eq!(header([None, None].into_iter()), None);
-        let (_, value) = header([None, Some(context(5)), None, Some(context(6))].into_iter()).unwrap();
-        assert_eq!(read(&value), BTreeMap::from([(1, context(5)), (3, context(6))]));
+        let (_, value) =
+            header([None, Some(context(5)), None, Some(context(6))].into_iter()).unwrap();
+        assert_eq!(
+            read(&value),
+            BTreeMap::from([(1, context(5)), (3, context(6))])
+        );
         let damaged = HeaderValue::try_from(format!("x,0=y,-1={0},2={0}", context(7))).unwrap();
         assert_eq!(read(&damaged), BTreeMap::from([(2, context(7))]));
     }
@@ -85,6 +112,10 @@ mod tests {
     fn the_longest_header_leaves_room_for_the_others() {
         let last = std::iter::repeat_n(None, 1_000).chain([Some(context(1)); TRACED_MAX]);
         let (_, value) = header(last).unwrap();
-        assert!(value.len() <= ListenerLimits::default().http2_header_bytes as usize / 2, "{}", value.len());
+        assert!(
+            value.len() <= ListenerLimits::default().http2_header_bytes as usize / 2,
+            "{}",
+            value.len()
+        );
     }
 }

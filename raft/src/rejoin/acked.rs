@@ -19,12 +19,25 @@ pub struct AckedPositions {
 impl AckedPositions {
     /// Starts with only `noted`, the positions recorded in the log.
     pub fn new(noted: BTreeMap<u64, NodePosition>) -> Self {
-        Self { noted, ..Self::default() }
+        Self {
+            noted,
+            ..Self::default()
+        }
     }
 
-    /// A follower holds the leader's log up to `matched`. `term` is the leader's, `committed` how far it has agreed.
-    pub fn acknowledged(&self, node: u64, term: u64, matched: Option<LogPosition>, committed: Option<LogPosition>) {
-        self.lock().entry(node).or_default().acknowledged(term, matched, committed);
+    /// A follower holds the leader's log up to `matched`. `term` is the leader's, `committed` how
+    /// far it has agreed.
+    pub fn acknowledged(
+        &self,
+        node: u64,
+        term: u64,
+        matched: Option<LogPosition>,
+        committed: Option<LogPosition>,
+    ) {
+        self.lock()
+            .entry(node)
+            .or_default()
+            .acknowledged(term, matched, committed);
     }
 
     /// A peer gave this node its vote.
@@ -42,7 +55,8 @@ impl AckedPositions {
         self.lock().get(&node).and_then(|seen| seen.matched(term))
     }
 
-    /// The position that a peer's disk must reach, from this process's observations and the recorded positions.
+    /// The position that a peer's disk must reach, from this process's observations and the
+    /// recorded positions.
     pub fn behind(&self, node: u64, noted: Option<NodePosition>, term: u64) -> Behind {
         let seen = self.lock().get(&node).copied().unwrap_or_default();
         let noted = noted.max(self.noted.get(&node).copied());
@@ -56,10 +70,18 @@ impl AckedPositions {
 
 /// The log's form of a noted position.
 pub fn position(noted: NodePosition) -> LogPosition {
-    LogPosition { term: noted.term, node: noted.leader, index: noted.index }
+    LogPosition {
+        term: noted.term,
+        node: noted.leader,
+        index: noted.index,
+    }
 }
 
 /// The noted form of a position.
 pub fn noted(position: LogPosition) -> NodePosition {
-    NodePosition { term: position.term, leader: position.node, index: position.index }
+    NodePosition {
+        term: position.term,
+        leader: position.node,
+        index: position.index,
+    }
 }

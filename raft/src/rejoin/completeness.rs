@@ -13,12 +13,17 @@ use std::time::Duration;
 /// Polls of the other voters per lease length.
 pub const LOOKS_PER_LEASE: u32 = 3;
 
-/// The state of a voter that answers. One that has lost what it acknowledged takes no more appends of this node.
+/// The state of a voter that answers. One that has lost what it acknowledged takes no more appends
+/// of this node.
 pub fn voter_state(node: u64, answer: &PreVote, acked: &AckedPositions) -> VoterState {
     if answer.last.is_some() && answer.last < acked.matched(node, answer.term) {
         return VoterState::Refused;
     }
-    if answer.agrees { VoterState::Idle } else { VoterState::Active }
+    if answer.agrees {
+        VoterState::Idle
+    } else {
+        VoterState::Active
+    }
 }
 
 /// Tracks whether this node holds every committed record.
@@ -32,7 +37,10 @@ pub struct Completeness {
 impl Completeness {
     /// Has seen nothing yet.
     pub fn new(lease: Duration) -> Self {
-        Self { observations: Mutex::new(Observations::new(lease)), sees_quorum: AtomicBool::new(false) }
+        Self {
+            observations: Mutex::new(Observations::new(lease)),
+            sees_quorum: AtomicBool::new(false),
+        }
     }
 
     /// Records that this node had applied everything committed at `since`.
@@ -51,15 +59,27 @@ impl Completeness {
     }
 
     /// Records a poll of all other voters that began at `asked`.
-    pub fn look(&self, voters: &[BTreeSet<u64>], me: u64, asked: Instant, states: &BTreeMap<u64, VoterState>) {
-        let reached = states.iter().filter(|(_, state)| matches!(state, VoterState::Active | VoterState::Idle));
+    pub fn look(
+        &self,
+        voters: &[BTreeSet<u64>],
+        me: u64,
+        asked: Instant,
+        states: &BTreeMap<u64, VoterState>,
+    ) {
+        let reached = states
+            .iter()
+            .filter(|(_, state)| matches!(state, VoterState::Active | VoterState::Idle));
         let reached = reached.map(|(node, _)| *node).collect();
-        self.sees_quorum.store(is_quorum_with(voters, me, &reached), Ordering::Relaxed);
+        self.sees_quorum
+            .store(is_quorum_with(voters, me, &reached), Ordering::Relaxed);
 
-        self.lock().poll(voters, me, (asked.0, Instant::now().0), states);
+        self.lock()
+            .poll(voters, me, (asked.0, Instant::now().0), states);
     }
 
     fn lock(&self) -> MutexGuard<'_, Observations> {
-        self.observations.lock().unwrap_or_else(PoisonError::into_inner)
+        self.observations
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -17,21 +17,40 @@ impl Cluster {
     pub(crate) async fn greet(&self, from: Admitted, hello: Hello) -> Result<Greeting, Refusal> {
         let node = from.node;
         // A node without a membership has no grounds to refuse, and nothing to store.
-        let Some(member) = self.peers.guard.member(node) else { return Ok(Greeting::Welcome(self.welcome())) };
+        let Some(member) = self.peers.guard.member(node) else {
+            return Ok(Greeting::Welcome(self.welcome()));
+        };
         self.rejoin.guard.hear(node, hello.last);
-        let known = self.rejoin.incarnations.judge(node, &from.boot, &member.incarnation)?;
+        let known = self
+            .rejoin
+            .incarnations
+            .judge(node, &from.boot, &member.incarnation)?;
         // Checked for a known start, too: a member that knew less may have reported it.
         let noted = self.read(|state| state.position_of(node));
         let behind = self.rejoin.acked.behind(node, noted, hello.term);
         if behind.holds(hello.last, hello.term) {
-            let reason = Refusal::RolledBack { node, last: hello.last, term: hello.term, behind }.to_string();
+            let reason = Refusal::RolledBack {
+                node,
+                last: hello.last,
+                term: hello.term,
+                behind,
+            }
+            .to_string();
             if known == BootOrder::Same && hello.term >= behind.term {
                 // In a task of its own: the refusal must not wait for it.
-                tokio::spawn(self.clone().report_unless_overtaken((node, member), behind.floor, reason.clone()));
+                tokio::spawn(self.clone().report_unless_overtaken(
+                    (node, member),
+                    behind.floor,
+                    reason.clone(),
+                ));
             } else {
                 report_rollback(&reason);
             }
-            return Ok(Greeting::Behind { floor: behind.floor, term: behind.term, reason });
+            return Ok(Greeting::Behind {
+                floor: behind.floor,
+                term: behind.term,
+                reason,
+            });
         }
         if known == BootOrder::Same {
             return Ok(Greeting::Welcome(self.welcome()));
@@ -40,13 +59,18 @@ impl Cluster {
             let deadline = WHO_DEADLINE + self.peers.links.probes.round_trip(node);
             let serving = self.peers.links.who((node, &member), deadline).await.ok();
             return match serving.filter(|serving| *serving != from.boot) {
-                Some(_) => Err(Refusal::TwoStarts { node, address: member.peer_addr }),
+                Some(_) => Err(Refusal::TwoStarts {
+                    node,
+                    address: member.peer_addr,
+                }),
                 None => Ok(Greeting::Welcome(self.welcome())),
             };
         }
         let book = std::sync::Arc::clone(&self.rejoin.incarnations);
         let boot = from.boot;
-        let remembered = tokio::task::spawn_blocking(move || book.let_in(node, &boot, &member.incarnation)).await;
+        let remembered =
+            tokio::task::spawn_blocking(move || book.let_in(node, &boot, &member.incarnation))
+                .await;
         match remembered {
             Ok(remembered) => remembered?,
             Err(error) => return Err(BootRefusal::Memory(std::io::Error::other(error)).into()),
@@ -57,12 +81,27 @@ impl Cluster {
         Ok(Greeting::Welcome(self.welcome()))
     }
 
-    /// A running node's hello may be overtaken by its next acknowledgement. That must not alert an operator.
-    async fn report_unless_overtaken(self, (node, member): (u64, Member), floor: Option<LogPosition>, reason: String) {
-        let is_behind = match self.peers.links.call((node, &member), wire::HOLDINGS, &(), HELLO_DEADLINE).await {
+    /// A running node's hello may be overtaken by its next acknowledgement. That must not alert an
+    /// operator.
+    async fn report_unless_overtaken(
+        self,
+        (node, member): (u64, Member),
+        floor: Option<LogPosition>,
+        reason: String,
+    ) {
+        let is_behind = match self
+            .peers
+            .links
+            .call((node, &member), wire::HOLDINGS, &(), HELLO_DEADLINE)
+            .await
+        {
             Ok(Holdings { last, .. }) => last < floor,
-            // A node that was rolled back ends its process, which closes the connection. This one is only slow.
-            Err(CallError::Channel { source: ChannelError::Deadline { .. }, .. }) => false,
+            // A node that was rolled back ends its process, which closes the connection. This one
+            // is only slow.
+            Err(CallError::Channel {
+                source: ChannelError::Deadline { .. },
+                ..
+            }) => false,
             Err(_) => true,
         };
 
@@ -72,14 +111,23 @@ impl Cluster {
     }
 
     fn welcome(&self) -> Welcome {
-        Welcome { boots: self.rejoin.incarnations.all(), members: self.consensus.members() }
+        Welcome {
+            boots: self.rejoin.incarnations.all(),
+            members: self.consensus.members(),
+        }
     }
 
     /// What this node's disk holds, for a peer that has started.
     pub(crate) fn holdings(&self) -> Holdings {
         let is_floor_due = self.floor.is_due();
-        let is_complete = self.rejoin.guard.is_open() && !is_floor_due && self.rejoin.completeness.is_complete();
-        Holdings { last: self.consensus.disk_position().0, is_complete, is_floor_due, clock_ms: now_ms() }
+        let is_complete =
+            self.rejoin.guard.is_open() && !is_floor_due && self.rejoin.completeness.is_complete();
+        Holdings {
+            last: self.consensus.disk_position().0,
+            is_complete,
+            is_floor_due,
+            clock_ms: now_ms(),
+        }
     }
 }
 

@@ -13,7 +13,8 @@ use tokio::sync::Notify;
 /// The file that keeps a node from starting once it has been told of its rollback.
 pub const ROLLED_BACK: &str = "rolled-back";
 
-/// Closed at a start, opened by the join handshake or by the operator, and closed for good when this node is expelled.
+/// Closed at a start, opened by the join handshake or by the operator, and closed for good when
+/// this node is expelled.
 #[derive(Default)]
 pub struct RejoinGuard {
     /// [`ROLLED_BACK`], until it is written.
@@ -42,12 +43,13 @@ struct Waiting {
     heard: BTreeMap<u64, (Duration, Option<LogPosition>)>,
     /// The membership that a stranger claims.
     claim: Option<MembershipClaim>,
-    /// Until its log reaches this, this node does not stand, and votes for or follows only logs that reach it.
+    /// Until its log reaches this, this node does not stand, and votes for or follows only logs
+    /// that reach it.
     reach: Option<LogPosition>,
 }
 
-/// The claim of a node that knows this disk but says it joined while this node was down. Only an operator can confirm
-/// it.
+/// The claim of a node that knows this disk but says it joined while this node was down. Only an
+/// operator can confirm it.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "node {by}, by its certificate {certificate}, says that it joined while this node was away, and that the members are \
@@ -81,7 +83,10 @@ pub enum AcceptRestartError {
 impl RejoinGuard {
     /// Closed until it is opened, unless there is nobody to ask.
     pub fn new(is_open: bool) -> Self {
-        let guard = Self { is_open: AtomicBool::new(is_open), ..Self::default() };
+        let guard = Self {
+            is_open: AtomicBool::new(is_open),
+            ..Self::default()
+        };
         let reason = "this node has started and has not asked the other members yet".to_owned();
         // The operator cannot override before the members have been asked.
         guard.wait(reason, BTreeSet::new(), true);
@@ -91,7 +96,10 @@ impl RejoinGuard {
     /// Names the file that [`Self::expel_for_good`] writes.
     #[must_use]
     pub fn with_note(self, note: Note) -> Self {
-        Self { note: Mutex::new(Some(note)), ..self }
+        Self {
+            note: Mutex::new(Some(note)),
+            ..self
+        }
     }
 
     /// Whether this node may vote, stand, and take appends.
@@ -117,7 +125,8 @@ impl RejoinGuard {
         self.lock().expelled.is_some()
     }
 
-    /// Closes it for later starts too: by then the peer that noticed the rollback may be gone. Blocks for a disk write.
+    /// Closes it for later starts too: by then the peer that noticed the rollback may be gone.
+    /// Blocks for a disk write.
     pub fn expel_for_good(&self, reason: &str) {
         self.expel(reason);
 
@@ -137,7 +146,8 @@ impl RejoinGuard {
         self.news.notify_one();
     }
 
-    /// Opens it, unless it is closed for good. See [`consigner_safety::admission::Admission::Enter`] for `reach`.
+    /// Opens it, unless it is closed for good. See
+    /// [`consigner_safety::admission::Admission::Enter`] for `reach`.
     pub fn open(&self, reach: Option<LogPosition>) {
         let mut waiting = self.lock();
         if waiting.expelled.is_none() {
@@ -155,14 +165,18 @@ impl RejoinGuard {
         waiting.is_held_back = is_held_back;
     }
 
-    /// Opens the guard although too few members answer. Returns the silent members, and any claim that the operator
-    /// accepts.
-    pub(super) fn accept(&self) -> Result<(BTreeSet<u64>, Option<MembershipClaim>), AcceptRestartError> {
+    /// Opens the guard although too few members answer. Returns the silent members, and any claim
+    /// that the operator accepts.
+    pub(super) fn accept(
+        &self,
+    ) -> Result<(BTreeSet<u64>, Option<MembershipClaim>), AcceptRestartError> {
         let mut waiting = self.lock();
         let is_open = self.is_open();
         match &waiting.expelled {
             Some(reason) => return Err(AcceptRestartError::Refused(reason.clone())),
-            None if is_open && waiting.claim.is_none() => return Err(AcceptRestartError::NotWaiting),
+            None if is_open && waiting.claim.is_none() => {
+                return Err(AcceptRestartError::NotWaiting);
+            }
             None if !is_open && waiting.is_held_back => {
                 return Err(AcceptRestartError::Refused(waiting.reason.clone()));
             }
@@ -176,7 +190,8 @@ impl RejoinGuard {
         Ok(accepted)
     }
 
-    /// Whether this node's log, which ends at `last`, has just reached the required position. True only once.
+    /// Whether this node's log, which ends at `last`, has just reached the required position. True
+    /// only once.
     pub fn reaches(&self, last: Option<LogPosition>) -> bool {
         let mut waiting = self.lock();
         let is_there = waiting.reach.is_some_and(|reach| last >= Some(reach));
@@ -201,7 +216,8 @@ impl RejoinGuard {
         self.lock().reach.is_some_and(|reach| last < Some(reach))
     }
 
-    /// Whether this node, whose log ends at `last`, may vote for or follow one whose log ends at `theirs`.
+    /// Whether this node, whose log ends at `last`, may vote for or follow one whose log ends at
+    /// `theirs`.
     pub fn may_back(&self, theirs: Option<LogPosition>, last: Option<LogPosition>) -> bool {
         !self.lags(last) || !self.lags(theirs)
     }
@@ -209,8 +225,15 @@ impl RejoinGuard {
     /// Keeps a stranger's claim, unless a newer one is held.
     pub fn hear_claim(&self, claim: MembershipClaim) {
         let mut waiting = self.lock();
-        if waiting.claim.as_ref().is_none_or(|known| known.since < claim.since) {
-            tracing::warn!(claim = claim.to_string(), "an unknown node claims to be a member");
+        if waiting
+            .claim
+            .as_ref()
+            .is_none_or(|known| known.since < claim.since)
+        {
+            tracing::warn!(
+                claim = claim.to_string(),
+                "an unknown node claims to be a member"
+            );
             waiting.claim = Some(claim);
         }
     }
@@ -230,8 +253,8 @@ impl RejoinGuard {
         self.news.notify_one();
     }
 
-    /// Announces this start to all members again, because the membership changed or an unknown node called. This waits
-    /// for the next round, so that a stranger cannot set the pace.
+    /// Announces this start to all members again, because the membership changed or an unknown node
+    /// called. This waits for the next round, so that a stranger cannot set the pace.
     pub fn reannounce(&self) {
         self.lock().reannounce_all = true;
     }

@@ -1,5 +1,5 @@
-//! The asking side of the join handshake: makes the calls that [`Handshake`] decides on, and greets members that were
-//! down when they return.
+//! The asking side of the join handshake: makes the calls that [`Handshake`] decides on, and greets
+//! members that were down when they return.
 
 use super::quorum::RejoinQuorum;
 use super::wait_reason::wait_reason;
@@ -15,13 +15,16 @@ use consigner_base::error::one_line;
 use consigner_base::time::now_ms;
 use consigner_safety::admission::Holdings;
 use consigner_safety::admission::acked::Behind;
-use consigner_safety::admission::handshake::{Action, Answer, Handshake, LocalView, Round, Terms, Wait};
+use consigner_safety::admission::handshake::{
+    Action, Answer, Handshake, LocalView, Round, Terms, Wait,
+};
 use consigner_storage::Boot;
 use http::StatusCode;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// Timeout for a hello, which includes a check of the caller's address and a disk write. Distance is added to it.
+/// Timeout for a hello, which includes a check of the caller's address and a disk write. Distance
+/// is added to it.
 pub const HELLO_DEADLINE: Duration = Duration::from_millis(600);
 
 /// Timeout for the process at a member's address to name its start.
@@ -36,14 +39,15 @@ pub const PAUSE_MIN: Duration = Duration::from_millis(5);
 /// How often members that were away are tried.
 pub const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);
 
-/// How long a sole voter listens before it takes part. If its disk predates the growth of the cluster, the current
-/// leader calls it with every heartbeat (see [`Refusal::Outgrown`]).
+/// How long a sole voter listens before it takes part. If its disk predates the growth of the
+/// cluster, the current leader calls it with every heartbeat (see [`Refusal::Outgrown`]).
 const LISTEN: Duration = Duration::from_millis(500);
 
 /// How long a sole voter waits for silent learners: one of them may have become a voter.
 const LEARNERS_WAIT: Duration = Duration::from_secs(5);
 
-/// Asks to be admitted, then keeps announcing this start to members that were away. Runs until it is cancelled.
+/// Asks to be admitted, then keeps announcing this start to members that were away. Runs until it
+/// is cancelled.
 pub async fn run_handshake(cluster: Cluster, rejoin_quorum: RejoinQuorum) {
     cluster.compare_network_at_start().await;
 
@@ -55,7 +59,9 @@ pub async fn run_handshake(cluster: Cluster, rejoin_quorum: RejoinQuorum) {
                 cluster.rejoin.guard.open(None);
             }
         } else {
-            cluster.await_admission(&mut handshake, &rejoin_quorum).await;
+            cluster
+                .await_admission(&mut handshake, &rejoin_quorum)
+                .await;
         }
         if cluster.rejoin.guard.is_open() {
             cluster.entered();
@@ -66,7 +72,8 @@ pub async fn run_handshake(cluster: Cluster, rejoin_quorum: RejoinQuorum) {
 }
 
 impl Cluster {
-    /// Returns when the members or the operator have opened the rejoin guard, or it is closed for good.
+    /// Returns when the members or the operator have opened the rejoin guard, or it is closed for
+    /// good.
     async fn await_admission(&self, handshake: &mut Handshake, rejoin_quorum: &RejoinQuorum) {
         metrics::gauge!("consigner_entry_waiting").set(1.0);
         let mut pauses = Backoff::new(PAUSE_MIN, PAUSE_MAX);
@@ -92,7 +99,11 @@ impl Cluster {
             if pause >= PAUSE_MAX {
                 tracing::warn!(reason, "not admitted yet");
             }
-            self.rejoin.guard.wait(reason, round.silent.into_keys().collect(), !round.held_back.is_empty());
+            self.rejoin.guard.wait(
+                reason,
+                round.silent.into_keys().collect(),
+                !round.held_back.is_empty(),
+            );
             // Any event, such as the operator's acceptance, ends the pause early.
             drop(tokio::time::timeout(pause, self.rejoin.guard.news.notified()).await);
         }
@@ -112,17 +123,27 @@ impl Cluster {
     /// Says hello to all other members, and asks what their disks hold.
     async fn ask_to_enter(&self, rejoin_quorum: &RejoinQuorum, register: bool) -> Round {
         let calls = rejoin_quorum.others().map(|(id, member)| async move {
-            (id, tokio::join!(self.hello(id, member, register), self.ask_holdings(id, member)))
+            (
+                id,
+                tokio::join!(
+                    self.hello(id, member, register),
+                    self.ask_holdings(id, member)
+                ),
+            )
         });
 
         let mut round = Round::default();
         for (id, (answer, holdings)) in futures::future::join_all(calls).await {
             let answer = match (answer, holdings) {
-                (Answer::Welcome, None) => Answer::Silent("it does not say what its disk holds".to_owned()),
+                (Answer::Welcome, None) => {
+                    Answer::Silent("it does not say what its disk holds".to_owned())
+                }
                 (answer, _) => answer,
             };
             round.add(id, answer);
-            round.holdings.extend(holdings.map(|holdings| (id, holdings)));
+            round
+                .holdings
+                .extend(holdings.map(|holdings| (id, holdings)));
         }
         round
     }
@@ -160,29 +181,62 @@ impl Cluster {
         }
 
         let asked = rejoin_quorum.others().filter(|(id, _)| able.contains(id));
-        let announced = asked.map(|(id, member)| async move { self.announce_floor(id, member).await.then_some(id) });
-        let announced = futures::future::join_all(announced).await.into_iter().flatten().collect();
+        let announced = asked
+            .map(|(id, member)| async move { self.announce_floor(id, member).await.then_some(id) });
+        let announced = futures::future::join_all(announced)
+            .await
+            .into_iter()
+            .flatten()
+            .collect();
         rejoin_quorum.is_enough(&announced)
     }
 
     /// What a member's disk holds; `None` if it does not say.
     async fn ask_holdings(&self, node: u64, member: &Member) -> Option<Holdings> {
-        let called = self.peers.links.call((node, member), wire::HOLDINGS, &(), HELLO_DEADLINE).await;
+        let called = self
+            .peers
+            .links
+            .call((node, member), wire::HOLDINGS, &(), HELLO_DEADLINE)
+            .await;
         match called {
-            Ok(wire::Holdings { last, is_complete, is_floor_due, clock_ms }) => {
-                let ahead_ms = i64::try_from(clock_ms).unwrap_or(0) - i64::try_from(now_ms()).unwrap_or(0);
-                Some(Holdings { last, is_complete, is_floor_due, is_legacy: false, ahead_ms })
+            Ok(wire::Holdings {
+                last,
+                is_complete,
+                is_floor_due,
+                clock_ms,
+            }) => {
+                let ahead_ms =
+                    i64::try_from(clock_ms).unwrap_or(0) - i64::try_from(now_ms()).unwrap_or(0);
+                Some(Holdings {
+                    last,
+                    is_complete,
+                    is_floor_due,
+                    is_legacy: false,
+                    ahead_ms,
+                })
             }
-            // An older version. It is ready only under a live lease, and then it holds every record.
-            Err(CallError::Refused { status: StatusCode::NOT_FOUND | StatusCode::TOO_EARLY, .. }) => {
-                let status = self.status_within(node, member, HELLO_DEADLINE).await.ok()?;
-                Some(Holdings { is_complete: status.ready, is_legacy: true, ..Holdings::default() })
+            // An older version. It is ready only under a live lease, and then it holds every
+            // record.
+            Err(CallError::Refused {
+                status: StatusCode::NOT_FOUND | StatusCode::TOO_EARLY,
+                ..
+            }) => {
+                let status = self
+                    .status_within(node, member, HELLO_DEADLINE)
+                    .await
+                    .ok()?;
+                Some(Holdings {
+                    is_complete: status.ready,
+                    is_legacy: true,
+                    ..Holdings::default()
+                })
             }
             Err(_) => None,
         }
     }
 
-    /// Whether no other member objects to a sole voter. If its disk is old, its learners may be voters by now.
+    /// Whether no other member objects to a sole voter. If its disk is old, its learners may be
+    /// voters by now.
     async fn nobody_objects(&self, rejoin_quorum: &RejoinQuorum) -> bool {
         let until = tokio::time::Instant::now() + LEARNERS_WAIT;
         loop {
@@ -197,15 +251,20 @@ impl Cluster {
 
             let reason = wait_reason(&round, &Wait::Members);
             tracing::warn!(reason, "the only voter waits for its learners");
-            self.rejoin.guard.wait(reason, round.silent.into_keys().collect(), !round.held_back.is_empty());
+            self.rejoin.guard.wait(
+                reason,
+                round.silent.into_keys().collect(),
+                !round.held_back.is_empty(),
+            );
             tokio::time::sleep(PAUSE_MAX).await;
         }
     }
 
     /// Asks all other members at once.
     async fn round(&self, rejoin_quorum: &RejoinQuorum, register: bool) -> Round {
-        let asked =
-            rejoin_quorum.others().map(|(id, member)| async move { (id, self.hello(id, member, register).await) });
+        let asked = rejoin_quorum
+            .others()
+            .map(|(id, member)| async move { (id, self.hello(id, member, register).await) });
         let mut round = Round::default();
         for (id, heard) in futures::future::join_all(asked).await {
             round.add(id, heard);
@@ -215,34 +274,59 @@ impl Cluster {
 
     async fn hello(&self, node: u64, member: &Member, register: bool) -> Answer {
         let (last, term_asked) = self.consensus.disk_position();
-        let question = Hello { last, term: term_asked, register };
+        let question = Hello {
+            last,
+            term: term_asked,
+            register,
+        };
         let deadline = HELLO_DEADLINE + self.peers.links.probes.round_trip(node) * 2;
-        let called = self.peers.links.call((node, member), wire::HELLO, &question, deadline).await;
+        let called = self
+            .peers
+            .links
+            .call((node, member), wire::HELLO, &question, deadline)
+            .await;
         match called {
             Ok(Greeting::Welcome(welcome)) => self.learn(node, welcome).await,
-            Ok(Greeting::Behind { reason, .. }) if !self.peers.links.clocks.believes(node) => Answer::Silent(reason),
-            Ok(Greeting::Behind { floor, term, reason }) => {
+            Ok(Greeting::Behind { reason, .. }) if !self.peers.links.clocks.believes(node) => {
+                Answer::Silent(reason)
+            }
+            Ok(Greeting::Behind {
+                floor,
+                term,
+                reason,
+            }) => {
                 let last = self.consensus.disk_position().0;
-                let vote = log_store::read_vote(&self.consensus.wal).ok().flatten().unwrap_or_default();
+                let vote = log_store::read_vote(&self.consensus.wal)
+                    .ok()
+                    .flatten()
+                    .unwrap_or_default();
                 let vote = (vote.leader_id().term, vote.leader_id().node_id);
-                let answer = Behind { floor, term }.judge(node, term_asked, last, vote, reason.clone());
+                let answer =
+                    Behind { floor, term }.judge(node, term_asked, last, vote, reason.clone());
                 if matches!(answer, Answer::Expelled) {
                     self.peers.links.expelled(node, &reason);
                 }
                 answer
             }
             Err(CallError::Expelled { .. }) => Answer::Expelled,
-            Err(CallError::Refused { reason, status: StatusCode::FORBIDDEN, .. }) => {
-                // It may have been down when this node joined. An unresponsive member must not delay the round.
+            Err(CallError::Refused {
+                reason,
+                status: StatusCode::FORBIDDEN,
+                ..
+            }) => {
+                // It may have been down when this node joined. An unresponsive member must not
+                // delay the round.
                 let cluster = self.clone();
                 let member = member.clone();
                 tokio::spawn(async move { cluster.send_membership(node, &member).await });
                 Answer::Silent(reason)
             }
-            // Only these statuses judge this start. A member that does not know this node, or cannot answer, has no
-            // opinion.
+            // Only these statuses judge this start. A member that does not know this node, or
+            // cannot answer, has no opinion.
             Err(CallError::Refused {
-                reason, status: StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_EARLY, ..
+                reason,
+                status: StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_EARLY,
+                ..
             }) => Answer::HeldBack(reason),
             Err(error) => Answer::Silent(one_line(&error)),
         }
@@ -270,11 +354,14 @@ impl Cluster {
                 self.tasks.stop_for(&error);
                 Answer::Expelled
             }
-            Err(_) => Answer::HeldBack("this node could not store the starts that a member reported".to_owned()),
+            Err(_) => Answer::HeldBack(
+                "this node could not store the starts that a member reported".to_owned(),
+            ),
         }
     }
 
-    /// Announces this start to members that were away, joined later or restarted. Runs until it is cancelled.
+    /// Announces this start to members that were away, joined later or restarted. Runs until it is
+    /// cancelled.
     async fn keep_announcing(&self, handshake: &mut Handshake) {
         let mut announced = BTreeSet::new();
         loop {
@@ -295,7 +382,9 @@ impl Cluster {
             }
             let mut members = self.peers.guard.gossiped_members();
             members.extend(self.consensus.members());
-            let away = members.iter().filter(|(node, _)| **node != self.node_id() && !announced.contains(*node));
+            let away = members
+                .iter()
+                .filter(|(node, _)| **node != self.node_id() && !announced.contains(*node));
             let asked = away.map(|(node, member)| async move {
                 let is_welcome = matches!(self.hello(*node, member, true).await, Answer::Welcome);
                 (is_welcome && self.send_membership(*node, member).await).then_some(*node)
@@ -305,7 +394,8 @@ impl Cluster {
         }
     }
 
-    /// Lets this node stand once its log has reached the required position, or gives that position up.
+    /// Lets this node stand once its log has reached the required position, or gives that position
+    /// up.
     async fn check_required_position(&self, handshake: &mut Handshake) {
         let last = self.consensus.wal.last();
         if self.rejoin.guard.reaches(last) {
@@ -313,12 +403,14 @@ impl Cluster {
         }
 
         // Catching up may take long, and there is no lease before it ends.
-        let lags_without_leader = self.rejoin.guard.lags(last) && !self.liveness.elections.hears_leader();
+        let lags_without_leader =
+            self.rejoin.guard.lags(last) && !self.liveness.elections.hears_leader();
         if !handshake.is_stranded(clock::since_boot(), lags_without_leader) {
             return;
         }
 
-        let rejoin_quorum = RejoinQuorum::from_membership(self.node_id(), &self.consensus.membership());
+        let rejoin_quorum =
+            RejoinQuorum::from_membership(self.node_id(), &self.consensus.membership());
         let round = self.ask_to_enter(&rejoin_quorum, false).await;
         match handshake.give_up_reach(&self.local_view(&rejoin_quorum), &round) {
             Ok(terms) => {
@@ -336,17 +428,22 @@ impl Cluster {
     /// Called once the rejoin guard is open.
     pub(super) fn entered(&self) {
         metrics::gauge!("consigner_entry_waiting").set(0.0);
-        if self.liveness.timing.election == Election::Builtin && !self.rejoin.guard.lags(self.consensus.wal.last()) {
+        if self.liveness.timing.election == Election::Builtin
+            && !self.rejoin.guard.lags(self.consensus.wal.last())
+        {
             self.consensus.raft.runtime_config().elect(true);
         }
     }
 
-    /// Lets this node take part on the operator's authority, although too few members answer to vouch for its disk. The
-    /// caller must audit this. Members that return later still check the node, and stop it if its disk was rolled back.
+    /// Lets this node take part on the operator's authority, although too few members answer to
+    /// vouch for its disk. The caller must audit this. Members that return later still check the
+    /// node, and stop it if its disk was rolled back.
     ///
-    /// Returns the ids of the silent members, and the claim that this node follows to a newer membership. A refusal by
-    /// a member that answers cannot be overridden.
-    pub fn accept_restart(&self) -> Result<(BTreeSet<u64>, Option<MembershipClaim>), AcceptRestartError> {
+    /// Returns the ids of the silent members, and the claim that this node follows to a newer
+    /// membership. A refusal by a member that answers cannot be overridden.
+    pub fn accept_restart(
+        &self,
+    ) -> Result<(BTreeSet<u64>, Option<MembershipClaim>), AcceptRestartError> {
         let (silent, claim) = self.rejoin.guard.accept()?;
         if let Some(MembershipClaim { by, members, .. }) = &claim {
             // This disk lacks what was agreed while the node was away.
@@ -356,7 +453,11 @@ impl Cluster {
             self.rejoin.completeness.complete(clock::Instant::now());
         }
         let follows = claim.as_ref().map(|claim| claim.by);
-        tracing::warn!(?silent, ?follows, "the operator accepted this restart; this node takes part");
+        tracing::warn!(
+            ?silent,
+            ?follows,
+            "the operator accepted this restart; this node takes part"
+        );
         self.entered();
         Ok((silent, claim))
     }

@@ -1,4 +1,5 @@
-//! Remembers the newest admitted start of each peer, and refuses other disks, older starts and copies.
+//! Remembers the newest admitted start of each peer, and refuses other disks, older starts and
+//! copies.
 
 use consigner_storage::{Boot, PeerBook};
 use std::collections::BTreeMap;
@@ -103,7 +104,10 @@ impl BootRefusal {
     /// Whether the refused node must stop.
     pub const fn is_final(&self) -> bool {
         match self {
-            Self::Wiped { .. } | Self::Older { .. } | Self::Copied { .. } | Self::PutBack { .. } => true,
+            Self::Wiped { .. }
+            | Self::Older { .. }
+            | Self::Copied { .. }
+            | Self::PutBack { .. } => true,
             Self::NotLetIn { .. } | Self::Memory(_) => false,
         }
     }
@@ -112,14 +116,23 @@ impl BootRefusal {
 impl PeerIncarnations {
     /// Loads the starts from the peer book.
     pub fn new(book: PeerBook) -> Self {
-        Self { known: RwLock::new(book.boots().clone()), book: Mutex::new(book) }
+        Self {
+            known: RwLock::new(book.boots().clone()),
+            book: Mutex::new(book),
+        }
     }
 
-    /// Compares a start with what is known. `admitted` is the incarnation in the membership; empty when there is none.
+    /// Compares a start with what is known. `admitted` is the incarnation in the membership; empty
+    /// when there is none.
     ///
     /// # Errors
     /// [`BootRefusal`], never `NotLetIn` or `Memory`.
-    pub fn judge(&self, node: u64, claimed: &Boot, admitted: &str) -> Result<BootOrder, BootRefusal> {
+    pub fn judge(
+        &self,
+        node: u64,
+        claimed: &Boot,
+        admitted: &str,
+    ) -> Result<BootOrder, BootRefusal> {
         let known = self.known.read().unwrap_or_else(PoisonError::into_inner);
         judge(node, claimed, admitted, known.get(&node))
     }
@@ -129,16 +142,20 @@ impl PeerIncarnations {
         match self.judge(node, claimed, admitted)? {
             BootOrder::Same => Ok(()),
             BootOrder::First => self.let_in(node, claimed, admitted),
-            BootOrder::Newer => Err(BootRefusal::NotLetIn { node, claimed: claimed.counter }),
+            BootOrder::Newer => Err(BootRefusal::NotLetIn {
+                node,
+                claimed: claimed.counter,
+            }),
         }
     }
 
-    /// Durably replaces the known start of a node. Fails if another start was admitted meanwhile. Blocks for a disk
-    /// write.
+    /// Durably replaces the known start of a node. Fails if another start was admitted meanwhile.
+    /// Blocks for a disk write.
     pub fn let_in(&self, node: u64, claimed: &Boot, admitted: &str) -> Result<(), BootRefusal> {
         let mut book = self.book.lock().unwrap_or_else(PoisonError::into_inner);
         judge(node, claimed, admitted, book.boots().get(&node))?;
-        book.record([(node, *claimed)]).map_err(BootRefusal::Memory)?;
+        book.record([(node, *claimed)])
+            .map_err(BootRefusal::Memory)?;
         self.publish(&book);
         Ok(())
     }
@@ -146,8 +163,10 @@ impl PeerIncarnations {
     /// Stores the starts that another node reports, where they are newer. Blocks for a disk write.
     pub fn learn(&self, claimed: impl IntoIterator<Item = (u64, Boot)>) -> Result<(), BootRefusal> {
         let mut book = self.book.lock().unwrap_or_else(PoisonError::into_inner);
-        let newer: Vec<_> =
-            claimed.into_iter().filter(|(node, boot)| is_news(*node, boot, book.boots().get(node))).collect();
+        let newer: Vec<_> = claimed
+            .into_iter()
+            .filter(|(node, boot)| is_news(*node, boot, book.boots().get(node)))
+            .collect();
         book.record(newer).map_err(BootRefusal::Memory)?;
         self.publish(&book);
         Ok(())
@@ -156,7 +175,10 @@ impl PeerIncarnations {
     /// Every node's newest start, for others to learn.
     pub fn all(&self) -> Vec<(u64, String, String)> {
         let known = self.known.read().unwrap_or_else(PoisonError::into_inner);
-        known.iter().map(|(node, boot)| (*node, boot.incarnation_hex(), boot.tag())).collect()
+        known
+            .iter()
+            .map(|(node, boot)| (*node, boot.incarnation_hex(), boot.tag()))
+            .collect()
     }
 
     fn publish(&self, book: &PeerBook) {
@@ -165,18 +187,37 @@ impl PeerIncarnations {
 }
 
 /// [`PeerIncarnations::judge`] against any book.
-pub fn judge(node: u64, claimed: &Boot, admitted: &str, known: Option<&Boot>) -> Result<BootOrder, BootRefusal> {
-    let wiped = |known: String| BootRefusal::Wiped { node, claimed: claimed.incarnation_hex(), known };
+pub fn judge(
+    node: u64,
+    claimed: &Boot,
+    admitted: &str,
+    known: Option<&Boot>,
+) -> Result<BootOrder, BootRefusal> {
+    let wiped = |known: String| BootRefusal::Wiped {
+        node,
+        claimed: claimed.incarnation_hex(),
+        known,
+    };
     if !admitted.is_empty() && claimed.incarnation_hex() != admitted {
         return Err(wiped(admitted.to_owned()));
     }
-    let Some(known) = known else { return Ok(BootOrder::First) };
+    let Some(known) = known else {
+        return Ok(BootOrder::First);
+    };
     if known.incarnation != claimed.incarnation {
         // The membership's word counts more than what was heard before there was one.
-        return if admitted.is_empty() { Err(wiped(known.incarnation_hex())) } else { Ok(BootOrder::First) };
+        return if admitted.is_empty() {
+            Err(wiped(known.incarnation_hex()))
+        } else {
+            Ok(BootOrder::First)
+        };
     }
     if claimed.counter < known.counter {
-        return Err(BootRefusal::Older { node, claimed: claimed.counter, known: known.counter });
+        return Err(BootRefusal::Older {
+            node,
+            claimed: claimed.counter,
+            known: known.counter,
+        });
     }
     if claimed.counter > known.counter {
         return Ok(BootOrder::Newer);
@@ -184,20 +225,32 @@ pub fn judge(node: u64, claimed: &Boot, admitted: &str, known: Option<&Boot>) ->
     if claimed.nonce == known.nonce {
         Ok(BootOrder::Same)
     } else {
-        Err(BootRefusal::Copied { node, counter: claimed.counter })
+        Err(BootRefusal::Copied {
+            node,
+            counter: claimed.counter,
+        })
     }
 }
 
-/// Whether it is later than what is known. Two starts of one number are both kept out by those who know the other.
+/// Whether it is later than what is known. Two starts of one number are both kept out by those who
+/// know the other.
 pub fn is_news(node: u64, claimed: &Boot, known: Option<&Boot>) -> bool {
     let Some(known) = known else { return true };
-    if known.incarnation == claimed.incarnation && known.counter == claimed.counter && known.nonce != claimed.nonce {
-        tracing::error!(node, counter = claimed.counter, "two starts of a node have one number: copies of one disk");
+    if known.incarnation == claimed.incarnation
+        && known.counter == claimed.counter
+        && known.nonce != claimed.nonce
+    {
+        tracing::error!(
+            node,
+            counter = claimed.counter,
+            "two starts of a node have one number: copies of one disk"
+        );
     }
     known.incarnation == claimed.incarnation && known.counter < claimed.counter
 }
 
-/// Whether a start was seen to make a call that it has yet to make: its machine was put back with its memory.
+/// Whether a start was seen to make a call that it has yet to make: its machine was put back with
+/// its memory.
 pub fn is_put_back<S: PartialEq>((seen_start, seen): (S, u64), (start, next): (S, u64)) -> bool {
     seen >= next && seen_start == start
 }

@@ -8,11 +8,12 @@
 //!   -> one of them holds every committed record, or all voters were heard -> the guard opens
 //!   -> nobody can know -> after a while the guard opens, and a floor is set first ([`crate::due_floor`])
 //! ```
-//! Until then this node grants no vote, does not stand, and takes no append or snapshot. A refused node stops with the
-//! reason and the remedy. Nothing here needs a leader: all nodes may start at once.
+//! Until then this node grants no vote, does not stand, and takes no append or snapshot. A refused
+//! node stops with the reason and the remedy. Nothing here needs a leader: all nodes may start at
+//! once.
 //!
-//! No peer can notice that every disk with a record was rolled back, or that a single node was. The gap rule
-//! ([`consigner_safety::timeline`]) covers those.
+//! No peer can notice that every disk with a record was rolled back, or that a single node was. The
+//! gap rule ([`consigner_safety::timeline`]) covers those.
 
 pub mod acked;
 pub mod completeness;
@@ -45,7 +46,12 @@ pub struct Rejoin {
 
 impl Rejoin {
     /// The guard starts closed, unless the disk knows no members to ask.
-    pub fn new(incarnations: Arc<PeerIncarnations>, quorum: &RejoinQuorum, lease: Duration, rolled_back: Note) -> Self {
+    pub fn new(
+        incarnations: Arc<PeerIncarnations>,
+        quorum: &RejoinQuorum,
+        lease: Duration,
+        rolled_back: Note,
+    ) -> Self {
         Self {
             guard: Arc::new(RejoinGuard::new(quorum.is_empty()).with_note(rolled_back)),
             incarnations,

@@ -25,10 +25,15 @@ impl RejoinQuorum {
         let next = applied.log_id().map_or(0, |log_id| log_id.index + 1);
         let mut newest = Self::from_membership(me, applied.membership());
         let mut noted = BTreeMap::new();
-        for (position, bytes) in wal.read(next.max(wal.first().map_or(0, |first| first.index)).., usize::MAX)? {
+        for (position, bytes) in wal.read(
+            next.max(wal.first().map_or(0, |first| first.index))..,
+            usize::MAX,
+        )? {
             // An unreadable entry stops this binary later, when it is applied.
             match raft_types::decode_entry(&position, &bytes).map(|entry| entry.payload) {
-                Ok(EntryPayload::Membership(membership)) => newest = Self::from_membership(me, &membership),
+                Ok(EntryPayload::Membership(membership)) => {
+                    newest = Self::from_membership(me, &membership)
+                }
                 Ok(EntryPayload::Normal(proposal)) => note(&mut noted, &proposal.0),
                 Ok(EntryPayload::Blank) | Err(_) => {}
             }
@@ -39,12 +44,20 @@ impl RejoinQuorum {
     /// Built from one membership.
     pub fn from_membership(me: u64, membership: &openraft::Membership<u64, Member>) -> Self {
         let members = raft_types::nodes(membership);
-        Self { me, configs: membership.get_joint_config().clone(), members, noted: BTreeMap::new() }
+        Self {
+            me,
+            configs: membership.get_joint_config().clone(),
+            members,
+            noted: BTreeMap::new(),
+        }
     }
 
     /// The other members, voters and learners.
     pub fn others(&self) -> impl Iterator<Item = (u64, &Member)> {
-        self.members.iter().filter(|(id, _)| **id != self.me).map(|(id, member)| (*id, member))
+        self.members
+            .iter()
+            .filter(|(id, _)| **id != self.me)
+            .map(|(id, member)| (*id, member))
     }
 
     /// The sets of voters that decide.
@@ -52,15 +65,17 @@ impl RejoinQuorum {
         &self.configs
     }
 
-    /// Positions that a leader recorded in entries not yet applied. They were committed at that time, whatever happens
-    /// to the entry that records them.
+    /// Positions that a leader recorded in entries not yet applied. They were committed at that
+    /// time, whatever happens to the entry that records them.
     pub const fn noted(&self) -> &BTreeMap<u64, NodePosition> {
         &self.noted
     }
 
     /// The disk under which a member was admitted; empty if the membership does not say.
     pub fn incarnation(&self, node: u64) -> Option<&str> {
-        self.members.get(&node).map(|member| member.incarnation.as_str())
+        self.members
+            .get(&node)
+            .map(|member| member.incarnation.as_str())
     }
 
     /// Whether these form a quorum with this node. Learners among them do not count.
@@ -76,7 +91,9 @@ impl RejoinQuorum {
 
 fn note(noted: &mut BTreeMap<u64, NodePosition>, batch: &CommandBatch) {
     for command in &batch.commands {
-        let Command::NotePositions(positions) = command else { continue };
+        let Command::NotePositions(positions) = command else {
+            continue;
+        };
         for (node, position) in positions {
             let held = noted.entry(*node).or_insert(*position);
             *held = (*held).max(*position);

@@ -25,15 +25,22 @@ enum Original {
 }
 
 impl Cluster {
-    /// Whether this disk is the only one of a single node; no peer can detect a copy. Once the original has been seen
-    /// it may return, and only the operator can rule that out. Its signatures are unknown here, so all histories are
-    /// raised first.
+    /// Whether this disk is the only one of a single node; no peer can detect a copy. Once the
+    /// original has been seen it may return, and only the operator can rule that out. Its
+    /// signatures are unknown here, so all histories are raised first.
     pub(super) async fn is_alone(&self) -> bool {
         let node = self.node_id();
         let own_address = &self.local.member.peer_addr;
-        // On a machine with another address the disk may be a copy, whose original is just starting again.
-        let known = self.peers.guard.member(node).filter(|known| known.peer_addr != *own_address);
-        let way_out = format!("when that one is gone for good, `consigner cluster accept-restart --id {node}`");
+        // On a machine with another address the disk may be a copy, whose original is just starting
+        // again.
+        let known = self
+            .peers
+            .guard
+            .member(node)
+            .filter(|known| known.peer_addr != *own_address);
+        let way_out = format!(
+            "when that one is gone for good, `consigner cluster accept-restart --id {node}`"
+        );
         let begun = Instant::now();
         let mut is_copy = self.floor.is_due();
         while !self.rejoin.guard.is_expelled() && !self.rejoin.guard.is_open() {
@@ -44,20 +51,27 @@ impl Cluster {
             }
             if is_copy {
                 // In each round: the original may sign until its last moment.
-                let is_held_back = !self.demand_floor().await || matches!(original, Original::Serves(_));
+                let is_held_back =
+                    !self.demand_floor().await || matches!(original, Original::Serves(_));
                 let reason = match original {
                     Original::Serves(address) => Refusal::TwoStarts { node, address }.to_string(),
                     Original::May(address) => {
-                        format!("this disk comes from the node at {address}, where somebody answers; {way_out}")
+                        format!(
+                            "this disk comes from the node at {address}, where somebody answers; {way_out}"
+                        )
                     }
                     Original::Silent => {
-                        format!("this disk is a copy, and another machine signed with it; {way_out}")
+                        format!(
+                            "this disk is a copy, and another machine signed with it; {way_out}"
+                        )
                     }
                 };
                 if self.rejoin.guard.waits_for().as_ref() != Some(&reason) {
                     tracing::error!(reason, "this node takes no part");
                 }
-                self.rejoin.guard.wait(reason, BTreeSet::new(), is_held_back);
+                self.rejoin
+                    .guard
+                    .wait(reason, BTreeSet::new(), is_held_back);
             }
             drop(tokio::time::timeout(ANNOUNCE_EVERY, self.rejoin.guard.news.notified()).await);
         }
@@ -68,16 +82,31 @@ impl Cluster {
     async fn find_original(&self, known: Option<&Member>) -> Original {
         let me = self.peers.links.me();
         let member = &self.local.member;
-        let serving = self.peers.links.who((me.node_id, member), WHO_DEADLINE).await.ok();
+        let serving = self
+            .peers
+            .links
+            .who((me.node_id, member), WHO_DEADLINE)
+            .await
+            .ok();
         if serving.is_some_and(|serving| serving != me.boot) {
             return Original::Serves(member.peer_addr.clone());
         }
-        let Some(known) = known else { return Original::Silent };
-        match self.peers.links.who((me.node_id, known), FAR_DEADLINE).await.ok() {
+        let Some(known) = known else {
+            return Original::Silent;
+        };
+        match self
+            .peers
+            .links
+            .who((me.node_id, known), FAR_DEADLINE)
+            .await
+            .ok()
+        {
             Some(serving) if serving == me.boot => Original::Silent,
             Some(_) => Original::Serves(known.peer_addr.clone()),
             // It may be frozen, or not know this machine's certificate.
-            None if is_other_machine_at(&known.peer_addr).await => Original::May(known.peer_addr.clone()),
+            None if is_other_machine_at(&known.peer_addr).await => {
+                Original::May(known.peer_addr.clone())
+            }
             None => Original::Silent,
         }
     }

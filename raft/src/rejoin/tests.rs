@@ -11,7 +11,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 fn at(term: u64, index: u64) -> Option<LogPosition> {
-    Some(LogPosition { term, node: 1, index })
+    Some(LogPosition {
+        term,
+        node: 1,
+        index,
+    })
 }
 
 fn rejoin_quorum(me: u64, configs: &[&[u64]], learners: &[u64]) -> RejoinQuorum {
@@ -19,10 +23,15 @@ fn rejoin_quorum(me: u64, configs: &[&[u64]], learners: &[u64]) -> RejoinQuorum 
 }
 
 fn membership(configs: &[&[u64]], learners: &[u64]) -> Membership<u64, Member> {
-    let configs: Vec<BTreeSet<u64>> = configs.iter().map(|voters| voters.iter().copied().collect()).collect();
+    let configs: Vec<BTreeSet<u64>> = configs
+        .iter()
+        .map(|voters| voters.iter().copied().collect())
+        .collect();
     let voters = configs.iter().flatten().copied();
-    let nodes: BTreeMap<u64, Member> =
-        voters.chain(learners.iter().copied()).map(|id| (id, Member::default())).collect();
+    let nodes: BTreeMap<u64, Member> = voters
+        .chain(learners.iter().copied())
+        .map(|id| (id, Member::default()))
+        .collect();
     Membership::new(configs, nodes)
 }
 
@@ -69,23 +78,46 @@ fn a_membership_and_positions_that_are_not_applied_yet_count() {
     disk.create_dir(Path::new("/log")).unwrap();
     let wal = Wal::open(disk, Path::new("/log"), WalOptions::default()).unwrap();
     let (done, written) = std::sync::mpsc::channel();
-    let entry = |index, payload| Entry { log_id: LogId::new(CommittedLeaderId::new(1, 1), index), payload };
+    let entry = |index, payload| Entry {
+        log_id: LogId::new(CommittedLeaderId::new(1, 1), index),
+        payload,
+    };
     let grown = EntryPayload::Membership(membership(&[&[1, 2, 3]], &[]));
     let positions = BTreeMap::from([(2, noted(at(1, 1).unwrap()))]);
     let commands = vec![consigner_rules::Command::NotePositions(positions.clone())];
-    let batch = consigner_rules::CommandBatch { proposed_at_ms: 0, checkpoint: None, commands };
+    let batch = consigner_rules::CommandBatch {
+        proposed_at_ms: 0,
+        checkpoint: None,
+        commands,
+    };
     let note = EntryPayload::Normal(raft_types::Proposal(Arc::new(batch)));
-    let entries = [entry(0, EntryPayload::Blank), entry(1, grown), entry(2, note)];
-    let bytes =
-        entries.iter().map(|entry| (raft_types::position(&entry.log_id), raft_types::encode_entry(entry))).collect();
-    wal.append(bytes, Box::new(move |result| done.send(result.is_ok()).unwrap()));
+    let entries = [
+        entry(0, EntryPayload::Blank),
+        entry(1, grown),
+        entry(2, note),
+    ];
+    let bytes = entries
+        .iter()
+        .map(|entry| {
+            (
+                raft_types::position(&entry.log_id),
+                raft_types::encode_entry(entry),
+            )
+        })
+        .collect();
+    wal.append(
+        bytes,
+        Box::new(move |result| done.send(result.is_ok()).unwrap()),
+    );
     assert!(written.recv().unwrap());
     let applied = StoredMembership::new(Some(entries[0].log_id), membership(&[&[1]], &[]));
     let rejoin_quorum = RejoinQuorum::of(1, &applied, &wal).unwrap();
     assert!(!lets_in(&rejoin_quorum, &[]) && lets_in(&rejoin_quorum, &[2]));
     assert_eq!(rejoin_quorum.noted(), &positions);
     let acked = AckedPositions::new(rejoin_quorum.noted().clone());
-    assert!(acked.behind(2, None, 1).holds(at(1, 0), 1) && !acked.behind(2, None, 1).holds(at(1, 1), 1));
+    assert!(
+        acked.behind(2, None, 1).holds(at(1, 0), 1) && !acked.behind(2, None, 1).holds(at(1, 1), 1)
+    );
 }
 
 #[test]
@@ -93,7 +125,10 @@ fn the_operator_overrides_silence_but_no_refusal() {
     let guard = RejoinGuard::new(false);
     assert!(!guard.is_open() && guard.waits_for().is_some());
     guard.wait("node 3 objects".to_owned(), BTreeSet::from([2]), true);
-    assert_eq!(guard.accept(), Err(AcceptRestartError::Refused("node 3 objects".to_owned())));
+    assert_eq!(
+        guard.accept(),
+        Err(AcceptRestartError::Refused("node 3 objects".to_owned()))
+    );
     guard.wait("nobody answers".to_owned(), BTreeSet::from([2, 3]), false);
     assert_eq!(guard.accept(), Ok((BTreeSet::from([2, 3]), None)));
     assert!(guard.is_open() && guard.waits_for().is_none());
@@ -107,5 +142,8 @@ fn a_guard_that_was_shut_for_good_never_opens() {
     guard.open(None);
     assert!(!guard.is_open() && guard.is_expelled());
     assert_eq!(guard.waits_for().as_deref(), Some("the disk went back"));
-    assert_eq!(guard.accept(), Err(AcceptRestartError::Refused("the disk went back".to_owned())));
+    assert_eq!(
+        guard.accept(),
+        Err(AcceptRestartError::Refused("the disk went back".to_owned()))
+    );
 }

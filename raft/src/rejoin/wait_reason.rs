@@ -5,22 +5,28 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Who has answered what, and how the wait ends.
 pub fn wait_reason(round: &Round, wait: &Wait) -> String {
-    let welcomed = if round.welcomed.is_empty() { "none".to_owned() } else { list(&round.welcomed) };
-    let mut parts =
-        vec![format!("this node has started and waits until enough members vouch for its disk (so far: {welcomed})")];
+    let welcomed = if round.welcomed.is_empty() {
+        "none".to_owned()
+    } else {
+        list(&round.welcomed)
+    };
+    let mut parts = vec![format!(
+        "this node has started and waits until enough members vouch for its disk (so far: {welcomed})"
+    )];
 
     parts.extend(reasons("not admitted yet by", &round.held_back));
     parts.extend(reasons("no answer from", &round.silent));
     if let Some(way_out) = way_out(wait) {
-        parts.push(format!("none of the members that answer can know whether records are lost: {way_out}"));
+        parts.push(format!(
+            "none of the members that answer can know whether records are lost: {way_out}"
+        ));
     }
     parts.join("; ")
 }
 
 /// How a wait for a floor ends.
 fn way_out(wait: &Wait) -> Option<String> {
-    const MANUALLY: &str =
-        "start the silent members or, if no disk was restored, run `consigner cluster accept-restart`";
+    const MANUALLY: &str = "start the silent members or, if no disk was restored, run `consigner cluster accept-restart`";
 
     Some(match wait {
         Wait::Members => return None,
@@ -29,7 +35,10 @@ fn way_out(wait: &Wait) -> Option<String> {
             left.as_secs()
         ),
         Wait::Clocks(nodes) => {
-            format!("its clock differs from that of node {}: set the clocks, or start the silent members", list(nodes))
+            format!(
+                "its clock differs from that of node {}: set the clocks, or start the silent members",
+                list(nodes)
+            )
         }
         Wait::Upgrade => format!("a floor needs a quorum of upgraded members; {MANUALLY}"),
         Wait::GenesisTime => format!("a floor needs genesis-time; {MANUALLY}"),
@@ -37,11 +46,18 @@ fn way_out(wait: &Wait) -> Option<String> {
 }
 
 fn list(nodes: &BTreeSet<u64>) -> String {
-    nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+    nodes
+        .iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 fn reasons(heading: &str, nodes: &BTreeMap<u64, String>) -> Option<String> {
-    let reasons: Vec<_> = nodes.iter().map(|(node, reason)| format!("node {node}: {reason}")).collect();
+    let reasons: Vec<_> = nodes
+        .iter()
+        .map(|(node, reason)| format!("node {node}: {reason}"))
+        .collect();
     (!reasons.is_empty()).then(|| format!("{heading} {}", reasons.join("; ")))
 }
 

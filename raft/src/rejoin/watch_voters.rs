@@ -19,8 +19,8 @@ pub async fn watch_voters(cluster: Cluster) {
     let pause = cluster.liveness.lease.length() / LOOKS_PER_LEASE;
     loop {
         if !cluster.rejoin.guard.is_open() {
-            // Until it is admitted, a start sends only hellos: a member would take any other call for an admitted
-            // start.
+            // Until it is admitted, a start sends only hellos: a member would take any other call
+            // for an admitted start.
             tokio::time::sleep(pause).await;
             continue;
         }
@@ -34,11 +34,18 @@ pub async fn watch_voters(cluster: Cluster) {
             Some(async move { (node, cluster.poll_voter(node, &member, pause).await) })
         });
         let voter_states = futures::future::join_all(looks).await.into_iter().collect();
-        cluster.rejoin.completeness.look(membership.get_joint_config(), me, asked, &voter_states);
+        cluster
+            .rejoin
+            .completeness
+            .look(membership.get_joint_config(), me, asked, &voter_states);
 
         // What another voter hears raises no event here, so it must be polled.
         if cluster.is_stable() {
-            cluster.liveness.stability.rest(cluster.liveness.timing.renewal_interval() * 2).await;
+            cluster
+                .liveness
+                .stability
+                .rest(cluster.liveness.timing.renewal_interval() * 2)
+                .await;
         } else {
             tokio::time::sleep(pause.saturating_sub(asked.elapsed())).await;
         }
@@ -47,20 +54,38 @@ pub async fn watch_voters(cluster: Cluster) {
 
 impl Cluster {
     async fn poll_voter(&self, node: u64, member: &Member, least: Duration) -> VoterState {
-        // Leader and follower call each other anyway. `Active` is the safe answer: it proves nothing.
+        // Leader and follower call each other anyway. `Active` is the safe answer: it proves
+        // nothing.
         let leader = self.consensus.raft.metrics().borrow().current_leader;
-        if self.is_stable() && leader.is_some_and(|leader| leader == node || leader == self.node_id()) {
+        if self.is_stable()
+            && leader.is_some_and(|leader| leader == node || leader == self.node_id())
+        {
             return VoterState::Active;
         }
 
         // Two polls must fit into the time that this node may go without news.
-        let deadline = self.peers.links.latencies.time_limit(node, Work::None, least).min(least * 2);
-        let answered: Result<PreVote, _> = self.peers.links.call((node, member), wire::PRE_VOTE, &(), deadline).await;
+        let deadline = self
+            .peers
+            .links
+            .latencies
+            .time_limit(node, Work::None, least)
+            .min(least * 2);
+        let answered: Result<PreVote, _> = self
+            .peers
+            .links
+            .call((node, member), wire::PRE_VOTE, &(), deadline)
+            .await;
         match answered {
             Ok(answer) => voter_state(node, &answer, &self.rejoin.acked),
             Err(error) if error.is_refused() => VoterState::Closed,
-            Err(CallError::Refused { status: StatusCode::SERVICE_UNAVAILABLE, .. })
-            | Err(CallError::Stranger { source: BootRefusal::NotLetIn { .. }, .. }) => VoterState::Starting,
+            Err(CallError::Refused {
+                status: StatusCode::SERVICE_UNAVAILABLE,
+                ..
+            })
+            | Err(CallError::Stranger {
+                source: BootRefusal::NotLetIn { .. },
+                ..
+            }) => VoterState::Starting,
             Err(CallError::Channel { .. }) => VoterState::Silent,
             Err(_) => VoterState::Refused,
         }

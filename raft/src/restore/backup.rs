@@ -25,7 +25,8 @@ pub struct BackupSummary {
     pub members: BTreeMap<u64, BackupMember>,
     /// The node that made it.
     pub node: u64,
-    /// When, milliseconds since the Unix epoch by that node's clock: information, never part of a decision.
+    /// When, milliseconds since the Unix epoch by that node's clock: information, never part of a
+    /// decision.
     pub taken_at_ms: u64,
     /// Version of the binary.
     pub version: String,
@@ -37,7 +38,8 @@ pub struct BackupSummary {
     pub maxima: Maxima,
 }
 
-/// A member as it advertised itself. A separate type, so that `Member` can grow without changing old backups.
+/// A member as it advertised itself. A separate type, so that `Member` can grow without changing
+/// old backups.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupMember {
     /// Name in its certificate.
@@ -72,8 +74,12 @@ impl Maxima {
             Self {
                 validators: maxima.validators + u64::from(signed),
                 slot: maxima.slot.max(history.block.map(|block| block.slot)),
-                source: maxima.source.max(history.attestation.map(|vote| vote.max_source_epoch)),
-                target: maxima.target.max(history.attestation.map(|vote| vote.max_target_epoch)),
+                source: maxima
+                    .source
+                    .max(history.attestation.map(|vote| vote.max_source_epoch)),
+                target: maxima
+                    .target
+                    .max(history.attestation.map(|vote| vote.max_target_epoch)),
             }
         })
     }
@@ -82,15 +88,23 @@ impl Maxima {
 /// Reads the content of a backup and checks it against its summary.
 pub fn read_backup(content: &[u8]) -> Result<(BackupSummary, State), Error> {
     let content = backup::decode(content)?;
-    let summary: BackupSummary =
-        codec::decode(&content.meta).context("the description in the backup cannot be read by this version")?;
+    let summary: BackupSummary = codec::decode(&content.meta)
+        .context("the description in the backup cannot be read by this version")?;
     if content.records.len() as u64 != summary.records {
-        bail!("{MISMATCH}: {} records instead of {}", content.records.len(), summary.records);
+        bail!(
+            "{MISMATCH}: {} records instead of {}",
+            content.records.len(),
+            summary.records
+        );
     }
-    let state =
-        State::from_records(content.records).context("a record in the backup cannot be read by this version")?;
+    let state = State::from_records(content.records)
+        .context("a record in the backup cannot be read by this version")?;
     if state.digest() != summary.digest {
-        bail!("{MISMATCH}: its records have digest {}, not {}", state.digest(), summary.digest);
+        bail!(
+            "{MISMATCH}: its records have digest {}, not {}",
+            state.digest(),
+            summary.digest
+        );
     }
     if state.identity() != Some(&summary.identity) {
         bail!("{MISMATCH}: its records belong to another cluster");

@@ -1,16 +1,22 @@
-//! Checks that this machine's clock is not behind the old cluster's records, which would make the floor too low.
+//! Checks that this machine's clock is not behind the old cluster's records, which would make the
+//! floor too low.
 
 use consigner_base::bail;
 use consigner_base::error::Error;
 use consigner_base::time::format_ms;
 use consigner_storage::backup::Restored;
 
-/// Two machines' clocks may differ by this much, an Ethereum slot: far less than the margin of a floor.
+/// Two machines' clocks may differ by this much, an Ethereum slot: far less than the margin of a
+/// floor.
 const CLOCKS_APART_MS: u64 = 12_000;
 
 /// Compares the clock with the newest time that any source shows.
 pub fn check_clock(restored: &Restored, now_ms: u64) -> Result<(), Error> {
-    let Restored { newest_ms, newest_of, .. } = restored;
+    let Restored {
+        newest_ms,
+        newest_of,
+        ..
+    } = restored;
     if newest_ms.saturating_sub(now_ms) <= CLOCKS_APART_MS {
         return Ok(());
     }

@@ -1,17 +1,18 @@
-//! The first epoch for which a restored cluster may sign. The clock decides; a future record binds only its own
-//! validator.
+//! The first epoch for which a restored cluster may sign. The clock decides; a future record binds
+//! only its own validator.
 
 use consigner_base::time::format_ms;
 use consigner_rules::command::Floor;
 use consigner_rules::{Epoch, HistoryImport, Network, PublicKey, State};
 use serde::{Deserialize, Serialize};
 
-/// Epochs between the one that the clock shows and the first one that is signed for: the old cluster may have signed
-/// for the current epoch, and for the next one where a validator client runs ahead; clocks may differ.
+/// Epochs between the one that the clock shows and the first one that is signed for: the old
+/// cluster may have signed for the current epoch, and for the next one where a validator client
+/// runs ahead; clocks may differ.
 pub const RESUME_MARGIN: u64 = 2;
 
-/// The most epochs that a floor or history may be ahead, a day of mainnet. A mistyped digit would silence keys
-/// for years.
+/// The most epochs that a floor or history may be ahead, a day of mainnet. A mistyped digit would
+/// silence keys for years.
 pub const AHEAD_MAX: u64 = 225;
 
 /// Sixty years of mainnet: no clock and no genesis time is further off than 1970.
@@ -32,7 +33,10 @@ impl std::str::FromStr for ResumeAt {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         match text {
             "now" => Ok(Self::Now),
-            number => number.parse().map(Self::Epoch).map_err(|_| "expected an epoch, or `now`".to_owned()),
+            number => number
+                .parse()
+                .map(Self::Epoch)
+                .map_err(|_| "expected an epoch, or `now`".to_owned()),
         }
     }
 }
@@ -118,9 +122,18 @@ pub struct Wait {
 
 impl std::fmt::Display for Wait {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { current_epoch, epochs, seconds, until } = self;
+        let Self {
+            current_epoch,
+            epochs,
+            seconds,
+            until,
+        } = self;
         let minutes = seconds.div_ceil(60);
-        let hours = if minutes < 60 { String::new() } else { format!("{} h ", minutes / 60) };
+        let hours = if minutes < 60 {
+            String::new()
+        } else {
+            format!("{} h ", minutes / 60)
+        };
         write!(
             formatter,
             "{epochs} epochs after the clock's {current_epoch}: at {until}, in {hours}{} min",
@@ -142,7 +155,11 @@ pub struct Ahead {
 
 impl std::fmt::Display for Ahead {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { pubkey, epoch, date } = self;
+        let Self {
+            pubkey,
+            epoch,
+            date,
+        } = self;
         write!(
             formatter,
             "{pubkey} has records in the future, up to epoch {epoch} ({date}), and signs nothing below them"
@@ -171,19 +188,25 @@ pub struct FarAhead {
 /// The greatest epoch of a block, source or target.
 #[must_use]
 pub fn newest_epoch(network: &Network, history: &HistoryImport) -> Option<Epoch> {
-    let votes = history.attestation.map(|votes| votes.max_source_epoch.max(votes.max_target_epoch));
+    let votes = history
+        .attestation
+        .map(|votes| votes.max_source_epoch.max(votes.max_target_epoch));
     votes.max(history.block.map(|block| network.epoch_at_slot(block.slot)))
 }
 
-/// Refuses a history that ends more than [`AHEAD_MAX`] epochs ahead of the clock. `begun_s` is the genesis time, or 0
-/// if unknown: no chain started before 1970.
+/// Refuses a history that ends more than [`AHEAD_MAX`] epochs ahead of the clock. `begun_s` is the
+/// genesis time, or 0 if unknown: no chain started before 1970.
 pub fn check_ahead<'h>(
     network: &Network,
     begun_s: u64,
     now_ms: u64,
     histories: impl IntoIterator<Item = &'h HistoryImport>,
 ) -> Result<(), FarAhead> {
-    let current = network.clone().with_genesis_time(begun_s).epoch_at_time(now_ms).unwrap_or_default();
+    let current = network
+        .clone()
+        .with_genesis_time(begun_s)
+        .epoch_at_time(now_ms)
+        .unwrap_or_default();
     let latest = current.saturating_add(AHEAD_MAX);
 
     for history in histories {
@@ -203,29 +226,44 @@ pub fn check_ahead<'h>(
 #[must_use]
 pub const fn floor_before(network: &Network, epoch: Epoch) -> Floor {
     let last = epoch.saturating_sub(1);
-    Floor { slot: epoch.saturating_mul(network.slots_per_epoch()).saturating_sub(1), source: last, target: last }
+    Floor {
+        slot: epoch
+            .saturating_mul(network.slots_per_epoch())
+            .saturating_sub(1),
+        source: last,
+        target: last,
+    }
 }
 
-/// The floor at which nothing of the running epoch is signed again. The source may be the epoch before: the first vote of
-/// the next epoch has that one if the chain is late to justify, and it surrounds nothing.
+/// The floor at which nothing of the running epoch is signed again. The source may be the epoch
+/// before: the first vote of the next epoch has that one if the chain is late to justify, and it
+/// surrounds nothing.
 #[must_use]
 pub fn floor_of_running_epoch(network: &Network, now_ms: u64) -> Option<Floor> {
     let epoch = network.epoch_at_time(now_ms)?;
-    Some(Floor { source: epoch.saturating_sub(1), ..floor_before(network, epoch.saturating_add(1)) })
+    Some(Floor {
+        source: epoch.saturating_sub(1),
+        ..floor_before(network, epoch.saturating_add(1))
+    })
 }
 
 /// Describes a history that reaches `from` or a later epoch.
 #[must_use]
 pub fn ahead(network: &Network, history: &HistoryImport, from: Epoch) -> Option<Ahead> {
     let epoch = newest_epoch(network, history).filter(|epoch| *epoch >= from)?;
-    Some(Ahead { pubkey: history.public_key, epoch, date: format_ms(network.epoch_start_ms(epoch)?) })
+    Some(Ahead {
+        pubkey: history.public_key,
+        epoch,
+        date: format_ms(network.epoch_start_ms(epoch)?),
+    })
 }
 
-/// The epoch from which on keys may sign, and the floor below it. `clock` is the network, if its genesis time is known.
+/// The epoch from which on keys may sign, and the floor below it. `clock` is the network, if its
+/// genesis time is known.
 ///
 /// # Errors
-/// [`FloorError`]: below the current epoch and a margin, far ahead of it, or, unless `allow_future`, by a clock that most
-/// validators contradict.
+/// [`FloorError`]: below the current epoch and a margin, far ahead of it, or, unless
+/// `allow_future`, by a clock that most validators contradict.
 pub fn resume_floor(
     clock: Option<&Network>,
     at: ResumeAt,
@@ -234,33 +272,61 @@ pub fn resume_floor(
     allow_future: bool,
 ) -> Result<Resumption, FloorError> {
     let network = clock.ok_or(FloorError::NoGenesisTime)?;
-    let current = network.epoch_at_time(now_ms).ok_or(FloorError::NoGenesisTime)?;
+    let current = network
+        .epoch_at_time(now_ms)
+        .ok_or(FloorError::NoGenesisTime)?;
     // With very short epochs, the ceiling reaches further than the margin.
     let covered = Floor::covering(network.clock().ok_or(FloorError::NoGenesisTime)?, now_ms).target;
-    let least = current.saturating_add(RESUME_MARGIN).max(covered.saturating_add(1));
+    let least = current
+        .saturating_add(RESUME_MARGIN)
+        .max(covered.saturating_add(1));
     let asked = match at {
         ResumeAt::Now => least,
         ResumeAt::Epoch(epoch) => epoch,
     };
-    let begins_ms = network.epoch_start_ms(asked).ok_or(FloorError::NoGenesisTime)?;
+    let begins_ms = network
+        .epoch_start_ms(asked)
+        .ok_or(FloorError::NoGenesisTime)?;
     if asked < least {
-        return Err(FloorError::TooEarly { asked, current, least });
+        return Err(FloorError::TooEarly {
+            asked,
+            current,
+            least,
+        });
     }
     if asked - least > AHEAD_MAX {
-        return Err(FloorError::TooLate { asked, begins: format_ms(begins_ms), least });
+        return Err(FloorError::TooLate {
+            asked,
+            begins: format_ms(begins_ms),
+            least,
+        });
     }
-    let ahead: Vec<Ahead> = state.histories().filter_map(|history| ahead(network, &history, asked)).collect();
+    let ahead: Vec<Ahead> = state
+        .histories()
+        .filter_map(|history| ahead(network, &history, asked))
+        .collect();
     if !allow_future {
         check_clock_by_records(state, &ahead, asked, least, now_ms)?;
     }
     let seconds = begins_ms.saturating_sub(now_ms) / 1000;
-    let wait = Wait { current_epoch: current, epochs: asked - current, seconds, until: format_ms(begins_ms) };
-    Ok(Resumption { epoch: asked, floor: floor_before(network, asked), wait, ahead })
+    let wait = Wait {
+        current_epoch: current,
+        epochs: asked - current,
+        seconds,
+        until: format_ms(begins_ms),
+    };
+    Ok(Resumption {
+        epoch: asked,
+        floor: floor_before(network, asked),
+        wait,
+        ahead,
+    })
 }
 
-/// Detects a slow clock from the records. An interchange file has no date, the old cluster's clocks may have been as
-/// slow as this one, and `genesis-time` may be wrong. In these cases most validators' records are ahead, and close
-/// together. A mistaken record affects only a few, or is further ahead than any clock error.
+/// Detects a slow clock from the records. An interchange file has no date, the old cluster's clocks
+/// may have been as slow as this one, and `genesis-time` may be wrong. In these cases most
+/// validators' records are ahead, and close together. A mistaken record affects only a few, or is
+/// further ahead than any clock error.
 fn check_clock_by_records(
     state: &State,
     ahead: &[Ahead],
@@ -270,12 +336,32 @@ fn check_clock_by_records(
 ) -> Result<(), FloorError> {
     // Deleted validators signed nothing lately. Where only histories are restored, all count.
     let held = state.keys().count();
-    let validators = if held > 0 { held } else { state.validators().len() };
-    let counted = ahead.iter().filter(|one| held == 0 || state.holds(&one.pubkey));
-    let mut epochs: Vec<Epoch> = counted.map(|one| one.epoch).filter(|epoch| epoch - least < CLOCK_ERROR_MAX).collect();
+    let validators = if held > 0 {
+        held
+    } else {
+        state.validators().len()
+    };
+    let counted = ahead
+        .iter()
+        .filter(|one| held == 0 || state.holds(&one.pubkey));
+    let mut epochs: Vec<Epoch> = counted
+        .map(|one| one.epoch)
+        .filter(|epoch| epoch - least < CLOCK_ERROR_MAX)
+        .collect();
     epochs.sort_unstable();
-    let mut majorities = epochs.windows(validators / 2 + 1).filter_map(|most| most.first().zip(most.last()));
-    let Some((_, newest)) = majorities.rfind(|(oldest, newest)| *newest - *oldest < AHEAD_MAX) else { return Ok(()) };
+    let mut majorities = epochs
+        .windows(validators / 2 + 1)
+        .filter_map(|most| most.first().zip(most.last()));
+    let Some((_, newest)) = majorities.rfind(|(oldest, newest)| *newest - *oldest < AHEAD_MAX)
+    else {
+        return Ok(());
+    };
     let least = Some(newest + 1).filter(|above| above - least <= AHEAD_MAX);
-    Err(FloorError::SlowClock { asked, now: format_ms(now_ms), ahead: epochs.len(), validators, least })
+    Err(FloorError::SlowClock {
+        asked,
+        now: format_ms(now_ms),
+        ahead: epochs.len(),
+        validators,
+        least,
+    })
 }

@@ -1,7 +1,9 @@
-//! Merges several sources into one state: the most advanced is the base, and every source raises the histories.
+//! Merges several sources into one state: the most advanced is the base, and every source raises
+//! the histories.
 //!
-//! No watermark ends below that of any source (S3), and a slot or target on which two sources disagree cannot be signed
-//! again. Keys, policy and tokens come from the base alone. A key that any source saw deleted stays deleted.
+//! No watermark ends below that of any source (S3), and a slot or target on which two sources
+//! disagree cannot be signed again. Keys, policy and tokens come from the base alone. A key that
+//! any source saw deleted stays deleted.
 
 use super::source::{Source, SourceKind};
 use crate::restore::backup::Maxima;
@@ -79,7 +81,8 @@ pub struct SourceReport {
     pub kind: &'static str,
     /// Whether keys and policy were taken from it.
     pub base: bool,
-    /// Whether its log carries a different digest than its entries produce; the operator accepted that.
+    /// Whether its log carries a different digest than its entries produce; the operator accepted
+    /// that.
     pub diverged: bool,
     /// Its last log position.
     pub position: Option<LogPosition>,
@@ -96,11 +99,19 @@ pub struct SourceReport {
 /// Puts all sources together. Without a backup or a survivor there are histories, and no keys.
 pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combined, Error> {
     check_alike(&sources)?;
-    // In log order; a diverged source ranks last, and a survivor before a backup at the same position.
+    // In log order; a diverged source ranks last, and a survivor before a backup at the same
+    // position.
     sources.sort_by_key(|source| {
-        std::cmp::Reverse((source.diverged.is_none(), source.position, source.kind == SourceKind::Survivor))
+        std::cmp::Reverse((
+            source.diverged.is_none(),
+            source.position,
+            source.kind == SourceKind::Survivor,
+        ))
     });
-    let base_index = sources.first().and_then(|base| base.position).map(|position| position.index);
+    let base_index = sources
+        .first()
+        .and_then(|base| base.position)
+        .map(|position| position.index);
     let mut restored = Restored::default();
     let mut rest = sources.into_iter();
     let (mut state, identity, mut reports) = match rest.next() {
@@ -121,9 +132,15 @@ pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combin
     };
     let mut removed = Vec::new();
     for source in rest {
-        let saw_it_go =
-            |key: &PublicKey| source.state.deletions(key) > state.deletions(key) && !source.state.holds(key);
-        let gone: Vec<PublicKey> = source.state.validators().map(|(key, _)| *key).filter(saw_it_go).collect();
+        let saw_it_go = |key: &PublicKey| {
+            source.state.deletions(key) > state.deletions(key) && !source.state.holds(key)
+        };
+        let gone: Vec<PublicKey> = source
+            .state
+            .validators()
+            .map(|(key, _)| *key)
+            .filter(saw_it_go)
+            .collect();
         removed.extend(gone.iter().filter(|key| state.holds(key)));
         delete_keys(&mut state, &gone);
         let raised = merge(&mut state, &source.name, source.state.histories().collect())?;
@@ -131,12 +148,25 @@ pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combin
         restored.merge(source.restored);
     }
     let mut missing = Vec::new();
-    for Records { name, kind, histories, newest_ms, removed: removals, held, .. } in records {
+    for Records {
+        name,
+        kind,
+        histories,
+        newest_ms,
+        removed: removals,
+        held,
+        ..
+    } in records
+    {
         removed.extend(remove(&mut state, base_index, &removals));
         missing.extend(held.into_iter().filter(|key| !state.holds(key)));
         let maxima = maxima_of(&histories);
         let raised = merge(&mut state, &name, histories)?;
-        restored.merge(Restored { newest_ms, newest_of: name.clone(), ..Restored::default() });
+        restored.merge(Restored {
+            newest_ms,
+            newest_of: name.clone(),
+            ..Restored::default()
+        });
         let kind = match kind {
             RecordsKind::Interchange => "interchange",
             RecordsKind::Archive => "archive",
@@ -154,10 +184,19 @@ pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combin
         });
     }
     let maxima = Maxima::of(&state);
-    Ok(Combined { identity, state, reports, maxima, restored, removed, missing })
+    Ok(Combined {
+        identity,
+        state,
+        reports,
+        maxima,
+        restored,
+        removed,
+        missing,
+    })
 }
 
-/// An empty state that accepts histories. Its identity does not matter: it is replaced by the new cluster's.
+/// An empty state that accepts histories. Its identity does not matter: it is replaced by the new
+/// cluster's.
 fn without_keys(identity: Option<ClusterIdentity>) -> State {
     let nobody = || ClusterIdentity {
         cluster_id: ClusterId([0; 16]),
@@ -166,14 +205,29 @@ fn without_keys(identity: Option<ClusterIdentity>) -> State {
     };
     let commands = vec![Command::Initialise(identity.unwrap_or_else(nobody))];
     let mut state = State::default();
-    state.apply(&CommandBatch { proposed_at_ms: 0, checkpoint: None, commands });
+    state.apply(&CommandBatch {
+        proposed_at_ms: 0,
+        checkpoint: None,
+        commands,
+    });
     state
 }
 
 fn check_alike(sources: &[Source]) -> Result<(), Error> {
-    let Some((first, others)) = sources.split_first() else { return Ok(()) };
-    let Source { name: first, identity: expected, .. } = first;
-    for Source { name: other, identity: found, .. } in others {
+    let Some((first, others)) = sources.split_first() else {
+        return Ok(());
+    };
+    let Source {
+        name: first,
+        identity: expected,
+        ..
+    } = first;
+    for Source {
+        name: other,
+        identity: found,
+        ..
+    } in others
+    {
         if found.cluster_id != expected.cluster_id {
             bail!(
                 "{other} belongs to cluster {}, {first} to cluster {}; restore one cluster at a time",
@@ -192,22 +246,35 @@ fn check_alike(sources: &[Source]) -> Result<(), Error> {
     Ok(())
 }
 
-/// Deletes the keys that were deleted after the base was made, as the command of a running cluster does: a source of keys
-/// that still offers one must not bring it back.
+/// Deletes the keys that were deleted after the base was made, as the command of a running cluster
+/// does: a source of keys that still offers one must not bring it back.
 fn remove(state: &mut State, base_index: Option<u64>, removals: &[Removal]) -> Vec<PublicKey> {
     let is_later = |removal: &&Removal| removal.index.is_none_or(|index| Some(index) > base_index);
-    let later = removals.iter().filter(is_later).map(|removal| removal.public_key);
-    let gone: Vec<PublicKey> = later.filter(|key| state.holds(key) || state.deletions(key) == 0).collect();
-    let held = gone.iter().filter(|key| state.holds(key)).copied().collect();
+    let later = removals
+        .iter()
+        .filter(is_later)
+        .map(|removal| removal.public_key);
+    let gone: Vec<PublicKey> = later
+        .filter(|key| state.holds(key) || state.deletions(key) == 0)
+        .collect();
+    let held = gone
+        .iter()
+        .filter(|key| state.holds(key))
+        .copied()
+        .collect();
     delete_keys(state, &gone);
     held
 }
 
-/// Deletes keys from a state that is being assembled. The deletion of a key that it does not hold is recorded too,
-/// because a key source may still offer it.
+/// Deletes keys from a state that is being assembled. The deletion of a key that it does not hold
+/// is recorded too, because a key source may still offer it.
 pub fn delete_keys(state: &mut State, keys: &[PublicKey]) {
     // Only a held key can be deleted, so an empty placeholder is imported for a missing one.
-    let data_key = DataKey { id: [0; 16], sealer: String::new(), wrapped: Vec::new() };
+    let data_key = DataKey {
+        id: [0; 16],
+        sealer: String::new(),
+        wrapped: Vec::new(),
+    };
     let stand_in = |key: &PublicKey| Command::ImportKey {
         sealed: SealedKey {
             format: 1,
@@ -219,18 +286,29 @@ pub fn delete_keys(state: &mut State, keys: &[PublicKey]) {
         history: None,
         deletions_seen: state.deletions(key),
     };
-    let delete = |key: &PublicKey| Command::DeleteKey { public_key: *key, deletions_seen: state.deletions(key) };
+    let delete = |key: &PublicKey| Command::DeleteKey {
+        public_key: *key,
+        deletions_seen: state.deletions(key),
+    };
     let mut commands = vec![Command::AddDataKey(data_key.clone())];
     commands.extend(keys.iter().filter(|key| !state.holds(key)).map(stand_in));
     commands.extend(keys.iter().map(delete));
     commands.push(Command::RemoveDataKey(data_key.id));
-    state.apply(&CommandBatch { proposed_at_ms: 0, checkpoint: None, commands });
+    state.apply(&CommandBatch {
+        proposed_at_ms: 0,
+        checkpoint: None,
+        commands,
+    });
 }
 
 /// Merges by the same rule as an import. Returns how many histories were raised.
 fn merge(state: &mut State, name: &str, histories: Vec<HistoryImport>) -> Result<u64, Error> {
     let commands: Vec<Command> = histories.into_iter().map(Command::ImportHistory).collect();
-    let applied = state.apply(&CommandBatch { proposed_at_ms: 0, checkpoint: None, commands });
+    let applied = state.apply(&CommandBatch {
+        proposed_at_ms: 0,
+        checkpoint: None,
+        commands,
+    });
     let mut raised = 0;
     for outcome in &applied.outcomes {
         let Outcome::HistoryMerged { raised: rose, .. } = outcome else {
@@ -262,8 +340,17 @@ fn report(source: &Source, base: bool, raised: u64) -> SourceReport {
 fn maxima_of(histories: &[HistoryImport]) -> Maxima {
     Maxima {
         validators: histories.len() as u64,
-        slot: histories.iter().filter_map(|history| Some(history.block?.slot)).max(),
-        source: histories.iter().filter_map(|history| Some(history.attestation?.max_source_epoch)).max(),
-        target: histories.iter().filter_map(|history| Some(history.attestation?.max_target_epoch)).max(),
+        slot: histories
+            .iter()
+            .filter_map(|history| Some(history.block?.slot))
+            .max(),
+        source: histories
+            .iter()
+            .filter_map(|history| Some(history.attestation?.max_source_epoch))
+            .max(),
+        target: histories
+            .iter()
+            .filter_map(|history| Some(history.attestation?.max_target_epoch))
+            .max(),
     }
 }

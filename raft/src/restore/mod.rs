@@ -4,8 +4,8 @@
 //! backups, survivors' disks -> sources -> combine -> State (reborn by the caller) -> write -> a data directory of one
 //! interchange files, the archive ------------^            ^-- a floor from the clock
 //! ```
-//! Every watermark is the greatest of all sources (S3). The sources are never assumed to be complete: the floor covers
-//! what they miss.
+//! Every watermark is the greatest of all sources (S3). The sources are never assumed to be
+//! complete: the floor covers what they miss.
 
 pub(crate) mod backup;
 mod clock;
@@ -23,8 +23,8 @@ mod write;
 pub use crate::consensus::digests::Divergence;
 pub use clock::check_clock;
 pub use floor::{
-    AHEAD_MAX, Ahead, FarAhead, FloorError, RESUME_MARGIN, ResumeAt, Resumption, Wait, ahead, check_ahead,
-    floor_before, floor_of_running_epoch, newest_epoch, resume_floor,
+    AHEAD_MAX, Ahead, FarAhead, FloorError, RESUME_MARGIN, ResumeAt, Resumption, Wait, ahead,
+    check_ahead, floor_before, floor_of_running_epoch, newest_epoch, resume_floor,
 };
 pub use merge::{Combined, Records, RecordsKind, Removal, SourceReport, combine, delete_keys};
 pub use source::{Source, SourceKind};

@@ -1,5 +1,5 @@
-//! Checks that a restored cluster may sign: its clock is not behind the restore's sources, and no node of the old
-//! cluster answers. Two clusters with the same keys get them slashed.
+//! Checks that a restored cluster may sign: its clock is not behind the restore's sources, and no
+//! node of the old cluster answers. Two clusters with the same keys get them slashed.
 
 use crate::cluster::Cluster;
 use crate::peer::error::CallError;
@@ -32,15 +32,16 @@ enum Found {
     Nobody,
     /// That member, or another node of its cluster.
     OldCluster(String),
-    /// A node of neither cluster. An earlier restore of the same backup leaves such nodes, with the same keys.
+    /// A node of neither cluster. An earlier restore of the same backup leaves such nodes, with the
+    /// same keys.
     ThirdCluster(String),
     Unclear(String),
     /// No name server says whether its name still exists.
     Unresolved(String),
 }
 
-/// Probes the addresses of all old members at once. `new` is the restored cluster, whose nodes may have taken over the
-/// old addresses.
+/// Probes the addresses of all old members at once. `new` is the restored cluster, whose nodes may
+/// have taken over the old addresses.
 pub async fn ask_old_members(
     members: &BTreeSet<OldMember>,
     new: ClusterId,
@@ -83,43 +84,62 @@ pub async fn ask_old_members(
 }
 
 async fn ask(member: &OldMember, new: ClusterId, tls: &Arc<ClientConfig>) -> Found {
-    let OldMember { cluster, node, peer_addr } = member;
+    let OldMember {
+        cluster,
+        node,
+        peer_addr,
+    } = member;
     let who = format!("node {node} of cluster {cluster} at {peer_addr}");
-    let Ok(channel) = channel_to(peer_addr, tls) else { return Found::Nobody };
-    let Ok(mine) = HeaderValue::from_str(&new.to_string()) else { return Found::Nobody };
+    let Ok(channel) = channel_to(peer_addr, tls) else {
+        return Found::Nobody;
+    };
+    let Ok(mine) = HeaderValue::from_str(&new.to_string()) else {
+        return Found::Nobody;
+    };
     let headers = [
-        (HeaderName::from_static(wire::HEADER_PROTOCOL), HeaderValue::from_static(wire::PROTOCOL)),
+        (
+            HeaderName::from_static(wire::HEADER_PROTOCOL),
+            HeaderValue::from_static(wire::PROTOCOL),
+        ),
         (HeaderName::from_static(wire::HEADER_CLUSTER), mine),
     ];
     let body = Bytes::from(codec::encode(&()));
 
-    // The old nodes remember each other's addresses, so they keep signing while DNS is slow or down.
+    // The old nodes remember each other's addresses, so they keep signing while DNS is slow or
+    // down.
     match dial::prepare(peer_addr).await {
         Ok(()) => {}
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Found::Nobody,
         Err(error) => return Found::Unresolved(format!("{who}: {error}")),
     }
 
-    match channel.call(wire::WHO, &headers, body, DEADLINE, wire::BODY_BYTES_MAX).await {
+    match channel
+        .call(wire::WHO, &headers, body, DEADLINE, wire::BODY_BYTES_MAX)
+        .await
+    {
         Ok((_, answer)) => match String::from_utf8_lossy(&answer) {
             text if text.contains(&cluster.to_string()) => Found::OldCluster(who),
             text if text.contains(OTHER_CLUSTER) => Found::ThirdCluster(who),
             _ => Found::Nobody,
         },
-        Err(error) if is_anybody_at(peer_addr).await => Found::Unclear(format!("{who}: {}", one_line(&error))),
+        Err(error) if is_anybody_at(peer_addr).await => {
+            Found::Unclear(format!("{who}: {}", one_line(&error)))
+        }
         Err(_) => Found::Nobody,
     }
 }
 
-/// Whether anything accepts connections there. A listener that says nothing may be frozen, admit only its own members,
-/// or trust another CA.
+/// Whether anything accepts connections there. A listener that says nothing may be frozen, admit
+/// only its own members, or trust another CA.
 async fn is_anybody_at(address: &str) -> bool {
     connect(address).await.is_some()
 }
 
 /// Like [`is_anybody_at`], but not counting this machine.
 pub async fn is_other_machine_at(address: &str) -> bool {
-    let ends = connect(address).await.and_then(|stream| Some((stream.local_addr().ok()?, stream.peer_addr().ok()?)));
+    let ends = connect(address)
+        .await
+        .and_then(|stream| Some((stream.local_addr().ok()?, stream.peer_addr().ok()?)));
     ends.is_some_and(|(here, there)| here.ip() != there.ip())
 }
 
@@ -131,17 +151,23 @@ impl Cluster {
     /// Checks the restore's note for reasons not to sign yet. Call it before proposing the floor.
     pub async fn may_resume(&self, now_ms: u64) -> Result<(), Error> {
         // A cluster that an older binary restored has no note.
-        let Some(restored) = self.restored().await? else { return Ok(()) };
+        let Some(restored) = self.restored().await? else {
+            return Ok(());
+        };
         check_clock(&restored, now_ms)?;
         let links = &self.peers.links;
         ask_old_members(&restored.old_members, links.me().cluster_id, links.tls()).await
     }
 
-    /// Checks that every member accepts a floor below a history. Versions that do not report their network refuse one,
-    /// and their state would diverge.
+    /// Checks that every member accepts a floor below a history. Versions that do not report their
+    /// network refuse one, and their state would diverge.
     pub async fn may_resume_below_histories(&self) -> Result<(), Error> {
         let mut members = self.cluster_status().await.into_iter();
-        let old = members.find(|(_, status)| !status.as_ref().is_ok_and(|status| status.description.network.is_some()));
+        let old = members.find(|(_, status)| {
+            !status
+                .as_ref()
+                .is_ok_and(|status| status.description.network.is_some())
+        });
         let Some((node, _)) = old else { return Ok(()) };
         bail!(
             "some validators have records above the floor, and node {node} does not answer or runs a version that cannot \
@@ -152,34 +178,49 @@ impl Cluster {
     /// The restore's note on this node's disk.
     pub(crate) async fn restored_here(&self) -> io::Result<Option<Restored>> {
         let recovered = self.recovered.lock().ok();
-        let dir = recovered.and_then(|recovered| Some(recovered.as_ref()?.dir.path().to_path_buf()));
-        let Some(dir) = dir else { return Err(io::Error::other("the node is stopping")) };
+        let dir =
+            recovered.and_then(|recovered| Some(recovered.as_ref()?.dir.path().to_path_buf()));
+        let Some(dir) = dir else {
+            return Err(io::Error::other("the node is stopping"));
+        };
         tokio::task::spawn_blocking(move || Restored::read(&dir)).await?
     }
 
     /// The restore's note, from the node that the restore created: this one or another member.
     async fn restored(&self) -> Result<Option<Restored>, Error> {
         let here = self.restored_here().await;
-        if let Some(restored) =
-            here.context("what the restore noted in the data directory (`restored`) cannot be read")?
+        if let Some(restored) = here
+            .context("what the restore noted in the data directory (`restored`) cannot be read")?
         {
             return Ok(Some(restored));
         }
         let mut members = self.consensus.applied_members();
         members.remove(&self.node_id());
         let asked = members.iter().map(|(id, member)| async move {
-            (*id, self.peers.links.call::<_, Option<Restored>>((*id, member), wire::RESTORED, &(), DEADLINE).await)
+            (
+                *id,
+                self.peers
+                    .links
+                    .call::<_, Option<Restored>>((*id, member), wire::RESTORED, &(), DEADLINE)
+                    .await,
+            )
         });
         let mut silent = None;
         for (node, answer) in futures::future::join_all(asked).await {
             match answer {
                 Ok(Some(restored)) => return Ok(Some(restored)),
                 // An older binary does not know the call, and has no note.
-                Ok(None) | Err(CallError::Refused { status: StatusCode::NOT_FOUND, .. }) => {}
+                Ok(None)
+                | Err(CallError::Refused {
+                    status: StatusCode::NOT_FOUND,
+                    ..
+                }) => {}
                 Err(error) => silent = Some((node, error)),
             }
         }
-        let Some((node, error)) = silent else { return Ok(None) };
+        let Some((node, error)) = silent else {
+            return Ok(None);
+        };
         Err(error).with_context(|| {
             format!("the restore left a note on one node, and node {node} does not answer: start it and repeat")
         })

@@ -1,7 +1,7 @@
 //! Reads one source of a restore, a backup or a surviving node's disk, without writing to it.
 //!
-//! Of a survivor the newest snapshot counts, and **every** log entry after it, committed or not: the others may have known
-//! that the last ones were committed, and signed.
+//! Of a survivor the newest snapshot counts, and **every** log entry after it, committed or not:
+//! the others may have known that the last ones were committed, and signed.
 
 use crate::consensus::digests::{Divergence, RecentDigests};
 use crate::consensus::raft_types::{self, SnapshotMeta};
@@ -57,16 +57,33 @@ impl Source {
         let identity = summary.identity.clone();
         let name = name.to_owned();
         let position = summary.position;
-        let members = summary.members.iter().map(|(node, member)| (*node, member.peer_addr.clone()));
+        let members = summary
+            .members
+            .iter()
+            .map(|(node, member)| (*node, member.peer_addr.clone()));
         let restored = note(&name, identity.cluster_id, summary.taken_at_ms, members);
         let kind = SourceKind::Backup;
-        Ok((Self { name, kind, identity, position, uncommitted: 0, state, restored, diverged: None }, summary))
+        Ok((
+            Self {
+                name,
+                kind,
+                identity,
+                position,
+                uncommitted: 0,
+                state,
+                restored,
+                diverged: None,
+            },
+            summary,
+        ))
     }
 
     /// The data directory of a node that is stopped. Reads only.
     pub fn from_survivor(dir: &Path) -> Result<Self, Error> {
         let source = Self::from_diverged_survivor(dir)?;
-        let Some(diverged) = source.diverged else { return Ok(source) };
+        let Some(diverged) = source.diverged else {
+            return Ok(source);
+        };
         bail!(
             "{diverged}: snapshot or log was altered, or that leader was wrong. If its last records are nowhere else, name \
              it with --accept-digest-of, too: its histories count then"
@@ -76,31 +93,55 @@ impl Source {
     /// Like [`Source::from_survivor`], but also accepts a log that carries a different digest.
     pub fn from_diverged_survivor(dir: &Path) -> Result<Self, Error> {
         let survivor = Survivor::open(dir)?;
-        let Replayed { state, position, members, newest_ms, diverged } = replay(&survivor)?;
+        let Replayed {
+            state,
+            position,
+            members,
+            newest_ms,
+            diverged,
+        } = replay(&survivor)?;
         let identity = state
             .identity()
             .cloned()
             .context("it holds no cluster: its node was never initialised, or its log is empty")?;
         let marker = ClusterId(survivor.identity.cluster_id);
         if identity.cluster_id != marker {
-            bail!("its marker names cluster {marker}, its state cluster {}", identity.cluster_id);
+            bail!(
+                "its marker names cluster {marker}, its state cluster {}",
+                identity.cluster_id
+            );
         }
-        let committed = survivor.wal.committed().map_or(0, |committed| committed.index);
+        let committed = survivor
+            .wal
+            .committed()
+            .map_or(0, |committed| committed.index);
         let uncommitted = position.map_or(0, |last| last.index.saturating_sub(committed));
         let name = dir.display().to_string();
         let newest_ms = match state.timeline().rules().and(state.timeline().newest_ms()) {
             // Unlike entries and files, this forgets a wrong time when the operator corrects it.
             Some(agreed_ms) => agreed_ms,
-            // Purged entries took their timestamps with them, but the remaining files were written later.
+            // Purged entries took their timestamps with them, but the remaining files were written
+            // later.
             None => newest_ms.max(survivor.last_written_ms()?),
         };
         let mut restored = note(&name, marker, newest_ms, members);
         if state.awaits_first_resume() {
-            // It was restored and never signed, so nobody has checked that the cluster before it is gone.
-            let earlier = Restored::read(dir).context("its note of that restore (`restored`) cannot be read")?;
+            // It was restored and never signed, so nobody has checked that the cluster before it is
+            // gone.
+            let earlier = Restored::read(dir)
+                .context("its note of that restore (`restored`) cannot be read")?;
             restored.merge(earlier.unwrap_or_default());
         }
-        Ok(Self { name, kind: SourceKind::Survivor, identity, position, uncommitted, state, restored, diverged })
+        Ok(Self {
+            name,
+            kind: SourceKind::Survivor,
+            identity,
+            position,
+            uncommitted,
+            state,
+            restored,
+            diverged,
+        })
     }
 
     /// Its highest watermarks.
@@ -129,15 +170,25 @@ struct Replayed {
 
 impl Replayed {
     fn of_snapshot(survivor: &Survivor) -> Result<Self, Error> {
-        let Some(snapshot) = survivor.snapshots.latest().context("the snapshot cannot be read")? else {
+        let Some(snapshot) = survivor
+            .snapshots
+            .latest()
+            .context("the snapshot cannot be read")?
+        else {
             return Ok(Self::default());
         };
-        let records = snapshot_body::decode(&snapshot.body).context("the snapshot cannot be decoded")?;
-        let state =
-            State::from_records(records).context("the snapshot holds a record that this version cannot read")?;
+        let records =
+            snapshot_body::decode(&snapshot.body).context("the snapshot cannot be decoded")?;
+        let state = State::from_records(records)
+            .context("the snapshot holds a record that this version cannot read")?;
         let meta: SnapshotMeta = codec::decode(&snapshot.meta).context(UNREADABLE_ENTRY)?;
         let members = addresses(meta.last_membership.membership());
-        Ok(Self { state, position: snapshot.info.position, members, ..Self::default() })
+        Ok(Self {
+            state,
+            position: snapshot.info.position,
+            members,
+            ..Self::default()
+        })
     }
 
     fn apply(&mut self, batch: &CommandBatch, digests: &RecentDigests) -> Result<(), Error> {
@@ -165,21 +216,34 @@ fn replay(survivor: &Survivor) -> Result<Replayed, Error> {
         return Err(gap(first));
     }
     if survivor.wal.first().is_none()
-        && let Some(purged) = survivor.wal.purged().filter(|purged| Some(purged.index) > snapshot)
+        && let Some(purged) = survivor
+            .wal
+            .purged()
+            .filter(|purged| Some(purged.index) > snapshot)
     {
         return Err(gap(purged.index.saturating_add(1)));
     }
     let mut digests = RecentDigests::default();
     let mut next = snapshot.map_or(0, |snapshot| snapshot.saturating_add(1));
     loop {
-        let entries = survivor.wal.read(next.., READ_BYTES).context("the log cannot be read")?;
-        let Some((last, _)) = entries.last() else { return Ok(replayed) };
+        let entries = survivor
+            .wal
+            .read(next.., READ_BYTES)
+            .context("the log cannot be read")?;
+        let Some((last, _)) = entries.last() else {
+            return Ok(replayed);
+        };
         next = last.index.saturating_add(1);
-        // Entries that lost an election may remain after an installed snapshot. Their leader is older than the
-        // committed position, so they never were and never will be committed.
-        let lost = |at: &LogPosition| covered.is_some_and(|covered| (at.term, at.node) < (covered.term, covered.node));
+        // Entries that lost an election may remain after an installed snapshot. Their leader is
+        // older than the committed position, so they never were and never will be committed.
+        let lost = |at: &LogPosition| {
+            covered.is_some_and(|covered| (at.term, at.node) < (covered.term, covered.node))
+        };
         for (at, bytes) in entries.iter().filter(|(at, _)| !lost(at)) {
-            match raft_types::decode_entry(at, bytes).context(UNREADABLE_ENTRY)?.payload {
+            match raft_types::decode_entry(at, bytes)
+                .context(UNREADABLE_ENTRY)?
+                .payload
+            {
                 EntryPayload::Normal(proposal) => replayed.apply(&proposal.0, &digests)?,
                 EntryPayload::Membership(membership) => replayed.members = addresses(&membership),
                 EntryPayload::Blank => {}
@@ -191,10 +255,26 @@ fn replay(survivor: &Survivor) -> Result<Replayed, Error> {
 }
 
 fn addresses(membership: &Membership<u64, Member>) -> BTreeMap<u64, String> {
-    membership.nodes().map(|(node, member)| (*node, member.peer_addr.clone())).collect()
+    membership
+        .nodes()
+        .map(|(node, member)| (*node, member.peer_addr.clone()))
+        .collect()
 }
 
-fn note(name: &str, cluster: ClusterId, newest_ms: u64, members: impl IntoIterator<Item = (u64, String)>) -> Restored {
-    let members = members.into_iter().map(|(node, peer_addr)| OldMember { cluster, node, peer_addr });
-    Restored { newest_ms, newest_of: name.to_owned(), old_members: members.collect() }
+fn note(
+    name: &str,
+    cluster: ClusterId,
+    newest_ms: u64,
+    members: impl IntoIterator<Item = (u64, String)>,
+) -> Restored {
+    let members = members.into_iter().map(|(node, peer_addr)| OldMember {
+        cluster,
+        node,
+        peer_addr,
+    });
+    Restored {
+        newest_ms,
+        newest_of: name.to_owned(),
+        old_members: members.collect(),
+    }
 }

@@ -19,25 +19,46 @@ const CLUSTER: ClusterId = ClusterId([1; 16]);
 const KEY: PublicKey = PublicKey([5; 48]);
 
 fn batch(commands: Vec<Command>) -> CommandBatch {
-    CommandBatch { proposed_at_ms: 0, checkpoint: None, commands }
+    CommandBatch {
+        proposed_at_ms: 0,
+        checkpoint: None,
+        commands,
+    }
 }
 
 fn born(cluster_id: ClusterId) -> CommandBatch {
-    let identity = ClusterIdentity { cluster_id, network: "test".into(), genesis_validators_root: Root([9; 32]) };
+    let identity = ClusterIdentity {
+        cluster_id,
+        network: "test".into(),
+        genesis_validators_root: Root([9; 32]),
+    };
     batch(vec![Command::Initialise(identity)])
 }
 
 /// The cluster is born at index 0; each further entry raises the slot to its index times ten.
 fn life(entries: u64) -> Vec<CommandBatch> {
     let raise = |index: u64| {
-        let block = Some(ImportedBlock { slot: index * 10, signing_root: None });
-        batch(vec![Command::ImportHistory(HistoryImport { public_key: KEY, block, attestation: None })])
+        let block = Some(ImportedBlock {
+            slot: index * 10,
+            signing_root: None,
+        });
+        batch(vec![Command::ImportHistory(HistoryImport {
+            public_key: KEY,
+            block,
+            attestation: None,
+        })])
     };
-    std::iter::once(born(CLUSTER)).chain((1..entries).map(raise)).collect()
+    std::iter::once(born(CLUSTER))
+        .chain((1..entries).map(raise))
+        .collect()
 }
 
 const fn at(index: u64) -> LogPosition {
-    LogPosition { term: 2, node: 1, index }
+    LogPosition {
+        term: 2,
+        node: 1,
+        index,
+    }
 }
 
 fn written(request: impl FnOnce(Done)) {
@@ -48,21 +69,31 @@ fn written(request: impl FnOnce(Done)) {
 
 /// A node's disk with these entries, agreed up to `committed`, with a snapshot after `snapshot`.
 fn disk(dir: &Path, batches: &[CommandBatch], committed: u64, snapshot: Option<u64>) -> DataDir {
-    let identity = NodeIdentity { node_id: 1, cluster_id: CLUSTER.0 };
+    let identity = NodeIdentity {
+        node_id: 1,
+        cluster_id: CLUSTER.0,
+    };
     let data = DataDir::open(Arc::new(RealDisk), dir, identity).unwrap();
     let wal = data.open_wal(WalOptions::default()).unwrap();
     wal.save_committed(Some(at(committed)));
     let mut state = State::default();
     for (index, batch) in (0..).zip(batches) {
         let payload = EntryPayload::Normal(Proposal(Arc::new(batch.clone())));
-        let entry = Entry { log_id: raft_types::log_id(&at(index)), payload };
+        let entry = Entry {
+            log_id: raft_types::log_id(&at(index)),
+            payload,
+        };
         written(|done| wal.append(vec![(at(index), raft_types::encode_entry(&entry))], done));
         state.apply(batch);
         if snapshot == Some(index) {
             let body = snapshot_body::encode(state.records());
             data.open_snapshots()
                 .unwrap()
-                .write(Some(at(index)), &codec::encode(&SnapshotMeta::default()), &body)
+                .write(
+                    Some(at(index)),
+                    &codec::encode(&SnapshotMeta::default()),
+                    &body,
+                )
                 .unwrap();
         }
     }
@@ -84,27 +115,60 @@ fn the_whole_log_counts_agreed_or_not() {
     batches[8].proposed_at_ms = 1 << 50;
     drop(disk(dir.path(), &batches, 6, None));
     let source = Source::from_survivor(dir.path()).unwrap();
-    assert_eq!((slot(&source), source.uncommitted, source.position), (Some(90), 3, Some(at(9))));
-    assert_eq!(source.restored.newest_ms, 1 << 50, "later than any file of it");
+    assert_eq!(
+        (slot(&source), source.uncommitted, source.position),
+        (Some(90), 3, Some(at(9)))
+    );
+    assert_eq!(
+        source.restored.newest_ms,
+        1 << 50,
+        "later than any file of it"
+    );
 }
 
 #[test]
 fn the_time_of_fast_clocks_counts_until_it_is_corrected() {
-    let rules = SlotClock::new(0, 12_000, 32).map(|clock| TimeRules { clock, pauses: false });
-    let note = TimeNote { rules, quiet_since_ms: None, term: 2 };
-    let correction =
-        Correction { asked_at_ms: 1 << 40, limit: Floor { slot: 0, source: 0, target: 0 }, justified: None };
+    let rules = SlotClock::new(0, 12_000, 32).map(|clock| TimeRules {
+        clock,
+        pauses: false,
+    });
+    let note = TimeNote {
+        rules,
+        quiet_since_ms: None,
+        term: 2,
+    };
+    let correction = Correction {
+        asked_at_ms: 1 << 40,
+        limit: Floor {
+            slot: 0,
+            source: 0,
+            target: 0,
+        },
+        justified: None,
+    };
     let batches = [
         born(CLUSTER),
         batch(vec![Command::RaiseRules { version: 5 }]),
-        CommandBatch { proposed_at_ms: 1 << 50, ..batch(vec![Command::NoteTime(note)]) },
-        CommandBatch { proposed_at_ms: 1 << 40, ..batch(vec![Command::CorrectFloors(correction)]) },
+        CommandBatch {
+            proposed_at_ms: 1 << 50,
+            ..batch(vec![Command::NoteTime(note)])
+        },
+        CommandBatch {
+            proposed_at_ms: 1 << 40,
+            ..batch(vec![Command::CorrectFloors(correction)])
+        },
     ];
 
     for (entries, newest_ms) in [(3, 1 << 50), (4, 1 << 40)] {
         let dir = tempfile::tempdir().unwrap();
         drop(disk(dir.path(), &batches[..entries], 2, None));
-        assert_eq!(Source::from_survivor(dir.path()).unwrap().restored.newest_ms, newest_ms);
+        assert_eq!(
+            Source::from_survivor(dir.path())
+                .unwrap()
+                .restored
+                .newest_ms,
+            newest_ms
+        );
     }
 }
 
@@ -116,9 +180,16 @@ fn a_snapshot_is_where_the_log_goes_on() {
     written(|done| wal.purge(at(3), done));
     drop((wal, data));
     let source = Source::from_survivor(dir.path()).unwrap();
-    assert_eq!((slot(&source), source.uncommitted, source.position), (Some(90), 0, Some(at(9))));
-    let age = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64 - source.restored.newest_ms;
-    assert!(age < 600_000, "without times in the log, that of its files counts: {age} ms");
+    assert_eq!(
+        (slot(&source), source.uncommitted, source.position),
+        (Some(90), 0, Some(at(9)))
+    );
+    let age =
+        std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64 - source.restored.newest_ms;
+    assert!(
+        age < 600_000,
+        "without times in the log, that of its files counts: {age} ms"
+    );
 }
 
 #[test]
@@ -131,7 +202,14 @@ fn entries_that_lost_against_an_installed_snapshot_do_not_count() {
     }
     let position = LogPosition { term: 7, ..at(5) };
     let body = snapshot_body::encode(state.records());
-    data.open_snapshots().unwrap().write(Some(position), &codec::encode(&SnapshotMeta::default()), &body).unwrap();
+    data.open_snapshots()
+        .unwrap()
+        .write(
+            Some(position),
+            &codec::encode(&SnapshotMeta::default()),
+            &body,
+        )
+        .unwrap();
     drop(data);
     let source = Source::from_survivor(dir.path()).unwrap();
     assert_eq!((slot(&source), source.position), (Some(50), Some(position)));
@@ -146,7 +224,10 @@ fn a_log_that_no_snapshot_leads_to_is_refused() {
         written(|done| wal.purge(at(purged), done));
         drop((wal, data));
         let refused = refusal(dir.path());
-        assert!(refused.contains("no sound snapshot leads there"), "{snapshot:?} {purged}: {refused:?}");
+        assert!(
+            refused.contains("no sound snapshot leads there"),
+            "{snapshot:?} {purged}: {refused:?}"
+        );
     }
 }
 
@@ -158,19 +239,35 @@ fn a_state_that_is_not_the_proposers_is_refused() {
         state.apply(batch);
     }
     batches.extend(life(2).split_off(1));
-    batches[6].checkpoint = Some(Checkpoint { index: 5, digest: state.digest() });
+    batches[6].checkpoint = Some(Checkpoint {
+        index: 5,
+        digest: state.digest(),
+    });
     let dir = tempfile::tempdir().unwrap();
     drop(disk(dir.path(), &batches, 6, None));
     assert!(Source::from_survivor(dir.path()).is_ok());
-    batches[6].checkpoint = Some(Checkpoint { index: 5, digest: Root([1; 32]) });
+    batches[6].checkpoint = Some(Checkpoint {
+        index: 5,
+        digest: Root([1; 32]),
+    });
     let dir = tempfile::tempdir().unwrap();
     drop(disk(dir.path(), &batches, 6, None));
     let refused = refusal(dir.path());
-    assert!(refused.starts_with("after index 5 the state has digest"), "{refused:?}");
+    assert!(
+        refused.starts_with("after index 5 the state has digest"),
+        "{refused:?}"
+    );
     assert!(refused.contains("--accept-digest-of"));
     // If the operator accepts it, its histories count, up to the last entry.
     let source = Source::from_diverged_survivor(dir.path()).unwrap();
-    assert_eq!((source.diverged.unwrap().index, slot(&source), source.position), (5, Some(50), Some(at(6))));
+    assert_eq!(
+        (
+            source.diverged.unwrap().index,
+            slot(&source),
+            source.position
+        ),
+        (5, Some(50), Some(at(6)))
+    );
 }
 
 #[test]

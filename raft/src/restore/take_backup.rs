@@ -23,12 +23,22 @@ pub enum BackupError {
 }
 
 impl Cluster {
-    /// The content of a backup that covers everything acknowledged before the call. `now_ms` is written into it.
-    pub async fn backup(&self, now_ms: u64, deadline: Duration) -> Result<(BackupSummary, Vec<u8>), BackupError> {
+    /// The content of a backup that covers everything acknowledged before the call. `now_ms` is
+    /// written into it.
+    pub async fn backup(
+        &self,
+        now_ms: u64,
+        deadline: Duration,
+    ) -> Result<(BackupSummary, Vec<u8>), BackupError> {
         self.barrier(deadline).await?;
-        let (state, applied_meta) =
-            self.consensus.applied.read_with_meta(|state, applied_meta| (state.clone(), applied_meta.clone()));
-        let identity = state.identity().cloned().ok_or(BackupError::NotInitialised)?;
+        let (state, applied_meta) = self
+            .consensus
+            .applied
+            .read_with_meta(|state, applied_meta| (state.clone(), applied_meta.clone()));
+        let identity = state
+            .identity()
+            .cloned()
+            .ok_or(BackupError::NotInitialised)?;
         let membership = applied_meta.membership.membership();
         let voters: Vec<u64> = membership.voter_ids().collect();
         let members = membership.nodes().map(|(id, member)| {

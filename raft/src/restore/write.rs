@@ -1,7 +1,8 @@
 //! Writes the data directory of the first node of a restored cluster.
 //!
-//! It holds a snapshot, a log purged up to it, and a vote for nobody. It is built in `DIR/restoring` and moved up, the
-//! `initialized` marker last, so that no node starts from an interrupted restore.
+//! It holds a snapshot, a log purged up to it, and a vote for nobody. It is built in
+//! `DIR/restoring` and moved up, the `initialized` marker last, so that no node starts from an
+//! interrupted restore.
 
 use crate::consensus::raft_types::{self, NOBODY, SnapshotMeta, StoredMembership, Vote};
 use crate::types::Member;
@@ -10,7 +11,9 @@ use consigner_base::error::{Context as _, Error};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{State, codec};
 use consigner_storage::backup::Restored;
-use consigner_storage::identity::{INITIALIZED, LOCK, RESTORING, check_no_unfinished_restore, failed};
+use consigner_storage::identity::{
+    INITIALIZED, LOCK, RESTORING, check_no_unfinished_restore, failed,
+};
 use consigner_storage::log::{Done, WalError, WalOptions};
 use consigner_storage::snapshot_body;
 use consigner_storage::{DataDir, Disk as _, LogPosition, NodeIdentity, RealDisk};
@@ -34,7 +37,11 @@ pub struct NewNode {
 
 /// Where the new log begins. Terms and indexes of the old cluster mean nothing in the new one.
 const fn beginning(node: u64) -> LogPosition {
-    LogPosition { term: 1, node, index: 0 }
+    LogPosition {
+        term: 1,
+        node,
+        index: 0,
+    }
 }
 
 /// In the root of a fresh file system.
@@ -42,58 +49,92 @@ const LOST_AND_FOUND: &str = "lost+found";
 
 /// Checks that a restore may write here. Call it before anything else.
 pub fn check_vacant(dir: &Path) -> Result<(), Error> {
-    if !RealDisk.exists(dir).with_context(failed(dir, "looking for it"))? {
+    if !RealDisk
+        .exists(dir)
+        .with_context(failed(dir, "looking for it"))?
+    {
         return Ok(());
     }
     let names = RealDisk.list(dir).with_context(failed(dir, "listing it"))?;
     if names.iter().any(|name| name == LOCK)
-        && RealDisk.lock(&dir.join(LOCK)).with_context(failed(dir, "locking it"))?.is_none()
+        && RealDisk
+            .lock(&dir.join(LOCK))
+            .with_context(failed(dir, "locking it"))?
+            .is_none()
     {
-        bail!("{} is in use by a running node; a restore makes a new data directory", dir.display());
+        bail!(
+            "{} is in use by a running node; a restore makes a new data directory",
+            dir.display()
+        );
     }
     check_no_unfinished_restore(&RealDisk, dir)?;
-    let Some(found) = names.into_iter().find(|name| name != LOST_AND_FOUND) else { return Ok(()) };
+    let Some(found) = names.into_iter().find(|name| name != LOST_AND_FOUND) else {
+        return Ok(());
+    };
     bail!(
         "{} is not empty (it holds {found}); a restore makes a new data directory, and overwrites none",
         dir.display()
     )
 }
 
-/// Makes the data directory: all of it, durably, or nothing that starts. `restored` is noted in it for the resume.
+/// Makes the data directory: all of it, durably, or nothing that starts. `restored` is noted in it
+/// for the resume.
 pub fn write(node: &NewNode, state: &State, restored: &Restored) -> Result<(), Error> {
     let dir = &node.data_dir;
     check_vacant(dir)?;
     let restoring = dir.join(RESTORING);
-    let made = fill(&restoring, node, state)
-        .and_then(|()| restored.write(&restoring).with_context(failed(dir, "noting its sources")));
+    let made = fill(&restoring, node, state).and_then(|()| {
+        restored
+            .write(&restoring)
+            .with_context(failed(dir, "noting its sources"))
+    });
     if made.is_err() {
-        // Safe to remove: the directory was empty a moment ago. The first error matters more than this one.
+        // Safe to remove: the directory was empty a moment ago. The first error matters more than
+        // this one.
         let _best_effort = std::fs::remove_dir_all(&restoring);
     }
     made?;
-    let names = RealDisk.list(&restoring).with_context(failed(dir, "listing what was made"))?;
-    let (marker, others): (Vec<_>, Vec<_>) =
-        names.into_iter().filter(|name| name != LOCK).partition(|name| name == INITIALIZED);
+    let names = RealDisk
+        .list(&restoring)
+        .with_context(failed(dir, "listing what was made"))?;
+    let (marker, others): (Vec<_>, Vec<_>) = names
+        .into_iter()
+        .filter(|name| name != LOCK)
+        .partition(|name| name == INITIALIZED);
     for name in others.iter().chain(&marker) {
         if name == INITIALIZED {
             // The marker is moved only after everything else, including the names, is durable.
-            RealDisk.sync_dir(dir).with_context(failed(dir, "syncing it"))?;
+            RealDisk
+                .sync_dir(dir)
+                .with_context(failed(dir, "syncing it"))?;
         }
-        RealDisk.rename(&restoring.join(name), &dir.join(name)).with_context(failed(dir, "moving what was made"))?;
+        RealDisk
+            .rename(&restoring.join(name), &dir.join(name))
+            .with_context(failed(dir, "moving what was made"))?;
     }
-    RealDisk.sync_dir(dir).with_context(failed(dir, "syncing it"))?;
+    RealDisk
+        .sync_dir(dir)
+        .with_context(failed(dir, "syncing it"))?;
     // Only the lock file is left; it is harmless if it stays.
     let _best_effort = std::fs::remove_dir_all(&restoring);
     Ok(())
 }
 
 fn fill(dir: &Path, node: &NewNode, state: &State) -> Result<(), Error> {
-    let identity = NodeIdentity { node_id: node.node_id, cluster_id: node.cluster_id.0 };
+    let identity = NodeIdentity {
+        node_id: node.node_id,
+        cluster_id: node.cluster_id.0,
+    };
     let data = DataDir::open(Arc::new(RealDisk), dir, identity)?;
     let position = beginning(node.node_id);
-    let member = Member { incarnation: hex::encode(data.incarnation()), ..node.member.clone() };
-    let membership: Membership<u64, Member> =
-        Membership::new(vec![BTreeSet::from([node.node_id])], BTreeMap::from([(node.node_id, member)]));
+    let member = Member {
+        incarnation: hex::encode(data.incarnation()),
+        ..node.member.clone()
+    };
+    let membership: Membership<u64, Member> = Membership::new(
+        vec![BTreeSet::from([node.node_id])],
+        BTreeMap::from([(node.node_id, member)]),
+    );
     let log_id = raft_types::log_id(&position);
     let meta = SnapshotMeta {
         last_log_id: Some(log_id),
@@ -101,9 +142,14 @@ fn fill(dir: &Path, node: &NewNode, state: &State) -> Result<(), Error> {
         snapshot_id: "restored".to_owned(),
     };
     let body = snapshot_body::encode(state.records());
-    data.open_snapshots()?.write(Some(position), &codec::encode(&meta), &body)?;
-    data.past()?.write().with_context(failed(dir, "writing the file `past`"))?;
-    let wal = data.open_wal(WalOptions::default()).context("the new log")?;
+    data.open_snapshots()?
+        .write(Some(position), &codec::encode(&meta), &body)?;
+    data.past()?
+        .write()
+        .with_context(failed(dir, "writing the file `past`"))?;
+    let wal = data
+        .open_wal(WalOptions::default())
+        .context("the new log")?;
     let vote: Vote = Vote::new(position.term, NOBODY);
     written(|done| wal.save_vote(codec::encode(&vote).into(), done))?;
     wal.save_committed(Some(position));
@@ -116,5 +162,8 @@ fn written(request: impl FnOnce(Done)) -> Result<(), Error> {
     let (report, reported) = std::sync::mpsc::channel();
     // The receiver is gone only when this thread is.
     request(Box::new(move |result| drop(report.send(result))));
-    reported.recv().unwrap_or(Err(WalError::Closed)).context("the new log")
+    reported
+        .recv()
+        .unwrap_or(Err(WalError::Closed))
+        .context("the new log")
 }

@@ -16,16 +16,19 @@ const ASK_EVERY: Duration = Duration::from_secs(10);
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 
 impl Cluster {
-    /// Covers the moment between applying the identity of another network and the stop that follows.
+    /// Covers the moment between applying the identity of another network and the stop that
+    /// follows.
     pub(crate) fn signs_for_its_network(&self) -> Result<(), Unavailable> {
         let network = &self.network;
         if network.is_noted() {
             return Ok(());
         }
-        self.read(|state| network.check_state(state)).map_err(|wrong| Unavailable::because(wrong.to_string()))
+        self.read(|state| network.check_state(state))
+            .map_err(|wrong| Unavailable::because(wrong.to_string()))
     }
 
-    /// Asks the other members before this node rejoins with a network that its disk has not recorded.
+    /// Asks the other members before this node rejoins with a network that its disk has not
+    /// recorded.
     pub(crate) async fn compare_network_at_start(&self) {
         if !self.network.is_noted() && !self.rejoin.guard.is_open() {
             self.compare_networks().await;
@@ -48,16 +51,23 @@ impl Cluster {
             if self.compare_networks().await && !self.network.is_noted() {
                 self.note_network().await;
             }
-            tokio::time::sleep(if self.network.is_noted() { ASK_EVERY } else { ASK_AGAIN }).await;
+            tokio::time::sleep(if self.network.is_noted() {
+                ASK_EVERY
+            } else {
+                ASK_AGAIN
+            })
+            .await;
         }
     }
 
-    /// Asks the members, and returns whether most voters share this node's network. If most contradict a network that
-    /// is not recorded yet, this node stops. A recorded one was the cluster's, so a member that differs has changed or
-    /// missed a fork.
+    /// Asks the members, and returns whether most voters share this node's network. If most
+    /// contradict a network that is not recorded yet, this node stops. A recorded one was the
+    /// cluster's, so a member that differs has changed or missed a fork.
     async fn compare_networks(&self) -> bool {
         let network = &self.network;
-        let Some(own) = &network.own else { return false };
+        let Some(own) = &network.own else {
+            return false;
+        };
         let voters: Vec<u64> = self.consensus.membership().voter_ids().collect();
         let mut agreeing = 0;
         let mut against = Vec::new();
@@ -69,15 +79,21 @@ impl Cluster {
             let differences = own.differences(theirs).join(", ");
             let fits = own.check(theirs, now_ms());
             if let Err(other) = &fits {
-                differing.insert(node, format!("node {node} has another network than this node: {other}"));
+                differing.insert(
+                    node,
+                    format!("node {node} has another network than this node: {other}"),
+                );
             } else if !differences.is_empty() {
                 let cure = "give all nodes the same version and network settings";
-                differing.insert(node, format!("the network of node {node} differs: {differences}; {cure}"));
+                differing.insert(
+                    node,
+                    format!("the network of node {node} differs: {differences}; {cure}"),
+                );
             }
             match fits {
                 _ if !voters.contains(&node) => {}
-                // A member that lacks a past fork does not object, but does not share it either. While most lack it,
-                // the note stays one that their version can start with.
+                // A member that lacks a past fork does not object, but does not share it either.
+                // While most lack it, the note stays one that their version can start with.
                 Ok(()) => agreeing += usize::from(theirs.shares_past_with(own, now_ms())),
                 Err(other) => against.push(other),
             }
@@ -96,9 +112,15 @@ impl Cluster {
         let cluster = self.clone();
         let write = move || {
             let network = &cluster.network;
-            match network.own.iter().try_for_each(|own| note::write(&network.dir, own)) {
+            match network
+                .own
+                .iter()
+                .try_for_each(|own| note::write(&network.dir, own))
+            {
                 Ok(()) => network.is_noted.store(true, Ordering::Relaxed),
-                Err(error) => tracing::warn!(%error, "the network cannot be noted in the data directory yet"),
+                Err(error) => {
+                    tracing::warn!(%error, "the network cannot be noted in the data directory yet")
+                }
             }
         };
         let _tried_again = tokio::task::spawn_blocking(write).await;

@@ -1,4 +1,5 @@
-//! A node signs only for the network of its cluster: it compares its own with its disk, the state and the other members.
+//! A node signs only for the network of its cluster: it compares its own with its disk, the state
+//! and the other members.
 
 mod compare;
 
@@ -34,11 +35,16 @@ pub enum WrongNetwork {
     },
 }
 
-/// Checks a network against a data directory's note, and returns whether they are identical. An unreadable note counts
-/// as none; the state and the members are still compared.
+/// Checks a network against a data directory's note, and returns whether they are identical. An
+/// unreadable note counts as none; the state and the members are still compared.
 pub fn check_noted_network(dir: &Path, network: &NetworkSpec) -> Result<bool, WrongNetwork> {
-    let Ok(Some(noted)) = note::read(dir) else { return Ok(false) };
-    let wrong = |other| WrongNetwork::Disk { dir: dir.to_owned(), other: Box::new(other) };
+    let Ok(Some(noted)) = note::read(dir) else {
+        return Ok(false);
+    };
+    let wrong = |other| WrongNetwork::Disk {
+        dir: dir.to_owned(),
+        other: Box::new(other),
+    };
     network.check(&noted, now_ms()).map_err(wrong)?;
     Ok(noted == *network)
 }
@@ -57,15 +63,27 @@ pub struct SameNetwork {
 impl SameNetwork {
     /// Compares a starting node's network with its disk.
     pub fn open(own: Option<NetworkSpec>, dir: &Path, state: &State) -> Result<Self, WrongNetwork> {
-        let mut same = Self { own, dir: dir.to_owned(), is_noted: AtomicBool::new(false), differing: Mutex::default() };
+        let mut same = Self {
+            own,
+            dir: dir.to_owned(),
+            is_noted: AtomicBool::new(false),
+            differing: Mutex::default(),
+        };
         same.check_state(state)?;
-        same.is_noted = same.own.as_ref().map_or(Ok(true), |own| check_noted_network(dir, own))?.into();
+        same.is_noted = same
+            .own
+            .as_ref()
+            .map_or(Ok(true), |own| check_noted_network(dir, own))?
+            .into();
         Ok(same)
     }
 
     fn check_state(&self, state: &State) -> Result<(), WrongNetwork> {
-        let Some((own, identity)) = self.own.as_ref().zip(state.identity()) else { return Ok(()) };
-        own.check_identity(identity).map_err(|other| WrongNetwork::Cluster(Box::new(other)))
+        let Some((own, identity)) = self.own.as_ref().zip(state.identity()) else {
+            return Ok(());
+        };
+        own.check_identity(identity)
+            .map_err(|other| WrongNetwork::Cluster(Box::new(other)))
     }
 
     fn is_noted(&self) -> bool {
@@ -74,12 +92,19 @@ impl SameNetwork {
 
     /// By node id.
     pub fn differing(&self) -> MutexGuard<'_, BTreeMap<u64, String>> {
-        self.differing.lock().unwrap_or_else(PoisonError::into_inner)
+        self.differing
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether a node may become a member beside this one. An older version does not say which network it has.
+    /// Whether a node may become a member beside this one. An older version does not say which
+    /// network it has.
     pub fn check_newcomer(&self, theirs: Option<&NetworkSpec>) -> Result<(), Box<OtherNetwork>> {
-        let Some((own, theirs)) = self.own.as_ref().zip(theirs) else { return Ok(()) };
-        Ok(theirs.check(own, now_ms()).and_then(|()| own.check(theirs, now_ms()))?)
+        let Some((own, theirs)) = self.own.as_ref().zip(theirs) else {
+            return Ok(());
+        };
+        Ok(theirs
+            .check(own, now_ms())
+            .and_then(|()| own.check(theirs, now_ms()))?)
     }
 }

@@ -1,4 +1,5 @@
-//! What this node did lately, kept in memory for the status page: answers by minute, refusals, elections.
+//! What this node did lately, kept in memory for the status page: answers by minute, refusals,
+//! elections.
 
 use crate::disk::guard::DiskLevel;
 use consigner_rules::PublicKey;
@@ -99,7 +100,8 @@ pub struct Activity {
     pub export_trouble: Option<String>,
 }
 
-/// A count for each minute of the last hour, without a lock. A cell holds its minute in the upper half.
+/// A count for each minute of the last hour, without a lock. A cell holds its minute in the upper
+/// half.
 struct Ring([AtomicU64; MINUTES as usize]);
 
 impl Ring {
@@ -110,13 +112,25 @@ impl Ring {
     }
 
     fn add(&self, minute: u64) {
-        let next = |cell: u64| Some(if cell >> 32 == minute { cell + 1 } else { minute << 32 | 1 });
-        let _always = self.cell(minute).fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
+        let next = |cell: u64| {
+            Some(if cell >> 32 == minute {
+                cell + 1
+            } else {
+                minute << 32 | 1
+            })
+        };
+        let _always = self
+            .cell(minute)
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
     }
 
     fn get(&self, minute: u64) -> u64 {
         let cell = self.cell(minute).load(Ordering::Relaxed);
-        if cell >> 32 == minute { cell & Self::COUNT } else { 0 }
+        if cell >> 32 == minute {
+            cell & Self::COUNT
+        } else {
+            0
+        }
     }
 
     const fn cell(&self, minute: u64) -> &AtomicU64 {
@@ -126,7 +140,8 @@ impl Ring {
 
 type ExportTrouble = Box<dyn Fn() -> Option<String> + Send + Sync>;
 
-/// Records this node's [`Activity`] in a fixed amount of memory. A signature costs one atomic update.
+/// Records this node's [`Activity`] in a fixed amount of memory. A signature costs one atomic
+/// update.
 pub struct ActivityLog {
     since_ms: u64,
     signed: Ring,
@@ -158,20 +173,30 @@ impl ActivityLog {
         self.signed.add(now_ms / MINUTE_MS);
     }
 
-    /// Counts and lists a request without a signature. Those of one client and cause form a series; if they are
-    /// slashable, only those of one validator.
+    /// Counts and lists a request without a signature. Those of one client and cause form a series;
+    /// if they are slashable, only those of one validator.
     pub fn not_signed(&self, mut refusal: Refusal) {
-        let ring = if refusal.failed { &self.failed } else { &self.refused };
+        let ring = if refusal.failed {
+            &self.failed
+        } else {
+            &self.refused
+        };
         ring.add(refusal.time_ms / MINUTE_MS);
         refusal.client = refusal.client.map(shortened);
         refusal.reason = refusal.reason.map(shortened);
-        let mut list = lock(if refusal.slashable { &self.slashable } else { &self.other_refusals });
+        let mut list = lock(if refusal.slashable {
+            &self.slashable
+        } else {
+            &self.other_refusals
+        });
         let series = list.iter().position(|last| {
             (&last.cause, &last.client) == (&refusal.cause, &refusal.client)
                 && (!refusal.slashable || last.pubkey == refusal.pubkey)
                 && refusal.time_ms.saturating_sub(last.time_ms) < MINUTES * MINUTE_MS
         });
-        refusal.times = series.and_then(|found| list.remove(found)).map_or(1, |last| last.times + 1);
+        refusal.times = series
+            .and_then(|found| list.remove(found))
+            .map_or(1, |last| last.times + 1);
         list.push_front(refusal);
         list.truncate(EVENTS_MAX);
     }
@@ -184,7 +209,8 @@ impl ActivityLog {
         }
     }
 
-    /// Sets who knows [`Activity::export_trouble`]; only the first call counts. `trouble` must not block.
+    /// Sets who knows [`Activity::export_trouble`]; only the first call counts. `trouble` must not
+    /// block.
     pub fn watch_export(&self, trouble: impl Fn() -> Option<String> + Send + Sync + 'static) {
         self.export_trouble.get_or_init(|| Box::new(trouble));
     }
@@ -196,12 +222,18 @@ impl ActivityLog {
             refused: self.refused.get(minute),
             failed: self.failed.get(minute),
         };
-        let hour = (running.saturating_sub(MINUTES - 1)..=running).map(|minute| (minute, counts(minute)));
+        let hour =
+            (running.saturating_sub(MINUTES - 1)..=running).map(|minute| (minute, counts(minute)));
         Activity {
             now_ms,
             since_ms: self.since_ms,
-            minutes: hour.filter(|(_, counts)| *counts != Counts::default()).collect(),
-            refusals: [&self.slashable, &self.other_refusals].into_iter().flat_map(|list| lock(list).clone()).collect(),
+            minutes: hour
+                .filter(|(_, counts)| *counts != Counts::default())
+                .collect(),
+            refusals: [&self.slashable, &self.other_refusals]
+                .into_iter()
+                .flat_map(|list| lock(list).clone())
+                .collect(),
             elections: lock(&self.elections).iter().copied().collect(),
             is_disk_filling: disk != DiskLevel::Fine,
             export_trouble: self.export_trouble.get().and_then(|trouble| trouble()),
@@ -231,7 +263,10 @@ mod tests {
         let log = ActivityLog::new(0);
         let signed = |minute: u64| -> Vec<(u64, u64)> {
             let minutes = log.read(minute * MINUTE_MS, DiskLevel::Fine).minutes;
-            minutes.into_iter().map(|(minute, counts)| (minute - START, counts.signed)).collect()
+            minutes
+                .into_iter()
+                .map(|(minute, counts)| (minute - START, counts.signed))
+                .collect()
         };
         for minute in [0, 0, 1] {
             log.signed((START + minute) * MINUTE_MS + 59_999);
@@ -246,20 +281,45 @@ mod tests {
     #[test]
     fn a_flood_is_counted_whole_takes_bounded_room_and_hides_no_slashable_request() {
         let log = ActivityLog::new(0);
-        let refusal = Refusal { time_ms: START * MINUTE_MS, ..Refusal::default() };
+        let refusal = Refusal {
+            time_ms: START * MINUTE_MS,
+            ..Refusal::default()
+        };
         for _ in 0..3 {
-            log.not_signed(Refusal { slashable: true, ..refusal.clone() });
+            log.not_signed(Refusal {
+                slashable: true,
+                ..refusal.clone()
+            });
         }
         for client in 0..100 {
             let reason = Some("é".repeat(5_000));
-            log.not_signed(Refusal { failed: true, client: Some(client.to_string()), reason, ..refusal.clone() });
+            log.not_signed(Refusal {
+                failed: true,
+                client: Some(client.to_string()),
+                reason,
+                ..refusal.clone()
+            });
         }
         let read = log.read(refusal.time_ms, DiskLevel::Fine);
-        assert_eq!(read.minutes[&START], Counts { signed: 0, refused: 3, failed: 100 });
         assert_eq!(
-            (read.refusals.len(), read.refusals[0].slashable, read.refusals[0].times),
+            read.minutes[&START],
+            Counts {
+                signed: 0,
+                refused: 3,
+                failed: 100
+            }
+        );
+        assert_eq!(
+            (
+                read.refusals.len(),
+                read.refusals[0].slashable,
+                read.refusals[0].times
+            ),
             (1 + EVENTS_MAX, true, 3)
         );
-        assert_eq!(read.refusals[1].reason.as_ref().unwrap().chars().count(), TEXT_CHARS_MAX + 1);
+        assert_eq!(
+            read.refusals[1].reason.as_ref().unwrap().chars().count(),
+            TEXT_CHARS_MAX + 1
+        );
     }
 }

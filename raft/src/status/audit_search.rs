@@ -19,36 +19,55 @@ impl Cluster {
         self.on_audit_search.get_or_init(|| search);
     }
 
-    /// Puts a question to every member, this node included. `Err` holds why a member gave no answer.
+    /// Puts a question to every member, this node included. `Err` holds why a member gave no
+    /// answer.
     pub async fn search_audit_logs(
         &self,
         question: &[u8],
         timeout: Duration,
     ) -> BTreeMap<u64, Result<Vec<u8>, String>> {
-        let calls = self.consensus.applied_members().into_iter().map(|(id, member)| async move {
-            let question = ByteBuf::from(question);
-            let answer = if id == self.node_id() {
-                self.search_audit_here(question).await
-            } else if let Err(silent) = self.status_within(id, &member, ALIVE_WITHIN).await {
-                Err(silent)
-            } else {
-                let call = self.peers.links.call((id, &member), wire::AUDIT_SEARCH, &question, timeout).await;
-                call.unwrap_or_else(|error| Err(describe(&error)))
-            };
-            (id, answer.map(ByteBuf::into_vec))
-        });
+        let calls = self
+            .consensus
+            .applied_members()
+            .into_iter()
+            .map(|(id, member)| async move {
+                let question = ByteBuf::from(question);
+                let answer = if id == self.node_id() {
+                    self.search_audit_here(question).await
+                } else if let Err(silent) = self.status_within(id, &member, ALIVE_WITHIN).await {
+                    Err(silent)
+                } else {
+                    let call = self
+                        .peers
+                        .links
+                        .call((id, &member), wire::AUDIT_SEARCH, &question, timeout)
+                        .await;
+                    call.unwrap_or_else(|error| Err(describe(&error)))
+                };
+                (id, answer.map(ByteBuf::into_vec))
+            });
         futures::future::join_all(calls).await.into_iter().collect()
     }
 
     pub(crate) async fn search_audit_here(&self, question: ByteBuf) -> Result<ByteBuf, String> {
-        let search = self.on_audit_search.get().ok_or("the node is still starting")?;
+        let search = self
+            .on_audit_search
+            .get()
+            .ok_or("the node is still starting")?;
         search(question.into_vec()).await.map(ByteBuf::from)
     }
 }
 
 fn describe(error: &CallError) -> String {
-    if matches!(error, CallError::Refused { status: StatusCode::NOT_FOUND, .. }) {
-        return "the node runs an earlier version; use `consigner audit show` on its host".to_owned();
+    if matches!(
+        error,
+        CallError::Refused {
+            status: StatusCode::NOT_FOUND,
+            ..
+        }
+    ) {
+        return "the node runs an earlier version; use `consigner audit show` on its host"
+            .to_owned();
     }
     one_line(error)
 }

@@ -1,4 +1,5 @@
-//! What the process around the cluster reports for `cluster status`. It is sent to other nodes and holds no secret.
+//! What the process around the cluster reports for `cluster status`. It is sent to other nodes and
+//! holds no secret.
 
 use consigner_rules::network::NetworkSpec;
 use serde::{Deserialize, Serialize};
@@ -8,7 +9,8 @@ use std::sync::Arc;
 /// Facts about a node from outside this crate.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Description {
-    /// Why the process does not serve although its cluster does: keys are imported or not open, it is stopping.
+    /// Why the process does not serve although its cluster does: keys are imported or not open, it
+    /// is stopping.
     #[serde(default)]
     pub not_ready: Option<String>,
     /// The sealers that are set up.
@@ -26,7 +28,8 @@ pub struct Description {
     /// The file system of the data directory.
     #[serde(default)]
     pub disk: Option<DiskUse>,
-    /// Its use in percent, as `df` prints it: blocks that are reserved for root count as neither used nor free.
+    /// Its use in percent, as `df` prints it: blocks that are reserved for root count as neither
+    /// used nor free.
     #[serde(default)]
     pub disk_used_percent: Option<u8>,
     /// Microseconds that a write to the disk takes.
@@ -123,13 +126,25 @@ impl Sealing {
     pub fn disagreement<'a>(nodes: impl IntoIterator<Item = (u64, &'a Self)>) -> Option<String> {
         let nodes: Vec<(u64, &Self)> = nodes.into_iter().collect();
         let differ = |one: &Self, other: &Self| {
-            one.in_use != other.in_use || (one.master.is_some() && other.master.is_some() && one.master != other.master)
+            one.in_use != other.in_use
+                || (one.master.is_some() && other.master.is_some() && one.master != other.master)
         };
-        let disagree = nodes.iter().any(|(_, one)| nodes.iter().any(|(_, other)| differ(one, other)));
+        let disagree = nodes
+            .iter()
+            .any(|(_, one)| nodes.iter().any(|(_, other)| differ(one, other)));
         let each = nodes.iter().map(|(id, node)| {
-            format!("node {id} has {} {}", node.in_use, node.master.as_deref().unwrap_or("(key not known yet)"))
+            format!(
+                "node {id} has {} {}",
+                node.in_use,
+                node.master.as_deref().unwrap_or("(key not known yet)")
+            )
         });
-        disagree.then(|| format!("the members disagree on the master key: {}", each.collect::<Vec<_>>().join(", ")))
+        disagree.then(|| {
+            format!(
+                "the members disagree on the master key: {}",
+                each.collect::<Vec<_>>().join(", ")
+            )
+        })
     }
 }
 
@@ -176,9 +191,16 @@ mod tests {
 
     #[test]
     fn the_first_version_reads_what_it_is_told() {
-        let common = Description { keys_open: 3, ..Description::default() };
+        let common = Description {
+            keys_open: 3,
+            ..Description::default()
+        };
         let sealing = Some(Sealing::default());
-        let now = Description { round_trips_us: [(2, 1_000)].into(), sealing, ..common.clone() };
+        let now = Description {
+            round_trips_us: [(2, 1_000)].into(),
+            sealing,
+            ..common.clone()
+        };
         assert_eq!(decode::<Description>(&encode_named(&now)).unwrap(), now);
         assert!(decode::<First>(&encode(&now)).is_err());
         let first: First = decode(&encode_named(&now)).unwrap();

@@ -32,7 +32,10 @@ impl Cluster {
         let ready = self.ready_to_sign();
         let disk = self.disk.status();
         let disk_used_percent = (disk.total_bytes > 0).then_some(disk.used_percent);
-        let disk = Some(DiskUse { free_bytes: disk.free_bytes, total_bytes: disk.total_bytes });
+        let disk = Some(DiskUse {
+            free_bytes: disk.free_bytes,
+            total_bytes: disk.total_bytes,
+        });
         let latencies = &self.peers.links.latencies;
         let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
         let links = self.link_qualities();
@@ -42,7 +45,9 @@ impl Cluster {
             disk,
             disk_used_percent,
             disk_write_us: latencies.usual(self.node_id(), Work::Write).map(micros),
-            round_trips_us: sound.filter_map(|(node, link)| Some((*node, micros(link.round_trip?)))).collect(),
+            round_trips_us: sound
+                .filter_map(|(node, link)| Some((*node, micros(link.round_trip?))))
+                .collect(),
             lease_us: Some(micros(self.liveness.lease.length())),
             timeouts_us: links.keys().map(|node| (*node, timeout(*node))).collect(),
             warnings: self.warnings().into_values().collect(),
@@ -50,10 +55,18 @@ impl Cluster {
             time: Some(self.time_status()),
             ..(self.local.describe)()
         };
-        let (digest, keys, rules, applied) = self.consensus.applied.read_with_meta(|state, applied_meta| {
-            let applied = applied_meta.applied.map(|applied| applied.index);
-            (state.digest(), state.key_count(), state.rules_version(), applied)
-        });
+        let (digest, keys, rules, applied) =
+            self.consensus
+                .applied
+                .read_with_meta(|state, applied_meta| {
+                    let applied = applied_meta.applied.map(|applied| applied.index);
+                    (
+                        state.digest(),
+                        state.key_count(),
+                        state.rules_version(),
+                        applied,
+                    )
+                });
         let metrics = self.consensus.raft.metrics();
         let now = metrics.borrow();
         NodeStatus {
@@ -77,9 +90,11 @@ impl Cluster {
             boot_counter: self.peers.links.me().boot.counter,
             learners: now.membership_config.membership().learner_ids().collect(),
             outbox_rows: self.outbox_rows(),
-            agrees_to_nothing: self
-                .rejoin_waits_for()
-                .or_else(|| self.disk.is_starved().then(|| "its disk is full".to_owned())),
+            agrees_to_nothing: self.rejoin_waits_for().or_else(|| {
+                self.disk
+                    .is_starved()
+                    .then(|| "its disk is full".to_owned())
+            }),
             description,
             activity: None,
         }
@@ -88,7 +103,10 @@ impl Cluster {
     /// This node's status in the form that was asked for.
     pub(crate) fn status_in(&self, form: u32) -> NodeStatus {
         let read = || Box::new(self.activity.read(now_ms(), self.disk.status().level));
-        NodeStatus { activity: (form == wire::STATUS_FORM_ACTIVITY).then(read), ..self.status() }
+        NodeStatus {
+            activity: (form == wire::STATUS_FORM_ACTIVITY).then(read),
+            ..self.status()
+        }
     }
 
     /// Where this node notes its answers to sign requests.
@@ -104,7 +122,11 @@ impl Cluster {
             let vote = server.borrow_and_update().vote;
             let leader = vote.leader_id();
             if vote.is_committed() && leader.term > known_term {
-                self.activity.elected(Elected { time_ms: now_ms(), term: leader.term, leader: leader.node_id });
+                self.activity.elected(Elected {
+                    time_ms: now_ms(),
+                    term: leader.term,
+                    leader: leader.node_id,
+                });
             }
             if server.changed().await.is_err() {
                 return;
@@ -114,10 +136,12 @@ impl Cluster {
 
     /// [`Self::cluster_status`] with each member's activity.
     pub async fn cluster_activity(&self) -> BTreeMap<u64, Result<NodeStatus, String>> {
-        self.statuses_in(wire::STATUS_FORM_ACTIVITY, self.consensus.applied_members()).await
+        self.statuses_in(wire::STATUS_FORM_ACTIVITY, self.consensus.applied_members())
+            .await
     }
 
-    /// The status of every member, asked over the peer channel; `Err` holds why a member did not answer.
+    /// The status of every member, asked over the peer channel; `Err` holds why a member did not
+    /// answer.
     pub async fn cluster_status(&self) -> BTreeMap<u64, Result<NodeStatus, String>> {
         self.status_of(self.consensus.applied_members()).await
     }
@@ -135,11 +159,17 @@ impl Cluster {
         form: u32,
         members: impl IntoIterator<Item = (u64, Member)>,
     ) -> BTreeMap<u64, Result<NodeStatus, String>> {
-        let asked = members
-            .into_iter()
-            .map(|(id, member)| async move { (id, self.ask_status(form, (id, &member), STATUS_DEADLINE).await) });
-        let mut answers: BTreeMap<_, _> = futures::future::join_all(asked).await.into_iter().collect();
-        answers.entry(self.node_id()).or_insert_with(|| Ok(self.status_in(form)));
+        let asked = members.into_iter().map(|(id, member)| async move {
+            (
+                id,
+                self.ask_status(form, (id, &member), STATUS_DEADLINE).await,
+            )
+        });
+        let mut answers: BTreeMap<_, _> =
+            futures::future::join_all(asked).await.into_iter().collect();
+        answers
+            .entry(self.node_id())
+            .or_insert_with(|| Ok(self.status_in(form)));
         answers
     }
 
@@ -150,14 +180,24 @@ impl Cluster {
         member: &Member,
         timeout: Duration,
     ) -> Result<NodeStatus, String> {
-        self.ask_status(wire::STATUS_FORM, (id, member), timeout).await
+        self.ask_status(wire::STATUS_FORM, (id, member), timeout)
+            .await
     }
 
-    async fn ask_status(&self, form: u32, member: (u64, &Member), timeout: Duration) -> Result<NodeStatus, String> {
+    async fn ask_status(
+        &self,
+        form: u32,
+        member: (u64, &Member),
+        timeout: Duration,
+    ) -> Result<NodeStatus, String> {
         if member.0 == self.node_id() {
             return Ok(self.status_in(form));
         }
-        let called = self.peers.links.call(member, wire::STATUS, &form, timeout).await;
+        let called = self
+            .peers
+            .links
+            .call(member, wire::STATUS, &form, timeout)
+            .await;
         called.map_err(|error| one_line(&error))
     }
 }

@@ -6,7 +6,8 @@ use crate::proposals::authorization::awaited_resume;
 use crate::types::Unavailable;
 
 impl Cluster {
-    /// Whether this node can serve: it heard of a leader with a quorum within the lease, and is not stopping.
+    /// Whether this node can serve: it heard of a leader with a quorum within the lease, and is not
+    /// stopping.
     pub fn ready(&self) -> Result<(), Unavailable> {
         if self.liveness.is_stopping() {
             return Err(Unavailable::because("the node is stopping"));
@@ -22,11 +23,17 @@ impl Cluster {
             return Err(Unavailable::because(FLOOR_IS_DUE));
         }
         if self.liveness.elections.lacks_quorum() {
-            return Err(Unavailable::because("this node leads, but no quorum has answered it lately"));
+            return Err(Unavailable::because(
+                "this node leads, but no quorum has answered it lately",
+            ));
         }
         if !self.liveness.lease.is_alive() {
-            let hints =
-                self.rejoin.guard.claim().into_iter().chain(self.peers.links.clocks.disagreements().into_values());
+            let hints = self
+                .rejoin
+                .guard
+                .claim()
+                .into_iter()
+                .chain(self.peers.links.clocks.disagreements().into_values());
             let hints: String = hints.map(|hint| format!("; {hint}")).collect();
             return Err(Unavailable::because(format!(
                 "this node has not heard of a leader with a quorum lately{hints}"
@@ -35,18 +42,21 @@ impl Cluster {
         self.takes_proposals()
     }
 
-    /// What monitors and load balancers are told: a restored cluster is ready for its operator, and signs nothing yet.
+    /// What monitors and load balancers are told: a restored cluster is ready for its operator, and
+    /// signs nothing yet.
     ///
     /// # Errors
     /// Why this node does not sign.
     pub fn ready_to_sign(&self) -> Result<(), Unavailable> {
         self.ready()?;
-        let wait = self.read(awaited_resume).or_else(|| self.open_gap().map(Unavailable::because));
+        let wait = self
+            .read(awaited_resume)
+            .or_else(|| self.open_gap().map(Unavailable::because));
         wait.map_or(Ok(()), Err)
     }
 
-    /// Whether this node is a member and has heard of a leader with a quorum lately. A node that was removed may never
-    /// be told so; it only loses contact.
+    /// Whether this node is a member and has heard of a leader with a quorum lately. A node that
+    /// was removed may never be told so; it only loses contact.
     #[must_use]
     pub fn is_in_contact(&self) -> bool {
         let is_member = self.consensus.members().contains_key(&self.node_id());

@@ -8,9 +8,18 @@ use consigner_rules::slashing::AgreedDuty;
 use consigner_storage::log::{FSYNC_BUCKETS_US, WalStats};
 use std::collections::BTreeMap;
 
-/// Starts the counters of rare events at 0: an alert on an increase misses the first event of a series that begins at 1.
+/// Starts the counters of rare events at 0: an alert on an increase misses the first event of a
+/// series that begins at 1.
 pub fn start_at_zero() {
-    for reason in ["wiped", "older", "copied", "put_back", "rolled_back", "not_let_in", "memory"] {
+    for reason in [
+        "wiped",
+        "older",
+        "copied",
+        "put_back",
+        "rolled_back",
+        "not_let_in",
+        "memory",
+    ] {
         metrics::counter!("consigner_peer_boot_refusals_total", "reason" => reason).increment(0);
     }
     for name in [
@@ -27,11 +36,20 @@ pub fn start_at_zero() {
 pub fn changes(changes: &[Change]) {
     for change in changes {
         if let Some(record) = change.signed() {
-            metrics::counter!("consigner_recorded_total", "duty" => duty_name(&record.duty)).increment(1);
+            metrics::counter!("consigner_recorded_total", "duty" => duty_name(&record.duty))
+                .increment(1);
         }
         if let Some(record) = change.refused() {
-            metrics::counter!("consigner_refused_total", "duty" => duty_name(&record.duty)).increment(1);
-            let RefusedRecord { public_key, duty, signing_root, peer, violation, node } = record;
+            metrics::counter!("consigner_refused_total", "duty" => duty_name(&record.duty))
+                .increment(1);
+            let RefusedRecord {
+                public_key,
+                duty,
+                signing_root,
+                peer,
+                violation,
+                node,
+            } = record;
             tracing::debug!(%public_key, ?duty, %signing_root, peer, %violation, node, "refused");
         }
         if let Change::RulesRaised(version) = change {
@@ -42,9 +60,23 @@ pub fn changes(changes: &[Change]) {
             tracing::info!(node, "a node id was retired");
         } else if let Change::Resumed(floor) = change {
             tracing::warn!(?floor, "the restored cluster signs again, above this floor");
-        } else if let Change::FloorSet { public_key: None, floor } = change {
-            let Floor { slot, source, target } = floor.marks;
-            tracing::warn!(slot, source, target, "all keys sign only above the floor that was set {}", floor.cause);
+        } else if let Change::FloorSet {
+            public_key: None,
+            floor,
+        } = change
+        {
+            let Floor {
+                slot,
+                source,
+                target,
+            } = floor.marks;
+            tracing::warn!(
+                slot,
+                source,
+                target,
+                "all keys sign only above the floor that was set {}",
+                floor.cause
+            );
         }
     }
 }
@@ -58,7 +90,10 @@ const fn duty_name(duty: &AgreedDuty) -> &'static str {
 }
 
 /// Sets a gauge without labels.
-#[expect(clippy::cast_precision_loss, reason = "gauges are floating point; values stay far below 2^52")]
+#[expect(
+    clippy::cast_precision_loss,
+    reason = "gauges are floating point; values stay far below 2^52"
+)]
 pub fn gauge(name: &'static str, value: u64) {
     metrics::gauge!(name).set(value as f64);
 }
@@ -66,7 +101,10 @@ pub fn gauge(name: &'static str, value: u64) {
 /// Publishes a node's own status and the log's counters.
 pub fn publish(status: &NodeStatus, wal: &WalStats) {
     gauge("consigner_raft_term", status.term);
-    gauge("consigner_floor_needs_operator", status.description.floor_alert().is_some().into());
+    gauge(
+        "consigner_floor_needs_operator",
+        status.description.floor_alert().is_some().into(),
+    );
     gauge("consigner_raft_voters", status.voters.len() as u64);
     for (name, index) in [
         ("consigner_raft_commit_index", status.commit_index),
@@ -78,9 +116,16 @@ pub fn publish(status: &NodeStatus, wal: &WalStats) {
             gauge(name, index);
         }
     }
-    for role in [Role::Leader, Role::Follower, Role::Candidate, Role::Learner, Role::Stopped] {
+    for role in [
+        Role::Leader,
+        Role::Follower,
+        Role::Candidate,
+        Role::Learner,
+        Role::Stopped,
+    ] {
         let value = if status.role == role { 1.0 } else { 0.0 };
-        metrics::gauge!("consigner_raft_role", "role" => format!("{role:?}").to_lowercase()).set(value);
+        metrics::gauge!("consigner_raft_role", "role" => format!("{role:?}").to_lowercase())
+            .set(value);
     }
     metrics::counter!("consigner_log_fsyncs_total").absolute(wal.fsyncs);
     metrics::counter!("consigner_log_frames_total").absolute(wal.fsyncs);
@@ -89,7 +134,8 @@ pub fn publish(status: &NodeStatus, wal: &WalStats) {
     metrics::counter!("consigner_log_fsync_microseconds_total").absolute(wal.fsync_total_us);
     gauge("consigner_log_fsync_max_microseconds", wal.fsync_max_us);
     for (bound, count) in cumulative(wal) {
-        metrics::counter!("consigner_log_fsync_bucket_total", "le_microseconds" => bound).absolute(count);
+        metrics::counter!("consigner_log_fsync_bucket_total", "le_microseconds" => bound)
+            .absolute(count);
     }
 }
 
@@ -97,14 +143,19 @@ pub fn publish(status: &NodeStatus, wal: &WalStats) {
 pub fn links(links: &BTreeMap<u64, Quality>) {
     for (node, quality) in links {
         let labels = [("node", node.to_string())];
-        metrics::gauge!("consigner_peer_round_trip_seconds", &labels).set(quality.round_trip.unwrap_or_default());
-        metrics::gauge!("consigner_peer_probe_loss_ratio", &labels).set(f64::from(quality.loss_percent) / 100.0);
+        metrics::gauge!("consigner_peer_round_trip_seconds", &labels)
+            .set(quality.round_trip.unwrap_or_default());
+        metrics::gauge!("consigner_peer_probe_loss_ratio", &labels)
+            .set(f64::from(quality.loss_percent) / 100.0);
     }
 }
 
 /// How many fsyncs took up to each bound, as Prometheus has its buckets: each holds those below it.
 fn cumulative(wal: &WalStats) -> impl Iterator<Item = (String, u64)> {
-    let bounds = FSYNC_BUCKETS_US.iter().map(ToString::to_string).chain(["+Inf".to_owned()]);
+    let bounds = FSYNC_BUCKETS_US
+        .iter()
+        .map(ToString::to_string)
+        .chain(["+Inf".to_owned()]);
     let counts = wal.fsync_buckets.into_iter().scan(0_u64, |sum, count| {
         *sum = sum.saturating_add(count);
         Some(*sum)
@@ -118,7 +169,10 @@ mod tests {
 
     #[test]
     fn the_last_bucket_holds_every_fsync() {
-        let mut wal = WalStats { fsyncs: 6, ..WalStats::default() };
+        let mut wal = WalStats {
+            fsyncs: 6,
+            ..WalStats::default()
+        };
         wal.fsync_buckets[0] = 1;
         wal.fsync_buckets[3] = 3;
         wal.fsync_buckets[FSYNC_BUCKETS_US.len()] = 2;

@@ -5,7 +5,8 @@ use crate::status::description::TimeStatus;
 use consigner_base::time::now_ms;
 use consigner_rules::State;
 
-/// How long a refused vote is reported at least, so that monitoring sees it even where epochs are short.
+/// How long a refused vote is reported at least, so that monitoring sees it even where epochs are
+/// short.
 const ALERT_MIN_MS: u64 = 120_000;
 
 impl Cluster {
@@ -14,7 +15,11 @@ impl Cluster {
             is_enabled: self.local.time.is_enabled,
             has_genesis_time: self.local.time.clock.is_some(),
             is_in_force: state.timeline().rules().is_some(),
-            pauses: self.local.time.rules(state).is_some_and(|rules| rules.pauses),
+            pauses: self
+                .local
+                .time
+                .rules(state)
+                .is_some_and(|rules| rules.pauses),
             floor_alert: self.floor_alert(state),
         })
     }
@@ -39,7 +44,11 @@ impl Cluster {
 
         // A validator that is still blocked asks again in every epoch.
         let (source, target) = timeline.blocked_vote()?;
-        let earlier_epoch = self.local.time.clock.map(|clock| clock.epoch_at(now_ms().saturating_sub(ALERT_MIN_MS)));
+        let earlier_epoch = self
+            .local
+            .time
+            .clock
+            .map(|clock| clock.epoch_at(now_ms().saturating_sub(ALERT_MIN_MS)));
         if earlier_epoch > Some(target.saturating_add(1)) {
             return None;
         }

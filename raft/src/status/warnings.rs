@@ -1,4 +1,5 @@
-//! Probes the links to the other members; warns of one that is gone, and of a link or a disk that is too bad to serve on.
+//! Probes the links to the other members; warns of one that is gone, and of a link or a disk that
+//! is too bad to serve on.
 
 use crate::cluster::Cluster;
 use crate::peer::error::CallError;
@@ -45,7 +46,10 @@ struct Probe {
     round_trip: Result<Duration, CallError>,
 }
 
-fn warnings(links: &BTreeMap<u64, Quality>, write: Option<Duration>) -> BTreeMap<WarningKind, String> {
+fn warnings(
+    links: &BTreeMap<u64, Quality>,
+    write: Option<Duration>,
+) -> BTreeMap<WarningKind, String> {
     let too_long = |time: Option<Duration>| {
         let millis = time?.as_millis();
         let most = DELAY_MAX.as_millis();
@@ -54,16 +58,25 @@ fn warnings(links: &BTreeMap<u64, Quality>, write: Option<Duration>) -> BTreeMap
     let mut warnings = BTreeMap::new();
     for (node, link) in links {
         if let Some(takes) = too_long(link.round_trip) {
-            warnings.insert(WarningKind::Far(*node), format!("the round trip to node {node} {takes}"));
+            warnings.insert(
+                WarningKind::Far(*node),
+                format!("the round trip to node {node} {takes}"),
+            );
         }
         if link.is_lossy() {
             let causes = "look for packet loss, or a node that is down or overloaded";
-            let warning = format!("{} % of the probes to node {node} are lost or late: {causes}", link.loss_percent);
+            let warning = format!(
+                "{} % of the probes to node {node} are lost or late: {causes}",
+                link.loss_percent
+            );
             warnings.insert(WarningKind::Lossy(*node), warning);
         }
     }
     if let Some(takes) = too_long(write) {
-        warnings.insert(WarningKind::SlowDisk, format!("a write to the disk {takes}"));
+        warnings.insert(
+            WarningKind::SlowDisk,
+            format!("a write to the disk {takes}"),
+        );
     }
     warnings
 }
@@ -71,16 +84,37 @@ fn warnings(links: &BTreeMap<u64, Quality>, write: Option<Duration>) -> BTreeMap
 impl Cluster {
     /// The link to each other member.
     pub(crate) fn link_qualities(&self) -> BTreeMap<u64, Quality> {
-        let others = self.consensus.members().into_keys().filter(|node| *node != self.node_id());
-        others.map(|node| (node, self.peers.links.probes.quality(node))).collect()
+        let others = self
+            .consensus
+            .members()
+            .into_keys()
+            .filter(|node| *node != self.node_id());
+        others
+            .map(|node| (node, self.peers.links.probes.quality(node)))
+            .collect()
     }
 
     /// The current warnings: long or lossy links, a slow disk, differing fork schedules or clocks.
     pub(crate) fn warnings(&self) -> BTreeMap<WarningKind, String> {
-        let mut all = warnings(&self.link_qualities(), self.peers.links.latencies.usual(self.node_id(), Work::Write));
-        all.extend(self.network.differing().iter().map(|(node, how)| (WarningKind::OtherNetwork(*node), how.clone())));
+        let mut all = warnings(
+            &self.link_qualities(),
+            self.peers
+                .links
+                .latencies
+                .usual(self.node_id(), Work::Write),
+        );
+        all.extend(
+            self.network
+                .differing()
+                .iter()
+                .map(|(node, how)| (WarningKind::OtherNetwork(*node), how.clone())),
+        );
         let clocks = self.peers.links.clocks.disagreements();
-        all.extend(clocks.into_iter().map(|(node, warning)| (WarningKind::OtherTime(node), warning)));
+        all.extend(
+            clocks
+                .into_iter()
+                .map(|(node, warning)| (WarningKind::OtherTime(node), warning)),
+        );
         all
     }
 
@@ -103,13 +137,21 @@ impl Cluster {
                 }
                 () = next_round => {}
             }
-            let others = self.consensus.members().into_iter().filter(|(node, _)| *node != self.node_id());
+            let others = self
+                .consensus
+                .members()
+                .into_iter()
+                .filter(|(node, _)| *node != self.node_id());
             probes.extend(others.map(|(node, member)| self.probe_link(node, member)));
-            // A gauge cannot be removed: those of a member that has left go to zero, so that its alerts end.
-            published.values_mut().for_each(|quality| *quality = Quality::default());
+            // A gauge cannot be removed: those of a member that has left go to zero, so that its
+            // alerts end.
+            published
+                .values_mut()
+                .for_each(|quality| *quality = Quality::default());
             published.extend(self.link_qualities());
             crate::status::telemetry::links(&published);
-            // A peer that is gone was logged already, and its link looks lossy for a while after its return.
+            // A peer that is gone was logged already, and its link looks lossy for a while after
+            // its return.
             let gone = published.keys().filter(|node| presence.is_gone(**node));
             logged.extend(gone.map(|node| (WarningKind::Lossy(*node), Instant::now())));
             self.log_warnings(&mut logged);
@@ -129,14 +171,29 @@ impl Cluster {
             Ok(sent.elapsed())
         };
         let round_trip = probe.await;
-        Probe { node, member, began, round_trip }
+        Probe {
+            node,
+            member,
+            began,
+            round_trip,
+        }
     }
 
     fn note_probe(&self, probe: Probe, presence: &mut Presence) {
-        let Probe { node, member: Member { name, .. }, began, round_trip } = probe;
-        self.peers.links.probes.note(node, round_trip.as_ref().ok().copied());
+        let Probe {
+            node,
+            member: Member { name, .. },
+            began,
+            round_trip,
+        } = probe;
+        self.peers
+            .links
+            .probes
+            .note(node, round_trip.as_ref().ok().copied());
         match presence.note(node, began, round_trip.as_ref().err()) {
-            Some(PresenceChange::Gone(reason)) => tracing::warn!(reason, "node {node} ({name}) does not answer"),
+            Some(PresenceChange::Gone(reason)) => {
+                tracing::warn!(reason, "node {node} ({name}) does not answer")
+            }
             Some(PresenceChange::Back(seconds)) => {
                 tracing::info!("node {node} ({name}) answers again after {seconds} s")
             }
@@ -162,12 +219,33 @@ mod tests {
     #[test]
     fn only_what_is_past_a_limit_is_named_with_its_figure() {
         let ms = |millis| Some(Duration::from_millis(millis));
-        let link = |round_trip, loss_percent| Quality { round_trip, loss_percent };
-        assert_eq!(warnings(&[(2, link(ms(300), 25)), (3, link(None, 0))].into(), ms(300)), BTreeMap::new());
-        let found = warnings(&[(2, link(ms(700), 0)), (3, link(ms(1), 60))].into(), ms(450));
+        let link = |round_trip, loss_percent| Quality {
+            round_trip,
+            loss_percent,
+        };
+        assert_eq!(
+            warnings(
+                &[(2, link(ms(300), 25)), (3, link(None, 0))].into(),
+                ms(300)
+            ),
+            BTreeMap::new()
+        );
+        let found = warnings(
+            &[(2, link(ms(700), 0)), (3, link(ms(1), 60))].into(),
+            ms(450),
+        );
         assert_eq!(found.len(), 3, "{found:?}");
-        assert!(found[&WarningKind::Far(2)].contains("node 2 takes 700 ms"), "{found:?}");
-        assert!(found[&WarningKind::Lossy(3)].contains("60 % of the probes to node 3"), "{found:?}");
-        assert!(found[&WarningKind::SlowDisk].contains("takes 450 ms"), "{found:?}");
+        assert!(
+            found[&WarningKind::Far(2)].contains("node 2 takes 700 ms"),
+            "{found:?}"
+        );
+        assert!(
+            found[&WarningKind::Lossy(3)].contains("60 % of the probes to node 3"),
+            "{found:?}"
+        );
+        assert!(
+            found[&WarningKind::SlowDisk].contains("takes 450 ms"),
+            "{found:?}"
+        );
     }
 }

@@ -1,7 +1,9 @@
-//! A year of duties, fast-forwarded through one real node without BLS or peers: nothing grows with time.
+//! A year of duties, fast-forwarded through one real node without BLS or peers: nothing grows with
+//! time.
 //!
-//! Every validator attests in every epoch, and the entries carry the chain's time. The test plays 16 days with limits
-//! to match. With `CONSIGNER_YEAR_VALIDATORS=N` it plays all 82,125 epochs with the default limits.
+//! Every validator attests in every epoch, and the entries carry the chain's time. The test plays
+//! 16 days with limits to match. With `CONSIGNER_YEAR_VALIDATORS=N` it plays all 82,125 epochs with
+//! the default limits.
 
 use crate::archive::{OutboxMode, OutboxOptions, Retention, SpillLimits};
 use crate::consensus::raft_types::Proposal;
@@ -50,7 +52,9 @@ impl Plan {
         socket.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
         match std::env::var("CONSIGNER_YEAR_VALIDATORS") {
             Ok(validators) => Self {
-                validators: validators.parse().expect("CONSIGNER_YEAR_VALIDATORS is a number"),
+                validators: validators
+                    .parse()
+                    .expect("CONSIGNER_YEAR_VALIDATORS is a number"),
                 days: 365,
                 retention: DAY * 30,
                 snapshot_every: 2_000,
@@ -62,14 +66,20 @@ impl Plan {
                 days: 16,
                 retention: DAY * 4,
                 snapshot_every: 150,
-                spill: SpillLimits { rows: 100, bytes: u64::MAX },
+                spill: SpillLimits {
+                    rows: 100,
+                    bytes: u64::MAX,
+                },
                 socket,
             },
         }
     }
 
     fn retention(&self) -> Retention {
-        Retention { age: Some(self.retention), bytes: None }
+        Retention {
+            age: Some(self.retention),
+            bytes: None,
+        }
     }
 
     fn member(&self) -> Member {
@@ -94,8 +104,16 @@ impl Plan {
             peer_tls: anonymous_client(Some(&ca)).unwrap(),
             timing: Timing::default(),
             snapshot_every: self.snapshot_every,
-            disk: DiskOptions { warn_percent: 101, stop_percent: 101, ..DiskOptions::default() },
-            outbox: OutboxOptions { mode, spill: self.spill, ..OutboxOptions::default() },
+            disk: DiskOptions {
+                warn_percent: 101,
+                stop_percent: 101,
+                ..DiskOptions::default()
+            },
+            outbox: OutboxOptions {
+                mode,
+                spill: self.spill,
+                ..OutboxOptions::default()
+            },
             on_keys: Arc::new(|_| {}),
             on_keyholder_call: None,
             on_settle: Arc::new(|| Box::pin(async {})),
@@ -115,7 +133,11 @@ impl Plan {
 
 /// Bytes that do not compress, like keys and roots.
 fn noise<const N: usize>(seed: u64) -> [u8; N] {
-    std::array::from_fn(|at| BuildHasherDefault::<DefaultHasher>::new().hash_one((seed, at)).to_le_bytes()[0])
+    std::array::from_fn(|at| {
+        BuildHasherDefault::<DefaultHasher>::new()
+            .hash_one((seed, at))
+            .to_le_bytes()[0]
+    })
 }
 
 /// Past the batcher, which would stamp the entries with today's time.
@@ -123,8 +145,20 @@ async fn write(node: &Cluster, epoch: u64, commands: Vec<Command>) -> Vec<Outcom
     let mut outcomes = Vec::new();
     for commands in commands.chunks(COMMANDS_PER_ENTRY) {
         let checkpoint = node.consensus.applied.checkpoint();
-        let batch = CommandBatch { proposed_at_ms: time_ms(epoch), checkpoint, commands: commands.to_vec() };
-        outcomes.extend(node.consensus.raft.client_write(Proposal(Arc::new(batch))).await.unwrap().data.0);
+        let batch = CommandBatch {
+            proposed_at_ms: time_ms(epoch),
+            checkpoint,
+            commands: commands.to_vec(),
+        };
+        outcomes.extend(
+            node.consensus
+                .raft
+                .client_write(Proposal(Arc::new(batch)))
+                .await
+                .unwrap()
+                .data
+                .0,
+        );
     }
     outcomes
 }
@@ -134,18 +168,48 @@ const fn time_ms(epoch: u64) -> u64 {
 }
 
 async fn found(plan: &Plan, node: &Cluster) {
-    let identity =
-        ClusterIdentity { cluster_id: CLUSTER, network: "mainnet".to_owned(), genesis_validators_root: Root([1; 32]) };
-    node.initialise([(1, plan.member())].into(), identity).await.unwrap();
-    until("the newest rules", async || node.read(State::rules_version) == RULES_VERSION).await;
-    let data_key = Command::AddDataKey(DataKey { id: DATA_KEY, sealer: "local".to_owned(), wrapped: vec![1; 60] });
+    let identity = ClusterIdentity {
+        cluster_id: CLUSTER,
+        network: "mainnet".to_owned(),
+        genesis_validators_root: Root([1; 32]),
+    };
+    node.initialise([(1, plan.member())].into(), identity)
+        .await
+        .unwrap();
+    until("the newest rules", async || {
+        node.read(State::rules_version) == RULES_VERSION
+    })
+    .await;
+    let data_key = Command::AddDataKey(DataKey {
+        id: DATA_KEY,
+        sealer: "local".to_owned(),
+        wrapped: vec![1; 60],
+    });
     let import = |validator| {
         let public_key = PublicKey(noise(validator));
         let ciphertext = noise::<48>(!validator).to_vec();
-        let sealed = SealedKey { format: 1, public_key, data_key: DATA_KEY, nonce: [1; 12], ciphertext };
-        Command::ImportKey { sealed, history: None, deletions_seen: 0 }
+        let sealed = SealedKey {
+            format: 1,
+            public_key,
+            data_key: DATA_KEY,
+            nonce: [1; 12],
+            ciphertext,
+        };
+        Command::ImportKey {
+            sealed,
+            history: None,
+            deletions_seen: 0,
+        }
     };
-    write(node, FIRST_EPOCH, [data_key].into_iter().chain((0..plan.validators).map(import)).collect()).await;
+    write(
+        node,
+        FIRST_EPOCH,
+        [data_key]
+            .into_iter()
+            .chain((0..plan.validators).map(import))
+            .collect(),
+    )
+    .await;
 }
 
 async fn attest(node: &Cluster, validators: u64, epoch: u64) {
@@ -154,14 +218,20 @@ async fn attest(node: &Cluster, validators: u64, epoch: u64) {
         Command::Sign(SignIntent {
             request_id: RequestId::new(1, noise(epoch ^ validator)),
             public_key: PublicKey(noise(validator)),
-            duty: AgreedDuty::Attestation { source_epoch: epoch - 1, target_epoch: epoch },
+            duty: AgreedDuty::Attestation {
+                source_epoch: epoch - 1,
+                target_epoch: epoch,
+            },
             signing_root: Root(noise(epoch * 32 + validator % 32)),
             peer: "validator-client".to_owned(),
             policy_version,
         })
     };
     for outcome in write(node, epoch, (0..validators).map(sign).collect()).await {
-        assert!(matches!(&outcome, Outcome::Judged(verdict) if verdict.ruling == Ruling::Safe), "{outcome:?}");
+        assert!(
+            matches!(&outcome, Outcome::Judged(verdict) if verdict.ruling == Ruling::Safe),
+            "{outcome:?}"
+        );
     }
 }
 
@@ -182,25 +252,36 @@ impl Peak {
         let deadline = Instant::now() + PATIENCE;
         while node.applied_index() > node.durable_index() + plan.snapshot_every {
             assert!(Instant::now() < deadline, "no snapshot is made");
-            // Only a commit starts one, and the last may have come while the one before was written.
+            // Only a commit starts one, and the last may have come while the one before was
+            // written.
             write(node, epoch, vec![Command::RemoveDataKey([0; 16])]).await;
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         let outbox = node.outbox().unwrap();
         while outbox.spill(plan.spill, node.durable_index()).unwrap() > 0 {}
         outbox.retain(plan.retention(), time_ms(epoch)).unwrap();
-        let DataUse { log, state, archive, .. } = data_use(&dir.join("data")).unwrap();
+        let DataUse {
+            log,
+            state,
+            archive,
+            ..
+        } = data_use(&dir.join("data")).unwrap();
         let snapshots = node.recovered(|open| open.snapshots.list()).unwrap();
         self.log_entries = self.log_entries.max(node.consensus.wal.bytes_after(None));
         self.log_files = self.log_files.max(log);
         self.state = self.state.max(state);
-        self.rows_in_state = self.rows_in_state.max(node.recovered(|open| open.store.outbox_len()).unwrap());
-        self.snapshots = self.snapshots.max(snapshots.iter().map(|snapshot| snapshot.body_len).sum());
+        self.rows_in_state = self
+            .rows_in_state
+            .max(node.recovered(|open| open.store.outbox_len()).unwrap());
+        self.snapshots = self
+            .snapshots
+            .max(snapshots.iter().map(|snapshot| snapshot.body_len).sum());
         self.archive = self.archive.max(archive);
     }
 }
 
-/// Restarts as after a crash, which leaves no clean-stop marker. Returns the node, the entries replayed and the time.
+/// Restarts as after a crash, which leaves no clean-stop marker. Returns the node, the entries
+/// replayed and the time.
 async fn crash(plan: &Plan, node: Cluster, dir: &Path) -> (Cluster, u64, Duration) {
     let histories = node.read(|state| state.histories().collect::<Vec<_>>());
     node.shutdown(Duration::from_secs(60)).await;
@@ -210,8 +291,14 @@ async fn crash(plan: &Plan, node: Cluster, dir: &Path) -> (Cluster, u64, Duratio
     let node = plan.open(dir).await;
     let took = begun.elapsed();
     let replayed = node.recovered(Recovered::entries_to_replay).unwrap();
-    until("a leader", async || node.leadership() == Leadership::This && node.ready().is_ok()).await;
-    assert_eq!(node.read(|state| state.histories().collect::<Vec<_>>()), histories);
+    until("a leader", async || {
+        node.leadership() == Leadership::This && node.ready().is_ok()
+    })
+    .await;
+    assert_eq!(
+        node.read(|state| state.histories().collect::<Vec<_>>()),
+        histories
+    );
     assert_eq!(node.outbox().unwrap().holes().unwrap(), []);
     (node, replayed, took)
 }
@@ -232,27 +319,42 @@ async fn a_year_of_duties_leaves_disk_snapshot_and_restart_flat() {
             for epoch in first..first + EPOCHS_PER_DAY {
                 attest(&node, plan.validators, epoch).await;
             }
-            peak.end_day(&plan, &node, dir, first + EPOCHS_PER_DAY).await;
+            peak.end_day(&plan, &node, dir, first + EPOCHS_PER_DAY)
+                .await;
         }
         let (restarted, replayed, took) = crash(&plan, node, dir).await;
         node = restarted;
         let restart = format!("a restart replays {replayed} entries and takes {took:.0?}");
         output::line(&format!("quarter {}: {peak:?}; {restart}", quarter + 1));
         // The node writes a few entries of its own.
-        assert!(replayed <= plan.snapshot_every + 10, "{replayed} entries were replayed");
-        assert!(peak.rows_in_state <= plan.spill.rows.max(plan.snapshot_every) + 10, "{peak:?}");
+        assert!(
+            replayed <= plan.snapshot_every + 10,
+            "{replayed} entries were replayed"
+        );
+        assert!(
+            peak.rows_in_state <= plan.spill.rows.max(plan.snapshot_every) + 10,
+            "{peak:?}"
+        );
         peaks.push(peak);
     }
     node.shutdown(Duration::from_secs(60)).await;
 
     // What grows with time doubles from the second quarter to the fourth.
-    let [_, second, _, fourth] = &peaks[..] else { panic!("four quarters") };
+    let [_, second, _, fourth] = &peaks[..] else {
+        panic!("four quarters")
+    };
     assert!(fourth.snapshots <= second.snapshots + 64, "{peaks:#?}");
     for size in [|peak: &Peak| peak.log_entries, |peak: &Peak| peak.archive] {
-        assert!(size(second) > 0 && size(fourth) < size(second) * 3 / 2, "{peaks:#?}");
+        assert!(
+            size(second) > 0 && size(fourth) < size(second) * 3 / 2,
+            "{peaks:#?}"
+        );
     }
     // The log takes whole segments of 8 MiB.
-    assert!(fourth.log_files <= second.log_files + (9 << 20), "{peaks:#?}");
+    assert!(
+        fourth.log_files <= second.log_files + (9 << 20),
+        "{peaks:#?}"
+    );
     // sled grows and shrinks in steps of its own, and two stores that crashes set aside are kept.
     assert!(fourth.state < second.state * 2 + (4 << 20), "{peaks:#?}");
 }

@@ -6,8 +6,8 @@ use consigner_rules::Root;
 use consigner_testkit::wait::until;
 use std::time::Duration;
 
-/// Moves leadership to `to`. On a busy machine a successor may be late, and the third node be elected meanwhile: then it
-/// is asked, too.
+/// Moves leadership to `to`. On a busy machine a successor may be late, and the third node be
+/// elected meanwhile: then it is asked, too.
 async fn moved(lab: &Lab, to: u64) -> bool {
     for _ in 0..20 {
         let from = lab.leader().await;
@@ -18,7 +18,11 @@ async fn moved(lab: &Lab, to: u64) -> bool {
             Ok(_) | Err(TransferError::NotLeader | TransferError::InProgress) => {}
             // The connection between the two has just dropped.
             Err(TransferError::Refused) => tokio::time::sleep(Duration::from_millis(100)).await,
-            Err(error @ (TransferError::NotAVoter(_) | TransferError::NobodyElse | TransferError::Late)) => {
+            Err(
+                error @ (TransferError::NotAVoter(_)
+                | TransferError::NobodyElse
+                | TransferError::Late),
+            ) => {
                 panic!("{error:?}")
             }
         }
@@ -30,16 +34,25 @@ async fn moved(lab: &Lab, to: u64) -> bool {
 async fn refused(lab: &Lab, to: impl Fn(u64) -> Option<u64>) -> (u64, TransferError) {
     loop {
         let leader = lab.leader().await;
-        let refusal = lab.cluster(leader).hand_over(to(leader), DEADLINE).await.unwrap_err();
+        let refusal = lab
+            .cluster(leader)
+            .hand_over(to(leader), DEADLINE)
+            .await
+            .unwrap_err();
         if refusal != TransferError::NotLeader {
             return (leader, refusal);
         }
     }
 }
 
-/// Timers under which a request outlasts an election on a loaded machine. These tests assert an answer, not its speed.
+/// Timers under which a request outlasts an election on a loaded machine. These tests assert an
+/// answer, not its speed.
 fn patient(election: Election) -> Timing {
-    Timing { leader_wait: DEADLINE, election, ..Timing::default() }
+    Timing {
+        leader_wait: DEADLINE,
+        election,
+        ..Timing::default()
+    }
 }
 
 async fn patient_lab(nodes: u64, election: Election) -> Lab {
@@ -53,7 +66,14 @@ async fn moves_without_a_failed_request(lab: &Lab) {
     let term = lab.cluster(1).status().term;
     let from = lab.leader().await;
     let to = *lab.nodes.keys().find(|id| **id != from).unwrap();
-    let other = lab.cluster(*lab.nodes.keys().find(|id| **id != from && **id != to).unwrap()).clone();
+    let other = lab
+        .cluster(
+            *lab.nodes
+                .keys()
+                .find(|id| **id != from && **id != to)
+                .unwrap(),
+        )
+        .clone();
     let signing = tokio::spawn(async move {
         let mut failed = Vec::new();
         for target in 3..=150 {
@@ -64,19 +84,35 @@ async fn moves_without_a_failed_request(lab: &Lab) {
         failed
     });
     assert!(moved(lab, to).await, "node {to} leads after a few tries");
-    assert_eq!(signing.await.unwrap(), Vec::<AuthorizeError>::new(), "no request fails while the leadership moves");
+    assert_eq!(
+        signing.await.unwrap(),
+        Vec::<AuthorizeError>::new(),
+        "no request fails while the leadership moves"
+    );
     assert!(lab.cluster(to).status().term > term);
     // The former leader takes part as before, and may lead again.
-    assert_eq!(sign(lab.cluster(from), &attestation(1, 151, 1)).await, Ok(Root([1; 32])));
-    assert!(moved(lab, from).await, "node {from} leads after a few tries");
-    assert_eq!(sign(lab.cluster(to), &attestation(1, 152, 1)).await, Ok(Root([1; 32])));
+    assert_eq!(
+        sign(lab.cluster(from), &attestation(1, 151, 1)).await,
+        Ok(Root([1; 32]))
+    );
+    assert!(
+        moved(lab, from).await,
+        "node {from} leads after a few tries"
+    );
+    assert_eq!(
+        sign(lab.cluster(to), &attestation(1, 152, 1)).await,
+        Ok(Root([1; 32]))
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leadership_moves_to_the_wanted_node_and_back() {
     let lab = patient_lab(3, Election::Driver).await;
     moves_without_a_failed_request(&lab).await;
-    assert_eq!(refused(&lab, |_| Some(9)).await.1, TransferError::NotAVoter(9));
+    assert_eq!(
+        refused(&lab, |_| Some(9)).await.1,
+        TransferError::NotAVoter(9)
+    );
     let (leader, refusal) = refused(&lab, Some).await;
     assert_eq!(refusal, TransferError::NotAVoter(leader));
     // Whoever can hand over was elected meanwhile.
@@ -101,21 +137,35 @@ async fn openrafts_own_timers_do_it_too() {
     let leader = lab.leader().await;
     lab.stop(leader).await;
     let survivor = *lab.nodes.keys().next().unwrap();
-    assert_eq!(sign(lab.cluster(survivor), &attestation(1, 200, 1)).await, Ok(Root([1; 32])));
+    assert_eq!(
+        sign(lab.cluster(survivor), &attestation(1, 200, 1)).await,
+        Ok(Root([1; 32]))
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_only_voter_has_nobody_to_hand_over_to() {
     let lab = Lab::up(1, 1_000).await;
-    assert_eq!(lab.cluster(1).hand_over(None, DEADLINE).await, Err(TransferError::NobodyElse));
-    assert_eq!(sign(lab.cluster(1), &attestation(1, 2, 1)).await, Ok(Root([1; 32])));
+    assert_eq!(
+        lab.cluster(1).hand_over(None, DEADLINE).await,
+        Err(TransferError::NobodyElse)
+    );
+    assert_eq!(
+        sign(lab.cluster(1), &attestation(1, 2, 1)).await,
+        Ok(Root([1; 32]))
+    );
 }
 
-/// Stops all but the leader. If another one was elected before that, everybody comes back and it is tried again.
+/// Stops all but the leader. If another one was elected before that, everybody comes back and it is
+/// tried again.
 async fn cut_off_the_leader(lab: &mut Lab) -> (u64, Vec<u64>) {
     for _ in 0..10 {
         let leader = lab.leader().await;
-        assert!(sign(lab.cluster(leader), &attestation(1, 2, 1)).await.is_ok());
+        assert!(
+            sign(lab.cluster(leader), &attestation(1, 2, 1))
+                .await
+                .is_ok()
+        );
         let others: Vec<u64> = [1, 2, 3].into_iter().filter(|id| *id != leader).collect();
         for id in &others {
             lab.stop(*id).await;
@@ -137,10 +187,15 @@ async fn a_leader_without_a_quorum_is_not_ready_and_leads_on_when_it_is_back() {
     let alone = lab.cluster(leader).clone();
     until("the leader to notice that it is alone", async || {
         alone.leadership() == Leadership::Unknown
-            && alone.ready().is_err_and(|error| error.reason.contains("no quorum has answered"))
+            && alone
+                .ready()
+                .is_err_and(|error| error.reason.contains("no quorum has answered"))
     })
     .await;
-    assert!(matches!(try_sign(&alone, &attestation(1, 3, 1)).await, Err(AuthorizeError::Unavailable { .. })));
+    assert!(matches!(
+        try_sign(&alone, &attestation(1, 3, 1)).await,
+        Err(AuthorizeError::Unavailable { .. })
+    ));
     lab.start(others[0]).await;
     assert_eq!(sign(&alone, &attestation(1, 4, 1)).await, Ok(Root([1; 32])));
     until("the leader, whoever it is, to have a quorum", async || {

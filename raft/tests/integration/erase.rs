@@ -15,26 +15,50 @@ use std::sync::atomic::{AtomicU64, Ordering};
 const RETIRED: &[u8] = b"wrapped under the retired master key";
 
 async fn add_retired_key(lab: &Lab) {
-    let data_key = DataKey { id: [9; 16], sealer: "test".to_owned(), wrapped: RETIRED.to_vec() };
-    lab.cluster(1).propose(vec![Command::AddDataKey(data_key)], DEADLINE).await.unwrap();
+    let data_key = DataKey {
+        id: [9; 16],
+        sealer: "test".to_owned(),
+        wrapped: RETIRED.to_vec(),
+    };
+    lab.cluster(1)
+        .propose(vec![Command::AddDataKey(data_key)], DEADLINE)
+        .await
+        .unwrap();
 }
 
 async fn remove_retired_key(lab: &Lab) {
-    lab.cluster(1).propose(vec![Command::RemoveDataKey([9; 16])], DEADLINE).await.unwrap();
+    lab.cluster(1)
+        .propose(vec![Command::RemoveDataKey([9; 16])], DEADLINE)
+        .await
+        .unwrap();
 }
 
 /// The parts of a node's data directory that hold the retired key.
 fn places(lab: &Lab, id: u64) -> BTreeSet<String> {
     let dir = lab.data_dir(id);
     let files = files_containing(&dir, RETIRED);
-    files.iter().map(|file| file.strip_prefix(&dir).unwrap().iter().next().unwrap().display().to_string()).collect()
+    files
+        .iter()
+        .map(|file| {
+            file.strip_prefix(&dir)
+                .unwrap()
+                .iter()
+                .next()
+                .unwrap()
+                .display()
+                .to_string()
+        })
+        .collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_removed_data_key_leaves_log_snapshots_and_store_and_reaches_no_new_member() {
     let mut lab = Lab::up(3, 1_000).await;
     add_retired_key(&lab).await;
-    assert_eq!(sign(lab.cluster(1), &block(100, 1)).await, Ok(Root([1; 32])));
+    assert_eq!(
+        sign(lab.cluster(1), &block(100, 1)).await,
+        Ok(Root([1; 32]))
+    );
 
     // Erasing writes a snapshot, and a clean stop writes the state store.
     lab.cluster(2).erase_earlier_states(DEADLINE).await.unwrap();
@@ -42,10 +66,16 @@ async fn a_removed_data_key_leaves_log_snapshots_and_store_and_reaches_no_new_me
     lab.start(2).await;
     remove_retired_key(&lab).await;
     assert_eq!(places(&lab, 1), ["log".to_owned()].into());
-    assert_eq!(places(&lab, 2), ["snapshots".to_owned(), "state".to_owned()].into());
+    assert_eq!(
+        places(&lab, 2),
+        ["snapshots".to_owned(), "state".to_owned()].into()
+    );
 
     for id in 1..=3 {
-        lab.cluster(id).erase_earlier_states(DEADLINE).await.unwrap();
+        lab.cluster(id)
+            .erase_earlier_states(DEADLINE)
+            .await
+            .unwrap();
         assert_eq!(places(&lab, id), BTreeSet::new(), "node {id}");
     }
 
@@ -60,10 +90,16 @@ async fn a_removed_data_key_leaves_log_snapshots_and_store_and_reaches_no_new_me
 async fn nodes_that_erased_their_whole_log_start_again_and_remember_what_they_signed() {
     for nodes in [1, 3] {
         let mut lab = Lab::up(nodes, 1_000).await;
-        assert_eq!(sign(lab.cluster(1), &block(100, 1)).await, Ok(Root([1; 32])));
+        assert_eq!(
+            sign(lab.cluster(1), &block(100, 1)).await,
+            Ok(Root([1; 32]))
+        );
 
         for id in 1..=nodes {
-            lab.cluster(id).erase_earlier_states(DEADLINE).await.unwrap();
+            lab.cluster(id)
+                .erase_earlier_states(DEADLINE)
+                .await
+                .unwrap();
         }
         for id in 1..=nodes {
             lab.stop(id).await;
@@ -76,9 +112,15 @@ async fn nodes_that_erased_their_whole_log_start_again_and_remember_what_they_si
 
         for id in 1..=nodes {
             let rival = sign(lab.cluster(id), &block(100, 2)).await;
-            assert!(matches!(rival, Err(AuthorizeError::Refused { .. })), "node {id}: {rival:?}");
+            assert!(
+                matches!(rival, Err(AuthorizeError::Refused { .. })),
+                "node {id}: {rival:?}"
+            );
         }
-        assert_eq!(sign(lab.cluster(1), &block(101, 1)).await, Ok(Root([1; 32])));
+        assert_eq!(
+            sign(lab.cluster(1), &block(101, 1)).await,
+            Ok(Root([1; 32]))
+        );
     }
 }
 
@@ -92,12 +134,22 @@ async fn a_full_disk_refuses_to_erase_until_it_has_room() {
     remove_retired_key(&lab).await;
 
     used_percent.store(99, Ordering::Relaxed);
-    until("a full disk", async || lab.cluster(1).disk().level == DiskLevel::Stopped).await;
-    let refusal = lab.cluster(1).erase_earlier_states(DEADLINE).await.unwrap_err();
+    until("a full disk", async || {
+        lab.cluster(1).disk().level == DiskLevel::Stopped
+    })
+    .await;
+    let refusal = lab
+        .cluster(1)
+        .erase_earlier_states(DEADLINE)
+        .await
+        .unwrap_err();
     assert!(refusal.reason.contains("disk"), "{refusal}");
 
     used_percent.store(10, Ordering::Relaxed);
-    until("room on the disk", async || lab.cluster(1).disk().level == DiskLevel::Fine).await;
+    until("room on the disk", async || {
+        lab.cluster(1).disk().level == DiskLevel::Fine
+    })
+    .await;
     lab.cluster(1).erase_earlier_states(DEADLINE).await.unwrap();
     assert_eq!(places(&lab, 1), BTreeSet::new());
 }

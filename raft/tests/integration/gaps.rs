@@ -20,10 +20,17 @@ fn timeline(lab: &Lab, id: u64) -> Timeline {
 
 async fn three_nodes() -> Lab {
     let mut lab = Lab::new(3, 1_000);
-    lab.time = TimeSettings { is_enabled: true, clock: SlotClock::new(0, 1_000, 1), pauses: None };
+    lab.time = TimeSettings {
+        is_enabled: true,
+        clock: SlotClock::new(0, 1_000, 1),
+        pauses: None,
+    };
     lab.build_roads().await;
     lab.found().await;
-    until("the rules to be on", async || (1..=3).all(|id| timeline(&lab, id).rules().is_some())).await;
+    until("the rules to be on", async || {
+        (1..=3).all(|id| timeline(&lab, id).rules().is_some())
+    })
+    .await;
     lab
 }
 
@@ -36,7 +43,12 @@ async fn attests(lab: &Lab, id: u64, justified: Option<u64>) -> u64 {
     let mut target = 0;
     until("a vote to be signed", async || {
         target = epoch();
-        try_sign(lab.cluster(id), &attestation(justified.unwrap_or(target - 1), target, 1)).await.is_ok()
+        try_sign(
+            lab.cluster(id),
+            &attestation(justified.unwrap_or(target - 1), target, 1),
+        )
+        .await
+        .is_ok()
     })
     .await;
     target
@@ -50,19 +62,29 @@ async fn refusal(lab: &Lab, id: u64, source: u64, target: u64) -> Violation {
 }
 
 async fn until_floor_has_passed(lab: &Lab, id: u64) {
-    until("the floor to pass", async || timeline(lab, id).floor().is_some_and(|floor| floor.marks.target < epoch()))
-        .await;
+    until("the floor to pass", async || {
+        timeline(lab, id)
+            .floor()
+            .is_some_and(|floor| floor.marks.target < epoch())
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_vote_from_the_future_leaves_no_record_and_an_idle_cluster_keeps_time() {
     let lab = three_nodes().await;
-    assert!(matches!(refusal(&lab, 2, epoch() - 1, epoch() + 1_000).await, Violation::AboveCeiling(_)));
+    assert!(matches!(
+        refusal(&lab, 2, epoch() - 1, epoch() + 1_000).await,
+        Violation::AboveCeiling(_)
+    ));
     attests(&lab, 3, None).await;
 
     // Positions alone would be recorded only once more.
     let later_ms = now_ms() + 2_500;
-    until("a pulse", async || timeline(&lab, 1).newest_ms() > Some(later_ms)).await;
+    until("a pulse", async || {
+        timeline(&lab, 1).newest_ms() > Some(later_ms)
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -103,10 +125,19 @@ async fn disks_that_all_go_back_sign_no_rival_and_then_sign_again() {
         lab.start(id).await;
     }
 
-    assert!(matches!(refusal(&lab, 1, lost - 1, lost).await, Violation::BelowFloor(_)));
-    assert!(matches!(sign(lab.cluster(2), &block(lost, 2)).await, Err(AuthorizeError::Refused { .. })));
+    assert!(matches!(
+        refusal(&lab, 1, lost - 1, lost).await,
+        Violation::BelowFloor(_)
+    ));
+    assert!(matches!(
+        sign(lab.cluster(2), &block(lost, 2)).await,
+        Err(AuthorizeError::Refused { .. })
+    ));
     until_floor_has_passed(&lab, 1).await;
-    assert!(matches!(refusal(&lab, 3, lost - 2, epoch()).await, Violation::SourceBelowFloor { .. }));
+    assert!(matches!(
+        refusal(&lab, 3, lost - 2, epoch()).await,
+        Violation::SourceBelowFloor { .. }
+    ));
     attests(&lab, 1, None).await;
 }
 
@@ -123,9 +154,21 @@ async fn on_a_stalled_chain_the_bound_on_the_source_ends_with_the_last_voter() {
     start_without_the_third(&mut lab, [1, 2]).await;
 
     until_floor_has_passed(&lab, 1).await;
-    assert!(matches!(refusal(&lab, 1, justified, epoch()).await, Violation::SourceBelowFloor { .. }));
-    let alert = |lab: &Lab| lab.cluster(1).status().description.floor_alert().map(str::to_owned);
-    until("the alert", async || alert(&lab).is_some_and(|alert| alert.contains("--justified-epoch"))).await;
+    assert!(matches!(
+        refusal(&lab, 1, justified, epoch()).await,
+        Violation::SourceBelowFloor { .. }
+    ));
+    let alert = |lab: &Lab| {
+        lab.cluster(1)
+            .status()
+            .description
+            .floor_alert()
+            .map(str::to_owned)
+    };
+    until("the alert", async || {
+        alert(&lab).is_some_and(|alert| alert.contains("--justified-epoch"))
+    })
+    .await;
 
     lab.start(3).await;
     attests(&lab, 1, Some(justified)).await;
@@ -135,7 +178,10 @@ async fn on_a_stalled_chain_the_bound_on_the_source_ends_with_the_last_voter() {
 /// The operator's word spares these tests the half minute for which nodes wait for an absent voter.
 async fn start_without_the_third(lab: &mut Lab, ids: [u64; 2]) {
     lab.start(ids[0]).await;
-    until("the restart to be accepted", async || lab.cluster(ids[0]).accept_restart().is_ok()).await;
+    until("the restart to be accepted", async || {
+        lab.cluster(ids[0]).accept_restart().is_ok()
+    })
+    .await;
     lab.start(ids[1]).await;
 }
 
@@ -152,7 +198,10 @@ async fn a_node_from_a_forked_past_neither_wins_nor_stops_the_others() {
     // The lost branch knows later terms, and later starts of the restored node.
     for id in [late, restored, late, restored] {
         attests(&lab, late, None).await;
-        until("both to be ready", async || lab.nodes.values().all(|node| node.cluster.ready().is_ok())).await;
+        until("both to be ready", async || {
+            lab.nodes.values().all(|node| node.cluster.ready().is_ok())
+        })
+        .await;
         lab.stop(id).await;
         lab.start(id).await;
     }
@@ -166,13 +215,21 @@ async fn a_node_from_a_forked_past_neither_wins_nor_stops_the_others() {
     let signed = attests(&lab, away, None).await;
     lab.start(late).await;
     until("the late node to hear a peer", async || {
-        lab.cluster(late).rejoin_waits_for().is_none_or(|reason| reason.contains("has lost records"))
+        lab.cluster(late)
+            .rejoin_waits_for()
+            .is_none_or(|reason| reason.contains("has lost records"))
     })
     .await;
 
     // Long enough for elections, and for every node to announce itself.
-    until("the others to sign on", async || attests(&lab, restored, None).await > signed + 3).await;
-    assert!(matches!(refusal(&lab, away, signed - 1, signed).await, Violation::SourceBelow { .. }));
+    until("the others to sign on", async || {
+        attests(&lab, restored, None).await > signed + 3
+    })
+    .await;
+    assert!(matches!(
+        refusal(&lab, away, signed - 1, signed).await,
+        Violation::SourceBelow { .. }
+    ));
     assert_eq!([away, restored].map(|id| lab.nodes[&id].fatal()), ["", ""]);
     assert!(lab.cluster(late).ready().is_err());
 }

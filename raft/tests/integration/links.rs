@@ -1,4 +1,5 @@
-//! Nodes far apart, and nodes that cannot be connected to: as long as a quorum can talk, every one of them signs.
+//! Nodes far apart, and nodes that cannot be connected to: as long as a quorum can talk, every one
+//! of them signs.
 
 use crate::support::{DEADLINE, Lab, attestation, import, sign};
 use consigner_raft::{Change, Timing};
@@ -8,7 +9,10 @@ use std::time::Duration;
 
 pub async fn lab_with_roads() -> Lab {
     let mut lab = Lab::new(3, 1_000);
-    lab.timing = Timing { leader_wait: DEADLINE, ..Timing::default() };
+    lab.timing = Timing {
+        leader_wait: DEADLINE,
+        ..Timing::default()
+    };
     lab.build_roads().await;
     lab.found().await;
     lab
@@ -35,7 +39,10 @@ async fn nodes_on_different_continents_sign_and_replace_their_leader() {
     lab.start(leader).await;
     all_sign(&lab, 20).await;
     let trips = || lab.cluster(leader).status().description.round_trips_us;
-    until("the round trips to be told", async || trips().values().filter(|trip| **trip > 100_000).count() == 2).await;
+    until("the round trips to be told", async || {
+        trips().values().filter(|trip| **trip > 100_000).count() == 2
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -65,7 +72,9 @@ async fn a_leader_that_answers_no_call_resigns() {
     let leader = lab.leader().await;
     lab.deafen(leader).await;
     for follower in (1..=3).filter(|id| *id != leader) {
-        sign(lab.cluster(follower), &attestation(0, follower, 1)).await.unwrap();
+        sign(lab.cluster(follower), &attestation(0, follower, 1))
+            .await
+            .unwrap();
     }
 }
 
@@ -75,9 +84,17 @@ async fn a_member_too_far_to_serve_is_named_with_its_round_trip() {
     let lab = lab_with_roads().await;
     lab.road(3).delay(Duration::from_millis(350));
     let said = || lab.cluster(1).status().description;
-    until("a warning", async || said().warnings.iter().any(|warning| warning.contains("round trip to node 3"))).await;
-    until("the distance, not a deadline that was missed", async || said().round_trips_us.get(&3) >= Some(&700_000))
-        .await;
+    until("a warning", async || {
+        said()
+            .warnings
+            .iter()
+            .any(|warning| warning.contains("round trip to node 3"))
+    })
+    .await;
+    until("the distance, not a deadline that was missed", async || {
+        said().round_trips_us.get(&3) >= Some(&700_000)
+    })
+    .await;
     lab.road(3).delay(Duration::ZERO);
     until("the warnings to end", async || said().warnings.is_empty()).await;
 }
@@ -87,11 +104,15 @@ async fn a_node_on_another_continent_joins() {
     let mut lab = lab_with_roads().await;
     let new = lab.newcomer(4, true).await;
     lab.road(4).delay(Duration::from_millis(145));
-    lab.cluster(lab.leader().await).change(Change::Add(new)).await.unwrap();
+    lab.cluster(lab.leader().await)
+        .change(Change::Add(new))
+        .await
+        .unwrap();
     all_sign(&lab, 2).await;
 }
 
-/// What the follower has missed fills several appends, and each takes longer than openraft waits for any answer.
+/// What the follower has missed fills several appends, and each takes longer than openraft waits
+/// for any answer.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn a_follower_catches_up_over_a_thin_link() {
@@ -99,7 +120,10 @@ async fn a_follower_catches_up_over_a_thin_link() {
     let follower = lab.follower().await;
     lab.stop(follower).await;
     let leader = lab.cluster(lab.leader().await).clone();
-    leader.propose(vec![import(PublicKey([9; 48])); 6_000], DEADLINE).await.unwrap();
+    leader
+        .propose(vec![import(PublicKey([9; 48])); 6_000], DEADLINE)
+        .await
+        .unwrap();
     let missed = leader.status().applied_index;
     // All of them, or it is reached by a connection that it opens itself.
     for id in [1, 2, 3] {
@@ -107,5 +131,8 @@ async fn a_follower_catches_up_over_a_thin_link() {
         lab.road(id).throttle(110);
     }
     lab.start(follower).await;
-    until("the follower to catch up", async || lab.cluster(follower).status().applied_index >= missed).await;
+    until("the follower to catch up", async || {
+        lab.cluster(follower).status().applied_index >= missed
+    })
+    .await;
 }

@@ -1,5 +1,10 @@
 //! Clusters in one process, over real sockets and disks.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "tests"
+)]
 
 #[path = "../support/mod.rs"]
 mod support;

@@ -2,7 +2,8 @@
 
 use crate::support::{DEADLINE, Lab, attestation, sign};
 use consigner_raft::{
-    AddMember, AuthorizeError, Change, Cluster, MembershipChange, MembershipError, MembershipRefusal, join_token_hash,
+    AddMember, AuthorizeError, Change, Cluster, MembershipChange, MembershipError,
+    MembershipRefusal, join_token_hash,
 };
 use consigner_rules::Command;
 use consigner_rules::command::JoinToken;
@@ -26,10 +27,13 @@ fn members(lab: &Lab, node: u64) -> (Vec<u64>, Vec<u64>) {
 
 async fn equal_digests(lab: &Lab, nodes: &[u64]) {
     until("one applied index and one digest", async || {
-        let standings: Vec<_> = nodes.iter().map(|node| lab.cluster(*node).status()).collect();
-        standings
+        let standings: Vec<_> = nodes
             .iter()
-            .all(|one| (one.applied_index, &one.digest) == (standings[0].applied_index, &standings[0].digest))
+            .map(|node| lab.cluster(*node).status())
+            .collect();
+        standings.iter().all(|one| {
+            (one.applied_index, &one.digest) == (standings[0].applied_index, &standings[0].digest)
+        })
     })
     .await;
 }
@@ -42,12 +46,25 @@ async fn a_cluster_grows_to_five_and_shrinks_to_three_while_it_signs() {
         lab.cluster(1).change(Change::Add(new)).await.unwrap()
     };
     assert_eq!((made.voters, made.leader), (vec![1, 2], 1));
-    assert!(made.warnings.iter().any(|warning| warning.starts_with("2 voters")), "{:?}", made.warnings);
+    assert!(
+        made.warnings
+            .iter()
+            .any(|warning| warning.starts_with("2 voters")),
+        "{:?}",
+        made.warnings
+    );
     let new = lab.newcomer(3, true).await;
     // A follower passes it on.
     let made = lab.cluster(2).change(Change::Add(new)).await.unwrap();
     assert_eq!(made.voters, [1, 2, 3]);
-    assert!(!made.warnings.iter().any(|warning| warning.contains("voters")), "{:?}", made.warnings);
+    assert!(
+        !made
+            .warnings
+            .iter()
+            .any(|warning| warning.contains("voters")),
+        "{:?}",
+        made.warnings
+    );
 
     let (stop, signer) = (Arc::new(AtomicBool::new(false)), lab.cluster(3).clone());
     let stopped = Arc::clone(&stop);
@@ -67,21 +84,42 @@ async fn a_cluster_grows_to_five_and_shrinks_to_three_while_it_signs() {
     // Remove the leader, through itself unless it is the node that signs.
     let asked = if first == 3 { 4 } else { first };
     let gone = if first == 3 { 1 } else { first };
-    assert!(!lab.cluster(asked).change(Change::Remove { node: gone }).await.unwrap().voters.contains(&gone));
+    assert!(
+        !lab.cluster(asked)
+            .change(Change::Remove { node: gone })
+            .await
+            .unwrap()
+            .voters
+            .contains(&gone)
+    );
     lab.stop(gone).await;
     let next = *lab.nodes.keys().find(|id| **id != 3).unwrap();
-    assert_eq!(lab.cluster(3).change(Change::Remove { node: next }).await.unwrap().voters.len(), 3);
+    assert_eq!(
+        lab.cluster(3)
+            .change(Change::Remove { node: next })
+            .await
+            .unwrap()
+            .voters
+            .len(),
+        3
+    );
     lab.stop(next).await;
     stop.store(true, Ordering::Relaxed);
     let target = signing.await.unwrap();
     assert!(target > 0);
 
     let left: Vec<u64> = lab.nodes.keys().copied().collect();
-    until("node 3 to know who is left", async || members(&lab, 3) == (left.clone(), vec![])).await;
+    until("node 3 to know who is left", async || {
+        members(&lab, 3) == (left.clone(), vec![])
+    })
+    .await;
     for id in &left {
         assert_eq!(lab.nodes[id].fatal(), "", "node {id}");
         let double = sign(lab.cluster(*id), &attestation(0, target, 2)).await;
-        assert!(matches!(double, Err(AuthorizeError::Refused { .. })), "node {id}: {double:?}");
+        assert!(
+            matches!(double, Err(AuthorizeError::Refused { .. })),
+            "node {id}: {double:?}"
+        );
     }
     equal_digests(&lab, &left).await;
 }
@@ -90,57 +128,149 @@ async fn a_cluster_grows_to_five_and_shrinks_to_three_while_it_signs() {
 async fn only_a_fresh_node_of_that_id_with_its_own_token_is_taken_in() {
     let mut lab = Lab::steady(1, 10_000).await;
     let one = lab.cluster(1).clone();
-    let duplicate = AddMember { node: 1, ..lab.stranger(2, None).await };
+    let duplicate = AddMember {
+        node: 1,
+        ..lab.stranger(2, None).await
+    };
     assert!(matches!(
         refusal(one.change(Change::Add(duplicate.clone())).await),
         MembershipRefusal::IsMember { node: 1, .. }
     ));
-    let zero = AddMember { node: 0, ..duplicate.clone() };
-    assert_eq!(refusal(one.change(Change::Add(zero)).await), MembershipRefusal::IdZero);
-    let other = AddMember { node: 7, ..duplicate.clone() };
+    let zero = AddMember {
+        node: 0,
+        ..duplicate.clone()
+    };
+    assert_eq!(
+        refusal(one.change(Change::Add(zero)).await),
+        MembershipRefusal::IdZero
+    );
+    let other = AddMember {
+        node: 7,
+        ..duplicate.clone()
+    };
     let refused = refusal(one.change(Change::Add(other)).await);
-    assert!(matches!(refused, MembershipRefusal::OtherIdentity { node: 7, .. }), "{refused}");
-    assert!(refused.to_string().contains("node 2"), "who it is, is told: {refused}");
-    let nobody = AddMember { node: 7, peer_addr: "127.0.0.1:9".to_owned(), ..duplicate.clone() };
-    assert!(matches!(one.change(Change::Add(nobody)).await, Err(MembershipError::Silent { node: 7, .. })));
-    let elsewhere = AddMember { node: 2, api_url: "https://127.0.0.1:99".to_owned(), ..duplicate };
-    assert!(matches!(refusal(one.change(Change::Add(elsewhere)).await), MembershipRefusal::Configured { node: 2, .. }));
+    assert!(
+        matches!(refused, MembershipRefusal::OtherIdentity { node: 7, .. }),
+        "{refused}"
+    );
+    assert!(
+        refused.to_string().contains("node 2"),
+        "who it is, is told: {refused}"
+    );
+    let nobody = AddMember {
+        node: 7,
+        peer_addr: "127.0.0.1:9".to_owned(),
+        ..duplicate.clone()
+    };
+    assert!(matches!(
+        one.change(Change::Add(nobody)).await,
+        Err(MembershipError::Silent { node: 7, .. })
+    ));
+    let elsewhere = AddMember {
+        node: 2,
+        api_url: "https://127.0.0.1:99".to_owned(),
+        ..duplicate
+    };
+    assert!(matches!(
+        refusal(one.change(Change::Add(elsewhere)).await),
+        MembershipRefusal::Configured { node: 2, .. }
+    ));
 
-    let plain = |id: u64| AddMember { node: id, ..lab_member(id) };
+    let plain = |id: u64| AddMember {
+        node: id,
+        ..lab_member(id)
+    };
     let new = lab.stranger(2, None).await;
-    assert_eq!(refusal(one.change(Change::Add(new)).await), MembershipRefusal::NoToken { node: 2 });
+    assert_eq!(
+        refusal(one.change(Change::Add(new)).await),
+        MembershipRefusal::NoToken { node: 2 }
+    );
     let new = lab.stranger(2, Some(join_token_hash("cjt_made_up"))).await;
-    assert_eq!(refusal(one.change(Change::Add(new)).await), MembershipRefusal::TokenUnknown { node: 2 });
-    let of_three = one.join_token_create(3, Duration::from_secs(600)).await.unwrap();
+    assert_eq!(
+        refusal(one.change(Change::Add(new)).await),
+        MembershipRefusal::TokenUnknown { node: 2 }
+    );
+    let of_three = one
+        .join_token_create(3, Duration::from_secs(600))
+        .await
+        .unwrap();
     let new = lab.stranger(2, Some(join_token_hash(&of_three.text))).await;
-    assert_eq!(refusal(one.change(Change::Add(new)).await), MembershipRefusal::TokenOfOther { node: 2, owner: 3 });
+    assert_eq!(
+        refusal(one.change(Change::Add(new)).await),
+        MembershipRefusal::TokenOfOther { node: 2, owner: 3 }
+    );
     let hash = join_token_hash("cjt_old");
-    let old = JoinToken { id: [9; 8], node: 2, hash, created_ms: 1, expires_ms: 2 };
-    one.propose(vec![Command::AddJoinToken(old)], DEADLINE).await.unwrap();
+    let old = JoinToken {
+        id: [9; 8],
+        node: 2,
+        hash,
+        created_ms: 1,
+        expires_ms: 2,
+    };
+    one.propose(vec![Command::AddJoinToken(old)], DEADLINE)
+        .await
+        .unwrap();
     let new = lab.stranger(2, Some(hash)).await;
-    assert_eq!(refusal(one.change(Change::Add(new)).await), MembershipRefusal::TokenExpired { node: 2 });
-    let taken_back = one.join_token_create(2, Duration::from_secs(600)).await.unwrap();
+    assert_eq!(
+        refusal(one.change(Change::Add(new)).await),
+        MembershipRefusal::TokenExpired { node: 2 }
+    );
+    let taken_back = one
+        .join_token_create(2, Duration::from_secs(600))
+        .await
+        .unwrap();
     assert!(one.join_token_revoke(taken_back.id).await.unwrap());
-    assert!(!one.join_token_revoke(taken_back.id).await.unwrap(), "only once");
-    let new = lab.stranger(2, Some(join_token_hash(&taken_back.text))).await;
-    assert_eq!(refusal(one.change(Change::Add(new)).await), MembershipRefusal::TokenUnknown { node: 2 });
+    assert!(
+        !one.join_token_revoke(taken_back.id).await.unwrap(),
+        "only once"
+    );
+    let new = lab
+        .stranger(2, Some(join_token_hash(&taken_back.text)))
+        .await;
+    assert_eq!(
+        refusal(one.change(Change::Add(new)).await),
+        MembershipRefusal::TokenUnknown { node: 2 }
+    );
     for lifetime in [1, 8 * 24 * 3600] {
-        let made = one.join_token_create(2, Duration::from_secs(lifetime)).await.map(|_| ());
-        assert!(matches!(refusal(made), MembershipRefusal::TokenLifetime { .. }));
+        let made = one
+            .join_token_create(2, Duration::from_secs(lifetime))
+            .await
+            .map(|_| ());
+        assert!(matches!(
+            refusal(made),
+            MembershipRefusal::TokenLifetime { .. }
+        ));
     }
-    assert_eq!(members(&lab, 1), (vec![1], vec![]), "nothing of it changed anything");
+    assert_eq!(
+        members(&lab, 1),
+        (vec![1], vec![]),
+        "nothing of it changed anything"
+    );
     assert!(one.read(|state| state.node_record(2).is_none()));
 
-    let made = one.join_token_create(2, Duration::from_secs(600)).await.unwrap();
+    let made = one
+        .join_token_create(2, Duration::from_secs(600))
+        .await
+        .unwrap();
     let used = join_token_hash(&made.text);
     let new = lab.stranger(2, Some(used)).await;
     assert_eq!(one.change(Change::Add(new)).await.unwrap().voters, [1, 2]);
     let new = lab.stranger(4, Some(used)).await;
-    assert_eq!(refusal(one.change(Change::Add(new)).await), MembershipRefusal::TokenUnknown { node: 4 }, "used");
+    assert_eq!(
+        refusal(one.change(Change::Add(new)).await),
+        MembershipRefusal::TokenUnknown { node: 4 },
+        "used"
+    );
     one.change(Change::Remove { node: 2 }).await.unwrap();
-    let again = one.join_token_create(2, Duration::from_secs(600)).await.map(|_| ());
+    let again = one
+        .join_token_create(2, Duration::from_secs(600))
+        .await
+        .map(|_| ());
     assert_eq!(refusal(again), MembershipRefusal::IdUsed { node: 2 });
-    assert_eq!(refusal(one.change(Change::Add(plain(2))).await), MembershipRefusal::IdUsed { node: 2 });
+    assert_eq!(
+        refusal(one.change(Change::Add(plain(2))).await),
+        MembershipRefusal::IdUsed { node: 2 }
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -148,14 +278,30 @@ async fn a_node_whose_certificate_bears_another_name_is_not_taken_in() {
     let mut lab = Lab::steady(1, 10_000).await;
     let one = lab.cluster(1).clone();
     let _right = lab.newcomer(2, true).await;
-    let token = join_token_hash(&one.join_token_create(2, Duration::from_secs(600)).await.unwrap().text);
+    let token = join_token_hash(
+        &one.join_token_create(2, Duration::from_secs(600))
+            .await
+            .unwrap()
+            .text,
+    );
     lab.issue_as(2, "somebody");
     let new = lab.stranger(2, Some(token)).await;
     let refused = refusal(one.change(Change::Add(new)).await);
-    assert!(matches!(refused, MembershipRefusal::OtherIdentity { node: 2, .. }), "{refused}");
-    assert!(refused.to_string().contains("names somebody, but its node.name is node2"), "{refused}");
+    assert!(
+        matches!(refused, MembershipRefusal::OtherIdentity { node: 2, .. }),
+        "{refused}"
+    );
+    assert!(
+        refused
+            .to_string()
+            .contains("names somebody, but its node.name is node2"),
+        "{refused}"
+    );
     assert_eq!(members(&lab, 1), (vec![1], vec![]), "nothing changed");
-    assert!(one.read(|state| state.node_record(2).is_none()), "nor is its token or its id used up");
+    assert!(
+        one.read(|state| state.node_record(2).is_none()),
+        "nor is its token or its id used up"
+    );
 
     lab.issue_as(2, "node2");
     let new = lab.stranger(2, Some(token)).await;
@@ -164,26 +310,49 @@ async fn a_node_whose_certificate_bears_another_name_is_not_taken_in() {
 
 fn lab_member(node: u64) -> AddMember {
     let peer_addr = "127.0.0.1:9".to_owned();
-    AddMember { node, peer_addr, api_url: String::new(), catch_up: DEADLINE, promote: true }
+    AddMember {
+        node,
+        peer_addr,
+        api_url: String::new(),
+        catch_up: DEADLINE,
+        promote: true,
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow"]
 async fn a_learner_that_never_catches_up_goes_again_and_meanwhile_nothing_else_changes() {
     let mut lab = Lab::steady(1, 10_000).await;
-    let new = AddMember { catch_up: Duration::from_secs(8), ..lab.newcomer(2, true).await };
+    let new = AddMember {
+        catch_up: Duration::from_secs(8),
+        ..lab.newcomer(2, true).await
+    };
     let one = lab.cluster(1).clone();
     let adding = tokio::spawn({
         let one = one.clone();
         async move { one.change(Change::Add(new)).await }
     });
     // As soon as it is identified, before two checks a second apart can find it caught up.
-    until("its admission", async || one.read(|state| state.node_record(2).is_some())).await;
+    until("its admission", async || {
+        one.read(|state| state.node_record(2).is_some())
+    })
+    .await;
     lab.deafen(2).await;
     until("the learner", async || members(&lab, 1).1 == [2]).await;
-    assert_eq!(one.change(Change::Remove { node: 2 }).await, Err(MembershipError::Busy));
+    assert_eq!(
+        one.change(Change::Remove { node: 2 }).await,
+        Err(MembershipError::Busy)
+    );
     let ended = adding.await.unwrap();
-    let Err(MembershipError::NotLevel { node: 2, committed, ref then, .. }) = ended else { panic!("{ended:?}") };
+    let Err(MembershipError::NotLevel {
+        node: 2,
+        committed,
+        ref then,
+        ..
+    }) = ended
+    else {
+        panic!("{ended:?}")
+    };
     assert!(committed > 0 && then.contains("removed again"), "{then}");
     assert_eq!(members(&lab, 1), (vec![1], vec![]));
     assert!(one.read(|state| state.node_record(2).unwrap().retired));
@@ -194,14 +363,34 @@ async fn a_learner_that_never_catches_up_goes_again_and_meanwhile_nothing_else_c
 async fn a_change_that_was_cut_off_goes_on_from_its_learner() {
     let mut lab = Lab::up(3, 10_000).await;
     let learner = lab.newcomer(4, false).await;
-    let new = AddMember { promote: true, ..learner.clone() };
+    let new = AddMember {
+        promote: true,
+        ..learner.clone()
+    };
     let one = lab.cluster(1).clone();
-    assert_eq!(one.change(Change::Add(learner)).await.unwrap().learners, [4]);
-    let elsewhere = refusal(one.change(Change::Replace { old: 3, new: lab_member(4) }).await);
-    assert!(matches!(elsewhere, MembershipRefusal::IsMember { node: 4, .. }), "{elsewhere}");
+    assert_eq!(
+        one.change(Change::Add(learner)).await.unwrap().learners,
+        [4]
+    );
+    let elsewhere = refusal(
+        one.change(Change::Replace {
+            old: 3,
+            new: lab_member(4),
+        })
+        .await,
+    );
+    assert!(
+        matches!(elsewhere, MembershipRefusal::IsMember { node: 4, .. }),
+        "{elsewhere}"
+    );
 
     lab.stop(4).await;
-    let late = one.change(Change::Add(AddMember { catch_up: Duration::from_secs(1), ..new.clone() })).await;
+    let late = one
+        .change(Change::Add(AddMember {
+            catch_up: Duration::from_secs(1),
+            ..new.clone()
+        }))
+        .await;
     assert!(
         matches!(&late, Err(MembershipError::NotLevel { then, .. }) if then.contains("stays a learner")),
         "{late:?}"
@@ -216,25 +405,62 @@ async fn a_change_that_was_cut_off_goes_on_from_its_learner() {
 async fn what_would_lose_the_quorum_is_refused() {
     let mut lab = Lab::steady(3, 10_000).await;
     let leader = lab.leader().await;
-    let [alive, dead]: [u64; 2] =
-        lab.nodes.keys().copied().filter(|id| *id != leader).collect::<Vec<_>>().try_into().unwrap();
+    let [alive, dead]: [u64; 2] = lab
+        .nodes
+        .keys()
+        .copied()
+        .filter(|id| *id != leader)
+        .collect::<Vec<_>>()
+        .try_into()
+        .unwrap();
     lab.stop(dead).await;
     let at_leader = lab.cluster(leader).clone();
-    let refused = refusal(lab.cluster(alive).change(Change::Remove { node: alive }).await);
-    assert!(matches!(refused, MembershipRefusal::QuorumLost { needed: 2, .. }), "{refused}");
-    assert!(refused.to_string().contains(&format!("node {dead} is down")), "{refused}");
+    let refused = refusal(
+        lab.cluster(alive)
+            .change(Change::Remove { node: alive })
+            .await,
+    );
+    assert!(
+        matches!(refused, MembershipRefusal::QuorumLost { needed: 2, .. }),
+        "{refused}"
+    );
+    assert!(
+        refused
+            .to_string()
+            .contains(&format!("node {dead} is down")),
+        "{refused}"
+    );
     let refused = refusal(at_leader.change(Change::Remove { node: leader }).await);
-    assert!(matches!(refused, MembershipRefusal::QuorumLost { .. }), "the leader asks before it hands over: {refused}");
+    assert!(
+        matches!(refused, MembershipRefusal::QuorumLost { .. }),
+        "the leader asks before it hands over: {refused}"
+    );
     assert_eq!(lab.leader().await, leader);
     assert_eq!(
         refusal(at_leader.change(Change::Remove { node: 9 }).await).to_string(),
         "node 9 is not a member; members are 1, 2, 3"
     );
 
-    let made: MembershipChange = at_leader.change(Change::Remove { node: dead }).await.unwrap();
+    let made: MembershipChange = at_leader
+        .change(Change::Remove { node: dead })
+        .await
+        .unwrap();
     assert_eq!(made.voters.len(), 2);
-    assert!(made.warnings.iter().any(|warning| warning.starts_with("2 voters")), "{:?}", made.warnings);
-    assert_eq!(at_leader.change(Change::Remove { node: alive }).await.unwrap().voters, [leader]);
+    assert!(
+        made.warnings
+            .iter()
+            .any(|warning| warning.starts_with("2 voters")),
+        "{:?}",
+        made.warnings
+    );
+    assert_eq!(
+        at_leader
+            .change(Change::Remove { node: alive })
+            .await
+            .unwrap()
+            .voters,
+        [leader]
+    );
     assert_eq!(
         refusal(at_leader.change(Change::Remove { node: leader }).await),
         MembershipRefusal::LastVoter { node: leader }
@@ -242,7 +468,8 @@ async fn what_would_lose_the_quorum_is_refused() {
     assert!(sign(&at_leader, &attestation(0, 1, 1)).await.is_ok());
 }
 
-/// Moves the leadership. A loaded machine may need longer than an operator is made to wait: then it is asked again.
+/// Moves the leadership. A loaded machine may need longer than an operator is made to wait: then it
+/// is asked again.
 async fn transferred(asked: &Cluster, to: Option<u64>, is_right: impl Fn(u64) -> bool) {
     let mut answers = Vec::new();
     while answers.len() < 10 {
@@ -261,7 +488,11 @@ async fn the_only_node_is_replaced_to_the_end() {
     let mut lab = Lab::up(1, 1_000).await;
     assert!(sign(lab.cluster(1), &attestation(0, 1, 1)).await.is_ok());
     let new = lab.newcomer(2, true).await;
-    let made = lab.cluster(1).change(Change::Replace { old: 1, new }).await.unwrap();
+    let made = lab
+        .cluster(1)
+        .change(Change::Replace { old: 1, new })
+        .await
+        .unwrap();
     assert_eq!((made.voters, made.leader), (vec![2], 2));
     lab.stop(1).await;
     assert!(sign(lab.cluster(2), &attestation(1, 2, 1)).await.is_ok());
@@ -272,13 +503,27 @@ async fn a_node_joins_when_no_founder_is_left() {
     let mut lab = Lab::up(1, 10_000).await;
     // The newcomer applies the founder's membership long before the one that names its leader.
     for epoch in 0..700 {
-        assert!(sign(lab.cluster(1), &attestation(epoch, epoch + 1, 1)).await.is_ok());
+        assert!(
+            sign(lab.cluster(1), &attestation(epoch, epoch + 1, 1))
+                .await
+                .is_ok()
+        );
     }
     let heir = lab.newcomer(2, true).await;
-    lab.cluster(1).change(Change::Replace { old: 1, new: heir }).await.unwrap();
+    lab.cluster(1)
+        .change(Change::Replace { old: 1, new: heir })
+        .await
+        .unwrap();
     lab.stop(1).await;
     let new = lab.newcomer(3, true).await;
-    assert_eq!(lab.cluster(2).change(Change::Add(new)).await.unwrap().voters, [2, 3]);
+    assert_eq!(
+        lab.cluster(2)
+            .change(Change::Add(new))
+            .await
+            .unwrap()
+            .voters,
+        [2, 3]
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -288,31 +533,84 @@ async fn a_dead_node_is_replaced_and_leadership_is_moved() {
     lab.stop(dead).await;
     let new = lab.newcomer(4, true).await;
     let follower = lab.nodes.keys().copied().find(|id| *id != 4).unwrap();
-    let unknown = refusal(lab.cluster(follower).change(Change::Replace { old: 9, new: new.clone() }).await);
-    assert!(matches!(unknown, MembershipRefusal::NotMember { node: 9, .. }));
-    let made = lab.cluster(follower).change(Change::Replace { old: dead, new }).await.unwrap();
-    assert!(made.voters.contains(&4) && !made.voters.contains(&dead), "{made:?}");
+    let unknown = refusal(
+        lab.cluster(follower)
+            .change(Change::Replace {
+                old: 9,
+                new: new.clone(),
+            })
+            .await,
+    );
+    assert!(matches!(
+        unknown,
+        MembershipRefusal::NotMember { node: 9, .. }
+    ));
+    let made = lab
+        .cluster(follower)
+        .change(Change::Replace { old: dead, new })
+        .await
+        .unwrap();
+    assert!(
+        made.voters.contains(&4) && !made.voters.contains(&dead),
+        "{made:?}"
+    );
     assert_eq!(made.voters.len(), 3, "never an even number: {made:?}");
-    let retired = async || lab.cluster(4).read(|state| state.node_record(dead).is_some_and(|record| record.retired));
+    let retired = async || {
+        lab.cluster(4)
+            .read(|state| state.node_record(dead).is_some_and(|record| record.retired))
+    };
     until("the id is used up on every node", retired).await;
 
     let learner = lab.newcomer(5, false).await;
     let made = lab.cluster(4).change(Change::Add(learner)).await.unwrap();
     assert_eq!(made.learners, [5]);
     assert_eq!(
-        refusal(lab.cluster(4).change(Change::Transfer { to: Some(5) }).await),
+        refusal(
+            lab.cluster(4)
+                .change(Change::Transfer { to: Some(5) })
+                .await
+        ),
         MembershipRefusal::NotVoter { node: 5 }
     );
     let from = lab.leader().await;
-    let to = *lab.nodes.keys().find(|id| **id != from && **id != 5).unwrap();
+    let to = *lab
+        .nodes
+        .keys()
+        .find(|id| **id != from && **id != 5)
+        .unwrap();
     transferred(lab.cluster(4), Some(to), |leader| leader == to).await;
-    until("the new leader", async || lab.cluster(4).status().leader == Some(to)).await;
-    assert_eq!(lab.cluster(to).change(Change::Transfer { to: Some(to) }).await.unwrap().leader, to, "it leads already");
+    until("the new leader", async || {
+        lab.cluster(4).status().leader == Some(to)
+    })
+    .await;
+    assert_eq!(
+        lab.cluster(to)
+            .change(Change::Transfer { to: Some(to) })
+            .await
+            .unwrap()
+            .leader,
+        to,
+        "it leads already"
+    );
     transferred(lab.cluster(to), None, |leader| leader != to).await;
-    let made = lab.cluster(4).change(Change::Promote { node: 5, catch_up: DEADLINE }).await.unwrap();
+    let made = lab
+        .cluster(4)
+        .change(Change::Promote {
+            node: 5,
+            catch_up: DEADLINE,
+        })
+        .await
+        .unwrap();
     assert_eq!((made.voters.len(), made.learners.len()), (4, 0));
     assert!(matches!(
-        refusal(lab.cluster(4).change(Change::Promote { node: 5, catch_up: DEADLINE }).await),
+        refusal(
+            lab.cluster(4)
+                .change(Change::Promote {
+                    node: 5,
+                    catch_up: DEADLINE
+                })
+                .await
+        ),
         MembershipRefusal::IsMember { node: 5, .. }
     ));
     assert!(sign(lab.cluster(4), &attestation(0, 1, 1)).await.is_ok());
@@ -329,21 +627,48 @@ async fn the_same_machine_with_a_new_disk_takes_its_own_place_and_no_other() {
     lab.hand_down(lost, 4);
     let new = lab.newcomer(4, true).await;
     let refused = refusal(asked.change(Change::Add(new.clone())).await).to_string();
-    assert!(refused.contains(&format!("consigner cluster replace --id {lost}")), "{refused}");
+    assert!(
+        refused.contains(&format!("consigner cluster replace --id {lost}")),
+        "{refused}"
+    );
 
-    let made =
-        asked.change(Change::Replace { old: lost, new: AddMember { peer_addr: String::new(), ..new } }).await.unwrap();
-    assert!(made.voters.len() == 3 && made.voters.contains(&4) && !made.voters.contains(&lost), "{made:?}");
+    let made = asked
+        .change(Change::Replace {
+            old: lost,
+            new: AddMember {
+                peer_addr: String::new(),
+                ..new
+            },
+        })
+        .await
+        .unwrap();
+    assert!(
+        made.voters.len() == 3 && made.voters.contains(&4) && !made.voters.contains(&lost),
+        "{made:?}"
+    );
     let double = sign(lab.cluster(4), &attestation(0, 1, 2)).await;
-    assert!(matches!(double, Err(AuthorizeError::Refused { .. })), "{double:?}");
+    assert!(
+        matches!(double, Err(AuthorizeError::Refused { .. })),
+        "{double:?}"
+    );
     assert!(lab.nodes.values().all(|node| node.fatal().is_empty()));
 
     // A node that still runs keeps its name.
     lab.hand_down(other, 5);
     lab.move_to(5, &format!("node{other}"));
     let twin = lab.newcomer(5, true).await;
-    let refused = refusal(asked.change(Change::Replace { old: other, new: twin }).await);
-    assert!(matches!(refused, MembershipRefusal::Taken { member, .. } if member == other), "{refused}");
+    let refused = refusal(
+        asked
+            .change(Change::Replace {
+                old: other,
+                new: twin,
+            })
+            .await,
+    );
+    assert!(
+        matches!(refused, MembershipRefusal::Taken { member, .. } if member == other),
+        "{refused}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -353,13 +678,22 @@ async fn a_node_that_was_away_follows_a_leader_that_joined_meanwhile() {
     lab.stop(away).await;
     let new = lab.newcomer(4, true).await;
     let leader = lab.leader().await;
-    assert_eq!(lab.cluster(leader).change(Change::Add(new)).await.unwrap().voters, [1, 2, 3, 4]);
+    assert_eq!(
+        lab.cluster(leader)
+            .change(Change::Add(new))
+            .await
+            .unwrap()
+            .voters,
+        [1, 2, 3, 4]
+    );
     transferred(lab.cluster(leader), Some(4), |leader| leader == 4).await;
     assert!(sign(lab.cluster(4), &attestation(0, 1, 1)).await.is_ok());
     // It knows of node 4 only what the others tell.
     lab.start(away).await;
-    until("it follows", async || members(&lab, away).0 == [1, 2, 3, 4] && lab.cluster(away).status().leader == Some(4))
-        .await;
+    until("it follows", async || {
+        members(&lab, away).0 == [1, 2, 3, 4] && lab.cluster(away).status().leader == Some(4)
+    })
+    .await;
     let nodes: Vec<u64> = lab.nodes.keys().copied().collect();
     equal_digests(&lab, &nodes).await;
 }
@@ -386,19 +720,33 @@ async fn a_node_that_was_away_finds_those_who_joined_meanwhile() {
     let mut lab = Lab::up(3, 1_000).await;
     lab.stop(2).await;
     let new = lab.newcomer(4, true).await;
-    lab.cluster(1).change(Change::Replace { old: 3, new }).await.unwrap();
+    lab.cluster(1)
+        .change(Change::Replace { old: 3, new })
+        .await
+        .unwrap();
     lab.stop(3).await;
-    until("an answer of node 4", async || lab.cluster(4).ready().is_ok()).await;
+    until("an answer of node 4", async || {
+        lab.cluster(4).ready().is_ok()
+    })
+    .await;
     lab.stop(1).await;
     lab.start(2).await;
     let why = || lab.cluster(2).rejoin_waits_for().unwrap_or_default();
-    until("the stranger to be named", async || why().contains("certificate node4")).await;
+    until("the stranger to be named", async || {
+        why().contains("certificate node4")
+    })
+    .await;
     assert!(
-        why().contains("the members are node1, node2, node4") && why().contains("accept-restart --id 2"),
+        why().contains("the members are node1, node2, node4")
+            && why().contains("accept-restart --id 2"),
         "{}",
         why()
     );
-    assert_eq!(members(&lab, 2), (vec![1, 2, 3], vec![]), "nobody is believed without an operator");
+    assert_eq!(
+        members(&lab, 2),
+        (vec![1, 2, 3], vec![]),
+        "nobody is believed without an operator"
+    );
     let (_, followed) = lab.cluster(2).accept_restart().unwrap();
     assert_eq!(followed.map(|claim| claim.by), Some(4));
     sign(lab.cluster(2), &attestation(0, 1, 1)).await.unwrap();
@@ -407,7 +755,10 @@ async fn a_node_that_was_away_finds_those_who_joined_meanwhile() {
 
 fn addresses(lab: &Lab, node: u64) -> Vec<(String, String)> {
     let members = lab.cluster(node).known_members();
-    members.into_values().map(|member| (member.name, member.peer_addr)).collect()
+    members
+        .into_values()
+        .map(|member| (member.name, member.peer_addr))
+        .collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -418,20 +769,43 @@ async fn members_get_other_addresses_and_names_one_by_one() {
         let moved = (format!("node{id}"), lab.move_to(id, &format!("node{id}")));
         lab.start(id).await;
         sign(lab.cluster(id), &attestation(0, id, 1)).await.unwrap();
-        until("its address in the log", async || (1..=3).all(|node| addresses(&lab, node).contains(&moved))).await;
+        until("its address in the log", async || {
+            (1..=3).all(|node| addresses(&lab, node).contains(&moved))
+        })
+        .await;
     }
     lab.stop(3).await;
     let address = lab.move_to(3, "renamed");
     lab.start(3).await;
     let leader = lab.leader().await;
-    let renamed = Change::Move { node: 3, peer_addr: address.clone() };
+    let renamed = Change::Move {
+        node: 3,
+        peer_addr: address.clone(),
+    };
     let told_by_a_member = refusal(lab.cluster(3 - leader).change(renamed.clone()).await);
-    assert!(told_by_a_member.to_string().contains("has another name now"), "{told_by_a_member}");
+    assert!(
+        told_by_a_member
+            .to_string()
+            .contains("has another name now"),
+        "{told_by_a_member}"
+    );
     lab.cluster(leader).change(renamed).await.unwrap();
     sign(lab.cluster(3), &attestation(0, 10, 1)).await.unwrap();
-    until("the new name in the log", async || addresses(&lab, 2)[2] == ("renamed".to_owned(), address.clone())).await;
-    let taken = lab.cluster(1).change(Change::Move { node: 2, peer_addr: address }).await;
-    assert!(matches!(refusal(taken), MembershipRefusal::OtherIdentity { node: 2, .. }));
+    until("the new name in the log", async || {
+        addresses(&lab, 2)[2] == ("renamed".to_owned(), address.clone())
+    })
+    .await;
+    let taken = lab
+        .cluster(1)
+        .change(Change::Move {
+            node: 2,
+            peer_addr: address,
+        })
+        .await;
+    assert!(matches!(
+        refusal(taken),
+        MembershipRefusal::OtherIdentity { node: 2, .. }
+    ));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -441,18 +815,28 @@ async fn members_that_have_all_moved_find_each_other_once_one_is_told() {
     for id in [1, 2, 3] {
         lab.stop(id).await;
     }
-    let moved: Vec<(u64, String)> = [1, 2, 3].map(|id| (id, lab.move_to(id, &format!("node{id}")))).into();
+    let moved: Vec<(u64, String)> = [1, 2, 3]
+        .map(|id| (id, lab.move_to(id, &format!("node{id}"))))
+        .into();
     for id in [1, 2, 3] {
         lab.start(id).await;
     }
     for (node, peer_addr) in moved.iter().skip(1).cloned() {
-        lab.cluster(1).change(Change::Move { node, peer_addr }).await.unwrap();
+        lab.cluster(1)
+            .change(Change::Move { node, peer_addr })
+            .await
+            .unwrap();
     }
     for id in [1, 2, 3] {
-        sign(lab.cluster(id), &attestation(0, 1 + id, 1)).await.unwrap();
+        sign(lab.cluster(id), &attestation(0, 1 + id, 1))
+            .await
+            .unwrap();
     }
     until("the new addresses in the log", async || {
-        addresses(&lab, 3).into_iter().map(|(_, address)| address).eq(moved.iter().map(|(_, address)| address.clone()))
+        addresses(&lab, 3)
+            .into_iter()
+            .map(|(_, address)| address)
+            .eq(moved.iter().map(|(_, address)| address.clone()))
     })
     .await;
 }
@@ -462,9 +846,19 @@ async fn from_one_voter_to_three_in_one_step() {
     let mut lab = Lab::up(1, 1_000).await;
     for id in [2, 3] {
         let new = lab.newcomer(id, false).await;
-        assert_eq!(lab.cluster(1).change(Change::Add(new)).await.unwrap().voters, [1]);
+        assert_eq!(
+            lab.cluster(1)
+                .change(Change::Add(new))
+                .await
+                .unwrap()
+                .voters,
+            [1]
+        );
     }
-    let both = Change::PromoteTogether { nodes: [2, 3].into(), catch_up: DEADLINE };
+    let both = Change::PromoteTogether {
+        nodes: [2, 3].into(),
+        catch_up: DEADLINE,
+    };
     let made = lab.cluster(1).change(both).await.unwrap();
     assert_eq!((made.voters, made.warnings), (vec![1, 2, 3], vec![]));
     lab.stop(1).await;

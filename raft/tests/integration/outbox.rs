@@ -1,11 +1,11 @@
-//! The outbox and the archive cursor: which rows are purged, that a full outbox stops nothing, and how holes are
-//! repaired.
+//! The outbox and the archive cursor: which rows are purged, that a full outbox stops nothing, and
+//! how holes are repaired.
 
 use crate::support;
 use crate::support::{DEADLINE, GENESIS, Lab, attestation, sign, steady};
 use consigner_raft::{
-    AdvanceError, Cluster, DiskOptions, Leadership, OutboxLevel, OutboxMode, OutboxOptions, Recorded, Retention,
-    SpillLimits,
+    AdvanceError, Cluster, DiskOptions, Leadership, OutboxLevel, OutboxMode, OutboxOptions,
+    Recorded, Retention, SpillLimits,
 };
 use consigner_rules::Command;
 use consigner_rules::archive::{ArchiveCursor, archive_rows};
@@ -26,12 +26,22 @@ const GIB: u64 = 1 << 30;
 const ROWS: usize = 1_000;
 
 fn archived() -> OutboxOptions {
-    OutboxOptions { mode: OutboxMode::Archived, ..OutboxOptions::default() }
+    OutboxOptions {
+        mode: OutboxMode::Archived,
+        ..OutboxOptions::default()
+    }
 }
 
 /// Spills almost at once what a snapshot covers.
 fn spilling(mode: OutboxMode) -> OutboxOptions {
-    OutboxOptions { mode, spill: SpillLimits { rows: 4, bytes: MIB }, ..OutboxOptions::default() }
+    OutboxOptions {
+        mode,
+        spill: SpillLimits {
+            rows: 4,
+            bytes: MIB,
+        },
+        ..OutboxOptions::default()
+    }
 }
 
 async fn lab_with(nodes: u64, snapshot_every: u64, outbox: impl Fn(u64) -> OutboxOptions) -> Lab {
@@ -46,7 +56,9 @@ async fn lab_with(nodes: u64, snapshot_every: u64, outbox: impl Fn(u64) -> Outbo
 /// Votes for these targets, through any node.
 async fn attest(cluster: &Cluster, targets: std::ops::RangeInclusive<u64>) {
     for target in targets {
-        sign(cluster, &attestation(target - 1, target, 1)).await.unwrap();
+        sign(cluster, &attestation(target - 1, target, 1))
+            .await
+            .unwrap();
     }
 }
 
@@ -84,7 +96,10 @@ fn mark_over(cluster: &Cluster, recorded: &[Recorded]) -> ArchiveCursor {
 async fn nothing_leaves_an_outbox_before_the_mark_confirms_it() {
     let embedded = OutboxMode::Embedded(Retention::default());
     let modes = [OutboxMode::Archived, OutboxMode::Archived, embedded];
-    let options = |id: u64| OutboxOptions { mode: modes[usize::try_from(id).unwrap() - 1], ..archived() };
+    let options = |id: u64| OutboxOptions {
+        mode: modes[usize::try_from(id).unwrap() - 1],
+        ..archived()
+    };
     let lab = lab_with(3, 10_000, options).await;
     attest(lab.cluster(1), 1..=12).await;
     all_level(&lab).await;
@@ -93,43 +108,78 @@ async fn nothing_leaves_an_outbox_before_the_mark_confirms_it() {
     // Each keeper has had its turn with all of them before it.
     let kept = |id: u64| lab.cluster(id).outbox_status().rows >= all.len() as u64;
     until("a turn of every keeper", async || (1..=3).all(kept)).await;
-    assert!((1..=3).all(|id| rows(lab.cluster(id), 0) == all), "nothing is archived yet");
+    assert!(
+        (1..=3).all(|id| rows(lab.cluster(id), 0) == all),
+        "nothing is archived yet"
+    );
 
     let half = &all[..all.len() / 2];
     let mark = mark_over(lab.cluster(2), half);
     lab.cluster(2).advance_archive(0, mark).await.unwrap();
     let rest = &all[half.len()..];
     let purged = |id: u64| lab.cluster(id).outbox_status().oldest_index == Some(rest[0].index);
-    until("those that are archived leave", async || (1..=2).all(purged)).await;
+    until("those that are archived leave", async || {
+        (1..=2).all(purged)
+    })
+    .await;
     for id in 1..=2 {
         assert_eq!(rows(lab.cluster(id), 0), rest, "and no others, node {id}");
-        assert_eq!(lab.cluster(id).recorded_range(0).unwrap(), Some((mark.index, u64::MAX)));
+        assert_eq!(
+            lab.cluster(id).recorded_range(0).unwrap(),
+            Some((mark.index, u64::MAX))
+        );
         assert_eq!(rows(lab.cluster(id), mark.index), rest);
         assert_eq!(lab.cluster(id).recorded_since().unwrap(), mark.index);
         assert_eq!(lab.cluster(id).archive_cursor(), Some(mark));
-        until("the count of it", async || lab.cluster(id).status().outbox_rows == rest.len() as u64).await;
+        until("the count of it", async || {
+            lab.cluster(id).status().outbox_rows == rest.len() as u64
+        })
+        .await;
     }
     lab.cluster(3).barrier(DEADLINE).await.unwrap();
     assert_eq!(lab.cluster(3).archive_cursor(), Some(mark));
-    assert_eq!(rows(lab.cluster(3), 0), all, "where the rows are the archive, no mark removes them");
+    assert_eq!(
+        rows(lab.cluster(3), 0),
+        all,
+        "where the rows are the archive, no mark removes them"
+    );
 
     // Repeating it changes nothing; another start, or an index that is not applied, is refused.
     lab.cluster(1).advance_archive(0, mark).await.unwrap();
     let later = mark_over(lab.cluster(3), &all);
     let moved = lab.cluster(1).advance_archive(0, later).await.unwrap_err();
-    assert!(matches!(moved, AdvanceError::Moved { index } if index == mark.index), "{moved}");
-    let beyond = ArchiveCursor { index: lab.cluster(1).applied_index() + 1_000, ..later };
-    let ahead = lab.cluster(1).advance_archive(mark.index, beyond).await.unwrap_err();
+    assert!(
+        matches!(moved, AdvanceError::Moved { index } if index == mark.index),
+        "{moved}"
+    );
+    let beyond = ArchiveCursor {
+        index: lab.cluster(1).applied_index() + 1_000,
+        ..later
+    };
+    let ahead = lab
+        .cluster(1)
+        .advance_archive(mark.index, beyond)
+        .await
+        .unwrap_err();
     assert!(matches!(ahead, AdvanceError::NotApplied { .. }), "{ahead}");
-    lab.cluster(1).advance_archive(mark.index, later).await.unwrap();
-    until("all are archived", async || (1..=2).all(|id| lab.cluster(id).outbox_status().rows == 0)).await;
+    lab.cluster(1)
+        .advance_archive(mark.index, later)
+        .await
+        .unwrap();
+    until("all are archived", async || {
+        (1..=2).all(|id| lab.cluster(id).outbox_status().rows == 0)
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_came_back_by_snapshot_gets_its_rows_from_the_members() {
     // Nothing is repaired on a nearly full disk, which the test machine may have.
     let room = Arc::new(AtomicU64::new(100 * GIB));
-    let disk = DiskOptions { snapshot_bytes: MIB, ..disk_of_size(&room) };
+    let disk = DiskOptions {
+        snapshot_bytes: MIB,
+        ..disk_of_size(&room)
+    };
     let mut lab = Lab::new(3, 10_000);
     lab.timing = steady();
     lab.disks = (1..=3).map(|id| (id, disk.clone())).collect();
@@ -148,7 +198,10 @@ async fn a_node_that_came_back_by_snapshot_gets_its_rows_from_the_members() {
 
     // Until the log that the node would need is gone, with its files, from both of the others.
     let others: Vec<u64> = lab.nodes.keys().copied().collect();
-    let old: Vec<BTreeSet<OsString>> = others.iter().map(|id| log_files(&lab.data_dir(*id))).collect();
+    let old: Vec<BTreeSet<OsString>> = others
+        .iter()
+        .map(|id| log_files(&lab.data_dir(*id)))
+        .collect();
     let is_gone = |lab: &Lab| {
         let now = others.iter().map(|id| log_files(&lab.data_dir(*id)));
         old.iter().zip(now).all(|(old, now)| old.is_disjoint(&now))
@@ -158,19 +211,34 @@ async fn a_node_that_came_back_by_snapshot_gets_its_rows_from_the_members() {
         assert!(began.elapsed() < 2 * DEADLINE, "the log is not purged");
         target += 1;
         attest(lab.cluster(others[0]), target..=target).await;
-        lab.cluster(others[0]).propose((0..8).map(|_| heavy()).collect(), DEADLINE).await.unwrap();
+        lab.cluster(others[0])
+            .propose((0..8).map(|_| heavy()).collect(), DEADLINE)
+            .await
+            .unwrap();
         // Purging follows once a second; more than enough need not be written.
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     lab.start(behind).await;
     lab.cluster(behind).barrier(DEADLINE).await.unwrap();
     // Raft's metrics follow a moment after the state.
-    let by_snapshot = async || lab.cluster(behind).status().snapshot_index.is_some_and(|index| index > left);
+    let by_snapshot = async || {
+        lab.cluster(behind)
+            .status()
+            .snapshot_index
+            .is_some_and(|index| index > left)
+    };
     until("it came by snapshot", by_snapshot).await;
-    until("its hole is filled", async || lab.cluster(behind).recorded_since().unwrap() <= mark.index).await;
+    until("its hole is filled", async || {
+        lab.cluster(behind).recorded_since().unwrap() <= mark.index
+    })
+    .await;
     let there = rows(lab.cluster(others[0]), mark.index);
     assert!(there.len() >= 11);
-    assert_eq!(rows(lab.cluster(behind), mark.index), there, "nothing is missing, and nothing is there twice");
+    assert_eq!(
+        rows(lab.cluster(behind), mark.index),
+        there,
+        "nothing is missing, and nothing is there twice"
+    );
     let healed = || lab.cluster(behind).outbox_status();
     until("it says so", async || {
         healed().holes.iter().all(|(_, upto)| *upto <= mark.index) && healed().healing.is_none()
@@ -181,7 +249,9 @@ async fn a_node_that_came_back_by_snapshot_gets_its_rows_from_the_members() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_outbox_stops_no_signature_and_the_moved_mark_empties_it() {
-    let disks: Vec<Arc<AtomicU64>> = (0..3).map(|_| Arc::new(AtomicU64::new(100 * GIB))).collect();
+    let disks: Vec<Arc<AtomicU64>> = (0..3)
+        .map(|_| Arc::new(AtomicU64::new(100 * GIB)))
+        .collect();
     let disk_of = |id: u64| &disks[usize::try_from(id).unwrap() - 1];
     let mut lab = Lab::new(3, 10_000);
     lab.timing = steady();
@@ -196,8 +266,14 @@ async fn a_full_outbox_stops_no_signature_and_the_moved_mark_empties_it() {
     all_level(&lab).await;
 
     // A disk of which a fifth is less than these rows take.
-    disks.iter().for_each(|disk| disk.store(1_000, Ordering::Relaxed));
-    let all_are = |level| lab.nodes.values().all(|node| node.cluster.outbox_status().level == level);
+    disks
+        .iter()
+        .for_each(|disk| disk.store(1_000, Ordering::Relaxed));
+    let all_are = |level| {
+        lab.nodes
+            .values()
+            .all(|node| node.cluster.outbox_status().level == level)
+    };
     until("all are full", async || all_are(OutboxLevel::Full)).await;
     for (id, target) in lab.nodes.keys().zip(11..) {
         attest(lab.cluster(*id), target..=target).await;
@@ -211,7 +287,10 @@ async fn a_full_outbox_stops_no_signature_and_the_moved_mark_empties_it() {
             mark.add(&row);
         }
     }
-    lab.cluster(1).advance_archive(first.index, mark).await.unwrap();
+    lab.cluster(1)
+        .advance_archive(first.index, mark)
+        .await
+        .unwrap();
     until("all have room again", async || all_are(OutboxLevel::Fine)).await;
 }
 
@@ -226,12 +305,25 @@ async fn a_restarted_node_keeps_its_rows_and_segments() {
     assert!(before.len() >= 45);
     lab.stop(1).await;
     lab.start(1).await;
-    until("it leads", async || lab.cluster(1).leadership() == Leadership::This).await;
+    until("it leads", async || {
+        lab.cluster(1).leadership() == Leadership::This
+    })
+    .await;
     attest(lab.cluster(1), 46..=46).await;
     let after = rows(lab.cluster(1), 0);
-    assert_eq!(after[..before.len()], before, "each once, in order, from segments and store");
-    assert_eq!((after.len(), lab.cluster(1).recorded_since().unwrap()), (before.len() + 1, 0));
-    until("both parts are counted", async || lab.cluster(1).status().outbox_rows == after.len() as u64).await;
+    assert_eq!(
+        after[..before.len()],
+        before,
+        "each once, in order, from segments and store"
+    );
+    assert_eq!(
+        (after.len(), lab.cluster(1).recorded_since().unwrap()),
+        (before.len() + 1, 0)
+    );
+    until("both parts are counted", async || {
+        lab.cluster(1).status().outbox_rows == after.len() as u64
+    })
+    .await;
     let mark = mark_over(lab.cluster(1), &after);
     lab.cluster(1).advance_archive(0, mark).await.unwrap();
     until("rows and segments leave", async || {
@@ -243,14 +335,20 @@ async fn a_restarted_node_keeps_its_rows_and_segments() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn where_the_rows_are_the_archive_retention_alone_removes_them() {
-    let retention = Retention { age: None, bytes: Some(1) };
+    let retention = Retention {
+        age: None,
+        bytes: Some(1),
+    };
     let lab = lab_with(2, 10, |id| match id {
         1 => spilling(OutboxMode::Embedded(Retention::default())),
         _ => spilling(OutboxMode::Embedded(retention)),
     })
     .await;
     attest(lab.cluster(1), 1..=40).await;
-    until("old rows leave", async || lab.cluster(2).outbox_status().since > 0).await;
+    until("old rows leave", async || {
+        lab.cluster(2).outbox_status().since > 0
+    })
+    .await;
     let kept = |id: u64, after| rows(lab.cluster(id), after);
     lab.cluster(2).barrier(DEADLINE).await.unwrap();
     attest(lab.cluster(1), 41..=45).await;
@@ -258,27 +356,59 @@ async fn where_the_rows_are_the_archive_retention_alone_removes_them() {
     let since = lab.cluster(2).recorded_since().unwrap();
     assert_eq!(lab.cluster(1).recorded_since().unwrap(), 0);
     let (here, there) = (kept(1, 0), kept(2, 0));
-    assert!(here.len() >= 45 && there.len() < here.len(), "{} {}", here.len(), there.len());
-    assert_eq!(there[..], here[here.len() - there.len()..], "what stays is whole");
+    assert!(
+        here.len() >= 45 && there.len() < here.len(),
+        "{} {}",
+        here.len(),
+        there.len()
+    );
+    assert_eq!(
+        there[..],
+        here[here.len() - there.len()..],
+        "what stays is whole"
+    );
     assert!(there.first().is_none_or(|oldest| since < oldest.index));
-    assert_eq!(lab.cluster(2).outbox_status().healing, None, "nobody asks for what was let go of on purpose");
+    assert_eq!(
+        lab.cluster(2).outbox_status().healing,
+        None,
+        "nobody asks for what was let go of on purpose"
+    );
 }
 
 /// A disk of so many bytes, of which nothing is used.
 fn disk_of_size(total: &Arc<AtomicU64>) -> DiskOptions {
     let total = Arc::clone(total);
-    let probe = move |_: &Path| Ok(DiskSpace { total: total.load(Ordering::Relaxed), used: 0, free: GIB });
-    DiskOptions { probe: Arc::new(probe), ..DiskOptions::default() }
+    let probe = move |_: &Path| {
+        Ok(DiskSpace {
+            total: total.load(Ordering::Relaxed),
+            used: 0,
+            free: GIB,
+        })
+    };
+    DiskOptions {
+        probe: Arc::new(probe),
+        ..DiskOptions::default()
+    }
 }
 
 /// A command that is refused, large, and leaves no row.
 fn heavy() -> Command {
     let network = "x".repeat(128 * 1024);
-    Command::Initialise(ClusterIdentity { cluster_id: support::CLUSTER, network, genesis_validators_root: GENESIS })
+    Command::Initialise(ClusterIdentity {
+        cluster_id: support::CLUSTER,
+        network,
+        genesis_validators_root: GENESIS,
+    })
 }
 
 fn log_files(data_dir: &Path) -> BTreeSet<OsString> {
-    let entries = std::fs::read_dir(data_dir.join("log")).unwrap().filter_map(Result::ok);
-    let wal = |name: &OsString| Path::new(name).extension().is_some_and(|extension| extension == "wal");
+    let entries = std::fs::read_dir(data_dir.join("log"))
+        .unwrap()
+        .filter_map(Result::ok);
+    let wal = |name: &OsString| {
+        Path::new(name)
+            .extension()
+            .is_some_and(|extension| extension == "wal")
+    };
     entries.map(|entry| entry.file_name()).filter(wal).collect()
 }

@@ -1,7 +1,10 @@
-//! Disks that were wiped, rolled back or copied, over real sockets: a node that starts with one takes no part (S5).
+//! Disks that were wiped, rolled back or copied, over real sockets: a node that starts with one
+//! takes no part (S5).
 
 use crate::support;
-use crate::support::{CLUSTER, DEADLINE, KEY, Lab, Node, attestation, copy_dir, import, sign, try_sign};
+use crate::support::{
+    CLUSTER, DEADLINE, KEY, Lab, Node, attestation, copy_dir, import, sign, try_sign,
+};
 use consigner_raft::{AcceptRestartError, AuthorizeError, Change, Leadership, Role};
 use consigner_storage::{DataDir, NodeIdentity, RealDisk};
 use consigner_testkit::wait::Deadline;
@@ -14,20 +17,33 @@ use std::time::Duration;
 /// Signs attestations with these targets at a node.
 async fn sign_targets(lab: &Lab, at: u64, targets: std::ops::RangeInclusive<u64>) {
     for target in targets {
-        assert!(sign(lab.cluster(at), &attestation(0, target, 1)).await.is_ok(), "target {target}");
+        assert!(
+            sign(lab.cluster(at), &attestation(0, target, 1))
+                .await
+                .is_ok(),
+            "target {target}"
+        );
     }
 }
 
 /// Waits until every node has a record that node `id` held all that is committed now.
 async fn until_position_is_noted(lab: &Lab, leader: u64, id: u64) {
     let committed = lab.cluster(leader).status().commit_index.unwrap();
-    let has_note =
-        |node: &Node| node.cluster.read(|state| state.position_of(id).is_some_and(|at| at.index >= committed));
+    let has_note = |node: &Node| {
+        node.cluster.read(|state| {
+            state
+                .position_of(id)
+                .is_some_and(|at| at.index >= committed)
+        })
+    };
 
     let deadline = Deadline::default();
     while !lab.nodes.values().all(has_note) {
         // A log that ends with a note gets no other, so this adds an entry that changes nothing.
-        lab.cluster(leader).propose(vec![import(KEY)], DEADLINE).await.unwrap();
+        lab.cluster(leader)
+            .propose(vec![import(KEY)], DEADLINE)
+            .await
+            .unwrap();
         deadline.pause("the position to be noted").await;
     }
 }
@@ -46,12 +62,24 @@ pub fn put_back(lab: &Lab, id: u64, image: &Path) {
 
 /// The node stops and says how to go on; the others do not notice, and do not count it.
 async fn is_expelled(lab: &Lab, id: u64, says: &str) {
-    until("the node to be told", async || !lab.nodes[&id].fatal().is_empty()).await;
+    until("the node to be told", async || {
+        !lab.nodes[&id].fatal().is_empty()
+    })
+    .await;
     let fatal = lab.nodes[&id].fatal();
     assert!(fatal.contains(says), "{fatal:?} does not say {says:?}");
-    assert!(fatal.contains(&format!("consigner cluster replace --id {id}")), "{fatal}");
+    assert!(
+        fatal.contains(&format!("consigner cluster replace --id {id}")),
+        "{fatal}"
+    );
     assert!(lab.cluster(id).rejoin_waits_for().is_some() && lab.cluster(id).ready().is_err());
-    assert!(matches!(lab.cluster(id).accept_restart(), Err(AcceptRestartError::Refused(_))), "no override");
+    assert!(
+        matches!(
+            lab.cluster(id).accept_restart(),
+            Err(AcceptRestartError::Refused(_))
+        ),
+        "no override"
+    );
     for (other, node) in lab.nodes.iter().filter(|(other, _)| **other != id) {
         assert_eq!(node.fatal(), "", "node {other}");
     }
@@ -63,7 +91,10 @@ async fn makes_no_quorum(lab: &mut Lab, id: u64, target: u64) {
     lab.stop(down).await;
     let left = *lab.nodes.keys().find(|other| **other != id).unwrap();
     let signed = try_sign(lab.cluster(left), &attestation(0, target, 1)).await;
-    assert!(matches!(signed, Err(AuthorizeError::Unavailable { .. })), "{signed:?}");
+    assert!(
+        matches!(signed, Err(AuthorizeError::Unavailable { .. })),
+        "{signed:?}"
+    );
     assert_ne!(lab.cluster(id).status().role, Role::Leader);
 }
 
@@ -84,15 +115,29 @@ async fn a_wiped_disk_under_the_old_id_takes_no_part() {
     lab.start(wiped).await;
     sign_targets(&lab, leader, 6..=10).await;
     // Left with the wiped node alone, the leader calls it until the request times out.
-    let third = *lab.nodes.keys().find(|id| ![leader, wiped].contains(id)).unwrap();
+    let third = *lab
+        .nodes
+        .keys()
+        .find(|id| ![leader, wiped].contains(id))
+        .unwrap();
     lab.stop(third).await;
     let signed = try_sign(lab.cluster(leader), &attestation(0, 11, 1)).await;
-    assert!(matches!(signed, Err(AuthorizeError::Unavailable { .. })), "{signed:?}");
+    assert!(
+        matches!(signed, Err(AuthorizeError::Unavailable { .. })),
+        "{signed:?}"
+    );
     assert_ne!(lab.cluster(wiped).status().role, Role::Leader);
-    assert_eq!(lab.cluster(wiped).status().last_log_index, None, "nothing came onto its disk");
+    assert_eq!(
+        lab.cluster(wiped).status().last_log_index,
+        None,
+        "nothing came onto its disk"
+    );
     assert_eq!(lab.cluster(wiped).status().term, 0, "it follows no leader");
     assert!(lab.cluster(wiped).ready().is_err());
-    assert!(lab.nodes.values().all(|node| node.fatal().is_empty()), "no call stops a node that knows nobody");
+    assert!(
+        lab.nodes.values().all(|node| node.fatal().is_empty()),
+        "no call stops a node that knows nobody"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -104,7 +149,10 @@ async fn a_followers_disk_that_went_back_within_one_start_is_noticed_and_the_lea
     let older = image(&lab, behind, "older");
     sign_targets(&lab, leader, 6..=25).await;
     let index = lab.cluster(leader).status().commit_index;
-    until("the follower to have it all", async || lab.cluster(behind).status().last_log_index >= index).await;
+    until("the follower to have it all", async || {
+        lab.cluster(behind).status().last_log_index >= index
+    })
+    .await;
     lab.stop(behind).await;
     put_back(&lab, behind, &older);
     lab.start(behind).await;
@@ -112,13 +160,20 @@ async fn a_followers_disk_that_went_back_within_one_start_is_noticed_and_the_lea
     // openraft stops a leader that meets such a log; none of its answers may come that far.
     sign_targets(&lab, leader, 26..=30).await;
     let status = lab.cluster(leader).status();
-    assert_eq!((status.role, status.term), (Role::Leader, term), "the same leader, undisturbed");
+    assert_eq!(
+        (status.role, status.term),
+        (Role::Leader, term),
+        "the same leader, undisturbed"
+    );
     makes_no_quorum(&mut lab, behind, 31).await;
 
     // It does not depend on being told again.
     lab.stop(behind).await;
     let error = lab.try_start(behind).await.err().unwrap().to_string();
-    assert!(error.contains("went back") && error.contains("consigner cluster replace"), "{error}");
+    assert!(
+        error.contains("went back") && error.contains("consigner cluster replace"),
+        "{error}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -163,7 +218,12 @@ async fn a_leaders_disk_that_went_back_is_noticed() {
     is_expelled(&lab, leader, "went back").await;
     let other = *lab.nodes.keys().find(|id| **id != leader).unwrap();
     for target in 6..=15 {
-        assert!(sign(lab.cluster(other), &attestation(0, target, 2)).await.is_err(), "a second vote for {target}");
+        assert!(
+            sign(lab.cluster(other), &attestation(0, target, 2))
+                .await
+                .is_err(),
+            "a second vote for {target}"
+        );
     }
     makes_no_quorum(&mut lab, leader, 16).await;
 }
@@ -193,16 +253,31 @@ async fn a_copy_waits_while_the_original_runs_and_is_too_old_when_it_ended() {
     let mut lab = Lab::steady(3, 1_000).await;
     let (leader, copied) = (lab.leader().await, lab.follower().await);
     sign_targets(&lab, leader, 1..=3).await;
-    let copy = lab.start_elsewhere(copied, image(&lab, copied, "copy")).await;
+    let copy = lab
+        .start_elsewhere(copied, image(&lab, copied, "copy"))
+        .await;
     // Whatever the original has taken meanwhile makes the copy too old.
-    until("the copy to be held back", async || says(&copy, "serves at") || copy.fatal().contains("went back")).await;
+    until("the copy to be held back", async || {
+        says(&copy, "serves at") || copy.fatal().contains("went back")
+    })
+    .await;
     sign_targets(&lab, leader, 4..=8).await;
     let index = lab.cluster(leader).status().commit_index;
-    until("the original to have it all", async || lab.cluster(copied).status().last_log_index >= index).await;
-    assert_eq!(lab.nodes[&copied].fatal(), "", "the original is not disturbed");
+    until("the original to have it all", async || {
+        lab.cluster(copied).status().last_log_index >= index
+    })
+    .await;
+    assert_eq!(
+        lab.nodes[&copied].fatal(),
+        "",
+        "the original is not disturbed"
+    );
     assert!(copy.cluster.ready().is_err());
     lab.stop(copied).await;
-    until("the copy to be told", async || copy.fatal().contains("went back")).await;
+    until("the copy to be told", async || {
+        copy.fatal().contains("went back")
+    })
+    .await;
     sign_targets(&lab, leader, 9..=10).await;
     lab.start(copied).await;
     is_open(&lab, copied).await;
@@ -217,16 +292,37 @@ async fn a_copy_waits_for_an_original_that_is_far_away() {
     lab.found().await;
     let copied = lab.follower().await;
     lab.road(copied).delay(Duration::from_millis(145));
-    let knows = |node: &Node| node.cluster.status().description.round_trips_us.get(&copied) >= Some(&290_000);
-    until("the distance to be known", async || lab.nodes.values().filter(|node| knows(node)).count() == 2).await;
-    let copy = lab.start_elsewhere(copied, image(&lab, copied, "copy")).await;
-    until("the copy to be held back", async || says(&copy, "serves at") || copy.fatal().contains("went back")).await;
-    assert_eq!(lab.nodes[&copied].fatal(), "", "the original is not disturbed");
+    let knows = |node: &Node| {
+        node.cluster
+            .status()
+            .description
+            .round_trips_us
+            .get(&copied)
+            >= Some(&290_000)
+    };
+    until("the distance to be known", async || {
+        lab.nodes.values().filter(|node| knows(node)).count() == 2
+    })
+    .await;
+    let copy = lab
+        .start_elsewhere(copied, image(&lab, copied, "copy"))
+        .await;
+    until("the copy to be held back", async || {
+        says(&copy, "serves at") || copy.fatal().contains("went back")
+    })
+    .await;
+    assert_eq!(
+        lab.nodes[&copied].fatal(),
+        "",
+        "the original is not disturbed"
+    );
     copy.stop().await;
 }
 
 fn says(node: &Node, what: &str) -> bool {
-    node.cluster.rejoin_waits_for().is_some_and(|reason| reason.contains(what))
+    node.cluster
+        .rejoin_waits_for()
+        .is_some_and(|reason| reason.contains(what))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -237,10 +333,17 @@ async fn of_two_machines_with_one_image_the_second_is_refused() {
     let copy = image(&lab, copied, "copy");
     lab.start(copied).await;
     is_open(&lab, copied).await;
-    until("both to know it", async || lab.cluster(copied).ready().is_ok()).await;
+    until("both to know it", async || {
+        lab.cluster(copied).ready().is_ok()
+    })
+    .await;
     let second = lab.start_elsewhere(copied, copy).await;
     until("the second to be told", async || !second.fatal().is_empty()).await;
-    assert!(second.fatal().contains("copies of one disk"), "{}", second.fatal());
+    assert!(
+        second.fatal().contains("copies of one disk"),
+        "{}",
+        second.fatal()
+    );
     assert!(second.cluster.rejoin_waits_for().is_some());
     assert_eq!(lab.nodes[&copied].fatal(), "");
     sign_targets(&lab, leader, 1..=3).await;
@@ -253,18 +356,31 @@ async fn of_two_machines_with_one_image_started_together_not_both_take_part() {
     let (leader, copied) = (lab.leader().await, lab.follower().await);
     lab.stop(copied).await;
     let copy = image(&lab, copied, "copy");
-    let (first, second) = tokio::join!(lab.try_start(copied), lab.start_elsewhere(copied, copy.clone()));
+    let (first, second) = tokio::join!(
+        lab.try_start(copied),
+        lab.start_elsewhere(copied, copy.clone())
+    );
     let first = first.unwrap();
-    let is_decided =
-        |node: &Node| node.cluster.rejoin_waits_for().is_none() || !node.fatal().is_empty() || says(node, "serves at");
-    until("both to be decided", async || is_decided(&first) && is_decided(&second)).await;
-    let open = [&first, &second].iter().filter(|node| node.cluster.rejoin_waits_for().is_none()).count();
+    let is_decided = |node: &Node| {
+        node.cluster.rejoin_waits_for().is_none()
+            || !node.fatal().is_empty()
+            || says(node, "serves at")
+    };
+    until("both to be decided", async || {
+        is_decided(&first) && is_decided(&second)
+    })
+    .await;
+    let open = [&first, &second]
+        .iter()
+        .filter(|node| node.cluster.rejoin_waits_for().is_none())
+        .count();
     assert!(open <= 1, "both: {:?} {:?}", first.fatal(), second.fatal());
     sign_targets(&lab, leader, 1..=3).await;
     let copy_goes_on = second.cluster.rejoin_waits_for().is_none();
     first.stop().await;
     second.stop().await;
-    // Started again, alone, the disk that took part comes back: its next start has a number of its own.
+    // Started again, alone, the disk that took part comes back: its next start has a number of its
+    // own.
     if copy_goes_on {
         std::fs::remove_dir_all(lab.data_dir(copied)).unwrap();
         std::fs::rename(copy, lab.data_dir(copied)).unwrap();
@@ -279,14 +395,24 @@ async fn a_process_that_slept_while_its_successor_started_stops() {
     let (leader, slept) = (lab.leader().await, lab.follower().await);
     sign_targets(&lab, leader, 1..=3).await;
     let index = lab.cluster(leader).status().commit_index;
-    until("it to have it all", async || lab.cluster(slept).status().last_log_index >= index).await;
-    // Nobody reaches it any more, and its disk goes on elsewhere: a machine that was given up, and lives.
+    until("it to have it all", async || {
+        lab.cluster(slept).status().last_log_index >= index
+    })
+    .await;
+    // Nobody reaches it any more, and its disk goes on elsewhere: a machine that was given up, and
+    // lives.
     lab.deafen(slept).await;
     let copy = image(&lab, slept, "copy");
     let old = lab.nodes.remove(&slept).unwrap();
     let successor = lab.start_elsewhere(slept, copy).await;
-    until("the successor to be let in", async || successor.cluster.rejoin_waits_for().is_none()).await;
-    until("the old process to be told", async || !old.fatal().is_empty()).await;
+    until("the successor to be let in", async || {
+        successor.cluster.rejoin_waits_for().is_none()
+    })
+    .await;
+    until("the old process to be told", async || {
+        !old.fatal().is_empty()
+    })
+    .await;
     assert!(old.fatal().contains("comes after start"), "{}", old.fatal());
     assert!(old.cluster.rejoin_waits_for().is_some() && old.cluster.ready().is_err());
     sign_targets(&lab, leader, 4..=6).await;
@@ -318,14 +444,29 @@ async fn alone_a_node_waits_until_somebody_vouches_or_the_operator_does() {
         lab.stop(id).await;
     }
     lab.start(1).await;
-    until("a round of asking", async || says(&lab.nodes[&1], "no answer from node 2")).await;
+    until("a round of asking", async || {
+        says(&lab.nodes[&1], "no answer from node 2")
+    })
+    .await;
     let reason = lab.cluster(1).ready().unwrap_err().reason;
-    assert!(reason.contains("vouch for its disk") && reason.contains("no answer from node 2"), "{reason}");
-    assert_eq!(lab.cluster(1).accept_restart(), Ok((BTreeSet::from([2, 3]), None)));
+    assert!(
+        reason.contains("vouch for its disk") && reason.contains("no answer from node 2"),
+        "{reason}"
+    );
+    assert_eq!(
+        lab.cluster(1).accept_restart(),
+        Ok((BTreeSet::from([2, 3]), None))
+    );
     assert!(lab.cluster(1).rejoin_waits_for().is_none());
-    assert_eq!(lab.cluster(1).accept_restart(), Err(AcceptRestartError::NotWaiting));
+    assert_eq!(
+        lab.cluster(1).accept_restart(),
+        Err(AcceptRestartError::NotWaiting)
+    );
     let signed = try_sign(lab.cluster(1), &attestation(0, 4, 1)).await;
-    assert!(matches!(signed, Err(AuthorizeError::Unavailable { .. })), "vouched for, but no quorum: {signed:?}");
+    assert!(
+        matches!(signed, Err(AuthorizeError::Unavailable { .. })),
+        "vouched for, but no quorum: {signed:?}"
+    );
     lab.start(2).await;
     sign_targets(&lab, 1, 4..=5).await;
     lab.start(3).await;
@@ -340,8 +481,14 @@ async fn starts_that_were_counted_and_told_nobody_do_no_harm() {
     lab.stop(crashed).await;
     for _ in 0..3 {
         // A crash between the counter and the first call.
-        let identity = NodeIdentity { node_id: crashed, cluster_id: CLUSTER.0 };
-        DataDir::open(Arc::new(RealDisk), &lab.data_dir(crashed), identity).unwrap().next_boot().unwrap();
+        let identity = NodeIdentity {
+            node_id: crashed,
+            cluster_id: CLUSTER.0,
+        };
+        DataDir::open(Arc::new(RealDisk), &lab.data_dir(crashed), identity)
+            .unwrap()
+            .next_boot()
+            .unwrap();
     }
     lab.start(crashed).await;
     is_open(&lab, crashed).await;
@@ -356,13 +503,21 @@ async fn a_floor_of_the_past_that_a_node_brings_back_costs_no_duty() {
     let (leader, back) = (lab.leader().await, lab.follower().await);
     sign_targets(&lab, leader, 1..=2).await;
     lab.stop(back).await;
-    let identity = NodeIdentity { node_id: back, cluster_id: CLUSTER.0 };
+    let identity = NodeIdentity {
+        node_id: back,
+        cluster_id: CLUSTER.0,
+    };
     let dir = DataDir::open(Arc::new(RealDisk), &lab.data_dir(back), identity).unwrap();
-    dir.note("floor-due").write("slot 0\nsource 0\ntarget 2\n").unwrap();
+    dir.note("floor-due")
+        .write("slot 0\nsource 0\ntarget 2\n")
+        .unwrap();
     drop(dir);
     lab.start(back).await;
     is_open(&lab, back).await;
-    until("the floor to be forgotten", async || !lab.data_dir(back).join("floor-due").exists()).await;
+    until("the floor to be forgotten", async || {
+        !lab.data_dir(back).join("floor-due").exists()
+    })
+    .await;
     sign_targets(&lab, leader, 3..=4).await;
 }
 
@@ -374,20 +529,32 @@ async fn a_disk_that_lost_what_names_it_does_not_start() {
     for file in ["peers", "boot", "incarnation"] {
         let (path, kept) = (lab.data_dir(one).join(file), lab.dir.path().join("kept"));
         std::fs::rename(&path, &kept).unwrap();
-        let Err(error) = lab.try_start(one).await else { panic!("started without {file}") };
+        let Err(error) = lab.try_start(one).await else {
+            panic!("started without {file}")
+        };
         assert!(
-            error.to_string().starts_with("data directory refused") && error.to_string().contains(file),
+            error.to_string().starts_with("data directory refused")
+                && error.to_string().contains(file),
             "{error:?}"
         );
         std::fs::rename(&kept, &path).unwrap();
     }
-    // All three gone, as if the directory were from before: it gets a new name, which the membership does not know.
+    // All three gone, as if the directory were from before: it gets a new name, which the
+    // membership does not know.
     for file in ["peers", "boot", "incarnation"] {
         std::fs::remove_file(lab.data_dir(one).join(file)).unwrap();
     }
-    let Err(error) = lab.try_start(one).await else { panic!("started under another name") };
-    assert!(error.to_string().contains("it is not the disk it was"), "{error:?}");
-    assert!(error.to_string().contains("consigner cluster replace"), "{error}");
+    let Err(error) = lab.try_start(one).await else {
+        panic!("started under another name")
+    };
+    assert!(
+        error.to_string().contains("it is not the disk it was"),
+        "{error:?}"
+    );
+    assert!(
+        error.to_string().contains("consigner cluster replace"),
+        "{error}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -425,7 +592,10 @@ async fn a_disk_from_before_the_cluster_grew_takes_no_part() {
     sign_targets(&lab, 2, 9..=10).await;
     lab.stop(3).await;
     let signed = try_sign(lab.cluster(2), &attestation(0, 11, 1)).await;
-    assert!(matches!(signed, Err(AuthorizeError::Unavailable { .. })), "it is not counted: {signed:?}");
+    assert!(
+        matches!(signed, Err(AuthorizeError::Unavailable { .. })),
+        "it is not counted: {signed:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -436,11 +606,17 @@ async fn a_learners_disk_that_went_back_is_noticed_and_the_leader_lives() {
     sign_targets(&lab, 1, 1..=3).await;
     // A disk without a membership is a fresh one, and has nobody to ask.
     let index = lab.cluster(1).status().commit_index;
-    until("the learner to have the first", async || lab.cluster(2).status().last_log_index >= index).await;
+    until("the learner to have the first", async || {
+        lab.cluster(2).status().last_log_index >= index
+    })
+    .await;
     let older = image(&lab, 2, "older");
     sign_targets(&lab, 1, 4..=9).await;
     let index = lab.cluster(1).status().commit_index;
-    until("the learner to have it all", async || lab.cluster(2).status().last_log_index >= index).await;
+    until("the learner to have it all", async || {
+        lab.cluster(2).status().last_log_index >= index
+    })
+    .await;
     lab.stop(2).await;
     put_back(&lab, 2, &older);
     lab.start(2).await;
@@ -455,10 +631,20 @@ async fn a_member_that_was_replaced_comes_back_and_is_refused() {
     sign_targets(&lab, leader, 1..=3).await;
     let new = lab.newcomer(4, true).await;
     lab.stop(replaced).await;
-    lab.cluster(leader).change(Change::Replace { old: replaced, new }).await.unwrap();
+    lab.cluster(leader)
+        .change(Change::Replace { old: replaced, new })
+        .await
+        .unwrap();
     lab.start(replaced).await;
-    until("it to be told", async || says(&lab.nodes[&replaced], "is not a member of this cluster")).await;
+    until("it to be told", async || {
+        says(&lab.nodes[&replaced], "is not a member of this cluster")
+    })
+    .await;
     assert!(lab.cluster(replaced).ready().is_err());
     sign_targets(&lab, leader, 4..=6).await;
-    assert!(lab.nodes.iter().all(|(id, node)| *id == replaced || node.fatal().is_empty()));
+    assert!(
+        lab.nodes
+            .iter()
+            .all(|(id, node)| *id == replaced || node.fatal().is_empty())
+    );
 }

@@ -14,11 +14,17 @@ async fn stable_lab() -> Lab {
 }
 
 async fn until_stable(lab: &Lab) {
-    until("every node to be stable", async || lab.nodes.values().all(|node| node.cluster.is_stable())).await;
+    until("every node to be stable", async || {
+        lab.nodes.values().all(|node| node.cluster.is_stable())
+    })
+    .await;
 }
 
 async fn until_unstable(lab: &Lab) {
-    until("no node to be stable", async || !lab.nodes.values().any(|node| node.cluster.is_stable())).await;
+    until("no node to be stable", async || {
+        !lab.nodes.values().any(|node| node.cluster.is_stable())
+    })
+    .await;
 }
 
 /// Returns once the leader has been stable, and so sent no heartbeat, for two leases.
@@ -40,7 +46,10 @@ async fn an_idle_leader_signs_without_heartbeats() {
     let lab = stable_lab().await;
     let leader = idle_leader(&lab).await;
 
-    assert_eq!(try_sign(lab.cluster(leader), &attestation(1, 2, 1)).await, Ok(Root([1; 32])));
+    assert_eq!(
+        try_sign(lab.cluster(leader), &attestation(1, 2, 1)).await,
+        Ok(Root([1; 32]))
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -62,10 +71,14 @@ async fn a_link_that_becomes_slow_ends_stability() {
     let lab = stable_lab().await;
 
     // Too short a delay to endanger a lease, so only the probes show it.
-    lab.road(lab.follower().await).delay(Duration::from_millis(15));
+    lab.road(lab.follower().await)
+        .delay(Duration::from_millis(15));
 
     let leader = lab.leader().await;
-    until("the leader to notice", async || !lab.cluster(leader).is_stable()).await;
+    until("the leader to notice", async || {
+        !lab.cluster(leader).is_stable()
+    })
+    .await;
     all_sign(&lab, 2).await;
 }
 
@@ -74,7 +87,10 @@ async fn a_learner_ends_stability_because_it_needs_heartbeats() {
     let mut lab = stable_lab().await;
 
     let newcomer = lab.newcomer(4, false).await;
-    lab.cluster(lab.leader().await).change(Change::Add(newcomer)).await.unwrap();
+    lab.cluster(lab.leader().await)
+        .change(Change::Add(newcomer))
+        .await
+        .unwrap();
 
     until_unstable(&lab).await;
     assert_eq!(lab.cluster(4).status().role, Role::Learner);

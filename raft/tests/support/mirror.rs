@@ -22,7 +22,10 @@ pub struct Held {
 
 impl Default for Mirror {
     fn default() -> Self {
-        Self { held: Mutex::default(), settled: watch::channel(true).0 }
+        Self {
+            held: Mutex::default(),
+            settled: watch::channel(true).0,
+        }
     }
 }
 
@@ -32,16 +35,27 @@ impl Mirror {
         match feed {
             KeyringUpdate::Added { sealed, data_key } => {
                 assert_eq!(sealed.data_key, data_key.id);
-                assert!(held.data_keys.contains(&data_key.id), "a data key comes before the keys under it");
+                assert!(
+                    held.data_keys.contains(&data_key.id),
+                    "a data key comes before the keys under it"
+                );
                 held.keys.insert(sealed.public_key, sealed.data_key);
             }
             KeyringUpdate::Removed(public_key) => drop(held.keys.remove(public_key)),
             KeyringUpdate::DataKeyAdded(data_key) => drop(held.data_keys.insert(data_key.id)),
             KeyringUpdate::DataKeyRemoved(id) => {
-                assert!(held.keys.values().all(|under| under != id), "a data key goes after the keys under it");
+                assert!(
+                    held.keys.values().all(|under| under != id),
+                    "a data key goes after the keys under it"
+                );
                 held.data_keys.remove(id);
             }
-            KeyringUpdate::Replaced(state) => *held = Held { replaced: held.replaced + 1, ..Held::of(state) },
+            KeyringUpdate::Replaced(state) => {
+                *held = Held {
+                    replaced: held.replaced + 1,
+                    ..Held::of(state)
+                }
+            }
         }
     }
 
@@ -63,7 +77,11 @@ impl Mirror {
     }
 
     pub async fn settled(self: Arc<Self>) {
-        self.settled.subscribe().wait_for(|settled| *settled).await.unwrap();
+        self.settled
+            .subscribe()
+            .wait_for(|settled| *settled)
+            .await
+            .unwrap();
     }
 }
 

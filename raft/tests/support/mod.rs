@@ -1,22 +1,29 @@
 //! A cluster in one process: real log, real disks, real mutual TLS over loopback.
 
-#![allow(dead_code, reason = "every test binary uses its own part of this module")]
+#![allow(
+    dead_code,
+    reason = "every test binary uses its own part of this module"
+)]
 
 pub mod mirror;
 pub mod rights;
 mod road;
 
 use consigner_net::tls::{ALPN_PEER, client_config};
-use consigner_net::{ClientTls, HttpListener, ListenerLimits, ListenerOptions, ReloadableTls, ServerTls};
+use consigner_net::{
+    ClientTls, HttpListener, ListenerLimits, ListenerOptions, ReloadableTls, ServerTls,
+};
 use consigner_raft::{
-    AddMember, AuthorizeError, Cluster, ClusterOptions, DiskOptions, InitialiseError, Leadership, Member,
-    OutboxOptions, Routing, TimeSettings, Timing, join_token_hash,
+    AddMember, AuthorizeError, Cluster, ClusterOptions, DiskOptions, InitialiseError, Leadership,
+    Member, OutboxOptions, Routing, TimeSettings, Timing, join_token_hash,
 };
 use consigner_rules::command::{ClusterIdentity, DataKey};
 use consigner_rules::message::SignPath;
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::slashing::AgreedDuty;
-use consigner_rules::{Command, Outcome, Particulars, PublicKey, Root, SealedKey, SignRequest, SigningType};
+use consigner_rules::{
+    Command, Outcome, Particulars, PublicKey, Root, SealedKey, SignRequest, SigningType,
+};
 use consigner_storage::DiskSpace;
 use consigner_testkit::capacity::wait_for_room;
 use consigner_testkit::pki::{Authority, Subject};
@@ -98,7 +105,15 @@ impl Lab {
             .map(|id| {
                 let peer_addr = format!("127.0.0.1:{}", reserve_port());
                 let (name, api_url) = (format!("node{id}"), format!("https://127.0.0.1:{id}"));
-                (id, Member { name, peer_addr, api_url, ..Member::default() })
+                (
+                    id,
+                    Member {
+                        name,
+                        peer_addr,
+                        api_url,
+                        ..Member::default()
+                    },
+                )
             })
             .collect();
         let lab = Self {
@@ -136,7 +151,9 @@ impl Lab {
 
     /// A certificate for the next start of a node, of this common name.
     pub fn issue_as(&self, id: u64, name: &str) {
-        self.ca.issue(&Subject::node(name)).write(self.dir.path(), &format!("node{id}"));
+        self.ca
+            .issue(&Subject::node(name))
+            .write(self.dir.path(), &format!("node{id}"));
     }
 
     fn file(&self, id: u64, suffix: &str) -> PathBuf {
@@ -153,28 +170,45 @@ impl Lab {
     }
 
     pub async fn try_start(&self, id: u64) -> consigner_base::error::Result<Node> {
-        self.try_start_with(self.members[&id].clone(), id, self.data_dir(id)).await
+        self.try_start_with(self.members[&id].clone(), id, self.data_dir(id))
+            .await
     }
 
     /// A second node of one id, with a copy of its disk, somewhere else.
     pub async fn start_elsewhere(&self, id: u64, data_dir: PathBuf) -> Node {
         let peer_addr = format!("127.0.0.1:{}", reserve_port());
-        let member = Member { peer_addr, ..self.members[&id].clone() };
+        let member = Member {
+            peer_addr,
+            ..self.members[&id].clone()
+        };
         self.try_start_with(member, id, data_dir).await.unwrap()
     }
 
-    async fn try_start_with(&self, member: Member, id: u64, data_dir: PathBuf) -> consigner_base::error::Result<Node> {
+    async fn try_start_with(
+        &self,
+        member: Member,
+        id: u64,
+        data_dir: PathBuf,
+    ) -> consigner_base::error::Result<Node> {
         let token = self.tokens.get(&id).copied();
         let ca = self.dir.path().join("ca.pem");
         let (cert, key) = (self.file(id, ""), self.file(id, "-key"));
-        let tls = ClientTls { cert: cert.clone(), key: key.clone(), ca: ca.clone() };
+        let tls = ClientTls {
+            cert: cert.clone(),
+            key: key.clone(),
+            ca: ca.clone(),
+        };
         let fatal: Arc<Mutex<Vec<String>>> = Arc::default();
         let noted = Arc::clone(&fatal);
         let mirror: Arc<Mirror> = Arc::default();
         let rights: Arc<Rights> = Arc::default();
         let told = Arc::clone(&rights);
         let (fed, settling) = (Arc::clone(&mirror), Arc::clone(&mirror));
-        let floor = consigner_rules::command::Floor { slot: self.epoch * 32, source: 0, target: self.epoch };
+        let floor = consigner_rules::command::Floor {
+            slot: self.epoch * 32,
+            source: 0,
+            target: self.epoch,
+        };
         let options = ClusterOptions {
             node_id: id,
             cluster_id: CLUSTER,
@@ -184,7 +218,11 @@ impl Lab {
             peer_tls: client_config(&tls, ALPN_PEER).unwrap(),
             timing: self.timing.clone(),
             snapshot_every: self.snapshot_every,
-            disk: self.disks.get(&id).cloned().unwrap_or_else(|| disk_at(Arc::new(AtomicU64::new(10)))),
+            disk: self
+                .disks
+                .get(&id)
+                .cloned()
+                .unwrap_or_else(|| disk_at(Arc::new(AtomicU64::new(10)))),
             outbox: self.outboxes.get(&id).cloned().unwrap_or_default(),
             on_keys: Arc::new(move |feed| fed.take(feed)),
             on_keyholder_call: None,
@@ -200,20 +238,42 @@ impl Lab {
             on_fatal: Arc::new(move |reason| noted.lock().unwrap().push(reason.to_owned())),
         };
         let (cluster, service) = Cluster::open(options).await?;
-        let behind = self.roads.get(&id).filter(|_| member == self.members[&id]).map(|(_, listener)| *listener);
+        let behind = self
+            .roads
+            .get(&id)
+            .filter(|_| member == self.members[&id])
+            .map(|(_, listener)| *listener);
         let addr = behind.unwrap_or_else(|| member.peer_addr.parse().unwrap());
-        let server = ReloadableTls::load(ServerTls { cert, key, client_ca: ca }, ALPN_PEER).unwrap();
+        let server = ReloadableTls::load(
+            ServerTls {
+                cert,
+                key,
+                client_ca: ca,
+            },
+            ALPN_PEER,
+        )
+        .unwrap();
         let config = ListenerOptions {
             name: "peer".to_owned(),
             addr,
             tls: Some(server),
-            limits: ListenerLimits { drain_timeout: Duration::from_millis(10), ..ListenerLimits::peer() },
+            limits: ListenerLimits {
+                drain_timeout: Duration::from_millis(10),
+                ..ListenerLimits::peer()
+            },
         };
         let stop = CancellationToken::new();
         let listener = HttpListener::bind(config).await.unwrap();
         let service = service.with_tunnel_acceptor(listener.tunnel_acceptor());
         let listener = tokio::spawn(listener.serve(service, stop.clone()));
-        Ok(Node { cluster, stop, listener, fatal, mirror, rights })
+        Ok(Node {
+            cluster,
+            stop,
+            listener,
+            fatal,
+            mirror,
+            rights,
+        })
     }
 
     /// Puts a road before each node that has none, before it starts.
@@ -242,9 +302,14 @@ impl Lab {
         let cluster = self.nodes.values().next().unwrap().cluster.clone();
         // The first rules have no tokens.
         until_newest_rules(&cluster).await;
-        let token = cluster.join_token_create(id, Duration::from_secs(600)).await;
+        let token = cluster
+            .join_token_create(id, Duration::from_secs(600))
+            .await;
         let hash = join_token_hash(&token.unwrap().text);
-        AddMember { promote, ..self.stranger(id, Some(hash)).await }
+        AddMember {
+            promote,
+            ..self.stranger(id, Some(hash)).await
+        }
     }
 
     /// Gives the next start of `new` the addresses, name and certificate of `old`.
@@ -262,19 +327,38 @@ impl Lab {
         }
         self.tokens.remove(&id);
         self.tokens.extend(token.map(|token| (id, token)));
-        #[allow(clippy::map_entry, reason = "the entry would borrow what the certificate is made of")]
+        #[allow(
+            clippy::map_entry,
+            reason = "the entry would borrow what the certificate is made of"
+        )]
         if !self.members.contains_key(&id) {
             let peer_addr = format!("127.0.0.1:{}", reserve_port());
             let (name, api_url) = (format!("node{id}"), format!("https://127.0.0.1:{id}"));
-            self.members.insert(id, Member { name, peer_addr, api_url, ..Member::default() });
+            self.members.insert(
+                id,
+                Member {
+                    name,
+                    peer_addr,
+                    api_url,
+                    ..Member::default()
+                },
+            );
             self.issue(id);
         }
         if !self.roads.is_empty() {
             self.build_roads().await;
         }
         self.start(id).await;
-        let Member { peer_addr, api_url, .. } = self.members[&id].clone();
-        AddMember { node: id, peer_addr, api_url, catch_up: DEADLINE, promote: true }
+        let Member {
+            peer_addr, api_url, ..
+        } = self.members[&id].clone();
+        AddMember {
+            node: id,
+            peer_addr,
+            api_url,
+            catch_up: DEADLINE,
+            promote: true,
+        }
     }
 
     /// Cuts a node off: it hears nobody any more, and goes on.
@@ -319,30 +403,63 @@ impl Lab {
 
     /// Makes a cluster of these nodes, the first of which is 1, and imports [`KEY`].
     pub async fn initialise(&self, members: &[u64]) {
-        let members: BTreeMap<_, _> = members.iter().map(|id| (*id, self.members[id].clone())).collect();
-        let identity =
-            ClusterIdentity { cluster_id: CLUSTER, network: "test".to_owned(), genesis_validators_root: GENESIS };
+        let members: BTreeMap<_, _> = members
+            .iter()
+            .map(|id| (*id, self.members[id].clone()))
+            .collect();
+        let identity = ClusterIdentity {
+            cluster_id: CLUSTER,
+            network: "test".to_owned(),
+            genesis_validators_root: GENESIS,
+        };
         let (began, mut is_repeated) = (Instant::now(), false);
         loop {
-            match self.nodes[&1].cluster.initialise(members.clone(), identity.clone()).await {
+            match self.nodes[&1]
+                .cluster
+                .initialise(members.clone(), identity.clone())
+                .await
+            {
                 Ok(()) => break,
                 // The answer to the first call was lost.
                 Err(InitialiseError::AlreadyInitialised) if is_repeated => break,
-                Err(InitialiseError::Unavailable(_)) if began.elapsed() < DEADLINE => is_repeated = true,
+                Err(InitialiseError::Unavailable(_)) if began.elapsed() < DEADLINE => {
+                    is_repeated = true
+                }
                 Err(error) => panic!("{error}"),
             }
         }
-        let data_key = DataKey { id: [3; 16], sealer: "test".to_owned(), wrapped: vec![1, 2, 3] };
+        let data_key = DataKey {
+            id: [3; 16],
+            sealer: "test".to_owned(),
+            wrapped: vec![1, 2, 3],
+        };
         let commands = vec![Command::AddDataKey(data_key), import(KEY)];
-        let outcomes = self.nodes[&1].cluster.propose(commands, DEADLINE).await.unwrap();
+        let outcomes = self.nodes[&1]
+            .cluster
+            .propose(commands, DEADLINE)
+            .await
+            .unwrap();
         // A duplicate of itself: an answer may be lost and the command agreed twice.
-        assert!(matches!(outcomes[1], Outcome::KeyImported { public_key: KEY, .. }), "{outcomes:?}");
+        assert!(
+            matches!(
+                outcomes[1],
+                Outcome::KeyImported {
+                    public_key: KEY,
+                    ..
+                }
+            ),
+            "{outcomes:?}"
+        );
     }
 
     pub async fn leader(&self) -> u64 {
         let mut leader = None;
         until("a leader", async || {
-            leader = self.nodes.iter().find(|(_, n)| n.cluster.leadership() == Leadership::This).map(|(id, _)| *id);
+            leader = self
+                .nodes
+                .iter()
+                .find(|(_, n)| n.cluster.leadership() == Leadership::This)
+                .map(|(id, _)| *id);
             leader.is_some()
         })
         .await;
@@ -361,7 +478,8 @@ impl Lab {
         &self.nodes[&id].rights
     }
 
-    /// Waits until all these nodes have settled, none of them left out because it was late with an answer.
+    /// Waits until all these nodes have settled, none of them left out because it was late with an
+    /// answer.
     pub async fn all_settled(&self, asked: u64, nodes: &[u64]) {
         let began = Instant::now();
         while self.cluster(asked).settle(DEADLINE).await.unwrap().settled != nodes {
@@ -378,13 +496,19 @@ impl Lab {
 
 /// The instance id is the last entry that a leader writes when it raises the rules.
 async fn until_newest_rules(cluster: &Cluster) {
-    until("the newest rules", async || cluster.read(|state| state.instance().is_some())).await;
+    until("the newest rules", async || {
+        cluster.read(|state| state.instance().is_some())
+    })
+    .await;
 }
 
-/// Timers under which a leader stays leader although a loaded machine keeps it silent for seconds, for tests that rely
-/// on one leader. A dead leader is still replaced at once.
+/// Timers under which a leader stays leader although a loaded machine keeps it silent for seconds,
+/// for tests that rely on one leader. A dead leader is still replaced at once.
 pub fn steady() -> Timing {
-    Timing { lease: Duration::from_secs(5), ..Timing::default() }
+    Timing {
+        lease: Duration::from_secs(5),
+        ..Timing::default()
+    }
 }
 
 /// Copies a directory as it is now. A node may run in it: temporary files come and go below it.
@@ -401,31 +525,60 @@ pub fn copy_dir(from: &Path, to: &Path) {
     }
 }
 
-/// A disk of 100 GiB whose use a test sets, percent: how full the disk below it really is must not decide a test.
+/// A disk of 100 GiB whose use a test sets, percent: how full the disk below it really is must not
+/// decide a test.
 pub fn disk_at(percent: Arc<AtomicU64>) -> DiskOptions {
     const GIB: u64 = 1 << 30;
     let probe = move |_: &Path| {
         let used = percent.load(Ordering::Relaxed) * GIB;
-        Ok(DiskSpace { total: 100 * GIB, used, free: 100 * GIB - used })
+        Ok(DiskSpace {
+            total: 100 * GIB,
+            used,
+            free: 100 * GIB - used,
+        })
     };
-    DiskOptions { probe: Arc::new(probe), ..DiskOptions::default() }
+    DiskOptions {
+        probe: Arc::new(probe),
+        ..DiskOptions::default()
+    }
 }
 
 pub fn sealed(public_key: PublicKey, data_key: u8) -> SealedKey {
-    SealedKey { format: 1, public_key, data_key: [data_key; 16], nonce: [0; 12], ciphertext: vec![0; 48] }
+    SealedKey {
+        format: 1,
+        public_key,
+        data_key: [data_key; 16],
+        nonce: [0; 12],
+        ciphertext: vec![0; 48],
+    }
 }
 
 /// Imports a key without history.
 pub fn import(public_key: PublicKey) -> Command {
-    Command::ImportKey { sealed: sealed(public_key, 3), history: None, deletions_seen: u64::MAX }
+    Command::ImportKey {
+        sealed: sealed(public_key, 3),
+        history: None,
+        deletions_seen: u64::MAX,
+    }
 }
 
 pub fn attestation(source_epoch: u64, target_epoch: u64, root: u8) -> SignRequest {
-    request(SignPath::Agreed(AgreedDuty::Attestation { source_epoch, target_epoch }), SigningType::Attestation, root)
+    request(
+        SignPath::Agreed(AgreedDuty::Attestation {
+            source_epoch,
+            target_epoch,
+        }),
+        SigningType::Attestation,
+        root,
+    )
 }
 
 pub fn block(slot: u64, root: u8) -> SignRequest {
-    request(SignPath::Agreed(AgreedDuty::Block { slot }), SigningType::BlockV2, root)
+    request(
+        SignPath::Agreed(AgreedDuty::Block { slot }),
+        SigningType::BlockV2,
+        root,
+    )
 }
 
 pub fn request(path: SignPath, signing_type: SigningType, root: u8) -> SignRequest {
@@ -433,15 +586,18 @@ pub fn request(path: SignPath, signing_type: SigningType, root: u8) -> SignReque
         public_key: KEY,
         signing_type,
         signing_root: Root([root; 32]),
-        signable: consigner_rules::Signable { object: [root; 32].into(), domain: Root([0; 32]) },
+        signable: consigner_rules::Signable {
+            object: [root; 32].into(),
+            domain: Root([0; 32]),
+        },
         genesis_validators_root: Some(GENESIS),
         path,
         particulars: Particulars::default(),
     }
 }
 
-/// Signs, or is refused for a reason: "unavailable" is asked again until the deadline, because an election on a busy
-/// machine may take longer than a request waits.
+/// Signs, or is refused for a reason: "unavailable" is asked again until the deadline, because an
+/// election on a busy machine may take longer than a request waits.
 pub async fn sign(cluster: &Cluster, request: &SignRequest) -> Result<Root, AuthorizeError> {
     let began = Instant::now();
     loop {
@@ -454,8 +610,15 @@ pub async fn sign(cluster: &Cluster, request: &SignRequest) -> Result<Root, Auth
 
 /// One attempt to sign; returns the permit's root.
 pub async fn try_sign(cluster: &Cluster, request: &SignRequest) -> Result<Root, AuthorizeError> {
-    let permit =
-        cluster.authorize(std::slice::from_ref(request), "client", Routing::Forward, &|_, _| Ok(())).await.remove(0)?;
+    let permit = cluster
+        .authorize(
+            std::slice::from_ref(request),
+            "client",
+            Routing::Forward,
+            &|_, _| Ok(()),
+        )
+        .await
+        .remove(0)?;
     assert_eq!(permit.public_key(), &request.public_key);
     Ok(*permit.signing_root())
 }

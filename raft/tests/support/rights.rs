@@ -40,7 +40,9 @@ impl Told {
             version: state.cluster().policy_version,
             policy: state.policy().cloned(),
             tokens: state.tokens().cloned().collect(),
-            target: history.and_then(|history| history.attestation).map(|mark| mark.max_target),
+            target: history
+                .and_then(|history| history.attestation)
+                .map(|mark| mark.max_target),
         }
     }
 }

@@ -22,8 +22,11 @@ impl Road {
     /// Accepts at `outside` what is meant for `target`.
     pub async fn open(outside: SocketAddr, target: SocketAddr) -> Self {
         let listener = TcpListener::bind(outside).await.unwrap();
-        let road =
-            Self { delay_ms: Arc::default(), bytes_per_ms: Arc::default(), closed: Arc::new(watch::channel(false).0) };
+        let road = Self {
+            delay_ms: Arc::default(),
+            bytes_per_ms: Arc::default(),
+            closed: Arc::new(watch::channel(false).0),
+        };
         let served = road.clone();
         tokio::spawn(async move {
             while let Ok((caller, _)) = listener.accept().await {
@@ -35,7 +38,8 @@ impl Road {
 
     /// Everything takes so long from now on, each way.
     pub fn delay(&self, delay: Duration) {
-        self.delay_ms.store(u64::try_from(delay.as_millis()).unwrap(), Ordering::Relaxed);
+        self.delay_ms
+            .store(u64::try_from(delay.as_millis()).unwrap(), Ordering::Relaxed);
     }
 
     /// Each connection carries no more than this from now on, each way.
@@ -53,7 +57,9 @@ impl Road {
         if *closed.borrow_and_update() {
             return;
         }
-        let Ok(inside) = TcpStream::connect(target).await else { return };
+        let Ok(inside) = TcpStream::connect(target).await else {
+            return;
+        };
         caller.set_nodelay(true).unwrap();
         inside.set_nodelay(true).unwrap();
         let (from_caller, to_caller) = caller.into_split();
@@ -70,7 +76,8 @@ impl Road {
         let read = async {
             let mut buffer = vec![0; 64 * 1024];
             while let Ok(read @ 1..) = from.read(&mut buffer).await {
-                let due = Instant::now() + Duration::from_millis(self.delay_ms.load(Ordering::Relaxed));
+                let due =
+                    Instant::now() + Duration::from_millis(self.delay_ms.load(Ordering::Relaxed));
                 if sender.send((due, buffer[..read].to_vec())).await.is_err() {
                     return;
                 }
@@ -79,7 +86,9 @@ impl Road {
         let write = async {
             while let Some((due, bytes)) = receiver.recv().await {
                 tokio::time::sleep_until(due).await;
-                if let Some(millis) = (bytes.len() as u64).checked_div(self.bytes_per_ms.load(Ordering::Relaxed)) {
+                if let Some(millis) =
+                    (bytes.len() as u64).checked_div(self.bytes_per_ms.load(Ordering::Relaxed))
+                {
                     tokio::time::sleep(Duration::from_millis(millis)).await;
                 }
                 if to.write_all(&bytes).await.is_err() {

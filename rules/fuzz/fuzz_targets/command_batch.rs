@@ -1,5 +1,5 @@
-//! Fuzzes log entry payloads. A batch that decodes must apply without a panic, and the incremental digest must match
-//! the state.
+//! Fuzzes log entry payloads. A batch that decodes must apply without a panic, and the incremental
+//! digest must match the state.
 #![no_main]
 
 use consigner_rules::{CommandBatch, State, codec};

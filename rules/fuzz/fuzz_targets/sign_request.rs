@@ -11,6 +11,9 @@ fuzz_target!(|body: &[u8]| {
     if let Some(network) = NETWORK.as_ref() {
         let once = SignRequest::parse(PublicKey([7; 48]), body, network);
         assert_eq!(once, SignRequest::parse(PublicKey([7; 48]), body, network));
-        assert_eq!(SignBatch::parse(body, network), SignBatch::parse(body, network));
+        assert_eq!(
+            SignBatch::parse(body, network),
+            SignBatch::parse(body, network)
+        );
     }
 });

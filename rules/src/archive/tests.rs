@@ -10,7 +10,12 @@ use proptest::prelude::*;
 const CLUSTER_ID: ClusterId = ClusterId([7; 16]);
 
 fn row(index: u64, ordinal: u32, proposed_at_ms: u64, version: u64) -> ArchiveRow {
-    ArchiveRow { index, ordinal, proposed_at_ms, change: Change::PolicyRenewed(version) }
+    ArchiveRow {
+        index,
+        ordinal,
+        proposed_at_ms,
+        change: Change::PolicyRenewed(version),
+    }
 }
 
 fn mark_of(rows: &[ArchiveRow]) -> ArchiveCursor {
@@ -19,15 +24,22 @@ fn mark_of(rows: &[ArchiveRow]) -> ArchiveCursor {
     mark
 }
 
-/// The values were computed by another program (Python's hashlib), from the description in the module alone.
+/// The values were computed by another program (Python's hashlib), from the description in the
+/// module alone.
 #[test]
 fn the_chain_is_pinned() {
     let mut mark = ArchiveCursor::begin(&CLUSTER_ID);
     assert_eq!(hex::encode(mark.chain.0), CHAIN_AT_BEGIN);
     mark.add(&row(3, 1, 300, 7));
-    assert_eq!((mark.index, mark.rows, hex::encode(mark.chain.0)), (3, 1, CHAIN_AFTER_ROW.to_owned()));
+    assert_eq!(
+        (mark.index, mark.rows, hex::encode(mark.chain.0)),
+        (3, 1, CHAIN_AFTER_ROW.to_owned())
+    );
     mark.skip(9);
-    assert_eq!((mark.index, mark.rows, hex::encode(mark.chain.0)), (9, 1, CHAIN_AFTER_GAP.to_owned()));
+    assert_eq!(
+        (mark.index, mark.rows, hex::encode(mark.chain.0)),
+        (9, 1, CHAIN_AFTER_GAP.to_owned())
+    );
 }
 
 const CHAIN_AT_BEGIN: &str = "fdd4383a1a8de98a58e805b163b914b3ef9b75954d44ef21d4415bd9c699c135";
@@ -51,39 +63,65 @@ fn the_mark_never_falls() {
 
 #[test]
 fn another_cluster_has_another_chain() {
-    assert_ne!(ArchiveCursor::begin(&CLUSTER_ID), ArchiveCursor::begin(&ClusterId([8; 16])));
+    assert_ne!(
+        ArchiveCursor::begin(&CLUSTER_ID),
+        ArchiveCursor::begin(&ClusterId([8; 16]))
+    );
 }
 
 #[test]
 fn a_gap_is_no_row_and_no_silence() {
     let rows = [row(1, 0, 1, 1), row(9, 0, 1, 2)];
-    let (mut silent, mut gap, mut longer) = (mark_of(&rows[..1]), mark_of(&rows[..1]), mark_of(&rows[..1]));
+    let (mut silent, mut gap, mut longer) = (
+        mark_of(&rows[..1]),
+        mark_of(&rows[..1]),
+        mark_of(&rows[..1]),
+    );
     silent.pass(8);
     gap.skip(8);
     longer.skip(7);
     let mut marks = [silent, gap, longer];
     marks.iter_mut().for_each(|mark| mark.add(&rows[1]));
     assert!(marks.iter().all(|mark| (mark.index, mark.rows) == (9, 2)));
-    assert!(marks[0].chain != marks[1].chain && marks[1].chain != marks[2].chain && marks[0].chain != marks[2].chain);
+    assert!(
+        marks[0].chain != marks[1].chain
+            && marks[1].chain != marks[2].chain
+            && marks[0].chain != marks[2].chain
+    );
 }
 
 #[test]
 fn the_rows_of_an_entry_are_numbered_in_their_order() {
-    let changes = vec![Change::PolicyRenewed(2), Change::KeyAdded(PublicKey([1; 48]))];
+    let changes = vec![
+        Change::PolicyRenewed(2),
+        Change::KeyAdded(PublicKey([1; 48])),
+    ];
     let rows: Vec<_> = archive_rows(4, 300, changes.clone()).collect();
-    let expected =
-        (0..).zip(changes).map(|(ordinal, change)| ArchiveRow { index: 4, ordinal, proposed_at_ms: 300, change });
+    let expected = (0..).zip(changes).map(|(ordinal, change)| ArchiveRow {
+        index: 4,
+        ordinal,
+        proposed_at_ms: 300,
+        change,
+    });
     assert_eq!(rows, expected.collect::<Vec<_>>());
 }
 
 /// Rows in log order: entries with one to three changes each.
 fn histories() -> impl Strategy<Value = Vec<ArchiveRow>> {
-    prop::collection::vec((1_u64..4, 0_u64..3, prop::collection::vec(0_u64..4, 1..4)), 1..12).prop_map(|entries| {
+    prop::collection::vec(
+        (1_u64..4, 0_u64..3, prop::collection::vec(0_u64..4, 1..4)),
+        1..12,
+    )
+    .prop_map(|entries| {
         let mut index = 0;
         let mut rows = Vec::new();
         for (step, proposed_at_ms, versions) in entries {
             index += step;
-            rows.extend(archive_rows(index, proposed_at_ms, versions.into_iter().map(Change::PolicyRenewed).collect()));
+            rows.extend(archive_rows(
+                index,
+                proposed_at_ms,
+                versions.into_iter().map(Change::PolicyRenewed).collect(),
+            ));
         }
         rows
     })
@@ -111,7 +149,9 @@ impl Damage {
             Self::OtherIndex(at, index) => rows[at % count].index = index,
             Self::OtherOrdinal(at, ordinal) => rows[at % count].ordinal = ordinal,
             Self::OtherTime(at, time) => rows[at % count].proposed_at_ms = time,
-            Self::OtherChange(at, version) => rows[at % count].change = Change::PolicyRenewed(version),
+            Self::OtherChange(at, version) => {
+                rows[at % count].change = Change::PolicyRenewed(version)
+            }
         }
         rows
     }

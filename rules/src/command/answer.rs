@@ -1,4 +1,5 @@
-//! Results of applying commands: outcomes for the proposer, changes for the archive and the metrics.
+//! Results of applying commands: outcomes for the proposer, changes for the archive and the
+//! metrics.
 
 use super::{AuditAnchor, ClusterIdentity, Floor, HighWatermark, HistoryImport, Verdict};
 use crate::policy::BadToken;
@@ -149,7 +150,10 @@ pub enum Rejection {
         version: u64,
     },
     /// The policy would not fit into a record.
-    #[error("the policy takes {bytes} bytes, more than the limit of {}", crate::policy::POLICY_BYTES_MAX)]
+    #[error(
+        "the policy takes {bytes} bytes, more than the limit of {}",
+        crate::policy::POLICY_BYTES_MAX
+    )]
     PolicyTooLarge {
         /// Encoded size.
         bytes: u64,
@@ -161,13 +165,18 @@ pub enum Rejection {
     #[error("the cluster already has another token with this id")]
     TokenConflict,
     /// The token limit is reached.
-    #[error("the cluster already holds {} tokens; revoke some", crate::policy::TOKENS_MAX)]
+    #[error(
+        "the cluster already holds {} tokens; revoke some",
+        crate::policy::TOKENS_MAX
+    )]
     TooManyTokens,
     /// The token record is invalid.
     #[error("{0}")]
     BadToken(BadToken),
     /// The audit log is already anchored at a later line, or at the same line with another hash.
-    #[error("this audit log is already anchored at line {sequence}; the new anchor is older or conflicts with it")]
+    #[error(
+        "this audit log is already anchored at line {sequence}; the new anchor is older or conflicts with it"
+    )]
     AuditWentBack {
         /// The anchored line.
         sequence: u64,
@@ -182,7 +191,9 @@ pub enum Rejection {
     #[error("the cluster already holds {} audit anchors", super::AUDIT_ANCHORS_MAX)]
     TooManyAudits,
     /// The command needs a newer rules version than the cluster's.
-    #[error("the command needs rules version {needed}; the cluster moves to it once every member is upgraded")]
+    #[error(
+        "the command needs rules version {needed}; the cluster moves to it once every member is upgraded"
+    )]
     NeedsRules {
         /// The version that it needs.
         needed: u32,
@@ -203,7 +214,10 @@ pub enum Rejection {
         node: u64,
     },
     /// The join token limit is reached.
-    #[error("the cluster already holds {} join tokens; revoke some", super::JOIN_TOKENS_MAX)]
+    #[error(
+        "the cluster already holds {} join tokens; revoke some",
+        super::JOIN_TOKENS_MAX
+    )]
     TooManyJoinTokens,
     /// Node ids are used once.
     #[error("the id {node} was used by a node before; choose an unused id")]
@@ -217,7 +231,8 @@ pub enum Rejection {
     /// The cluster was not restored, or was resumed already.
     #[error("the cluster is not waiting for a floor: it already signs")]
     NotAwaitingFloor,
-    /// The floor is below something already signed. Only a leader running an older version returns this.
+    /// The floor is below something already signed. Only a leader running an older version returns
+    /// this.
     #[error("the floor is below the signing history of {0}")]
     FloorBelowHistory(PublicKey),
     /// The archive cursor is not where the proposer expected, or would not advance.
@@ -227,7 +242,9 @@ pub enum Rejection {
         index: u64,
     },
     /// The operator's word reached the log too late.
-    #[error("the request was delayed, or the clock of the node that took it is wrong; check the clocks and repeat it")]
+    #[error(
+        "the request was delayed, or the clock of the node that took it is wrong; check the clocks and repeat it"
+    )]
     CorrectionOutdated,
 }
 

@@ -1,5 +1,5 @@
-//! Payloads of the cluster lifecycle commands (join tokens, node positions, the archive cursor), and the rules
-//! version that each command needs.
+//! Payloads of the cluster lifecycle commands (join tokens, node positions, the archive cursor),
+//! and the rules version that each command needs.
 
 use super::Command;
 use crate::message::SigningType;
@@ -10,17 +10,20 @@ use serde::{Deserialize, Serialize};
 /// The first rules version that has a timeline, and keeps floors apart from histories.
 pub const RULES_WITH_TIMELINE: u32 = 5;
 
-/// The first rules version whose nodes can decode a policy that grants [`SigningType::CommitBoost`].
+/// The first rules version whose nodes can decode a policy that grants
+/// [`SigningType::CommitBoost`].
 const RULES_WITH_COMMIT_BOOST: u32 = 5;
 
-/// Maximum number of anchored audit logs. Each node has one, and starts a new one when it loses its disk.
+/// Maximum number of anchored audit logs. Each node has one, and starts a new one when it loses its
+/// disk.
 pub const AUDIT_ANCHORS_MAX: usize = 1_024;
 
-/// Maximum number of join tokens held at once. An operator creates one per node, just before it joins.
+/// Maximum number of join tokens held at once. An operator creates one per node, just before it
+/// joins.
 pub const JOIN_TOKENS_MAX: usize = 64;
 
-/// Maximum number of nodes, present and past. Ids are never reused; a cluster of seven that replaces a node every week
-/// reaches this in twenty years.
+/// Maximum number of nodes, present and past. Ids are never reused; a cluster of seven that
+/// replaces a node every week reaches this in twenty years.
 pub const NODES_MAX: usize = 1_024;
 
 /// Permission for one new node to join. The cluster stores only the token's hash.
@@ -36,11 +39,13 @@ pub struct JoinToken {
     pub hash: [u8; 32],
     /// Creation time in milliseconds since the Unix epoch.
     pub created_ms: u64,
-    /// Expiry in milliseconds since the Unix epoch. Checked on admission, not when the command is applied.
+    /// Expiry in milliseconds since the Unix epoch. Checked on admission, not when the command is
+    /// applied.
     pub expires_ms: u64,
 }
 
-/// A log position that a node's disk is known to have reached. Always committed: other entries may be truncated.
+/// A log position that a node's disk is known to have reached. Always committed: other entries may
+/// be truncated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct NodePosition {
     /// Term of the entry.
@@ -56,7 +61,8 @@ pub struct NodePosition {
 pub struct ArchiveCursor {
     /// All entries up to and including this log index are archived or fall in a recorded gap.
     pub index: u64,
-    /// Number of rows for this cluster id. Restarts from zero if the archive is lost and started again.
+    /// Number of rows for this cluster id. Restarts from zero if the archive is lost and started
+    /// again.
     pub rows: u64,
     /// The chain over these rows and gaps.
     pub chain: Root,
@@ -102,5 +108,8 @@ impl Command {
 
 fn grants_commitments(policy: &Policy) -> bool {
     let grant = Grant::One(Operation::Sign(SigningType::CommitBoost));
-    policy.roles.values().any(|role| role.operations.contains(&grant))
+    policy
+        .roles
+        .values()
+        .any(|role| role.operations.contains(&grant))
 }

@@ -1,7 +1,7 @@
 //! The commands in the Raft log and their results.
 //!
-//! A [`CommandBatch`] is the payload of one entry. Applying it yields one [`Outcome`] per command, and [`Change`]s for
-//! the archive and the metrics.
+//! A [`CommandBatch`] is the payload of one entry. Applying it yields one [`Outcome`] per command,
+//! and [`Change`]s for the archive and the metrics.
 
 mod answer;
 mod lifecycle;
@@ -15,11 +15,14 @@ use crate::policy::{Policy, TokenRecord};
 pub use crate::primitives::ClusterIdentity;
 use crate::primitives::{InstanceId, PublicKey, RequestId, Root};
 use crate::slashing::AgreedDuty;
-pub use crate::slashing::{Floor, HighWatermark, HistoryImport, ImportedAttestation, ImportedBlock, Verdict};
+pub use crate::slashing::{
+    Floor, HighWatermark, HistoryImport, ImportedAttestation, ImportedBlock, Verdict,
+};
 use crate::timeline::{Correction, TimeNote};
 pub use answer::{Change, KeyDeletion, Outcome, Rejection};
 pub use lifecycle::{
-    AUDIT_ANCHORS_MAX, ArchiveCursor, JOIN_TOKENS_MAX, JoinToken, NODES_MAX, NodePosition, RULES_WITH_TIMELINE,
+    AUDIT_ANCHORS_MAX, ArchiveCursor, JOIN_TOKENS_MAX, JoinToken, NODES_MAX, NodePosition,
+    RULES_WITH_TIMELINE,
 };
 pub use proposal::Proposal;
 pub use recorded::{RefusedRecord, SignedRecord};
@@ -30,9 +33,11 @@ use std::fmt;
 /// The payload of one Raft entry: commands that arrived together.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommandBatch {
-    /// The proposer's clock in milliseconds since the Unix epoch. It is 0 in a batch that is not part of a log.
+    /// The proposer's clock in milliseconds since the Unix epoch. It is 0 in a batch that is not
+    /// part of a log.
     pub proposed_at_ms: u64,
-    /// The proposer's state digest at an index that it had applied; a node that disagrees must stop (invariant S8).
+    /// The proposer's state digest at an index that it had applied; a node that disagrees must stop
+    /// (invariant S8).
     pub checkpoint: Option<Checkpoint>,
     /// The commands, in the order in which they are applied.
     pub commands: Vec<Command>,
@@ -62,9 +67,9 @@ pub enum Command {
         sealed: SealedKey,
         /// What the key signed elsewhere, if known.
         history: Option<HistoryImport>,
-        /// The key's deletion count when the command was built ([`crate::State::deletions`]). Keeps a duplicated or
-        /// delayed proposal from restoring a key that was deleted since. A source that is unaware of deletions passes
-        /// 0, so it cannot restore one either.
+        /// The key's deletion count when the command was built ([`crate::State::deletions`]). Keeps
+        /// a duplicated or delayed proposal from restoring a key that was deleted since. A source
+        /// that is unaware of deletions passes 0, so it cannot restore one either.
         deletions_seen: u64,
     },
     /// Merges history of one validator; never lowers a watermark.
@@ -77,7 +82,8 @@ pub enum Command {
     DeleteKey {
         /// The validator.
         public_key: PublicKey,
-        /// As in [`Command::ImportKey`]: a key that was deleted and reimported since is not deleted again.
+        /// As in [`Command::ImportKey`]: a key that was deleted and reimported since is not deleted
+        /// again.
         deletions_seen: u64,
     },
     /// Replaces sealed keys with resealed copies, e.g. under another data key.
@@ -88,15 +94,16 @@ pub enum Command {
     SetPolicy {
         /// The new policy.
         policy: Box<Policy>,
-        /// The policy version that this change is based on. Of two concurrent changes, the later is rejected.
+        /// The policy version that this change is based on. Of two concurrent changes, the later is
+        /// rejected.
         replaces: u64,
     },
     /// Adds a bearer token.
     AddToken {
         /// The token.
         token: TokenRecord,
-        /// The policy version when the token was created. Every revocation raises the version, so a duplicated or
-        /// delayed proposal cannot restore a revoked token.
+        /// The policy version when the token was created. Every revocation raises the version, so a
+        /// duplicated or delayed proposal cannot restore a revoked token.
         policy_version: u64,
     },
     /// Removes a bearer token and makes every admission before it stale.
@@ -120,7 +127,8 @@ pub enum Command {
         #[serde(with = "serde_bytes")]
         id: [u8; 8],
     },
-    /// Admits a node that presented a join token. Neither the token nor the node id can be used again.
+    /// Admits a node that presented a join token. Neither the token nor the node id can be used
+    /// again.
     AdmitNode {
         /// The node.
         node: u64,
@@ -138,9 +146,11 @@ pub enum Command {
         /// The node.
         node: u64,
     },
-    /// Records the nodes' log positions, to detect a node that restarts with less. Positions only rise.
+    /// Records the nodes' log positions, to detect a node that restarts with less. Positions only
+    /// rise.
     NotePositions(BTreeMap<u64, NodePosition>),
-    /// Ends the wait after a restore, under rules 2 to 4: raises all histories to a floor and lets the keys sign.
+    /// Ends the wait after a restore, under rules 2 to 4: raises all histories to a floor and lets
+    /// the keys sign.
     Resume(Floor),
     /// Advances the archive cursor, so that all nodes may purge their outboxes up to it.
     AdvanceArchive {
@@ -162,7 +172,8 @@ pub enum Command {
         /// The gap.
         gap: u64,
     },
-    /// [`Command::ImportKey`] for a key whose history may be incomplete. A key that is already held gets no floor.
+    /// [`Command::ImportKey`] for a key whose history may be incomplete. A key that is already held
+    /// gets no floor.
     ImportKeyWithFloor {
         /// The sealed key.
         sealed: SealedKey,
@@ -240,8 +251,8 @@ pub struct SealedKey {
     pub ciphertext: Vec<u8>,
 }
 
-/// A resealed key. It replaces the stored key only if that is still sealed under `from`, so a key that was deleted,
-/// reimported or moved in the meantime is left alone.
+/// A resealed key. It replaces the stored key only if that is still sealed under `from`, so a key
+/// that was deleted, reimported or moved in the meantime is left alone.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResealedKey {
     /// The data key that the key was sealed under before.
@@ -253,7 +264,12 @@ pub struct ResealedKey {
 
 impl fmt::Debug for DataKey {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "DataKey({}, {})", hex::encode(self.id), self.sealer)
+        write!(
+            formatter,
+            "DataKey({}, {})",
+            hex::encode(self.id),
+            self.sealer
+        )
     }
 }
 

@@ -1,7 +1,8 @@
 //! Typed proposals: each command paired with its expected outcome.
 
 use super::{
-    Command, DataKey, Floor, HighWatermark, HistoryImport, JoinToken, KeyDeletion, Outcome, ResealedKey, SealedKey,
+    Command, DataKey, Floor, HighWatermark, HistoryImport, JoinToken, KeyDeletion, Outcome,
+    ResealedKey, SealedKey,
 };
 use crate::policy::{Policy, TokenRecord};
 use crate::primitives::PublicKey;
@@ -19,13 +20,25 @@ pub struct Proposal<T> {
 /// [`Command::AddDataKey`].
 pub fn add_data_key(data_key: DataKey) -> Proposal<()> {
     let answer = |outcome| (outcome == Outcome::DataKeyHeld).then_some(());
-    Proposal { command: Command::AddDataKey(data_key), answer }
+    Proposal {
+        command: Command::AddDataKey(data_key),
+        answer,
+    }
 }
 
 /// [`Command::RemoveDataKey`]; yields whether it was held.
 pub fn remove_data_key(id: [u8; 16]) -> Proposal<bool> {
-    let answer = |outcome| if let Outcome::DataKeyRemoved { was_held } = outcome { Some(was_held) } else { None };
-    Proposal { command: Command::RemoveDataKey(id), answer }
+    let answer = |outcome| {
+        if let Outcome::DataKeyRemoved { was_held } = outcome {
+            Some(was_held)
+        } else {
+            None
+        }
+    };
+    Proposal {
+        command: Command::RemoveDataKey(id),
+        answer,
+    }
 }
 
 /// [`Command::ImportKey`], or [`Command::ImportKeyWithFloor`].
@@ -37,88 +50,179 @@ pub fn import_key(
 ) -> Proposal<()> {
     let answer = |outcome| matches!(outcome, Outcome::KeyImported { .. }).then_some(());
     let command = match floor {
-        Some(floor) => Command::ImportKeyWithFloor { sealed, history, deletions_seen, floor },
-        None => Command::ImportKey { sealed, history, deletions_seen },
+        Some(floor) => Command::ImportKeyWithFloor {
+            sealed,
+            history,
+            deletions_seen,
+            floor,
+        },
+        None => Command::ImportKey {
+            sealed,
+            history,
+            deletions_seen,
+        },
     };
     Proposal { command, answer }
 }
 
 /// [`Command::DeleteKey`].
 pub fn delete_key(public_key: PublicKey, deletions_seen: u64) -> Proposal<KeyDeletion> {
-    let answer = |outcome| if let Outcome::KeyDeleted { status, .. } = outcome { Some(status) } else { None };
-    Proposal { command: Command::DeleteKey { public_key, deletions_seen }, answer }
+    let answer = |outcome| {
+        if let Outcome::KeyDeleted { status, .. } = outcome {
+            Some(status)
+        } else {
+            None
+        }
+    };
+    Proposal {
+        command: Command::DeleteKey {
+            public_key,
+            deletions_seen,
+        },
+        answer,
+    }
 }
 
 /// [`Command::Reseal`].
 pub fn reseal(keys: Vec<ResealedKey>) -> Proposal<()> {
     let answer = |outcome| matches!(outcome, Outcome::Resealed { .. }).then_some(());
-    Proposal { command: Command::Reseal(keys), answer }
+    Proposal {
+        command: Command::Reseal(keys),
+        answer,
+    }
 }
 
 /// [`Command::ImportHistory`]; yields whether a watermark rose.
 pub fn import_history(history: HistoryImport) -> Proposal<bool> {
-    let answer = |outcome| if let Outcome::HistoryMerged { raised, .. } = outcome { Some(raised) } else { None };
-    Proposal { command: Command::ImportHistory(history), answer }
+    let answer = |outcome| {
+        if let Outcome::HistoryMerged { raised, .. } = outcome {
+            Some(raised)
+        } else {
+            None
+        }
+    };
+    Proposal {
+        command: Command::ImportHistory(history),
+        answer,
+    }
 }
 
 /// [`Command::SetHighWatermark`].
 pub fn set_high_watermark(limit: Option<HighWatermark>) -> Proposal<()> {
     let answer = |outcome| (outcome == Outcome::HighWatermarkSet).then_some(());
-    Proposal { command: Command::SetHighWatermark(limit), answer }
+    Proposal {
+        command: Command::SetHighWatermark(limit),
+        answer,
+    }
 }
 
 /// [`Command::SetPolicy`]; yields the new policy version.
 pub fn set_policy(policy: Box<Policy>, replaces: u64) -> Proposal<u64> {
-    let answer = |outcome| if let Outcome::PolicyRenewed(version) = outcome { Some(version) } else { None };
-    Proposal { command: Command::SetPolicy { policy, replaces }, answer }
+    let answer = |outcome| {
+        if let Outcome::PolicyRenewed(version) = outcome {
+            Some(version)
+        } else {
+            None
+        }
+    };
+    Proposal {
+        command: Command::SetPolicy { policy, replaces },
+        answer,
+    }
 }
 
 /// [`Command::AddToken`].
 pub fn add_token(token: TokenRecord, policy_version: u64) -> Proposal<()> {
     let answer = |outcome| (outcome == Outcome::TokenHeld).then_some(());
-    Proposal { command: Command::AddToken { token, policy_version }, answer }
+    Proposal {
+        command: Command::AddToken {
+            token,
+            policy_version,
+        },
+        answer,
+    }
 }
 
 /// [`Command::RevokeToken`]; yields whether it was held, and the resulting policy version.
 pub fn revoke_token(id: [u8; 8]) -> Proposal<(bool, u64)> {
     let answer = |outcome| {
-        let Outcome::TokenRevoked { was_held, version } = outcome else { return None };
+        let Outcome::TokenRevoked { was_held, version } = outcome else {
+            return None;
+        };
         Some((was_held, version))
     };
-    Proposal { command: Command::RevokeToken { id }, answer }
+    Proposal {
+        command: Command::RevokeToken { id },
+        answer,
+    }
 }
 
 /// [`Command::AddJoinToken`].
 pub fn add_join_token(token: JoinToken) -> Proposal<()> {
     let answer = |outcome| (outcome == Outcome::JoinTokenHeld).then_some(());
-    Proposal { command: Command::AddJoinToken(token), answer }
+    Proposal {
+        command: Command::AddJoinToken(token),
+        answer,
+    }
 }
 
 /// [`Command::RevokeJoinToken`]; yields whether it was held.
 pub fn revoke_join_token(id: [u8; 8]) -> Proposal<bool> {
-    let answer = |outcome| if let Outcome::JoinTokenRevoked { was_held } = outcome { Some(was_held) } else { None };
-    Proposal { command: Command::RevokeJoinToken { id }, answer }
+    let answer = |outcome| {
+        if let Outcome::JoinTokenRevoked { was_held } = outcome {
+            Some(was_held)
+        } else {
+            None
+        }
+    };
+    Proposal {
+        command: Command::RevokeJoinToken { id },
+        answer,
+    }
 }
 
 /// [`Command::AdmitNode`].
 pub fn admit_node(node: u64, name: String, incarnation: [u8; 16], token: [u8; 8]) -> Proposal<()> {
     let answer = |outcome| (outcome == Outcome::NodeAdmitted).then_some(());
-    Proposal { command: Command::AdmitNode { node, name, incarnation, token }, answer }
+    Proposal {
+        command: Command::AdmitNode {
+            node,
+            name,
+            incarnation,
+            token,
+        },
+        answer,
+    }
 }
 
 /// [`Command::RetireNode`].
 pub fn retire_node(node: u64) -> Proposal<()> {
     let answer = |outcome| (outcome == Outcome::NodeRetired).then_some(());
-    Proposal { command: Command::RetireNode { node }, answer }
+    Proposal {
+        command: Command::RetireNode { node },
+        answer,
+    }
 }
 
 /// [`Command::Resume`]; yields how many validators were raised to the floor.
 pub fn resume(floor: Floor) -> Proposal<u64> {
-    let answer = |outcome| if let Outcome::Resumed { raised } = outcome { Some(raised) } else { None };
-    Proposal { command: Command::Resume(floor), answer }
+    let answer = |outcome| {
+        if let Outcome::Resumed { raised } = outcome {
+            Some(raised)
+        } else {
+            None
+        }
+    };
+    Proposal {
+        command: Command::Resume(floor),
+        answer,
+    }
 }
 
 /// [`Command::CorrectFloors`]; yields how many validators have a history below their floor.
 pub fn correct_floors(correction: Correction) -> Proposal<u64> {
-    Proposal { command: Command::CorrectFloors(correction), ..resume(correction.limit) }
+    Proposal {
+        command: Command::CorrectFloors(correction),
+        ..resume(correction.limit)
+    }
 }

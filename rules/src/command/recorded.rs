@@ -1,7 +1,8 @@
 //! Views of signed and refused messages that do not depend on the rules version.
 //!
-//! Changes written before rules version 3 do not name the node that received the request. Consumers use
-//! [`SignedRecord`] and [`RefusedRecord`] instead of matching [`Change`] variants, so that they handle both forms.
+//! Changes written before rules version 3 do not name the node that received the request. Consumers
+//! use [`SignedRecord`] and [`RefusedRecord`] instead of matching [`Change`] variants, so that they
+//! handle both forms.
 
 use super::Change;
 use crate::primitives::{PublicKey, Root};
@@ -44,10 +45,19 @@ impl Change {
     #[must_use]
     pub fn signed(&self) -> Option<SignedRecord<'_>> {
         let (public_key, duty, signing_root, peer, node) = match self {
-            Self::Signed { public_key, duty, signing_root, peer } => (public_key, duty, signing_root, peer, None),
-            Self::SignedVia { public_key, duty, signing_root, peer, node } => {
-                (public_key, duty, signing_root, peer, Some(*node))
-            }
+            Self::Signed {
+                public_key,
+                duty,
+                signing_root,
+                peer,
+            } => (public_key, duty, signing_root, peer, None),
+            Self::SignedVia {
+                public_key,
+                duty,
+                signing_root,
+                peer,
+                node,
+            } => (public_key, duty, signing_root, peer, Some(*node)),
             Self::Refused { .. }
             | Self::RefusedVia { .. }
             | Self::ClusterInitialised(_)
@@ -71,19 +81,34 @@ impl Change {
             | Self::KeyFloorsCorrected { .. }
             | Self::Resumed(_) => return None,
         };
-        Some(SignedRecord { public_key: *public_key, duty: *duty, signing_root: *signing_root, peer, node })
+        Some(SignedRecord {
+            public_key: *public_key,
+            duty: *duty,
+            signing_root: *signing_root,
+            peer,
+            node,
+        })
     }
 
     /// The refused message, if this change records one.
     #[must_use]
     pub fn refused(&self) -> Option<RefusedRecord<'_>> {
         let (public_key, duty, signing_root, peer, violation, node) = match self {
-            Self::Refused { public_key, duty, signing_root, peer, violation } => {
-                (public_key, duty, signing_root, peer, violation, None)
-            }
-            Self::RefusedVia { public_key, duty, signing_root, peer, violation, node } => {
-                (public_key, duty, signing_root, peer, violation, Some(*node))
-            }
+            Self::Refused {
+                public_key,
+                duty,
+                signing_root,
+                peer,
+                violation,
+            } => (public_key, duty, signing_root, peer, violation, None),
+            Self::RefusedVia {
+                public_key,
+                duty,
+                signing_root,
+                peer,
+                violation,
+                node,
+            } => (public_key, duty, signing_root, peer, violation, Some(*node)),
             Self::Signed { .. }
             | Self::SignedVia { .. }
             | Self::ClusterInitialised(_)
@@ -111,6 +136,13 @@ impl Change {
         let duty = *duty;
         let signing_root = *signing_root;
         let violation = *violation;
-        Some(RefusedRecord { public_key, duty, signing_root, peer, violation, node })
+        Some(RefusedRecord {
+            public_key,
+            duty,
+            signing_root,
+            peer,
+            violation,
+            node,
+        })
     }
 }

@@ -1,7 +1,8 @@
 //! Builds a complete [`Interchange`], with every record, from changes in log order.
 //!
-//! The changes may span several successive cluster ids. Imported history appears only as its maxima, which is all that
-//! the cluster keeps. Exits are omitted: they are not slashable and the format has no field for them.
+//! The changes may span several successive cluster ids. Imported history appears only as its
+//! maxima, which is all that the cluster keeps. Exits are omitted: they are not slashable and the
+//! format has no field for them.
 
 use super::{Interchange, SignedAttestation, SignedBlock};
 use crate::command::{Change, Floor, HistoryImport, SignedRecord};
@@ -11,22 +12,37 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Adds the records of one change and returns their number.
 ///
-/// Ignores floors, which can be corrected or apply to all validators. A caller with all of a cluster's changes
-/// uses [`Complete`]. A caller with only some adds the minimal export of the live state, which includes the floor.
+/// Ignores floors, which can be corrected or apply to all validators. A caller with all of a
+/// cluster's changes uses [`Complete`]. A caller with only some adds the minimal export of the live
+/// state, which includes the floor.
 pub fn add_change(file: &mut Interchange, change: &Change) -> usize {
     if let Some(record) = change.signed() {
         return add_signed(file, &record);
     }
-    if let Change::HistoryMerged(import) = change { add_history(file, import) } else { 0 }
+    if let Change::HistoryMerged(import) = change {
+        add_history(file, import)
+    } else {
+        0
+    }
 }
 
 fn add_signed(file: &mut Interchange, record: &SignedRecord<'_>) -> usize {
     let public_key = record.public_key;
     let signing_root = Some(record.signing_root);
     match record.duty {
-        AgreedDuty::Block { slot } => file.records_mut(public_key).blocks.push(SignedBlock { slot, signing_root }),
-        AgreedDuty::Attestation { source_epoch, target_epoch } => {
-            let vote = SignedAttestation { source_epoch, target_epoch, signing_root };
+        AgreedDuty::Block { slot } => file
+            .records_mut(public_key)
+            .blocks
+            .push(SignedBlock { slot, signing_root }),
+        AgreedDuty::Attestation {
+            source_epoch,
+            target_epoch,
+        } => {
+            let vote = SignedAttestation {
+                source_epoch,
+                target_epoch,
+                signing_root,
+            };
             file.records_mut(public_key).attestations.push(vote);
         }
         AgreedDuty::VoluntaryExit { .. } => return 0,
@@ -49,8 +65,9 @@ pub fn add_history(file: &mut Interchange, history: &HistoryImport) -> usize {
 
 /// Builds a complete interchange from all of a cluster's changes, without the live state.
 ///
-/// A restored cluster's changes lack the histories that came from the backup. Unless the old cluster's changes are
-/// added too, the caller must add the baseline with [`Complete::add_history`].
+/// A restored cluster's changes lack the histories that came from the backup. Unless the old
+/// cluster's changes are added too, the caller must add the baseline with
+/// [`Complete::add_history`].
 #[derive(Debug, Clone)]
 pub struct Complete {
     file: Interchange,
@@ -90,11 +107,17 @@ impl Complete {
         add_history(&mut self.file, history)
     }
 
-    /// Returns the file for the validators in `only`, or for all. As in the cluster, a floor applies to every
-    /// validator, whether added before or after it.
+    /// Returns the file for the validators in `only`, or for all. As in the cluster, a floor
+    /// applies to every validator, whether added before or after it.
     #[must_use]
     pub fn finish(mut self, only: Option<&BTreeSet<PublicKey>>) -> Interchange {
-        let named: BTreeSet<PublicKey> = self.file.validators.keys().copied().chain(self.keys).collect();
+        let named: BTreeSet<PublicKey> = self
+            .file
+            .validators
+            .keys()
+            .copied()
+            .chain(self.keys)
+            .collect();
         for public_key in named {
             let merged = self.floor.map(|floor| floor.as_import(public_key));
             for floor in merged.into_iter().chain(self.floors.of(public_key)) {
@@ -102,7 +125,9 @@ impl Complete {
             }
         }
         if let Some(only) = only {
-            self.file.validators.retain(|public_key, _| only.contains(public_key));
+            self.file
+                .validators
+                .retain(|public_key, _| only.contains(public_key));
         }
         self.file
     }
@@ -119,7 +144,11 @@ impl Floors {
             self.0.insert(*public_key, *floor);
         }
         if let Change::KeyFloorsCorrected { limit, justified } = change {
-            for (_, floor) in self.0.iter_mut().filter(|(public_key, _)| public_key.is_some()) {
+            for (_, floor) in self
+                .0
+                .iter_mut()
+                .filter(|(public_key, _)| public_key.is_some())
+            {
                 *floor = floor.corrected(*limit, *justified);
             }
         }
@@ -128,7 +157,9 @@ impl Floors {
     /// A validator's floor in the form of a history.
     #[must_use]
     pub fn of(&self, public_key: PublicKey) -> Option<HistoryImport> {
-        let floors = [None, Some(public_key)].into_iter().filter_map(|whose| Some(self.0.get(&whose)?.marks));
+        let floors = [None, Some(public_key)]
+            .into_iter()
+            .filter_map(|whose| Some(self.0.get(&whose)?.marks));
         Some(floors.reduce(Floor::max)?.as_import(public_key))
     }
 }

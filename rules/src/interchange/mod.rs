@@ -1,7 +1,8 @@
-//! The slashing-protection interchange of EIP-3076, format version 5: parsing, reduction to [`HistoryImport`]s,
-//! reporting and export.
+//! The slashing-protection interchange of EIP-3076, format version 5: parsing, reduction to
+//! [`HistoryImport`]s, reporting and export.
 //!
-//! One error rejects the whole file, because silently missing history amounts to permission to sign.
+//! One error rejects the whole file, because silently missing history amounts to permission to
+//! sign.
 
 mod complete;
 mod parse;
@@ -27,8 +28,8 @@ pub const FORMAT_VERSION: &str = "5";
 
 /// Upper bound of a file, in bytes.
 ///
-/// A complete history of 10,000 validators over the 250 epochs that Web3Signer keeps is about 400 MB; parsing needs
-/// about twice the size of the text.
+/// A complete history of 10,000 validators over the 250 epochs that Web3Signer keeps is about 400
+/// MB; parsing needs about twice the size of the text.
 pub const FILE_BYTES_MAX: usize = 512 * 1024 * 1024;
 
 /// A validated interchange file.
@@ -45,7 +46,8 @@ pub struct Records {
     pub blocks: Vec<SignedBlock>,
     /// Signed attestations, in the order of the file.
     pub attestations: Vec<SignedAttestation>,
-    /// Roots that were hexadecimal but not 32 bytes long; their records count as records without a root.
+    /// Roots that were hexadecimal but not 32 bytes long; their records count as records without a
+    /// root.
     pub unusable_roots: usize,
 }
 
@@ -96,7 +98,10 @@ impl Interchange {
     /// An interchange without validators.
     #[must_use]
     pub const fn new(genesis_validators_root: Root) -> Self {
-        Self { genesis_validators_root, validators: BTreeMap::new() }
+        Self {
+            genesis_validators_root,
+            validators: BTreeMap::new(),
+        }
     }
 
     /// The chain whose messages the file lists.
@@ -116,7 +121,8 @@ impl Interchange {
         self.validators.entry(public_key).or_default()
     }
 
-    /// Adds the records of another file. Fails without adding anything if that file is for another chain.
+    /// Adds the records of another file. Fails without adding anything if that file is for another
+    /// chain.
     pub fn merge(&mut self, other: Self) -> Result<(), InterchangeError> {
         other.check_genesis(&self.genesis_validators_root)?;
         for (public_key, more) in other.validators {
@@ -130,23 +136,33 @@ impl Interchange {
 
     /// Checks that the file belongs to the given chain.
     pub fn check_genesis(&self, expected: &Root) -> Result<(), InterchangeError> {
-        // Another chain's history gives no protection here, and would block slots that were never signed.
+        // Another chain's history gives no protection here, and would block slots that were never
+        // signed.
         if self.genesis_validators_root == *expected {
             return Ok(());
         }
-        Err(InterchangeError::OtherChain { found: self.genesis_validators_root, expected: *expected })
+        Err(InterchangeError::OtherChain {
+            found: self.genesis_validators_root,
+            expected: *expected,
+        })
     }
 
     /// The maxima of every validator that has records, ordered by public key.
     #[must_use]
     pub fn reduce(&self) -> Vec<HistoryImport> {
-        self.validators.iter().filter_map(|(public_key, records)| reduce::reduce(*public_key, records)).collect()
+        self.validators
+            .iter()
+            .filter_map(|(public_key, records)| reduce::reduce(*public_key, records))
+            .collect()
     }
 
     /// Counts and warnings per validator, ordered by public key. Warnings do not block an import.
     #[must_use]
     pub fn report(&self) -> Vec<ValidatorReport> {
-        self.validators.iter().map(|(public_key, records)| report::report(*public_key, records)).collect()
+        self.validators
+            .iter()
+            .map(|(public_key, records)| report::report(*public_key, records))
+            .collect()
     }
 }
 

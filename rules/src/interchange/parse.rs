@@ -1,21 +1,26 @@
 //! Parses and validates an [`Interchange`]; reports the first error with its path.
 
 use super::raw::{self, Decimal, Given, List, Scalar};
-use super::{FILE_BYTES_MAX, FORMAT_VERSION, Interchange, InterchangeError, SignedAttestation, SignedBlock};
+use super::{
+    FILE_BYTES_MAX, FORMAT_VERSION, Interchange, InterchangeError, SignedAttestation, SignedBlock,
+};
 use crate::primitives::{HexError, Root, decode_fixed};
 use serde::de::IgnoredAny;
 use std::fmt;
 use std::str::FromStr;
 
-/// Characters of a bad value quoted in an error: enough to recognise it, without exposing more of an unknown file.
+/// Characters of a bad value quoted in an error: enough to recognise it, without exposing more of
+/// an unknown file.
 const QUOTED_CHARACTERS_MAX: usize = 40;
 
 impl Interchange {
-    /// Parses a file given as text or bytes. The first missing or invalid field rejects the whole file.
+    /// Parses a file given as text or bytes. The first missing or invalid field rejects the whole
+    /// file.
     ///
-    /// Tolerates: JSON numbers instead of decimal strings; unknown fields; hexadecimal without `0x`; a signing root
-    /// that is missing, null or of the wrong length (treated as unknown, the safest reading); a record list that is
-    /// `null`, `[{}]` or omitted; repeated public keys (merged); a file embedded in a key manager's delete response.
+    /// Tolerates: JSON numbers instead of decimal strings; unknown fields; hexadecimal without
+    /// `0x`; a signing root that is missing, null or of the wrong length (treated as unknown, the
+    /// safest reading); a record list that is `null`, `[{}]` or omitted; repeated public keys
+    /// (merged); a file embedded in a key manager's delete response.
     pub fn parse(text: impl AsRef<[u8]>) -> Result<Self, InterchangeError> {
         let text = text.as_ref();
         if text.len() > FILE_BYTES_MAX {
@@ -28,47 +33,76 @@ impl Interchange {
         let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
         let root = Path::Root;
         let mut file = object(text, &root)?;
-        if let (Given::Missing, Given::Value(Scalar::Text(inner))) = (&file.metadata, &file.slashing_protection) {
+        if let (Given::Missing, Given::Value(Scalar::Text(inner))) =
+            (&file.metadata, &file.slashing_protection)
+        {
             check_deleted(&file.data)?;
             file = object(inner.as_bytes(), &root.field("slashing_protection"))?;
         }
         let genesis_validators_root = metadata(file.metadata, &root.field("metadata"))?;
         let mut interchange = Self::new(genesis_validators_root);
         let data = root.field("data");
-        for (index, validator) in require(file.data, &data, "an array")?.0.into_iter().enumerate() {
+        for (index, validator) in require(file.data, &data, "an array")?
+            .0
+            .into_iter()
+            .enumerate()
+        {
             interchange.take_validator(validator, &data.index(index))?;
         }
         Ok(interchange)
     }
 
-    fn take_validator(&mut self, given: Given<raw::Validator>, path: &Path<'_>) -> Result<(), InterchangeError> {
+    fn take_validator(
+        &mut self,
+        given: Given<raw::Validator>,
+        path: &Path<'_>,
+    ) -> Result<(), InterchangeError> {
         let validator = require(given, path, "an object")?;
-        let public_key = hex(validator.pubkey, &path.field("pubkey"), "a public key of 48 bytes as hexadecimal text")?;
+        let public_key = hex(
+            validator.pubkey,
+            &path.field("pubkey"),
+            "a public key of 48 bytes as hexadecimal text",
+        )?;
         let records = self.records_mut(public_key);
         let unknown = validator.unknown.as_deref();
         let blocks = path.field("signed_blocks");
-        for (index, given) in list(validator.signed_blocks, &blocks, unknown)?.into_iter().enumerate() {
+        for (index, given) in list(validator.signed_blocks, &blocks, unknown)?
+            .into_iter()
+            .enumerate()
+        {
             let path = blocks.index(index);
             let block = require(given, &path, "an object")?;
             let slot = number(block.slot, &path.field("slot"))?;
-            let signing_root = signing_root(block.signing_root, &path, &mut records.unusable_roots)?;
+            let signing_root =
+                signing_root(block.signing_root, &path, &mut records.unusable_roots)?;
             records.blocks.push(SignedBlock { slot, signing_root });
         }
         let attestations = path.field("signed_attestations");
-        for (index, given) in list(validator.signed_attestations, &attestations, unknown)?.into_iter().enumerate() {
+        for (index, given) in list(validator.signed_attestations, &attestations, unknown)?
+            .into_iter()
+            .enumerate()
+        {
             let path = attestations.index(index);
             let vote = require(given, &path, "an object")?;
             let source_epoch = number(vote.source_epoch, &path.field("source_epoch"))?;
             let target_epoch = number(vote.target_epoch, &path.field("target_epoch"))?;
             let signing_root = signing_root(vote.signing_root, &path, &mut records.unusable_roots)?;
-            records.attestations.push(SignedAttestation { source_epoch, target_epoch, signing_root });
+            records.attestations.push(SignedAttestation {
+                source_epoch,
+                target_epoch,
+                signing_root,
+            });
         }
         Ok(())
     }
 }
 
 fn object(text: &[u8], path: &Path<'_>) -> Result<raw::File, InterchangeError> {
-    require(serde_json::from_slice(text).map_err(|error| not_json(text, &error))?, path, "an object")
+    require(
+        serde_json::from_slice(text).map_err(|error| not_json(text, &error))?,
+        path,
+        "an object",
+    )
 }
 
 fn not_json(text: &[u8], error: &serde_json::Error) -> InterchangeError {
@@ -90,11 +124,14 @@ fn not_json(text: &[u8], error: &serde_json::Error) -> InterchangeError {
 
 /// Rejects a key manager response that reports a failed deletion.
 fn check_deleted(data: &Given<List<raw::Validator>>) -> Result<(), InterchangeError> {
-    let Given::Value(List(keys)) = data else { return Ok(()) };
+    let Given::Value(List(keys)) = data else {
+        return Ok(());
+    };
     let has_failed = |key: &Given<raw::Validator>| match key {
-        Given::Value(raw::Validator { status: Given::Value(Scalar::Text(status)), .. }) => {
-            status.eq_ignore_ascii_case("error")
-        }
+        Given::Value(raw::Validator {
+            status: Given::Value(Scalar::Text(status)),
+            ..
+        }) => status.eq_ignore_ascii_case("error"),
         Given::Value(_) | Given::Missing | Given::Null | Given::Other(_) => false,
     };
     match keys.iter().position(has_failed) {
@@ -109,7 +146,11 @@ fn check_deleted(data: &Given<List<raw::Validator>>) -> Result<(), InterchangeEr
 fn metadata(given: Given<raw::Metadata>, path: &Path<'_>) -> Result<Root, InterchangeError> {
     let metadata = require(given, path, "an object")?;
     let version = path.field("interchange_format_version");
-    let found = match require(metadata.interchange_format_version, &version, "the text \"5\"")? {
+    let found = match require(
+        metadata.interchange_format_version,
+        &version,
+        "the text \"5\"",
+    )? {
         Scalar::Text(text) => text,
         Scalar::Number(number) => number.to_string(),
     };
@@ -120,10 +161,18 @@ fn metadata(given: Given<raw::Metadata>, path: &Path<'_>) -> Result<Root, Interc
             shorten(&found)
         )));
     }
-    hex(metadata.genesis_validators_root, &path.field("genesis_validators_root"), "32 bytes as hexadecimal text")
+    hex(
+        metadata.genesis_validators_root,
+        &path.field("genesis_validators_root"),
+        "32 bytes as hexadecimal text",
+    )
 }
 
-fn require<T>(given: Given<T>, path: &Path<'_>, expected: &'static str) -> Result<T, InterchangeError> {
+fn require<T>(
+    given: Given<T>,
+    path: &Path<'_>,
+    expected: &'static str,
+) -> Result<T, InterchangeError> {
     match given {
         Given::Value(value) => Ok(value),
         Given::Missing => Err(path.refuse("missing")),
@@ -132,9 +181,13 @@ fn require<T>(given: Given<T>, path: &Path<'_>, expected: &'static str) -> Resul
     }
 }
 
-/// A list of records. Go programs write an empty one as `null` or omit it. Omitting it is an error if there is an
-/// unknown field, so that a mistyped name is not read as "nothing was signed".
-fn list<T>(given: Given<List<T>>, path: &Path<'_>, unknown: Option<&str>) -> Result<Vec<Given<T>>, InterchangeError> {
+/// A list of records. Go programs write an empty one as `null` or omit it. Omitting it is an error
+/// if there is an unknown field, so that a mistyped name is not read as "nothing was signed".
+fn list<T>(
+    given: Given<List<T>>,
+    path: &Path<'_>,
+    unknown: Option<&str>,
+) -> Result<Vec<Given<T>>, InterchangeError> {
     match (given, unknown) {
         (Given::Null, _) | (Given::Missing, None) => Ok(Vec::new()),
         (Given::Missing, Some(name)) => Err(path.refuse(format!(
@@ -148,11 +201,19 @@ fn list<T>(given: Given<List<T>>, path: &Path<'_>, unknown: Option<&str>) -> Res
 fn number(given: Given<Decimal>, path: &Path<'_>) -> Result<u64, InterchangeError> {
     let Decimal(number) = require(given, path, "a decimal number as text")?;
     number.map_err(|text| {
-        path.refuse(format!("expected a decimal number from 0 to {}, got \"{}\"", u64::MAX, shorten(&text)))
+        path.refuse(format!(
+            "expected a decimal number from 0 to {}, got \"{}\"",
+            u64::MAX,
+            shorten(&text)
+        ))
     })
 }
 
-fn hex<T>(given: Given<Scalar>, path: &Path<'_>, expected: &'static str) -> Result<T, InterchangeError>
+fn hex<T>(
+    given: Given<Scalar>,
+    path: &Path<'_>,
+    expected: &'static str,
+) -> Result<T, InterchangeError>
 where
     T: FromStr<Err = HexError>,
 {
@@ -162,8 +223,9 @@ where
     }
 }
 
-/// A signing root is optional. One of the wrong length is counted and treated as unknown. That is safe: it cannot equal
-/// any of our roots, and an unknown root conflicts with every message at its slot or target.
+/// A signing root is optional. One of the wrong length is counted and treated as unknown. That is
+/// safe: it cannot equal any of our roots, and an unknown root conflicts with every message at its
+/// slot or target.
 fn signing_root(
     given: Given<Scalar>,
     record: &Path<'_>,
@@ -189,11 +251,17 @@ fn signing_root(
 }
 
 fn is_hexadecimal(text: &str) -> bool {
-    text.strip_prefix("0x").unwrap_or(text).bytes().all(|byte| byte.is_ascii_hexdigit())
+    text.strip_prefix("0x")
+        .unwrap_or(text)
+        .bytes()
+        .all(|byte| byte.is_ascii_hexdigit())
 }
 
 fn shorten(text: &str) -> String {
-    text.chars().take(QUOTED_CHARACTERS_MAX).filter(|character| !character.is_control()).collect()
+    text.chars()
+        .take(QUOTED_CHARACTERS_MAX)
+        .filter(|character| !character.is_control())
+        .collect()
 }
 
 /// A location in the file; allocates only on error.

@@ -1,7 +1,7 @@
 //! The unvalidated JSON of an interchange file.
 //!
-//! Missing and mistyped fields are kept as values, so that [`super::parse`] can report their path. Unknown fields are
-//! skipped. A duplicate field is a JSON error, because it is ambiguous.
+//! Missing and mistyped fields are kept as values, so that [`super::parse`] can report their path.
+//! Unknown fields are skipped. A duplicate field is a JSON error, because it is ambiguous.
 
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{self, Deserialize, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
@@ -29,8 +29,8 @@ pub(super) enum Scalar {
     Text(String),
 }
 
-/// A 64-bit number from a decimal string or a JSON number, or else the invalid text. Parsed early because files hold
-/// very many.
+/// A 64-bit number from a decimal string or a JSON number, or else the invalid text. Parsed early
+/// because files hold very many.
 #[derive(Debug)]
 pub(super) struct Decimal(pub(super) Result<u64, String>);
 
@@ -87,8 +87,8 @@ enum RecordField {
     Unknown,
 }
 
-/// An array, truncated after its first invalid item. That item rejects the file anyway, and an item in memory is much
-/// larger than `0,` in a file.
+/// An array, truncated after its first invalid item. That item rejects the file anyway, and an item
+/// in memory is much larger than `0,` in a file.
 #[derive(Debug)]
 pub(super) struct List<T>(pub(super) Vec<Given<T>>);
 
@@ -151,7 +151,8 @@ impl<'de, T: Accept<'de>> Accept<'de> for List<T> {
         let mut list = Vec::new();
         while let Some(item) = items.next_element::<Given<T>>()? {
             let is_whole = matches!(&item, Given::Value(value) if value.is_whole());
-            let is_placeholder = list.is_empty() && matches!(&item, Given::Value(value) if value.is_placeholder());
+            let is_placeholder =
+                list.is_empty() && matches!(&item, Given::Value(value) if value.is_placeholder());
             if is_placeholder && items.next_element::<IgnoredAny>()?.is_none() {
                 break;
             }
@@ -176,10 +177,12 @@ impl<'de> Accept<'de> for Validator {
         while let Some(name) = entries.next_key::<String>()? {
             match name.as_str() {
                 "pubkey" => validator.pubkey.set("pubkey", entries.next_value()?)?,
-                "signed_blocks" => validator.signed_blocks.set("signed_blocks", entries.next_value()?)?,
-                "signed_attestations" => {
-                    validator.signed_attestations.set("signed_attestations", entries.next_value()?)?
-                }
+                "signed_blocks" => validator
+                    .signed_blocks
+                    .set("signed_blocks", entries.next_value()?)?,
+                "signed_attestations" => validator
+                    .signed_attestations
+                    .set("signed_attestations", entries.next_value()?)?,
                 _ => {
                     if name == "status" {
                         validator.status = entries.next_value()?;
@@ -197,7 +200,10 @@ impl<'de> Accept<'de> for Validator {
 impl<'de> Accept<'de> for Record {
     fn is_whole(&self) -> bool {
         matches!(self.slot, Given::Value(_))
-            || matches!((&self.source_epoch, &self.target_epoch), (Given::Value(_), Given::Value(_)))
+            || matches!(
+                (&self.source_epoch, &self.target_epoch),
+                (Given::Value(_), Given::Value(_))
+            )
     }
 
     /// Older versions of Teku write `[{}]` for a validator that never attested.
@@ -211,9 +217,15 @@ impl<'de> Accept<'de> for Record {
             record.has_fields = true;
             match field {
                 RecordField::Slot => record.slot.set("slot", entries.next_value()?)?,
-                RecordField::SourceEpoch => record.source_epoch.set("source_epoch", entries.next_value()?)?,
-                RecordField::TargetEpoch => record.target_epoch.set("target_epoch", entries.next_value()?)?,
-                RecordField::SigningRoot => record.signing_root.set("signing_root", entries.next_value()?)?,
+                RecordField::SourceEpoch => record
+                    .source_epoch
+                    .set("source_epoch", entries.next_value()?)?,
+                RecordField::TargetEpoch => record
+                    .target_epoch
+                    .set("target_epoch", entries.next_value()?)?,
+                RecordField::SigningRoot => record
+                    .signing_root
+                    .set("signing_root", entries.next_value()?)?,
                 RecordField::Unknown => entries.next_value::<IgnoredAny>().map(drop)?,
             }
         }
@@ -224,7 +236,11 @@ impl<'de> Accept<'de> for Record {
 impl<T> Given<T> {
     fn set<E: de::Error>(&mut self, field: &'static str, value: Self) -> Result<(), E> {
         let is_first = matches!(std::mem::replace(self, value), Self::Missing);
-        if is_first { Ok(()) } else { Err(E::duplicate_field(field)) }
+        if is_first {
+            Ok(())
+        } else {
+            Err(E::duplicate_field(field))
+        }
     }
 }
 
@@ -272,7 +288,9 @@ impl<'de, T: Accept<'de>> Visitor<'de> for GivenVisitor<T> {
     }
 
     fn visit_f64<E: de::Error>(self, _: f64) -> Result<Self::Value, E> {
-        Ok(Given::Other("a number with a fraction, an exponent or more than 64 bits"))
+        Ok(Given::Other(
+            "a number with a fraction, an exponent or more than 64 bits",
+        ))
     }
 
     fn visit_str<E: de::Error>(self, text: &str) -> Result<Self::Value, E> {

@@ -23,8 +23,8 @@ pub struct ValidatorReport {
     pub attestations: usize,
     /// Suspicious records, at most a few of each kind; empty for an honest and complete file.
     pub warnings: Vec<Warning>,
-    /// Whether the records prove that two signers used this key, since one correct signer never signs a slashable pair.
-    /// Records without a root, or with a root of zeros, prove nothing.
+    /// Whether the records prove that two signers used this key, since one correct signer never
+    /// signs a slashable pair. Records without a root, or with a root of zeros, prove nothing.
     pub two_signers: bool,
 }
 
@@ -61,16 +61,26 @@ impl fmt::Display for Warning {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::DoubleBlock { slot } => {
-                write!(formatter, "slot {slot}: two different blocks, or blocks without signing root")
+                write!(
+                    formatter,
+                    "slot {slot}: two different blocks, or blocks without signing root"
+                )
             }
             Self::DoubleVote { target_epoch } => {
                 let doubt = "two different attestations, or attestations without signing root";
                 write!(formatter, "target epoch {target_epoch}: {doubt}")
             }
-            Self::Surround { outer, inner } => write!(formatter, "attestation {outer} surrounds {inner}"),
-            Self::SourceAfterTarget(vote) => write!(formatter, "attestation {vote}: source after target"),
+            Self::Surround { outer, inner } => {
+                write!(formatter, "attestation {outer} surrounds {inner}")
+            }
+            Self::SourceAfterTarget(vote) => {
+                write!(formatter, "attestation {vote}: source after target")
+            }
             Self::UnusableRoots { count } => {
-                write!(formatter, "{count} signing roots are not 32 bytes long and count as unknown")
+                write!(
+                    formatter,
+                    "{count} signing roots are not 32 bytes long and count as unknown"
+                )
             }
         }
     }
@@ -80,14 +90,30 @@ pub(super) fn report(public_key: PublicKey, records: &Records) -> ValidatorRepor
     let mut warnings = double_blocks(&records.blocks);
     warnings.extend(double_votes(&records.attestations));
     warnings.extend(surrounds(&records.attestations));
-    let reversed = records.attestations.iter().filter(|vote| vote.source_epoch > vote.target_epoch);
-    warnings.extend(reversed.take(WARNINGS_PER_KIND_MAX).map(|vote| Warning::SourceAfterTarget(*vote)));
+    let reversed = records
+        .attestations
+        .iter()
+        .filter(|vote| vote.source_epoch > vote.target_epoch);
+    warnings.extend(
+        reversed
+            .take(WARNINGS_PER_KIND_MAX)
+            .map(|vote| Warning::SourceAfterTarget(*vote)),
+    );
     if records.unusable_roots > 0 {
-        warnings.push(Warning::UnusableRoots { count: records.unusable_roots });
+        warnings.push(Warning::UnusableRoots {
+            count: records.unusable_roots,
+        });
     }
-    let blocks = records.blocks.iter().map(|block| (block.slot, block.signing_root));
-    let votes = records.attestations.iter().map(|vote| (vote.target_epoch, vote.signing_root));
-    let two_signers = warnings.iter().any(Warning::is_proven_surround) || contradict(blocks) || contradict(votes);
+    let blocks = records
+        .blocks
+        .iter()
+        .map(|block| (block.slot, block.signing_root));
+    let votes = records
+        .attestations
+        .iter()
+        .map(|vote| (vote.target_epoch, vote.signing_root));
+    let two_signers =
+        warnings.iter().any(Warning::is_proven_surround) || contradict(blocks) || contradict(votes);
     ValidatorReport {
         public_key,
         blocks: records.blocks.len(),
@@ -110,14 +136,18 @@ fn known_root(root: Option<Root>) -> Option<Root> {
 }
 
 impl Records {
-    /// Whether one of these records is slashable together with the newest block or attestation that was signed here.
+    /// Whether one of these records is slashable together with the newest block or attestation that
+    /// was signed here.
     ///
     /// Ask before merging, which forgets the roots that were contradicted.
     #[must_use]
     pub fn contradict(&self, own: &History) -> bool {
         let is_rival_block = |block: &SignedBlock| {
             let mark = own.block?;
-            Some(block.slot == mark.max_slot && known_root(block.signing_root)? != mark.signed_root?)
+            Some(
+                block.slot == mark.max_slot
+                    && known_root(block.signing_root)? != mark.signed_root?,
+            )
         };
         let is_rival_vote = |vote: &SignedAttestation| {
             let mark = own.attestation?;
@@ -130,8 +160,13 @@ impl Records {
             })
         };
 
-        self.blocks.iter().any(|block| is_rival_block(block) == Some(true))
-            || self.attestations.iter().any(|vote| is_rival_vote(vote) == Some(true))
+        self.blocks
+            .iter()
+            .any(|block| is_rival_block(block) == Some(true))
+            || self
+                .attestations
+                .iter()
+                .any(|vote| is_rival_vote(vote) == Some(true))
     }
 }
 
@@ -163,7 +198,9 @@ fn double_votes(attestations: &[SignedAttestation]) -> Vec<Warning> {
         .filter(|group| may_differ(group, |vote| vote.signing_root.is_some()));
     doubles
         .filter_map(|group| group.first())
-        .map(|vote| Warning::DoubleVote { target_epoch: vote.target_epoch })
+        .map(|vote| Warning::DoubleVote {
+            target_epoch: vote.target_epoch,
+        })
         .take(WARNINGS_PER_KIND_MAX)
         .collect()
 }
@@ -171,14 +208,17 @@ fn double_votes(attestations: &[SignedAttestation]) -> Vec<Warning> {
 //= EIP-3076 conditions 1 and 3
 // Two messages at one slot or target count as slashable if either lacks a root.
 fn may_differ<T: PartialEq>(group: &[T], has_root: impl Fn(&T) -> bool) -> bool {
-    let Some((first, rest)) = group.split_first() else { return false };
+    let Some((first, rest)) = group.split_first() else {
+        return false;
+    };
     !rest.is_empty() && (!has_root(first) || rest.iter().any(|other| other != first))
 }
 
 /// Finds surrounded votes: `outer.source < inner.source` and `inner.target < outer.target`.
 ///
-/// Scans in source order, keeping as witness the vote with the greatest target among all smaller sources. A vote is
-/// surrounded if and only if the witness has a greater target. O(n log n), since files are long.
+/// Scans in source order, keeping as witness the vote with the greatest target among all smaller
+/// sources. A vote is surrounded if and only if the witness has a greater target. O(n log n), since
+/// files are long.
 fn surrounds(attestations: &[SignedAttestation]) -> Vec<Warning> {
     let mut sorted = attestations.to_vec();
     sorted.sort_unstable_by_key(|vote| vote.source_epoch);
@@ -186,13 +226,22 @@ fn surrounds(attestations: &[SignedAttestation]) -> Vec<Warning> {
     let mut widest: Option<SignedAttestation> = None;
     for group in sorted.chunk_by(|one, other| one.source_epoch == other.source_epoch) {
         if let Some(outer) = widest {
-            let inner = group.iter().filter(|inner| inner.target_epoch < outer.target_epoch);
-            found.extend(inner.map(|inner| Warning::Surround { outer, inner: *inner }));
+            let inner = group
+                .iter()
+                .filter(|inner| inner.target_epoch < outer.target_epoch);
+            found.extend(inner.map(|inner| Warning::Surround {
+                outer,
+                inner: *inner,
+            }));
         }
         if found.len() >= WARNINGS_PER_KIND_MAX {
             break;
         }
-        widest = group.iter().copied().chain(widest).max_by_key(|vote| vote.target_epoch);
+        widest = group
+            .iter()
+            .copied()
+            .chain(widest)
+            .max_by_key(|vote| vote.target_epoch);
     }
     found.truncate(WARNINGS_PER_KIND_MAX);
     found

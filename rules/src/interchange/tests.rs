@@ -1,6 +1,11 @@
 //! Reading, reducing, reporting and writing.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "tests"
+)]
 
 use super::*;
 use crate::command::{ImportedAttestation, ImportedBlock};
@@ -15,13 +20,16 @@ const OTHER: PublicKey = PublicKey([2; 48]);
 
 /// A file with this text as its `data`.
 fn file(data: &str) -> String {
-    let metadata = format!(r#"{{"interchange_format_version":"5","genesis_validators_root":"{GENESIS}"}}"#);
+    let metadata =
+        format!(r#"{{"interchange_format_version":"5","genesis_validators_root":"{GENESIS}"}}"#);
     format!(r#"{{"metadata":{metadata},"data":{data}}}"#)
 }
 
 /// A file with one validator of these lists.
 fn one(blocks: &str, attestations: &str) -> String {
-    file(&format!(r#"[{{"pubkey":"{KEY}","signed_blocks":{blocks},"signed_attestations":{attestations}}}]"#))
+    file(&format!(
+        r#"[{{"pubkey":"{KEY}","signed_blocks":{blocks},"signed_attestations":{attestations}}}]"#
+    ))
 }
 
 fn reduced(text: &str) -> Vec<HistoryImport> {
@@ -29,11 +37,19 @@ fn reduced(text: &str) -> Vec<HistoryImport> {
 }
 
 fn warnings(text: &str) -> Vec<Warning> {
-    Interchange::parse(text).unwrap().report().remove(0).warnings
+    Interchange::parse(text)
+        .unwrap()
+        .report()
+        .remove(0)
+        .warnings
 }
 
 fn vote(source_epoch: Epoch, target_epoch: Epoch, signing_root: Option<Root>) -> SignedAttestation {
-    SignedAttestation { source_epoch, target_epoch, signing_root }
+    SignedAttestation {
+        source_epoch,
+        target_epoch,
+        signing_root,
+    }
 }
 
 #[test]
@@ -97,7 +113,11 @@ fn every_error_names_its_path() {
         ),
     ];
     for (text, expected) in cases {
-        assert_eq!(Interchange::parse(&text).unwrap_err().to_string(), expected, "{text}");
+        assert_eq!(
+            Interchange::parse(&text).unwrap_err().to_string(),
+            expected,
+            "{text}"
+        );
     }
 }
 
@@ -107,15 +127,26 @@ fn a_list_that_is_left_out_is_empty() {
     let votes = r#"[{"source_epoch":"1","target_epoch":"2"}]"#;
     for (fields, whole) in [
         (format!(r#","signed_blocks":{blocks}"#), one(blocks, "[]")),
-        (format!(r#","signed_attestations":{votes}"#), one("[]", votes)),
+        (
+            format!(r#","signed_attestations":{votes}"#),
+            one("[]", votes),
+        ),
         (String::new(), one("[]", "[]")),
         (String::new(), one("[{}]", "[{}]")),
     ] {
         let short = file(&format!(r#"[{{"pubkey":"{KEY}"{fields}}}]"#));
-        assert_eq!(Interchange::parse(short).unwrap(), Interchange::parse(whole).unwrap());
+        assert_eq!(
+            Interchange::parse(short).unwrap(),
+            Interchange::parse(whole).unwrap()
+        );
     }
-    let twice = file(&format!(r#"[{{"pubkey":"{KEY}","signed_blocks":{blocks},"signed_blocks":null}}]"#));
-    assert!(matches!(Interchange::parse(twice), Err(InterchangeError::Json(_))));
+    let twice = file(&format!(
+        r#"[{{"pubkey":"{KEY}","signed_blocks":{blocks},"signed_blocks":null}}]"#
+    ));
+    assert!(matches!(
+        Interchange::parse(twice),
+        Err(InterchangeError::Json(_))
+    ));
 }
 
 #[test]
@@ -123,21 +154,34 @@ fn the_answer_to_a_deletion_is_read_as_the_file_in_it() {
     let inner = one(r#"[{"slot":"9"}]"#, "[]");
     for field in ["slashing_protection", "slashingProtection"] {
         let answer = serde_json::json!({"data": [{"status": "deleted"}], field: inner});
-        assert_eq!(Interchange::parse(answer.to_string()).unwrap(), Interchange::parse(&inner).unwrap());
+        assert_eq!(
+            Interchange::parse(answer.to_string()).unwrap(),
+            Interchange::parse(&inner).unwrap()
+        );
     }
-    let failed =
-        serde_json::json!({"data": [{"status": "deleted"}, {"status": "error"}], "slashing_protection": inner});
-    let refusal = Interchange::parse(failed.to_string()).unwrap_err().to_string();
-    assert!(refusal.starts_with("data[1]: the other signer could not delete"), "{refusal}");
+    let failed = serde_json::json!({"data": [{"status": "deleted"}, {"status": "error"}], "slashing_protection": inner});
+    let refusal = Interchange::parse(failed.to_string())
+        .unwrap_err()
+        .to_string();
+    assert!(
+        refusal.starts_with("data[1]: the other signer could not delete"),
+        "{refusal}"
+    );
 }
 
 #[test]
 fn one_bad_validator_refuses_the_whole_file() {
-    let good = format!(r#"{{"pubkey":"{KEY}","signed_blocks":[{{"slot":"1"}}],"signed_attestations":[]}}"#);
-    let bad = format!(r#"{{"pubkey":"{OTHER}","signed_blocks":[{{"slot":"x"}}],"signed_attestations":[]}}"#);
+    let good = format!(
+        r#"{{"pubkey":"{KEY}","signed_blocks":[{{"slot":"1"}}],"signed_attestations":[]}}"#
+    );
+    let bad = format!(
+        r#"{{"pubkey":"{OTHER}","signed_blocks":[{{"slot":"x"}}],"signed_attestations":[]}}"#
+    );
     let error = Interchange::parse(file(&format!("[{good},{bad},{good}]"))).unwrap_err();
-    let expected =
-        format!("data[1].signed_blocks[0].slot: expected a decimal number from 0 to {}, got \"x\"", u64::MAX);
+    let expected = format!(
+        "data[1].signed_blocks[0].slot: expected a decimal number from 0 to {}, got \"x\"",
+        u64::MAX
+    );
     assert_eq!(error.to_string(), expected);
 }
 
@@ -162,22 +206,38 @@ fn numbers_are_unsigned_decimals_of_64_bits() {
         (r#""٥""#, None),
     ] {
         let parsed = Interchange::parse(one(&format!(r#"[{{"slot":{text}}}]"#), "[]"));
-        let slot = parsed.ok().map(|file| file.validators()[&KEY].blocks[0].slot);
+        let slot = parsed
+            .ok()
+            .map(|file| file.validators()[&KEY].blocks[0].slot);
         assert_eq!(slot, expected, "{text}");
     }
 }
 
 #[test]
 fn only_version_5_is_read() {
-    for (version, found) in [(r#""4""#, "\"4\""), (r#""6""#, "\"6\""), ("4", "\"4\""), (r#""5.0""#, "\"5.0\"")] {
-        let text = format!(r#"{{"metadata":{{"interchange_format_version":{version}}},"data":[]}}"#);
+    for (version, found) in [
+        (r#""4""#, "\"4\""),
+        (r#""6""#, "\"6\""),
+        ("4", "\"4\""),
+        (r#""5.0""#, "\"5.0\""),
+    ] {
+        let text =
+            format!(r#"{{"metadata":{{"interchange_format_version":{version}}},"data":[]}}"#);
         let error = Interchange::parse(text).unwrap_err();
-        let expected = format!("metadata.interchange_format_version: version {found} is not supported, only \"5\"");
+        let expected = format!(
+            "metadata.interchange_format_version: version {found} is not supported, only \"5\""
+        );
         assert!(error.to_string().starts_with(&expected), "{error}");
     }
     let number = file("[]").replace(r#":"5""#, ":5");
-    assert!(Interchange::parse(number).is_ok(), "the version as a number is the same version");
-    assert!(Interchange::parse(format!("\u{feff}{}", file("[]"))).is_ok(), "as an editor on Windows saves it");
+    assert!(
+        Interchange::parse(number).is_ok(),
+        "the version as a number is the same version"
+    );
+    assert!(
+        Interchange::parse(format!("\u{feff}{}", file("[]"))).is_ok(),
+        "as an editor on Windows saves it"
+    );
 }
 
 #[test]
@@ -193,16 +253,28 @@ fn what_is_not_json_or_ambiguous_is_refused() {
         (&lists_twice, "has the same field twice, at line 1 column"),
         (cut, "is truncated: its JSON ends at line 1 column 40"),
         (&trailing, "is not valid JSON at line 1 column"),
-        (&file("[]").repeat(2), "holds a second document at line 1 column"),
+        (
+            &file("[]").repeat(2),
+            "holds a second document at line 1 column",
+        ),
         ("<html>", "is a web page"),
         (" \n", "is empty"),
     ] {
         let error = Interchange::parse(text).unwrap_err();
-        assert!(matches!(&error, InterchangeError::Json(why) if why.starts_with(cause)), "{text}: {error}");
+        assert!(
+            matches!(&error, InterchangeError::Json(why) if why.starts_with(cause)),
+            "{text}: {error}"
+        );
     }
-    assert!(matches!(Interchange::parse([0xff, 0xfe]), Err(InterchangeError::Json(_))));
+    assert!(matches!(
+        Interchange::parse([0xff, 0xfe]),
+        Err(InterchangeError::Json(_))
+    ));
     let deep = "[".repeat(100_000);
-    assert!(matches!(Interchange::parse(deep), Err(InterchangeError::Json(_))));
+    assert!(matches!(
+        Interchange::parse(deep),
+        Err(InterchangeError::Json(_))
+    ));
 }
 
 #[test]
@@ -212,11 +284,26 @@ fn what_is_tolerated() {
         "null",
     );
     let records = Interchange::parse(&text).unwrap().validators()[&KEY].clone();
-    assert!(records.blocks.iter().all(|block| block.signing_root.is_none()));
-    assert_eq!((records.blocks.len(), records.attestations.len(), records.unusable_roots), (3, 0, 1));
+    assert!(
+        records
+            .blocks
+            .iter()
+            .all(|block| block.signing_root.is_none())
+    );
+    assert_eq!(
+        (
+            records.blocks.len(),
+            records.attestations.len(),
+            records.unusable_roots
+        ),
+        (3, 0, 1)
+    );
     // Without prefix, in capitals.
     let bare = text.replace(&KEY.to_string(), &KEY.to_string()[2..].to_uppercase());
-    assert_eq!(Interchange::parse(bare).unwrap(), Interchange::parse(text).unwrap());
+    assert_eq!(
+        Interchange::parse(bare).unwrap(),
+        Interchange::parse(text).unwrap()
+    );
 }
 
 #[test]
@@ -224,7 +311,10 @@ fn another_chain_is_refused_with_both_roots() {
     let interchange = Interchange::parse(file("[]")).unwrap();
     assert!(interchange.check_genesis(&GENESIS).is_ok());
     let error = interchange.check_genesis(&A).unwrap_err().to_string();
-    assert!(error.contains(&GENESIS.to_string()) && error.contains(&A.to_string()), "{error}");
+    assert!(
+        error.contains(&GENESIS.to_string()) && error.contains(&A.to_string()),
+        "{error}"
+    );
 }
 
 #[test]
@@ -236,11 +326,25 @@ fn entries_of_one_public_key_are_merged() {
         )
     };
     let text = file(&format!("[{},{}]", entry(9, 1, 8), entry(2, 3, 4)));
-    let attestation = ImportedAttestation { max_source_epoch: 3, max_target_epoch: 8, at_max_target: None };
-    let block = ImportedBlock { slot: 9, signing_root: None };
-    let expected = HistoryImport { public_key: KEY, block: Some(block), attestation: Some(attestation) };
+    let attestation = ImportedAttestation {
+        max_source_epoch: 3,
+        max_target_epoch: 8,
+        at_max_target: None,
+    };
+    let block = ImportedBlock {
+        slot: 9,
+        signing_root: None,
+    };
+    let expected = HistoryImport {
+        public_key: KEY,
+        block: Some(block),
+        attestation: Some(attestation),
+    };
     assert_eq!(reduced(&text), [expected]);
-    assert_eq!(Interchange::parse(&text).unwrap().report()[0].attestations, 2);
+    assert_eq!(
+        Interchange::parse(&text).unwrap().report()[0].attestations,
+        2
+    );
 }
 
 #[test]
@@ -258,7 +362,14 @@ fn a_block_root_is_kept_only_if_nothing_else_stands_at_its_slot() {
         (vec![without], None),
     ] {
         let import = reduced(&one(&format!("[{}]", blocks.join(",")), "[]"));
-        assert_eq!(import[0].block, Some(ImportedBlock { slot: 7, signing_root: expected }), "{blocks:?}");
+        assert_eq!(
+            import[0].block,
+            Some(ImportedBlock {
+                slot: 7,
+                signing_root: expected
+            }),
+            "{blocks:?}"
+        );
     }
 }
 
@@ -267,7 +378,11 @@ fn the_newest_attestation_is_kept_only_if_nothing_else_stands_at_its_target() {
     let a = Some(A);
     for (votes, max_source_epoch, at_max_target) in [
         (vec![vote(3, 5, a)], 3, Some((3, A))),
-        (vec![vote(3, 5, a), vote(3, 5, a), vote(4, 4, None)], 4, Some((3, A))),
+        (
+            vec![vote(3, 5, a), vote(3, 5, a), vote(4, 4, None)],
+            4,
+            Some((3, A)),
+        ),
         (vec![vote(3, 5, a), vote(3, 5, Some(B))], 3, None),
         (vec![vote(3, 5, a), vote(2, 5, a)], 3, None),
         (vec![vote(3, 5, a), vote(3, 5, None)], 3, None),
@@ -276,15 +391,26 @@ fn the_newest_attestation_is_kept_only_if_nothing_else_stands_at_its_target() {
     ] {
         let mut interchange = Interchange::new(GENESIS);
         interchange.records_mut(KEY).attestations.clone_from(&votes);
-        let expected = ImportedAttestation { max_source_epoch, max_target_epoch: 5, at_max_target };
-        assert_eq!(interchange.reduce()[0].attestation, Some(expected), "{votes:?}");
+        let expected = ImportedAttestation {
+            max_source_epoch,
+            max_target_epoch: 5,
+            at_max_target,
+        };
+        assert_eq!(
+            interchange.reduce()[0].attestation,
+            Some(expected),
+            "{votes:?}"
+        );
     }
 }
 
 #[test]
 fn a_validator_without_records_is_no_import() {
     assert!(reduced(&one("[]", "[]")).is_empty());
-    assert_eq!(Interchange::parse(one("[]", "[]")).unwrap().report().len(), 1);
+    assert_eq!(
+        Interchange::parse(one("[]", "[]")).unwrap().report().len(),
+        1
+    );
 }
 
 #[test]
@@ -292,25 +418,47 @@ fn doubts_are_reported() {
     let mut interchange = Interchange::new(GENESIS);
     let records = interchange.records_mut(KEY);
     let block = |slot, signing_root| SignedBlock { slot, signing_root };
-    records.blocks = vec![block(1, Some(A)), block(1, Some(A)), block(2, Some(A)), block(2, Some(B)), block(3, None)];
-    records.attestations =
-        vec![vote(1, 9, Some(A)), vote(2, 3, Some(A)), vote(2, 3, Some(A)), vote(3, 9, Some(A)), vote(8, 7, Some(A))];
+    records.blocks = vec![
+        block(1, Some(A)),
+        block(1, Some(A)),
+        block(2, Some(A)),
+        block(2, Some(B)),
+        block(3, None),
+    ];
+    records.attestations = vec![
+        vote(1, 9, Some(A)),
+        vote(2, 3, Some(A)),
+        vote(2, 3, Some(A)),
+        vote(3, 9, Some(A)),
+        vote(8, 7, Some(A)),
+    ];
     let report = interchange.report().remove(0);
     assert_eq!((report.blocks, report.attestations), (5, 5));
-    let surround = |inner| Warning::Surround { outer: vote(1, 9, Some(A)), inner };
+    let surround = |inner| Warning::Surround {
+        outer: vote(1, 9, Some(A)),
+        inner,
+    };
     let expected = [
         Warning::DoubleBlock { slot: 2 },
         Warning::DoubleVote { target_epoch: 9 },
         surround(vote(2, 3, Some(A))),
         surround(vote(2, 3, Some(A))),
-        Warning::Surround { outer: vote(3, 9, Some(A)), inner: vote(8, 7, Some(A)) },
+        Warning::Surround {
+            outer: vote(3, 9, Some(A)),
+            inner: vote(8, 7, Some(A)),
+        },
         Warning::SourceAfterTarget(vote(8, 7, Some(A))),
     ];
     let kinds = |warnings: &[Warning]| warnings.iter().map(ToString::to_string).collect::<Vec<_>>();
     // Either vote for target 9 is a witness for the last surround.
     assert_eq!(report.warnings[..4], expected[..4]);
-    assert!(matches!(report.warnings[4], Warning::Surround { inner, .. } if inner == vote(8, 7, Some(A))));
-    assert_eq!(kinds(&report.warnings[5..]), ["attestation 8->7: source after target"]);
+    assert!(
+        matches!(report.warnings[4], Warning::Surround { inner, .. } if inner == vote(8, 7, Some(A)))
+    );
+    assert_eq!(
+        kinds(&report.warnings[5..]),
+        ["attestation 8->7: source after target"]
+    );
 }
 
 #[test]
@@ -318,20 +466,37 @@ fn only_different_roots_or_a_surround_prove_a_second_signer() {
     let block = |slot, signing_root| SignedBlock { slot, signing_root };
     let (a, b) = (Some(A), Some(B));
     for (blocks, attestations, is_proof) in [
-        (vec![block(1, a), block(1, a), block(2, b)], vec![vote(1, 2, a), vote(1, 2, a), vote(2, 3, b)], false),
-        (vec![block(1, a), block(1, None)], vec![vote(1, 2, a), vote(1, 2, None)], false),
+        (
+            vec![block(1, a), block(1, a), block(2, b)],
+            vec![vote(1, 2, a), vote(1, 2, a), vote(2, 3, b)],
+            false,
+        ),
+        (
+            vec![block(1, a), block(1, None)],
+            vec![vote(1, 2, a), vote(1, 2, None)],
+            false,
+        ),
         (vec![block(7, a), block(1, a), block(7, b)], vec![], true),
         (vec![], vec![vote(1, 2, a), vote(1, 2, b)], true),
         (vec![], vec![vote(1, 9, a), vote(2, 3, b)], true),
         (vec![], vec![vote(1, 9, a), vote(2, 3, None)], false),
-        (vec![block(1, a), block(1, Some(ZEROS))], vec![vote(1, 2, a), vote(1, 2, Some(ZEROS))], false),
+        (
+            vec![block(1, a), block(1, Some(ZEROS))],
+            vec![vote(1, 2, a), vote(1, 2, Some(ZEROS))],
+            false,
+        ),
         (vec![], vec![vote(1, 9, Some(ZEROS)), vote(2, 3, b)], false),
     ] {
         let mut interchange = Interchange::new(GENESIS);
         let records = interchange.records_mut(KEY);
         records.blocks = blocks;
         records.attestations = attestations;
-        assert_eq!(interchange.report()[0].two_signers, is_proof, "{records:?}", records = interchange.validators());
+        assert_eq!(
+            interchange.report()[0].two_signers,
+            is_proof,
+            "{records:?}",
+            records = interchange.validators()
+        );
     }
 }
 
@@ -339,12 +504,27 @@ fn only_different_roots_or_a_surround_prove_a_second_signer() {
 fn only_a_slashable_record_with_a_root_contradicts_our_own() {
     let mut own = History::default();
     own.judge(&AgreedDuty::Block { slot: 7 }, &A, None).unwrap();
-    own.judge(&AgreedDuty::Attestation { source_epoch: 3, target_epoch: 6 }, &A, None).unwrap();
+    own.judge(
+        &AgreedDuty::Attestation {
+            source_epoch: 3,
+            target_epoch: 6,
+        },
+        &A,
+        None,
+    )
+    .unwrap();
 
-    for (slot, signing_root, is_rival) in
-        [(7, Some(B), true), (7, Some(A), false), (8, Some(B), false), (7, None, false), (7, Some(ZEROS), false)]
-    {
-        let records = Records { blocks: vec![SignedBlock { slot, signing_root }], ..Records::default() };
+    for (slot, signing_root, is_rival) in [
+        (7, Some(B), true),
+        (7, Some(A), false),
+        (8, Some(B), false),
+        (7, None, false),
+        (7, Some(ZEROS), false),
+    ] {
+        let records = Records {
+            blocks: vec![SignedBlock { slot, signing_root }],
+            ..Records::default()
+        };
         assert_eq!(records.contradict(&own), is_rival, "{records:?}");
     }
     for (theirs, is_rival) in [
@@ -357,42 +537,61 @@ fn only_a_slashable_record_with_a_root_contradicts_our_own() {
         (vote(2, 7, None), false),
         (vote(3, 6, Some(ZEROS)), false),
     ] {
-        let records = Records { attestations: vec![theirs, vote(8, 9, Some(B))], ..Records::default() };
+        let records = Records {
+            attestations: vec![theirs, vote(8, 9, Some(B))],
+            ..Records::default()
+        };
         assert_eq!(records.contradict(&own), is_rival, "{records:?}");
     }
 }
 
 #[test]
 fn a_list_ends_at_its_first_useless_item() {
-    for (item, path) in [("0", "data[1]"), ("{}", "data[1].pubkey"), ("null", "data[1]")] {
+    for (item, path) in [
+        ("0", "data[1]"),
+        ("{}", "data[1].pubkey"),
+        ("null", "data[1]"),
+    ] {
         let good = format!(r#"{{"pubkey":"{KEY}","signed_blocks":[],"signed_attestations":[]}}"#);
-        let error = Interchange::parse(file(&format!("[{good}{}]", format!(",{item}").repeat(9)))).unwrap_err();
+        let error = Interchange::parse(file(&format!("[{good}{}]", format!(",{item}").repeat(9))))
+            .unwrap_err();
         assert!(error.to_string().starts_with(path), "{error}");
     }
     let blocks = format!(r#"[{{"slot":"1"}}{}]"#, ",0".repeat(9));
     let error = Interchange::parse(one(&blocks, "[]")).unwrap_err();
-    assert!(error.to_string().starts_with("data[0].signed_blocks[1]: "), "{error}");
+    assert!(
+        error.to_string().starts_with("data[0].signed_blocks[1]: "),
+        "{error}"
+    );
     let cut = Interchange::parse(file("[0,0,")).unwrap_err();
-    assert!(matches!(cut, InterchangeError::Json(_)), "what is no JSON behind it is still said: {cut}");
+    assert!(
+        matches!(cut, InterchangeError::Json(_)),
+        "what is no JSON behind it is still said: {cut}"
+    );
 }
 
 #[test]
 fn surrounds_are_found_wherever_a_slow_search_finds_them() {
-    let pairs: Vec<_> = (0..4).flat_map(|source| (0..4).map(move |target| vote(source, target, Some(A)))).collect();
+    let pairs: Vec<_> = (0..4)
+        .flat_map(|source| (0..4).map(move |target| vote(source, target, Some(A))))
+        .collect();
     for one in &pairs {
         for two in &pairs {
             for three in &pairs {
                 let votes = [*one, *two, *three];
                 let slow = votes.iter().any(|outer| {
                     let inside = |inner: &SignedAttestation| {
-                        outer.source_epoch < inner.source_epoch && inner.target_epoch < outer.target_epoch
+                        outer.source_epoch < inner.source_epoch
+                            && inner.target_epoch < outer.target_epoch
                     };
                     votes.iter().any(inside)
                 });
                 let mut interchange = Interchange::new(GENESIS);
                 interchange.records_mut(KEY).attestations = votes.to_vec();
                 let found = interchange.report().remove(0).warnings;
-                let fast = found.iter().any(|warning| matches!(warning, Warning::Surround { .. }));
+                let fast = found
+                    .iter()
+                    .any(|warning| matches!(warning, Warning::Surround { .. }));
                 assert_eq!(fast, slow, "{votes:?}");
             }
         }
@@ -401,18 +600,42 @@ fn surrounds_are_found_wherever_a_slow_search_finds_them() {
 
 #[test]
 fn a_long_list_of_doubts_is_cut() {
-    let blocks: Vec<_> = (0..100).map(|slot| format!(r#"{{"slot":"{slot}"}},{{"slot":"{slot}"}}"#)).collect();
-    assert_eq!(warnings(&one(&format!("[{}]", blocks.join(",")), "[]")).len(), 8);
+    let blocks: Vec<_> = (0..100)
+        .map(|slot| format!(r#"{{"slot":"{slot}"}},{{"slot":"{slot}"}}"#))
+        .collect();
+    assert_eq!(
+        warnings(&one(&format!("[{}]", blocks.join(",")), "[]")).len(),
+        8
+    );
 }
 
 #[test]
 fn the_minimal_file_is_pinned() {
-    let attestation = ImportedAttestation { max_source_epoch: 3, max_target_epoch: 5, at_max_target: Some((3, A)) };
-    let block = ImportedBlock { slot: 7, signing_root: None };
+    let attestation = ImportedAttestation {
+        max_source_epoch: 3,
+        max_target_epoch: 5,
+        at_max_target: Some((3, A)),
+    };
+    let block = ImportedBlock {
+        slot: 7,
+        signing_root: None,
+    };
     let histories = [
-        HistoryImport { public_key: OTHER, block: None, attestation: Some(attestation) },
-        HistoryImport { public_key: PublicKey([9; 48]), block: None, attestation: None },
-        HistoryImport { public_key: KEY, block: Some(block), attestation: None },
+        HistoryImport {
+            public_key: OTHER,
+            block: None,
+            attestation: Some(attestation),
+        },
+        HistoryImport {
+            public_key: PublicKey([9; 48]),
+            block: None,
+            attestation: None,
+        },
+        HistoryImport {
+            public_key: KEY,
+            block: Some(block),
+            attestation: None,
+        },
     ];
     let text = Interchange::minimal(GENESIS, histories).to_json();
     let expected = format!(
@@ -461,8 +684,23 @@ fn one_attestation_covers_maxima_of_two() {
         ((0, 0, Some((0, A))), vote(0, 0, Some(A))),
     ] {
         let (max_source_epoch, max_target_epoch, at_max_target) = maxima;
-        let attestation = Some(ImportedAttestation { max_source_epoch, max_target_epoch, at_max_target });
-        let file = Interchange::minimal(GENESIS, [HistoryImport { public_key: KEY, block: None, attestation }]);
-        assert_eq!(file.validators()[&KEY].attestations, [expected], "{maxima:?}");
+        let attestation = Some(ImportedAttestation {
+            max_source_epoch,
+            max_target_epoch,
+            at_max_target,
+        });
+        let file = Interchange::minimal(
+            GENESIS,
+            [HistoryImport {
+                public_key: KEY,
+                block: None,
+                attestation,
+            }],
+        );
+        assert_eq!(
+            file.validators()[&KEY].attestations,
+            [expected],
+            "{maxima:?}"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Parses a batch: many keys and one request (remote-signing API, pull request 29), which is read and hashed once.
+//! Parses a batch: many keys and one request (remote-signing API, pull request 29), which is read
+//! and hashed once.
 
 use super::cursor::Cursor;
 use super::error::ParseError;
@@ -22,18 +23,30 @@ impl SignBatch {
     /// The most keys in a batch: as many as one log entry holds commands.
     pub const KEYS_MAX: usize = 1_024;
 
-    /// Parses a request body and computes its signing root. The error text is meant for the client (status 400).
+    /// Parses a request body and computes its signing root. The error text is meant for the client
+    /// (status 400).
     pub fn parse(body: &[u8], network: &Network) -> Result<Self, ParseError> {
         let json = Json::read(body)?;
         let body = Cursor::top(&json)?;
         let (identifiers, keys): (Vec<String>, Vec<PublicKey>) =
-            identifiers(&body.field("identifiers")?)?.into_iter().unzip();
+            identifiers(&body.field("identifiers")?)?
+                .into_iter()
+                .unzip();
         let message = body.field("signing_request")?;
         check_batchable(&message.field("type")?)?;
         // No signing root depends on the key that signs it.
         let common = SignRequest::read(PublicKey([0; PublicKey::LENGTH]), &message, network)?;
-        let requests = keys.into_iter().map(|public_key| SignRequest { public_key, ..common.clone() }).collect();
-        Ok(Self { identifiers, requests })
+        let requests = keys
+            .into_iter()
+            .map(|public_key| SignRequest {
+                public_key,
+                ..common.clone()
+            })
+            .collect();
+        Ok(Self {
+            identifiers,
+            requests,
+        })
     }
 }
 
@@ -45,14 +58,18 @@ fn identifiers(list: &Cursor<'_, '_>) -> Result<Vec<(String, PublicKey)>, ParseE
     }
     if count > SignBatch::KEYS_MAX {
         let max = SignBatch::KEYS_MAX;
-        return Err(list.error(format!("{count} keys, but a batch takes at most {max}; send several batches")));
+        return Err(list.error(format!(
+            "{count} keys, but a batch takes at most {max}; send several batches"
+        )));
     }
     let mut seen = BTreeMap::new();
     let read = |(position, element): (usize, Cursor<'_, '_>)| {
         let key = PublicKey(element.bytes()?);
         match seen.insert(key, position) {
             None => Ok((element.text()?.to_owned(), key)),
-            Some(first) => Err(element.error(format!("{key} repeats identifiers[{first}]; name each key once"))),
+            Some(first) => Err(element.error(format!(
+                "{key} repeats identifiers[{first}]; name each key once"
+            ))),
         }
     };
     elements.enumerate().map(read).collect()
@@ -63,8 +80,11 @@ fn check_batchable(at: &Cursor<'_, '_>) -> Result<(), ParseError> {
     if asked.is_batchable() {
         return Ok(());
     }
-    let batchable: Vec<&str> =
-        SigningType::ALL.iter().filter(|known| known.is_batchable()).map(|known| known.name()).collect();
+    let batchable: Vec<&str> = SigningType::ALL
+        .iter()
+        .filter(|known| known.is_batchable())
+        .map(|known| known.name())
+        .collect();
     Err(at.error(format!(
         "{asked} is a message of one validator: send it to /api/v1/eth2/sign/{{identifier}}. A batch takes {}",
         batchable.join(", ")

@@ -1,4 +1,5 @@
-//! Schemas of the containers that several message kinds share, from the consensus specification 1.7.0b4.
+//! Schemas of the containers that several message kinds share, from the consensus specification
+//! 1.7.0b4.
 
 use super::schema::{Field, Limit, Schema};
 
@@ -44,5 +45,6 @@ pub(super) static BEACON_BLOCK_HEADER: Schema = Schema::Container(&[
 pub(super) static VOLUNTARY_EXIT: Schema =
     Schema::Container(&[Field("epoch", &UINT64), Field("validator_index", &UINT64)]);
 
-/// From Gloas on (EIP-7688). Earlier, transactions appear only in blocks, which are signed as headers.
+/// From Gloas on (EIP-7688). Earlier, transactions appear only in blocks, which are signed as
+/// headers.
 pub(super) static TRANSACTIONS: Schema = Schema::ProgressiveList(&Schema::ProgressiveByteList);

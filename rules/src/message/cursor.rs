@@ -26,8 +26,16 @@ enum Step {
 impl<'j> Cursor<'j, '_> {
     /// The whole body.
     pub(super) fn top(json: &'j Json<'j>) -> Result<Self, ParseError> {
-        let top = Cursor { json, parent: None, step: Step::Field("body") };
-        if matches!(json, Json::Object(_)) { Ok(top) } else { Err(top.shape("an object")) }
+        let top = Cursor {
+            json,
+            parent: None,
+            step: Step::Field("body"),
+        };
+        if matches!(json, Json::Object(_)) {
+            Ok(top)
+        } else {
+            Err(top.shape("an object"))
+        }
     }
 }
 
@@ -39,27 +47,43 @@ impl<'j, 'p> Cursor<'j, 'p> {
     {
         match self.optional(name)? {
             Some(cursor) => Ok(cursor),
-            None => Err(Cursor { json: self.json, parent: Some(self), step: Step::Field(name) }.error("missing")),
+            None => Err(Cursor {
+                json: self.json,
+                parent: Some(self),
+                step: Step::Field(name),
+            }
+            .error("missing")),
         }
     }
 
     /// A field that may be absent or `null`.
-    pub(super) fn optional<'s>(&'s self, name: &'static str) -> Result<Option<Cursor<'j, 's>>, ParseError>
+    pub(super) fn optional<'s>(
+        &'s self,
+        name: &'static str,
+    ) -> Result<Option<Cursor<'j, 's>>, ParseError>
     where
         'p: 's,
     {
         if !matches!(self.json, Json::Object(_)) {
             return Err(self.shape("an object"));
         }
-        Ok(self.json.get(name).map(|json| Cursor { json, parent: Some(self), step: Step::Field(name) }))
+        Ok(self.json.get(name).map(|json| Cursor {
+            json,
+            parent: Some(self),
+            step: Step::Field(name),
+        }))
     }
 
     /// The elements of an array.
-    pub(super) fn elements<'s>(&'s self) -> Result<impl ExactSizeIterator<Item = Cursor<'j, 's>>, ParseError>
+    pub(super) fn elements<'s>(
+        &'s self,
+    ) -> Result<impl ExactSizeIterator<Item = Cursor<'j, 's>>, ParseError>
     where
         'p: 's,
     {
-        let Json::Array(items) = self.json else { return Err(self.shape("an array")) };
+        let Json::Array(items) = self.json else {
+            return Err(self.shape("an array"));
+        };
         Ok(items.iter().enumerate().map(move |(index, json)| Cursor {
             json,
             parent: Some(self),
@@ -69,12 +93,20 @@ impl<'j, 'p> Cursor<'j, 'p> {
 
     /// A string.
     pub(super) fn text(&self) -> Result<&'j str, ParseError> {
-        if let Json::Text(text) = self.json { Ok(text) } else { Err(self.shape("a string")) }
+        if let Json::Text(text) = self.json {
+            Ok(text)
+        } else {
+            Err(self.shape("a string"))
+        }
     }
 
     /// `true` or `false`.
     pub(super) fn boolean(&self) -> Result<bool, ParseError> {
-        if let Json::Bool(value) = self.json { Ok(*value) } else { Err(self.shape("true or false")) }
+        if let Json::Bool(value) = self.json {
+            Ok(*value)
+        } else {
+            Err(self.shape("true or false"))
+        }
     }
 
     /// A 64-bit number: a decimal string, or a plain JSON number, which some clients write.
@@ -87,9 +119,10 @@ impl<'j, 'p> Cursor<'j, 'p> {
         let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
         match text.parse() {
             Ok(value) if digits => Ok(value),
-            Ok(_) | Err(_) => {
-                Err(self.error(format!("expected a decimal number below 2^64 (as a string), found \"{}\"", clip(text))))
-            }
+            Ok(_) | Err(_) => Err(self.error(format!(
+                "expected a decimal number below 2^64 (as a string), found \"{}\"",
+                clip(text)
+            ))),
         }
     }
 
@@ -100,7 +133,10 @@ impl<'j, 'p> Cursor<'j, 'p> {
         }
         let text = self.text()?;
         parse_uint256(text).ok_or_else(|| {
-            self.error(format!("expected a decimal number below 2^256 (as a string), found \"{}\"", clip(text)))
+            self.error(format!(
+                "expected a decimal number below 2^256 (as a string), found \"{}\"",
+                clip(text)
+            ))
         })
     }
 
@@ -108,8 +144,16 @@ impl<'j, 'p> Cursor<'j, 'p> {
     pub(super) fn hex_digits(&self) -> Result<&'j [u8], ParseError> {
         let text = self.text()?;
         // Like Web3Signer, accept hexadecimal without the prefix.
-        let digits = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")).unwrap_or(text).as_bytes();
-        if digits.len().is_multiple_of(2) { Ok(digits) } else { Err(self.error(NOT_HEXADECIMAL)) }
+        let digits = text
+            .strip_prefix("0x")
+            .or_else(|| text.strip_prefix("0X"))
+            .unwrap_or(text)
+            .as_bytes();
+        if digits.len().is_multiple_of(2) {
+            Ok(digits)
+        } else {
+            Err(self.error(NOT_HEXADECIMAL))
+        }
     }
 
     /// Exactly `N` bytes of hexadecimal.
@@ -132,12 +176,24 @@ impl<'j, 'p> Cursor<'j, 'p> {
     pub(super) fn error(&self, problem: impl Into<String>) -> ParseError {
         let mut path = String::new();
         self.write_path(&mut path);
-        ParseError::Field { path, problem: problem.into() }
+        ParseError::Field {
+            path,
+            problem: problem.into(),
+        }
     }
 
     /// An error for a text that is none of the `known` names.
-    pub(super) fn unknown(&self, what: &str, found: &str, known: impl Iterator<Item = &'static str>) -> ParseError {
-        self.error(format!("unknown {what} \"{}\"; expected one of {}", clip(found), Vec::from_iter(known).join(", ")))
+    pub(super) fn unknown(
+        &self,
+        what: &str,
+        found: &str,
+        known: impl Iterator<Item = &'static str>,
+    ) -> ParseError {
+        self.error(format!(
+            "unknown {what} \"{}\"; expected one of {}",
+            clip(found),
+            Vec::from_iter(known).join(", ")
+        ))
     }
 
     /// An error for an unexpected JSON type at this path.

@@ -1,8 +1,9 @@
-//! Signature domains and signing roots (consensus specification, phase 0: `compute_domain`, `compute_signing_root`).
+//! Signature domains and signing roots (consensus specification, phase 0: `compute_domain`,
+//! `compute_signing_root`).
 //!
-//! The signing type alone selects the domain type, so a request of one type can never yield the signing root of
-//! another. `fork_info` is not checked against the network's schedule, because Lodestar sends the signing epoch as
-//! `fork.epoch`.
+//! The signing type alone selects the domain type, so a request of one type can never yield the
+//! signing root of another. `fork_info` is not checked against the network's schedule, because
+//! Lodestar sends the signing epoch as `fork.epoch`.
 
 use super::cursor::Cursor;
 use super::error::ParseError;
@@ -36,9 +37,14 @@ impl ForkInfo {
         })
     }
 
-    /// Consensus specification `get_domain`: a message of an epoch before the fork has the version before the fork.
+    /// Consensus specification `get_domain`: a message of an epoch before the fork has the version
+    /// before the fork.
     pub(super) fn version_at(&self, epoch: Epoch) -> Version {
-        if epoch < self.epoch { self.previous_version } else { self.current_version }
+        if epoch < self.epoch {
+            self.previous_version
+        } else {
+            self.current_version
+        }
     }
 
     /// The version of the chain's head, as the client sees it.
@@ -47,14 +53,23 @@ impl ForkInfo {
     }
 }
 
-/// Rejects a version unknown to the network. A request for another chain passes here and is rejected later for its
-/// root, which is the more useful error.
-pub(super) fn check_known(version: Version, chain: Root, network: &Network) -> Result<(), ParseError> {
-    let is_other_chain = network.genesis_validators_root().is_some_and(|own| own != chain);
+/// Rejects a version unknown to the network. A request for another chain passes here and is
+/// rejected later for its root, which is the more useful error.
+pub(super) fn check_known(
+    version: Version,
+    chain: Root,
+    network: &Network,
+) -> Result<(), ParseError> {
+    let is_other_chain = network
+        .genesis_validators_root()
+        .is_some_and(|own| own != chain);
     if is_other_chain || network.fork_of_version(version).is_some() {
         return Ok(());
     }
-    Err(ParseError::UnknownFork { network: network.name().to_owned(), version })
+    Err(ParseError::UnknownFork {
+        network: network.name().to_owned(),
+        version,
+    })
 }
 
 /// Consensus specification `compute_domain`.

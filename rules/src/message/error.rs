@@ -6,7 +6,8 @@ use crate::primitives::Root;
 /// An invalid request body. The text is sent to the client with status 400.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ParseError {
-    /// The body is not JSON, or is JSON that a signer must not accept (a field given twice, too many values).
+    /// The body is not JSON, or is JSON that a signer must not accept (a field given twice, too
+    /// many values).
     #[error("the body is not valid JSON: {0}")]
     Json(String),
     /// A field is missing or wrong.
@@ -23,7 +24,8 @@ pub enum ParseError {
          not supported"
     )]
     BlsToExecutionChange,
-    /// The request is for a fork that the network's table lacks, so its signing root would be a guess.
+    /// The request is for a fork that the network's table lacks, so its signing root would be a
+    /// guess.
     #[error(
         "fork_info: unknown fork version {version}: network {network} has no such fork in this release or its network \
          file; upgrade Consigner, or set network to a file that has the fork"
@@ -35,7 +37,9 @@ pub enum ParseError {
         version: Version,
     },
     /// The client's signing root is not the root of the payload.
-    #[error("signingRoot: the request says {claimed}, but the signing root of its payload is {computed}")]
+    #[error(
+        "signingRoot: the request says {claimed}, but the signing root of its payload is {computed}"
+    )]
     SigningRootMismatch {
         /// The root in the body.
         claimed: Root,

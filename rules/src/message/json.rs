@@ -1,8 +1,8 @@
 //! Parses a request body into a [`Json`] tree that borrows from it.
 //!
-//! Stricter than JSON in two ways. Duplicate fields are rejected, because parsers disagree on which one wins and the
-//! signer must sign exactly what was checked. The number of values is limited. Numbers other than unsigned 64-bit
-//! integers parse, but no field accepts them.
+//! Stricter than JSON in two ways. Duplicate fields are rejected, because parsers disagree on which
+//! one wins and the signer must sign exactly what was checked. The number of values is limited.
+//! Numbers other than unsigned 64-bit integers parse, but no field accepts them.
 
 use super::error::ParseError;
 use serde::de::{DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
@@ -10,9 +10,9 @@ use std::borrow::Cow;
 use std::cell::Cell;
 use std::fmt;
 
-/// Maximum number of values in a body. The largest valid bodies (an execution payload envelope full of deposit
-/// requests, a phase 0 block full of attester slashings) hold under 100,000. 16 MiB of `0,0,0,...` would hold eight
-/// million, which take gigabytes as a tree.
+/// Maximum number of values in a body. The largest valid bodies (an execution payload envelope full
+/// of deposit requests, a phase 0 block full of attester slashings) hold under 100,000. 16 MiB of
+/// `0,0,0,...` would hold eight million, which take gigabytes as a tree.
 const VALUES_MAX: u32 = 1 << 18;
 
 /// Upper bound of fields in one object; the largest container (an execution payload) has 19.
@@ -43,13 +43,20 @@ impl<'a> Json<'a> {
         let values = Cell::new(VALUES_MAX);
         let mut deserializer = serde_json::Deserializer::from_slice(body);
         let json = Tree { values: &values }.deserialize(&mut deserializer);
-        json.and_then(|json| deserializer.end().map(|()| json)).map_err(|error| ParseError::Json(error.to_string()))
+        json.and_then(|json| deserializer.end().map(|()| json))
+            .map_err(|error| ParseError::Json(error.to_string()))
     }
 
     /// The field of an object; a field that is `null` counts as absent, as clients write either.
     pub(super) fn get(&self, name: &str) -> Option<&Self> {
-        let Self::Object(fields) = self else { return None };
-        fields.iter().find(|(key, _)| key == name).map(|(_, value)| value).filter(|value| !matches!(value, Self::Null))
+        let Self::Object(fields) = self else {
+            return None;
+        };
+        fields
+            .iter()
+            .find(|(key, _)| key == name)
+            .map(|(_, value)| value)
+            .filter(|value| !matches!(value, Self::Null))
     }
 }
 
@@ -64,7 +71,11 @@ impl<'de> DeserializeSeed<'de> for Tree<'_> {
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Json<'de>, D::Error> {
         match self.values.get().checked_sub(1) {
             Some(left) => self.values.set(left),
-            None => return Err(D::Error::custom(format_args!("more than {VALUES_MAX} values in one body"))),
+            None => {
+                return Err(D::Error::custom(format_args!(
+                    "more than {VALUES_MAX} values in one body"
+                )));
+            }
         }
         deserializer.deserialize_any(self)
     }
@@ -107,7 +118,9 @@ impl<'de> Visitor<'de> for Tree<'_> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut access: A) -> Result<Json<'de>, A::Error> {
         let mut items = Vec::new();
-        while let Some(item) = access.next_element_seed(Tree { values: self.values })? {
+        while let Some(item) = access.next_element_seed(Tree {
+            values: self.values,
+        })? {
             items.push(item);
         }
         Ok(Json::Array(items))
@@ -117,12 +130,19 @@ impl<'de> Visitor<'de> for Tree<'_> {
         let mut fields: Vec<(Cow<'de, str>, Json<'de>)> = Vec::with_capacity(8);
         while let Some(Key(key)) = access.next_key()? {
             if fields.iter().any(|(known, _)| *known == key) {
-                return Err(A::Error::custom(format_args!("the field \"{}\" is given twice", clip(&key))));
+                return Err(A::Error::custom(format_args!(
+                    "the field \"{}\" is given twice",
+                    clip(&key)
+                )));
             }
             if fields.len() == FIELDS_MAX {
-                return Err(A::Error::custom(format_args!("more than {FIELDS_MAX} fields in one object")));
+                return Err(A::Error::custom(format_args!(
+                    "more than {FIELDS_MAX} fields in one object"
+                )));
             }
-            let value = access.next_value_seed(Tree { values: self.values })?;
+            let value = access.next_value_seed(Tree {
+                values: self.values,
+            })?;
             fields.push((key, value));
         }
         Ok(Json::Object(fields))

@@ -1,5 +1,6 @@
-//! Merkle trees of the SSZ specification, built from 32-byte chunks in their order: the bounded tree of phase 0 (a power
-//! of two of leaves, padded with zero), and the progressive tree of EIP-7916.
+//! Merkle trees of the SSZ specification, built from 32-byte chunks in their order: the bounded
+//! tree of phase 0 (a power of two of leaves, padded with zero), and the progressive tree of
+//! EIP-7916.
 
 use sha2::{Digest as _, Sha256};
 use std::sync::LazyLock;
@@ -10,8 +11,8 @@ pub(super) type Chunk = [u8; CHUNK_BYTES];
 /// Bytes of a chunk (SSZ: `BYTES_PER_CHUNK`).
 pub(super) const CHUNK_BYTES: usize = 32;
 
-/// Levels of a tree that hold data. A body of 16 MiB has less than 2^20 chunks; higher levels are zero padding and
-/// need no memory.
+/// Levels of a tree that hold data. A body of 16 MiB has less than 2^20 chunks; higher levels are
+/// zero padding and need no memory.
 const DATA_LEVELS: usize = 26;
 
 /// [`depth_of`] gives 0 to 64.
@@ -19,7 +20,11 @@ const DEPTHS: usize = u64::BITS as usize + 1;
 
 /// Hashes two nodes into their parent.
 pub(super) fn hash_pair(left: &Chunk, right: &Chunk) -> Chunk {
-    Sha256::new().chain_update(left).chain_update(right).finalize().into()
+    Sha256::new()
+        .chain_update(left)
+        .chain_update(right)
+        .finalize()
+        .into()
 }
 
 /// Mixes a length into the root of a list (SSZ: `mix_in_length`).
@@ -36,7 +41,9 @@ pub(super) fn uint64_chunk(value: u64) -> Chunk {
 
 /// The depth of the smallest tree that has `leaves` leaves.
 pub(super) fn depth_of(leaves: u64) -> u32 {
-    leaves.checked_next_power_of_two().map_or(u64::BITS, u64::trailing_zeros)
+    leaves
+        .checked_next_power_of_two()
+        .map_or(u64::BITS, u64::trailing_zeros)
 }
 
 /// A tree under construction.
@@ -62,12 +69,19 @@ pub(super) enum Tree {
 impl Tree {
     /// A bounded tree for up to `leaves` chunks.
     pub(super) fn bounded(leaves: u64) -> Self {
-        Self::Bounded { depth: depth_of(leaves), nodes: Nodes::new() }
+        Self::Bounded {
+            depth: depth_of(leaves),
+            nodes: Nodes::new(),
+        }
     }
 
     /// A progressive tree.
     pub(super) fn progressive() -> Self {
-        Self::Progressive { depth: 0, nodes: Nodes::new(), full: Vec::new() }
+        Self::Progressive {
+            depth: 0,
+            nodes: Nodes::new(),
+            full: Vec::new(),
+        }
     }
 
     /// Adds the next chunk. The caller has checked the limit of a bounded tree.
@@ -75,7 +89,8 @@ impl Tree {
         match self {
             Self::Bounded { nodes, .. } => nodes.push(chunk),
             Self::Progressive { depth, nodes, full } => {
-                // Close a subtree only when another chunk follows, so that no empty subtree is started.
+                // Close a subtree only when another chunk follows, so that no empty subtree is
+                // started.
                 if nodes.count == 1 << *depth {
                     full.push(nodes.root(*depth));
                     *nodes = Nodes::new();
@@ -96,7 +111,9 @@ impl Tree {
                     return zero;
                 }
                 let last = hash_pair(&nodes.root(*depth), &zero);
-                full.iter().rev().fold(last, |rest, tree| hash_pair(tree, &rest))
+                full.iter()
+                    .rev()
+                    .fold(last, |rest, tree| hash_pair(tree, &rest))
             }
         }
     }
@@ -110,13 +127,18 @@ pub(super) struct Nodes {
 
 impl Nodes {
     fn new() -> Self {
-        Self { pending: [[0; CHUNK_BYTES]; DATA_LEVELS], count: 0 }
+        Self {
+            pending: [[0; CHUNK_BYTES]; DATA_LEVELS],
+            count: 0,
+        }
     }
 
     fn push(&mut self, chunk: Chunk) {
         // The trailing ones of the count are the levels whose left sibling waits for this node.
         let level = self.count.trailing_ones() as usize;
-        let node = self.pending[..level].iter().fold(chunk, |node, left| hash_pair(left, &node));
+        let node = self.pending[..level]
+            .iter()
+            .fold(chunk, |node, left| hash_pair(left, &node));
         self.pending[level] = node;
         self.count += 1;
     }
@@ -126,7 +148,10 @@ impl Nodes {
         for level in 0..depth as usize {
             let waits = self.count >> level & 1 == 1;
             right = match (waits, right) {
-                (true, right) => Some(hash_pair(&self.pending[level], right.as_ref().unwrap_or(zero_hash(level)))),
+                (true, right) => Some(hash_pair(
+                    &self.pending[level],
+                    right.as_ref().unwrap_or(zero_hash(level)),
+                )),
                 (false, Some(node)) => Some(hash_pair(&node, zero_hash(level))),
                 (false, None) => None,
             };
@@ -144,7 +169,9 @@ impl Nodes {
 fn zero_hash(level: usize) -> &'static Chunk {
     static ROOTS: LazyLock<Vec<Chunk>> = LazyLock::new(|| {
         let zero = [0; CHUNK_BYTES];
-        std::iter::successors(Some(zero), |below| Some(hash_pair(below, below))).take(DEPTHS).collect()
+        std::iter::successors(Some(zero), |below| Some(hash_pair(below, below)))
+            .take(DEPTHS)
+            .collect()
     });
     &ROOTS[level]
 }

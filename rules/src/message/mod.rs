@@ -1,7 +1,8 @@
-//! Parses a request body into a [`SignRequest`] and computes its signing root; `types` has one file per signing type.
+//! Parses a request body into a [`SignRequest`] and computes its signing root; `types` has one file
+//! per signing type.
 //!
-//! Follows the consensus specification 1.7.0b4, the builder specification (registrations and request authentication),
-//! and the remote-signing API as clients actually use it.
+//! Follows the consensus specification 1.7.0b4, the builder specification (registrations and
+//! request authentication), and the remote-signing API as clients actually use it.
 //!
 //! ```text
 //! body -> json (a tree, read once) -> cursor (a value with its path) -> type: fields, schema, domain

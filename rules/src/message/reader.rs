@@ -40,7 +40,10 @@ impl Message {
     ) -> Self {
         let domain = Root(domain(kind, version, &fork_info.genesis_validators_root));
         Self {
-            signable: Signable { object: object.into(), domain },
+            signable: Signable {
+                object: object.into(),
+                domain,
+            },
             fork_version: Some(version),
             genesis_validators_root: Some(fork_info.genesis_validators_root),
             particulars: Particulars::default(),
@@ -55,7 +58,10 @@ impl Message {
     ) -> Self {
         let domain = Root(domain(kind, genesis_fork_version, &Root([0; 32])));
         Self {
-            signable: Signable { object: object.into(), domain },
+            signable: Signable {
+                object: object.into(),
+                domain,
+            },
             fork_version: None,
             genesis_validators_root: None,
             particulars: Particulars::default(),

@@ -1,7 +1,8 @@
 //! Parses a body into a [`SignRequest`].
 //!
-//! The signing root is always computed here; one sent by the client is only compared with it. Callers check that the
-//! key exists, that the chain is the cluster's, and that the message may be signed.
+//! The signing root is always computed here; one sent by the client is only compared with it.
+//! Callers check that the key exists, that the chain is the cluster's, and that the message may be
+//! signed.
 
 use super::cursor::Cursor;
 use super::domain::{self, ForkInfo};
@@ -28,7 +29,8 @@ pub struct SignRequest {
     pub signing_root: Root,
     /// What the signing root is made of.
     pub signable: Signable,
-    /// The chain that the request claims, where its type has one; compared with the cluster's before anything is signed.
+    /// The chain that the request claims, where its type has one; compared with the cluster's
+    /// before anything is signed.
     pub genesis_validators_root: Option<Root>,
     /// Which path the request takes.
     pub path: SignPath,
@@ -36,8 +38,8 @@ pub struct SignRequest {
     pub particulars: Particulars,
 }
 
-/// A request whose signature cannot be slashed. Cannot hold a block, an attestation or an exit: [`UnslashableType`]
-/// has no such case.
+/// A request whose signature cannot be slashed. Cannot hold a block, an attestation or an exit:
+/// [`UnslashableType`] has no such case.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unslashable {
     /// The validator.
@@ -49,8 +51,13 @@ pub struct Unslashable {
 }
 
 impl SignRequest {
-    /// Parses a request body and computes its signing root. The error text is meant for the client (status 400).
-    pub fn parse(public_key: PublicKey, body: &[u8], network: &Network) -> Result<Self, ParseError> {
+    /// Parses a request body and computes its signing root. The error text is meant for the client
+    /// (status 400).
+    pub fn parse(
+        public_key: PublicKey,
+        body: &[u8],
+        network: &Network,
+    ) -> Result<Self, ParseError> {
         Self::read(public_key, &Cursor::top(&Json::read(body)?)?, network)
     }
 
@@ -58,11 +65,25 @@ impl SignRequest {
     pub fn parse_commitment(body: &[u8], network: &Network) -> Result<Self, ParseError> {
         let json = Json::read(body)?;
         let body = Cursor::top(&json)?;
-        Self::read_as(SigningType::CommitBoost, commit_boost::consensus_key(&body)?, &body, network)
+        Self::read_as(
+            SigningType::CommitBoost,
+            commit_boost::consensus_key(&body)?,
+            &body,
+            network,
+        )
     }
 
-    pub(super) fn read(public_key: PublicKey, body: &Cursor<'_, '_>, network: &Network) -> Result<Self, ParseError> {
-        Self::read_as(signing_type(&body.field("type")?)?, public_key, body, network)
+    pub(super) fn read(
+        public_key: PublicKey,
+        body: &Cursor<'_, '_>,
+        network: &Network,
+    ) -> Result<Self, ParseError> {
+        Self::read_as(
+            signing_type(&body.field("type")?)?,
+            public_key,
+            body,
+            network,
+        )
     }
 
     fn read_as(
@@ -71,28 +92,46 @@ impl SignRequest {
         body: &Cursor<'_, '_>,
         network: &Network,
     ) -> Result<Self, ParseError> {
-        let (message, path) =
-            signing_type.read(body, network).map_err(|error| unknown_fork(body, network).unwrap_or(error))?;
+        let (message, path) = signing_type
+            .read(body, network)
+            .map_err(|error| unknown_fork(body, network).unwrap_or(error))?;
         let signing_root = message.signable.signing_root();
         let is_confirmed = compare_with_claim(body, signing_root);
-        // An unknown fork may have changed any container; only a matching root from the client shows otherwise.
+        // An unknown fork may have changed any container; only a matching root from the client
+        // shows otherwise.
         if is_confirmed != Ok(true)
-            && let Some((version, chain)) = message.fork_version.zip(message.genesis_validators_root)
+            && let Some((version, chain)) =
+                message.fork_version.zip(message.genesis_validators_root)
         {
             domain::check_known(version, chain, network)?;
         }
         is_confirmed?;
-        let Message { signable, genesis_validators_root, particulars, .. } = message;
-        Ok(Self { public_key, signing_type, signing_root, signable, genesis_validators_root, path, particulars })
+        let Message {
+            signable,
+            genesis_validators_root,
+            particulars,
+            ..
+        } = message;
+        Ok(Self {
+            public_key,
+            signing_type,
+            signing_root,
+            signable,
+            genesis_validators_root,
+            path,
+            particulars,
+        })
     }
 
     /// The request as an [`Unslashable`], if its type is one.
     #[must_use]
     pub fn unslashable(&self) -> Option<Unslashable> {
         match self.path {
-            SignPath::Local(kind) => {
-                Some(Unslashable { public_key: self.public_key, signing_root: self.signing_root, kind })
-            }
+            SignPath::Local(kind) => Some(Unslashable {
+                public_key: self.public_key,
+                signing_root: self.signing_root,
+                kind,
+            }),
             SignPath::Agreed(_) => None,
         }
     }
@@ -107,7 +146,8 @@ pub(super) fn signing_type(at: &Cursor<'_, '_>) -> Result<SigningType, ParseErro
     SigningType::by_name(name).ok_or_else(|| at.unknown("signing type", name, known))
 }
 
-/// Compares the client's root, under either field name, with the computed one. Returns `false` if it sent none.
+/// Compares the client's root, under either field name, with the computed one. Returns `false` if
+/// it sent none.
 fn compare_with_claim(body: &Cursor<'_, '_>, computed: Root) -> Result<bool, ParseError> {
     let mut is_confirmed = false;
     for name in ["signingRoot", "signing_root"] {
@@ -125,5 +165,10 @@ fn compare_with_claim(body: &Cursor<'_, '_>, computed: Root) -> Result<bool, Par
 /// Detects a likely cause of a parse error: the body is for a fork unknown to the network.
 fn unknown_fork(body: &Cursor<'_, '_>, network: &Network) -> Option<ParseError> {
     let fork_info = ForkInfo::read(body).ok()?;
-    domain::check_known(fork_info.current_version(), fork_info.genesis_validators_root, network).err()
+    domain::check_known(
+        fork_info.current_version(),
+        fork_info.genesis_validators_root,
+        network,
+    )
+    .err()
 }

@@ -1,8 +1,8 @@
-//! SSZ types as static [`Schema`] tables, and hash tree roots computed directly from JSON. Fields not in the schema are
-//! ignored.
+//! SSZ types as static [`Schema`] tables, and hash tree roots computed directly from JSON. Fields
+//! not in the schema are ignored.
 //!
-//! Bounded types: consensus specification, `ssz/simple-serialize.md`. Progressive types: EIP-7916 (lists) and EIP-7495
-//! (containers), used from Gloas on (EIP-7688).
+//! Bounded types: consensus specification, `ssz/simple-serialize.md`. Progressive types: EIP-7916
+//! (lists) and EIP-7495 (containers), used from Gloas on (EIP-7688).
 
 use super::cursor::Cursor;
 use super::error::ParseError;
@@ -40,7 +40,8 @@ pub(super) enum Schema {
     ProgressiveByteList,
     /// `ProgressiveBitlist`
     ProgressiveBitlist,
-    /// `ProgressiveContainer` whose positions are all active, as those of all signed types are. At most 256 fields.
+    /// `ProgressiveContainer` whose positions are all active, as those of all signed types are. At
+    /// most 256 fields.
     ProgressiveContainer(&'static [Field]),
 }
 
@@ -61,7 +62,11 @@ const CHUNK_BITS: u64 = 256;
 const UINT64_PER_CHUNK: u64 = 4;
 
 /// The hash tree root of the JSON value at `at`, read as `schema`.
-pub(super) fn hash_tree_root(schema: &Schema, at: &Cursor<'_, '_>, preset: &Preset) -> Result<Chunk, ParseError> {
+pub(super) fn hash_tree_root(
+    schema: &Schema,
+    at: &Cursor<'_, '_>,
+    preset: &Preset,
+) -> Result<Chunk, ParseError> {
     match schema {
         Schema::Bool => Ok(uint64_chunk(at.boolean()?.into())),
         Schema::Uint64 => Ok(uint64_chunk(at.uint64()?)),
@@ -75,7 +80,9 @@ pub(super) fn hash_tree_root(schema: &Schema, at: &Cursor<'_, '_>, preset: &Pres
         Schema::List(element, limit) => list_root(element, Some(limit(preset)), at, preset),
         Schema::ProgressiveList(element) => list_root(element, None, at, preset),
         Schema::Vector(element, length) => vector_root(element, *length, at, preset),
-        Schema::Container(fields) => fields_root(fields, Tree::bounded(fields.len() as u64), at, preset),
+        Schema::Container(fields) => {
+            fields_root(fields, Tree::bounded(fields.len() as u64), at, preset)
+        }
         Schema::ProgressiveContainer(fields) => {
             let root = fields_root(fields, Tree::progressive(), at, preset)?;
             Ok(hash_pair(&root, &active_fields(fields.len())))
@@ -83,7 +90,12 @@ pub(super) fn hash_tree_root(schema: &Schema, at: &Cursor<'_, '_>, preset: &Pres
     }
 }
 
-fn fields_root(fields: &[Field], mut tree: Tree, at: &Cursor<'_, '_>, preset: &Preset) -> Result<Chunk, ParseError> {
+fn fields_root(
+    fields: &[Field],
+    mut tree: Tree,
+    at: &Cursor<'_, '_>,
+    preset: &Preset,
+) -> Result<Chunk, ParseError> {
     for Field(name, schema) in fields {
         tree.push(hash_tree_root(schema, &at.field(name)?, preset)?);
     }
@@ -99,7 +111,12 @@ fn active_fields(count: usize) -> Chunk {
     chunk
 }
 
-fn list_root(element: &Schema, limit: Option<u64>, at: &Cursor<'_, '_>, preset: &Preset) -> Result<Chunk, ParseError> {
+fn list_root(
+    element: &Schema,
+    limit: Option<u64>,
+    at: &Cursor<'_, '_>,
+    preset: &Preset,
+) -> Result<Chunk, ParseError> {
     let elements = at.elements()?;
     let count = elements.len() as u64;
     check_limit(at, "elements", limit, count)?;
@@ -126,10 +143,18 @@ fn list_root(element: &Schema, limit: Option<u64>, at: &Cursor<'_, '_>, preset: 
     Ok(mix_in_length(&tree.root(), count))
 }
 
-fn vector_root(element: &Schema, length: u64, at: &Cursor<'_, '_>, preset: &Preset) -> Result<Chunk, ParseError> {
+fn vector_root(
+    element: &Schema,
+    length: u64,
+    at: &Cursor<'_, '_>,
+    preset: &Preset,
+) -> Result<Chunk, ParseError> {
     let elements = at.elements()?;
     if elements.len() as u64 != length {
-        return Err(at.error(format!("expected {length} elements, found {}", elements.len())));
+        return Err(at.error(format!(
+            "expected {length} elements, found {}",
+            elements.len()
+        )));
     }
     let mut tree = Tree::bounded(length);
     for item in elements {
@@ -173,7 +198,11 @@ fn bitvector_root(at: &Cursor<'_, '_>, bits: u64) -> Result<Chunk, ParseError> {
 /// A bit list in its serialized form ends with a delimiter bit, which is not part of the tree.
 fn bitlist_root(at: &Cursor<'_, '_>, limit: Option<u64>) -> Result<Chunk, ParseError> {
     let digits = at.hex_digits()?;
-    let last = if digits.is_empty() { 0 } else { last_byte(at, digits)? };
+    let last = if digits.is_empty() {
+        0
+    } else {
+        last_byte(at, digits)?
+    };
     let Some(delimiter) = last.checked_ilog2() else {
         return Err(at.error("a bit list must end with a delimiter bit"));
     };
@@ -183,8 +212,8 @@ fn bitlist_root(at: &Cursor<'_, '_>, limit: Option<u64>) -> Result<Chunk, ParseE
         Some(limit) => Tree::bounded(limit.div_ceil(CHUNK_BITS)),
         None => Tree::progressive(),
     };
-    // Push the chunks before the delimiter's, then the last chunk without the delimiter. Skip that chunk if it holds no
-    // other bits: it would change the shape of a progressive tree.
+    // Push the chunks before the delimiter's, then the last chunk without the delimiter. Skip that
+    // chunk if it holds no other bits: it would change the shape of a progressive tree.
     let last_chunk = (digits.len() - 1) / (2 * CHUNK_BYTES) * 2 * CHUNK_BYTES;
     push_bytes(&mut tree, at, &digits[..last_chunk])?;
     let mut chunk = [0_u8; CHUNK_BYTES];
@@ -216,12 +245,23 @@ fn last_byte(at: &Cursor<'_, '_>, digits: &[u8]) -> Result<u8, ParseError> {
 
 fn check_length(at: &Cursor<'_, '_>, expected: u64, digits: &[u8]) -> Result<(), ParseError> {
     let found = digits.len() as u64 / 2;
-    if found == expected { Ok(()) } else { Err(at.error(format!("expected {expected} bytes, found {found}"))) }
+    if found == expected {
+        Ok(())
+    } else {
+        Err(at.error(format!("expected {expected} bytes, found {found}")))
+    }
 }
 
-fn check_limit(at: &Cursor<'_, '_>, unit: &'static str, limit: Option<u64>, found: u64) -> Result<(), ParseError> {
+fn check_limit(
+    at: &Cursor<'_, '_>,
+    unit: &'static str,
+    limit: Option<u64>,
+    found: u64,
+) -> Result<(), ParseError> {
     match limit {
-        Some(limit) if found > limit => Err(at.error(format!("expected at most {limit} {unit}, found {found}"))),
+        Some(limit) if found > limit => {
+            Err(at.error(format!("expected at most {limit} {unit}, found {found}")))
+        }
         Some(_) | None => Ok(()),
     }
 }

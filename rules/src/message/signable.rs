@@ -1,7 +1,8 @@
-//! A message in the form that the keyholder checks: never a bare signing root, but what is hashed into it.
+//! A message in the form that the keyholder checks: never a bare signing root, but what is hashed
+//! into it.
 //!
-//! Blocks, attestations and exits come with their fields, so their slot or epochs are proved by the root and need not be
-//! believed.
+//! Blocks, attestations and exits come with their fields, so their slot or epochs are proved by the
+//! root and need not be believed.
 
 use super::domain::{DomainType, signing_root};
 use super::merkle::{Chunk, Tree, hash_pair, uint64_chunk};
@@ -27,9 +28,21 @@ pub struct Signable {
 #[expect(missing_docs, reason = "the specification's names")]
 pub enum SignedObject {
     /// `BeaconBlockHeader`, which has the root of its block.
-    Block { slot: Slot, proposer_index: u64, parent_root: Root, state_root: Root, body_root: Root },
+    Block {
+        slot: Slot,
+        proposer_index: u64,
+        parent_root: Root,
+        state_root: Root,
+        body_root: Root,
+    },
     /// `AttestationData`; a checkpoint is an epoch and a root.
-    Attestation { slot: Slot, index: u64, beacon_block_root: Root, source: (Epoch, Root), target: (Epoch, Root) },
+    Attestation {
+        slot: Slot,
+        index: u64,
+        beacon_block_root: Root,
+        source: (Epoch, Root),
+        target: (Epoch, Root),
+    },
     /// `VoluntaryExit`.
     Exit { epoch: Epoch, validator_index: u64 },
     /// The root of a message that needs no agreement.
@@ -43,7 +56,8 @@ impl Signable {
         signing_root(&self.object.root(), &self.domain.0)
     }
 
-    /// Whether the object belongs into its domain. A block, an attestation or an exit cannot pass as anything else.
+    /// Whether the object belongs into its domain. A block, an attestation or an exit cannot pass
+    /// as anything else.
     #[must_use]
     pub fn fits_domain(&self) -> bool {
         let is = |kind: &DomainType| self.domain.0.starts_with(&kind.0);
@@ -51,9 +65,13 @@ impl Signable {
             SignedObject::Block { .. } => is(&DOMAIN_BEACON_PROPOSER),
             SignedObject::Attestation { .. } => is(&DOMAIN_BEACON_ATTESTER),
             SignedObject::Exit { .. } => is(&DOMAIN_VOLUNTARY_EXIT),
-            SignedObject::Other(_) => {
-                ![DOMAIN_BEACON_PROPOSER, DOMAIN_BEACON_ATTESTER, DOMAIN_VOLUNTARY_EXIT].iter().any(is)
-            }
+            SignedObject::Other(_) => ![
+                DOMAIN_BEACON_PROPOSER,
+                DOMAIN_BEACON_ATTESTER,
+                DOMAIN_VOLUNTARY_EXIT,
+            ]
+            .iter()
+            .any(is),
         }
     }
 }
@@ -70,10 +88,17 @@ impl SignedObject {
     pub const fn duty(&self) -> Option<AgreedDuty> {
         match *self {
             Self::Block { slot, .. } => Some(AgreedDuty::Block { slot }),
-            Self::Attestation { source, target, .. } => {
-                Some(AgreedDuty::Attestation { source_epoch: source.0, target_epoch: target.0 })
-            }
-            Self::Exit { epoch, validator_index } => Some(AgreedDuty::VoluntaryExit { epoch, validator_index }),
+            Self::Attestation { source, target, .. } => Some(AgreedDuty::Attestation {
+                source_epoch: source.0,
+                target_epoch: target.0,
+            }),
+            Self::Exit {
+                epoch,
+                validator_index,
+            } => Some(AgreedDuty::VoluntaryExit {
+                epoch,
+                validator_index,
+            }),
             Self::Other(_) => None,
         }
     }
@@ -81,17 +106,36 @@ impl SignedObject {
     fn root(&self) -> Chunk {
         let checkpoint = |(epoch, root): (Epoch, Root)| hash_pair(&uint64_chunk(epoch), &root.0);
         match *self {
-            Self::Block { slot, proposer_index, parent_root, state_root, body_root } => {
-                container(&[uint64_chunk(slot), uint64_chunk(proposer_index), parent_root.0, state_root.0, body_root.0])
-            }
-            Self::Attestation { slot, index, beacon_block_root, source, target } => container(&[
+            Self::Block {
+                slot,
+                proposer_index,
+                parent_root,
+                state_root,
+                body_root,
+            } => container(&[
+                uint64_chunk(slot),
+                uint64_chunk(proposer_index),
+                parent_root.0,
+                state_root.0,
+                body_root.0,
+            ]),
+            Self::Attestation {
+                slot,
+                index,
+                beacon_block_root,
+                source,
+                target,
+            } => container(&[
                 uint64_chunk(slot),
                 uint64_chunk(index),
                 beacon_block_root.0,
                 checkpoint(source),
                 checkpoint(target),
             ]),
-            Self::Exit { epoch, validator_index } => container(&[uint64_chunk(epoch), uint64_chunk(validator_index)]),
+            Self::Exit {
+                epoch,
+                validator_index,
+            } => container(&[uint64_chunk(epoch), uint64_chunk(validator_index)]),
             Self::Other(root) => root.0,
         }
     }
@@ -111,7 +155,13 @@ mod tests {
     fn each_guarded_domain_takes_its_own_object_and_no_other() {
         let root = Root([7; 32]);
         let objects = [
-            SignedObject::Block { slot: 1, proposer_index: 2, parent_root: root, state_root: root, body_root: root },
+            SignedObject::Block {
+                slot: 1,
+                proposer_index: 2,
+                parent_root: root,
+                state_root: root,
+                body_root: root,
+            },
             SignedObject::Attestation {
                 slot: 1,
                 index: 0,
@@ -119,16 +169,35 @@ mod tests {
                 source: (0, root),
                 target: (1, root),
             },
-            SignedObject::Exit { epoch: 1, validator_index: 2 },
+            SignedObject::Exit {
+                epoch: 1,
+                validator_index: 2,
+            },
             SignedObject::Other(root),
         ];
         // The builder's domain differs from the proposer's in its last byte only.
-        let kinds = [([0, 0, 0, 0], 0), ([1, 0, 0, 0], 1), ([4, 0, 0, 0], 2), ([2, 0, 0, 0], 3), ([0, 0, 0, 1], 3)];
+        let kinds = [
+            ([0, 0, 0, 0], 0),
+            ([1, 0, 0, 0], 1),
+            ([4, 0, 0, 0], 2),
+            ([2, 0, 0, 0], 3),
+            ([0, 0, 0, 1], 3),
+        ];
         for (kind, fitting) in kinds {
             let mut domain = root;
             domain.0[..4].copy_from_slice(&kind);
-            let fits = |index: &usize| Signable { object: objects[*index], domain }.fits_domain();
-            assert_eq!((0..objects.len()).filter(fits).collect::<Vec<_>>(), [fitting], "{kind:?}");
+            let fits = |index: &usize| {
+                Signable {
+                    object: objects[*index],
+                    domain,
+                }
+                .fits_domain()
+            };
+            assert_eq!(
+                (0..objects.len()).filter(fits).collect::<Vec<_>>(),
+                [fitting],
+                "{kind:?}"
+            );
         }
     }
 }

@@ -1,10 +1,14 @@
-//! Selects the fork whose SSZ shape an object has. This never affects the domain, which comes from `fork_info` alone.
+//! Selects the fork whose SSZ shape an object has. This never affects the domain, which comes from
+//! `fork_info` alone.
 //!
-//! The chain decides, not our calendar: a fork's date may have moved since this binary or the network file was made.
+//! The chain decides, not our calendar: a fork's date may have moved since this binary or the
+//! network file was made.
 //!
-//! - A bare object has the fork whose version `fork_info` gives for its slot. An unknown version is rejected.
-//! - `{version, data}` has the fork named by `version` (case-insensitive). If that fork is scheduled, its shape must
-//!   match that of `fork_info` or of the calendar; only the name may differ (Electra and Fulu share a shape).
+//! - A bare object has the fork whose version `fork_info` gives for its slot. An unknown version is
+//!   rejected.
+//! - `{version, data}` has the fork named by `version` (case-insensitive). If that fork is
+//!   scheduled, its shape must match that of `fork_info` or of the calendar; only the name may
+//!   differ (Electra and Fulu share a shape).
 
 use super::cursor::Cursor;
 use super::domain::{ForkInfo, check_known};
@@ -21,22 +25,34 @@ pub(super) struct Versioned<'j, 'p> {
     pub(super) version: Option<(Fork, Cursor<'j, 'p>)>,
 }
 
-/// Unwraps `{version, data}`; anything without a `version` is bare. Versions before `first` do not have the object.
-pub(super) fn unwrap<'j, 'p, 's>(payload: &'s Cursor<'j, 'p>, first: Fork) -> Result<Versioned<'j, 's>, ParseError>
+/// Unwraps `{version, data}`; anything without a `version` is bare. Versions before `first` do not
+/// have the object.
+pub(super) fn unwrap<'j, 'p, 's>(
+    payload: &'s Cursor<'j, 'p>,
+    first: Fork,
+) -> Result<Versioned<'j, 's>, ParseError>
 where
     'p: 's,
 {
-    let Some(version) = payload.optional("version")? else { return Ok(Versioned { data: *payload, version: None }) };
+    let Some(version) = payload.optional("version")? else {
+        return Ok(Versioned {
+            data: *payload,
+            version: None,
+        });
+    };
     let name = version.text()?;
     let known = || Fork::ALL.iter().copied().filter(|fork| *fork >= first);
     match known().find(|fork| fork.name().eq_ignore_ascii_case(name)) {
-        Some(fork) => Ok(Versioned { data: payload.field("data")?, version: Some((fork, version)) }),
+        Some(fork) => Ok(Versioned {
+            data: payload.field("data")?,
+            version: Some((fork, version)),
+        }),
         None => Err(version.unknown("version", name, known().map(Fork::name))),
     }
 }
 
-/// The schema of the object, chosen by the rule at the head of this file. `schema` gives the schema of each fork; forks
-/// with the same static share a shape.
+/// The schema of the object, chosen by the rule at the head of this file. `schema` gives the schema
+/// of each fork; forks with the same static share a shape.
 pub(super) fn schema_of(
     object: &Versioned<'_, '_>,
     slot: Slot,
@@ -49,20 +65,27 @@ pub(super) fn schema_of(
 
     let scheduled = network.fork_at_slot(slot);
     let on_chain = match network.fork_of_version(version) {
-        // Dates up to Deneb's no longer move, and a network file may give several forks one version.
-        Some(named) if named >= Fork::Deneb && network.fork_version(scheduled) != Some(version) => named,
+        // Dates up to Deneb's no longer move, and a network file may give several forks one
+        // version.
+        Some(named) if named >= Fork::Deneb && network.fork_version(scheduled) != Some(version) => {
+            named
+        }
         Some(_) | None => scheduled,
     };
-    let fits = |fork: Fork| [on_chain, scheduled].into_iter().any(|other| std::ptr::eq(schema(fork), schema(other)));
+    let fits = |fork: Fork| {
+        [on_chain, scheduled]
+            .into_iter()
+            .any(|other| std::ptr::eq(schema(fork), schema(other)))
+    };
 
     match &object.version {
         None => {
             check_known(version, fork_info.genesis_validators_root, network)?;
             Ok(schema(on_chain))
         }
-        Some((fork, at)) if network.is_scheduled(*fork) && !fits(*fork) => {
-            Err(at.error(format!("{fork} does not fit slot {slot}, which belongs to {on_chain} on this network")))
-        }
+        Some((fork, at)) if network.is_scheduled(*fork) && !fits(*fork) => Err(at.error(format!(
+            "{fork} does not fit slot {slot}, which belongs to {on_chain} on this network"
+        ))),
         Some((fork, _)) => Ok(schema(*fork)),
     }
 }

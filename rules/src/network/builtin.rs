@@ -1,8 +1,9 @@
 //! The built-in networks.
 //!
-//! Schedules come from the networks' configuration files as shipped by Teku (2026-11); newer rows cite their source.
-//! Those files lack genesis validators roots and genesis times, so each was cross-checked in several public sources or
-//! is `None`. `minimal` has neither, since every test network has its own.
+//! Schedules come from the networks' configuration files as shipped by Teku (2026-11); newer rows
+//! cite their source. Those files lack genesis validators roots and genesis times, so each was
+//! cross-checked in several public sources or is `None`. `minimal` has neither, since every test
+//! network has its own.
 
 use super::fork::{Fork, ForkEntry, Version};
 use super::preset::Preset;
@@ -13,7 +14,8 @@ use crate::primitives::{Root, decode_fixed};
 struct Builtin {
     name: &'static str,
     preset: Preset,
-    /// Version and epoch of each fork from phase 0 on. Forks past the end are unknown to the network.
+    /// Version and epoch of each fork from phase 0 on. Forks past the end are unknown to the
+    /// network.
     forks: &'static [(u32, u64)],
     slot_duration_ms: u64,
     genesis_validators_root: Option<&'static str>,
@@ -21,14 +23,28 @@ struct Builtin {
 }
 
 /// The names, for error messages.
-pub(super) const NAMES: &[&str] =
-    &["mainnet", "hoodi", "sepolia", "plataberget", "holesky", "gnosis", "chiado", "lukso", "minimal"];
+pub(super) const NAMES: &[&str] = &[
+    "mainnet",
+    "hoodi",
+    "sepolia",
+    "plataberget",
+    "holesky",
+    "gnosis",
+    "chiado",
+    "lukso",
+    "minimal",
+];
 
 pub(super) fn by_name(name: &str) -> Option<Network> {
-    let builtin = BUILTIN.iter().find(|known| known.name.eq_ignore_ascii_case(name))?;
+    let builtin = BUILTIN
+        .iter()
+        .find(|known| known.name.eq_ignore_ascii_case(name))?;
     let mut forks = [ForkEntry::UNKNOWN; Fork::COUNT];
     for (entry, (version, epoch)) in forks.iter_mut().zip(builtin.forks) {
-        *entry = ForkEntry { version: Some(Version(version.to_be_bytes())), epoch: *epoch };
+        *entry = ForkEntry {
+            version: Some(Version(version.to_be_bytes())),
+            epoch: *epoch,
+        };
     }
     Some(Network {
         name: builtin.name.to_owned(),
@@ -36,7 +52,10 @@ pub(super) fn by_name(name: &str) -> Option<Network> {
         forks,
         slot_duration_ms: builtin.slot_duration_ms,
         // A test decodes every row.
-        genesis_validators_root: builtin.genesis_validators_root.and_then(|text| decode_fixed(text).ok()).map(Root),
+        genesis_validators_root: builtin
+            .genesis_validators_root
+            .and_then(|text| decode_fixed(text).ok())
+            .map(Root),
         genesis_time: builtin.genesis_time,
     })
 }
@@ -60,7 +79,9 @@ static BUILTIN: &[Builtin] = &[
             (0x0800_0000, NEVER),
         ],
         slot_duration_ms: 12_000,
-        genesis_validators_root: Some("4b363db94e286120d76eb905340fdd4e54bfe9f06bf33ff6cf5ad27f511bfe95"),
+        genesis_validators_root: Some(
+            "4b363db94e286120d76eb905340fdd4e54bfe9f06bf33ff6cf5ad27f511bfe95",
+        ),
         genesis_time: Some(1_606_824_023),
     },
     Builtin {
@@ -78,7 +99,9 @@ static BUILTIN: &[Builtin] = &[
             (0x8000_0910, NEVER),
         ],
         slot_duration_ms: 12_000,
-        genesis_validators_root: Some("212f13fc4df078b6cb7db228f1c8307566dcecf900867401a92023d7ba99cb5f"),
+        genesis_validators_root: Some(
+            "212f13fc4df078b6cb7db228f1c8307566dcecf900867401a92023d7ba99cb5f",
+        ),
         genesis_time: Some(1_742_213_400),
     },
     Builtin {
@@ -96,10 +119,13 @@ static BUILTIN: &[Builtin] = &[
             (0x9000_0076, 353_024),
         ],
         slot_duration_ms: 12_000,
-        genesis_validators_root: Some("d8ea171f3c94aea21ebc42a1ed61052acf3f9209c00e4efbaaddac09ed9b8078"),
+        genesis_validators_root: Some(
+            "d8ea171f3c94aea21ebc42a1ed61052acf3f9209c00e4efbaaddac09ed9b8078",
+        ),
         genesis_time: Some(1_655_733_600),
     },
-    // ethpandaops/glamsterdam-devnets, network-configs/devnet-8/metadata/config.yaml; genesis from ChainSafe/lodestar#9822.
+    // ethpandaops/glamsterdam-devnets, network-configs/devnet-8/metadata/config.yaml; genesis from
+    // ChainSafe/lodestar#9822.
     Builtin {
         name: "plataberget",
         preset: Preset::MAINNET,
@@ -115,7 +141,9 @@ static BUILTIN: &[Builtin] = &[
             (0x9000_0000, NEVER),
         ],
         slot_duration_ms: 12_000,
-        genesis_validators_root: Some("bb4a1a9e3f7f4e10edcd734e4acc3b5ffd4f830efe0af2748fa458cfee5d2658"),
+        genesis_validators_root: Some(
+            "bb4a1a9e3f7f4e10edcd734e4acc3b5ffd4f830efe0af2748fa458cfee5d2658",
+        ),
         genesis_time: Some(1_786_622_400),
     },
     Builtin {
@@ -131,7 +159,9 @@ static BUILTIN: &[Builtin] = &[
             (0x0701_7000, 165_120),
         ],
         slot_duration_ms: 12_000,
-        genesis_validators_root: Some("9143aa7c615a7f7115e2b6aac319c03529df8242ae705fba9df39b79c59fa8b1"),
+        genesis_validators_root: Some(
+            "9143aa7c615a7f7115e2b6aac319c03529df8242ae705fba9df39b79c59fa8b1",
+        ),
         genesis_time: Some(1_695_902_400),
     },
     Builtin {
@@ -148,7 +178,9 @@ static BUILTIN: &[Builtin] = &[
             (0x0700_0064, NEVER),
         ],
         slot_duration_ms: 5_000,
-        genesis_validators_root: Some("f5dcb5564e829aab27264b9becd5dfaa017085611224cb3036f573368dbb9d47"),
+        genesis_validators_root: Some(
+            "f5dcb5564e829aab27264b9becd5dfaa017085611224cb3036f573368dbb9d47",
+        ),
         genesis_time: Some(1_638_993_340),
     },
     Builtin {
@@ -165,7 +197,9 @@ static BUILTIN: &[Builtin] = &[
             (0x0700_006f, NEVER),
         ],
         slot_duration_ms: 5_000,
-        genesis_validators_root: Some("9d642dac73058fbf39c0ae41ab1e34e4d889043cb199851ded7095bc99eb4c1e"),
+        genesis_validators_root: Some(
+            "9d642dac73058fbf39c0ae41ab1e34e4d889043cb199851ded7095bc99eb4c1e",
+        ),
         genesis_time: Some(1_665_396_300),
     },
     Builtin {
@@ -182,7 +216,9 @@ static BUILTIN: &[Builtin] = &[
             (0x4200_0007, NEVER),
         ],
         slot_duration_ms: 12_000,
-        genesis_validators_root: Some("a27edd68cde5c396f499157945d062a010308ce5ed5719a6b1e12ad2a51b97e6"),
+        genesis_validators_root: Some(
+            "a27edd68cde5c396f499157945d062a010308ce5ed5719a6b1e12ad2a51b97e6",
+        ),
         genesis_time: None,
     },
     Builtin {

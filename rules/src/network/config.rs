@@ -1,16 +1,19 @@
-//! Parses the configuration format of the consensus specification, a flat YAML mapping, into a [`Network`].
+//! Parses the configuration format of the consensus specification, a flat YAML mapping, into a
+//! [`Network`].
 
 use super::fork::{Fork, ForkEntry, Version};
 use super::numbers::{self, Readings};
 use super::preset::Preset;
 use super::{FAR_FUTURE_EPOCH, Network};
 use crate::primitives::Epoch;
-use serde::de::{Deserialize, DeserializeOwned, Deserializer, Error as _, IgnoredAny, MapAccess, Visitor};
+use serde::de::{
+    Deserialize, DeserializeOwned, Deserializer, Error as _, IgnoredAny, MapAccess, Visitor,
+};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// The keys that give the length of a slot, each with its unit in milliseconds. With the name of a fork appended, they
-/// give the length from that fork on.
+/// The keys that give the length of a slot, each with its unit in milliseconds. With the name of a
+/// fork appended, they give the length from that fork on.
 const SLOT_LENGTHS: [(&str, u64); 2] = [("SLOT_DURATION_MS", 1), ("SECONDS_PER_SLOT", 1000)];
 
 /// A list of slot lengths by epoch (EIP-8198).
@@ -57,16 +60,27 @@ pub(super) fn read(text: &str, name: &str) -> Result<Network, NetworkError> {
     {
         keys = data;
     }
-    let slot_duration_ms = match (keys.uint64("SLOT_DURATION_MS")?, keys.uint64("SECONDS_PER_SLOT")?) {
+    let slot_duration_ms = match (
+        keys.uint64("SLOT_DURATION_MS")?,
+        keys.uint64("SECONDS_PER_SLOT")?,
+    ) {
         (Some(0), _) => return Err(keys.invalid("SLOT_DURATION_MS", "more than zero")),
         (None, Some(0)) => return Err(keys.invalid("SECONDS_PER_SLOT", "more than zero")),
         (Some(milliseconds), _) => milliseconds,
         (None, Some(seconds)) => seconds.saturating_mul(1000),
-        (None, None) => return Err(NetworkError::Invalid("SLOT_DURATION_MS: missing".to_owned())),
+        (None, None) => {
+            return Err(NetworkError::Invalid(
+                "SLOT_DURATION_MS: missing".to_owned(),
+            ));
+        }
     };
 
     let network = Network {
-        name: keys.text("CONFIG_NAME").filter(|name| !name.is_empty()).unwrap_or(name).to_owned(),
+        name: keys
+            .text("CONFIG_NAME")
+            .filter(|name| !name.is_empty())
+            .unwrap_or(name)
+            .to_owned(),
         preset: preset(&keys)?,
         forks: schedule(&keys)?,
         slot_duration_ms,
@@ -84,18 +98,29 @@ fn check_slot_length_is_constant(keys: &Keys, network: &Network) -> Result<(), N
         let differs = |length: u64| length.saturating_mul(unit_ms) != network.slot_duration_ms();
 
         for key in keys.values.keys() {
-            let Some(fork) = key.strip_prefix(name).and_then(|suffix| suffix.strip_prefix('_')) else { continue };
+            let Some(fork) = key
+                .strip_prefix(name)
+                .and_then(|suffix| suffix.strip_prefix('_'))
+            else {
+                continue;
+            };
             if let Some(epoch) = scheduled_epoch(keys, network, fork)?
                 && keys.uint64(key)?.is_some_and(differs)
             {
-                return Err(NetworkError::SlotLengthChanges { key: key.clone(), epoch });
+                return Err(NetworkError::SlotLengthChanges {
+                    key: key.clone(),
+                    epoch,
+                });
             }
         }
 
         for entry in &keys.slot_schedule {
             let epoch = entry.number("EPOCH", numbers::epoch)?.unwrap_or_default();
             if !means_never(network, epoch) && entry.uint64(name)?.is_some_and(differs) {
-                return Err(NetworkError::SlotLengthChanges { key: SLOT_SCHEDULE.to_owned(), epoch });
+                return Err(NetworkError::SlotLengthChanges {
+                    key: SLOT_SCHEDULE.to_owned(),
+                    epoch,
+                });
             }
         }
     }
@@ -104,18 +129,30 @@ fn check_slot_length_is_constant(keys: &Keys, network: &Network) -> Result<(), N
 
 fn check_forks_are_known(keys: &Keys, network: &Network) -> Result<(), NetworkError> {
     for key in keys.values.keys() {
-        let Some(fork) = key.strip_suffix("_FORK_EPOCH") else { continue };
+        let Some(fork) = key.strip_suffix("_FORK_EPOCH") else {
+            continue;
+        };
         let is_known = fork == "GENESIS" || Fork::ALL.iter().any(|known| known.name() == fork);
         if !is_known && let Some(epoch) = scheduled_epoch(keys, network, fork)? {
-            return Err(NetworkError::UnknownFork { fork: fork.to_owned(), epoch });
+            return Err(NetworkError::UnknownFork {
+                fork: fork.to_owned(),
+                epoch,
+            });
         }
     }
     Ok(())
 }
 
 /// The first epoch of a fork, unless the file leaves it open.
-fn scheduled_epoch(keys: &Keys, network: &Network, fork: &str) -> Result<Option<Epoch>, NetworkError> {
-    if keys.text(&format!("{fork}_FORK_EPOCH")).is_none_or(str::is_empty) {
+fn scheduled_epoch(
+    keys: &Keys,
+    network: &Network,
+    fork: &str,
+) -> Result<Option<Epoch>, NetworkError> {
+    if keys
+        .text(&format!("{fork}_FORK_EPOCH"))
+        .is_none_or(str::is_empty)
+    {
         return Ok(None);
     }
 
@@ -123,7 +160,8 @@ fn scheduled_epoch(keys: &Keys, network: &Network, fork: &str) -> Result<Option<
     Ok((!means_never(network, epoch)).then_some(epoch))
 }
 
-/// Test networks often write a large number for "never". The usual one is decades away even with the shortest epochs.
+/// Test networks often write a large number for "never". The usual one is decades away even with
+/// the shortest epochs.
 const fn means_never(network: &Network, epoch: Epoch) -> bool {
     const CENTURY_MS: u64 = 100 * 365 * 24 * 60 * 60 * 1000;
     epoch >= 99_999_999 || epoch.saturating_mul(network.epoch_duration_ms()) >= CENTURY_MS
@@ -138,13 +176,22 @@ fn parse<T: DeserializeOwned>(text: &str) -> Result<T, serde_saphyr::Error> {
 fn preset(keys: &Keys) -> Result<Preset, NetworkError> {
     /// Keeps the product of two limits from overflowing; no network comes close.
     const LIMIT_MAX: u64 = 1 << 24;
-    let base = keys.text("PRESET_BASE").unwrap_or("mainnet").to_ascii_lowercase();
-    let mut preset =
-        Preset::by_name(&base).ok_or_else(|| keys.invalid("PRESET_BASE", &format!("one of {:?}", Preset::NAMES)))?;
+    let base = keys
+        .text("PRESET_BASE")
+        .unwrap_or("mainnet")
+        .to_ascii_lowercase();
+    let mut preset = Preset::by_name(&base)
+        .ok_or_else(|| keys.invalid("PRESET_BASE", &format!("one of {:?}", Preset::NAMES)))?;
     for (key, value) in [
         ("SLOTS_PER_EPOCH", &mut preset.slots_per_epoch),
-        ("MAX_COMMITTEES_PER_SLOT", &mut preset.max_committees_per_slot),
-        ("MAX_VALIDATORS_PER_COMMITTEE", &mut preset.max_validators_per_committee),
+        (
+            "MAX_COMMITTEES_PER_SLOT",
+            &mut preset.max_committees_per_slot,
+        ),
+        (
+            "MAX_VALIDATORS_PER_COMMITTEE",
+            &mut preset.max_validators_per_committee,
+        ),
         ("SYNC_COMMITTEE_SIZE", &mut preset.sync_committee_size),
     ] {
         match keys.uint64(key)? {
@@ -159,10 +206,15 @@ fn preset(keys: &Keys) -> Result<Preset, NetworkError> {
 fn schedule(keys: &Keys) -> Result<[ForkEntry; Fork::COUNT], NetworkError> {
     let genesis = keys.version(Fork::Phase0)?;
     if genesis.is_none() {
-        return Err(NetworkError::Invalid("GENESIS_FORK_VERSION: missing".to_owned()));
+        return Err(NetworkError::Invalid(
+            "GENESIS_FORK_VERSION: missing".to_owned(),
+        ));
     }
     let mut forks = [ForkEntry::UNKNOWN; Fork::COUNT];
-    forks[Fork::Phase0 as usize] = ForkEntry { version: genesis, epoch: 0 };
+    forks[Fork::Phase0 as usize] = ForkEntry {
+        version: genesis,
+        epoch: 0,
+    };
     let mut before = Fork::Phase0;
     for fork in Fork::ALL.iter().copied().skip(1) {
         let version = keys.version(fork)?;
@@ -173,7 +225,9 @@ fn schedule(keys: &Keys) -> Result<[ForkEntry; Fork::COUNT], NetworkError> {
             )));
         }
         if epoch < forks[before as usize].epoch {
-            return Err(NetworkError::Invalid(format!("{fork}_FORK_EPOCH is {epoch}, before {before}_FORK_EPOCH")));
+            return Err(NetworkError::Invalid(format!(
+                "{fork}_FORK_EPOCH is {epoch}, before {before}_FORK_EPOCH"
+            )));
         }
         forks[fork as usize] = ForkEntry { version, epoch };
         before = fork;
@@ -182,7 +236,11 @@ fn schedule(keys: &Keys) -> Result<[ForkEntry; Fork::COUNT], NetworkError> {
 }
 
 fn version_key(fork: Fork) -> String {
-    if fork == Fork::Phase0 { "GENESIS_FORK_VERSION".to_owned() } else { format!("{fork}_FORK_VERSION") }
+    if fork == Fork::Phase0 {
+        "GENESIS_FORK_VERSION".to_owned()
+    } else {
+        format!("{fork}_FORK_VERSION")
+    }
 }
 
 /// A beacon node's answer to `/eth/v1/config/spec`.
@@ -226,10 +284,16 @@ impl Keys {
     }
 
     fn fork_epoch(&self, fork: &str) -> Result<Epoch, NetworkError> {
-        Ok(self.number(&format!("{fork}_FORK_EPOCH"), numbers::epoch)?.unwrap_or(FAR_FUTURE_EPOCH))
+        Ok(self
+            .number(&format!("{fork}_FORK_EPOCH"), numbers::epoch)?
+            .unwrap_or(FAR_FUTURE_EPOCH))
     }
 
-    fn number(&self, key: &str, parse: fn(&str) -> Option<u64>) -> Result<Option<u64>, NetworkError> {
+    fn number(
+        &self,
+        key: &str,
+        parse: fn(&str) -> Option<u64>,
+    ) -> Result<Option<u64>, NetworkError> {
         self.text(key)
             .map(|text| parse(text).ok_or_else(|| self.invalid(key, "a decimal number below 2^64")))
             .transpose()
@@ -237,8 +301,13 @@ impl Keys {
 
     fn version(&self, fork: Fork) -> Result<Option<Version>, NetworkError> {
         let key = version_key(fork);
-        let Some(text) = self.text(&key) else { return Ok(None) };
-        let all: Vec<&str> = Fork::ALL.iter().filter_map(|fork| self.text(&version_key(*fork))).collect();
+        let Some(text) = self.text(&key) else {
+            return Ok(None);
+        };
+        let all: Vec<&str> = Fork::ALL
+            .iter()
+            .filter_map(|fork| self.text(&version_key(*fork)))
+            .collect();
         let readings = Readings::of(text);
         match (readings.settle(&all), readings.decimal) {
             (Some(version), _) => Ok(Some(version)),
@@ -252,7 +321,12 @@ impl Keys {
 
     fn invalid(&self, key: &str, expected: &str) -> NetworkError {
         const SHOWN_CHARS: usize = 100;
-        let found: String = self.text(key).unwrap_or_default().chars().take(SHOWN_CHARS).collect();
+        let found: String = self
+            .text(key)
+            .unwrap_or_default()
+            .chars()
+            .take(SHOWN_CHARS)
+            .collect();
         NetworkError::Invalid(format!("{key}: expected {expected}, found {found:?}"))
     }
 }
@@ -274,10 +348,17 @@ impl<'de> Deserialize<'de> for Keys {
                     if Keys::is_known(&key) {
                         let value = access.next_value::<Option<String>>()?.unwrap_or_default();
                         if keys.values.insert(key.clone(), value).is_some() {
-                            return Err(A::Error::custom(format!("{} is given twice", key.escape_debug())));
+                            return Err(A::Error::custom(format!(
+                                "{} is given twice",
+                                key.escape_debug()
+                            )));
                         }
                     } else if key == SLOT_SCHEDULE {
-                        keys.slot_schedule.extend(access.next_value::<Option<Vec<Keys>>>()?.unwrap_or_default());
+                        keys.slot_schedule.extend(
+                            access
+                                .next_value::<Option<Vec<Keys>>>()?
+                                .unwrap_or_default(),
+                        );
                     } else {
                         access.next_value::<IgnoredAny>()?;
                     }

@@ -78,5 +78,8 @@ pub struct ForkEntry {
 
 impl ForkEntry {
     /// A fork that the network does not name.
-    pub const UNKNOWN: Self = Self { version: None, epoch: FAR_FUTURE_EPOCH };
+    pub const UNKNOWN: Self = Self {
+        version: None,
+        epoch: FAR_FUTURE_EPOCH,
+    };
 }

@@ -3,7 +3,8 @@
 use super::{FAR_FUTURE_EPOCH, Network, Version};
 use crate::primitives::{Epoch, decode_fixed};
 
-/// The possible readings of a fork version. YAML treats `0x01017000` as a number and may rewrite it as `16871424`.
+/// The possible readings of a fork version. YAML treats `0x01017000` as a number and may rewrite it
+/// as `16871424`.
 #[derive(Clone, Copy)]
 pub(super) struct Readings {
     pub(super) hexadecimal: Option<Version>,
@@ -13,20 +14,27 @@ pub(super) struct Readings {
 impl Readings {
     pub(super) fn of(text: &str) -> Self {
         // No program writes a number with a sign or leading zeros.
-        let number = text.parse::<u32>().ok().filter(|number| number.to_string() == text);
+        let number = text
+            .parse::<u32>()
+            .ok()
+            .filter(|number| number.to_string() == text);
         Self {
             hexadecimal: decode_fixed(text).ok().map(Version),
             decimal: number.map(|number| Version(number.to_be_bytes())),
         }
     }
 
-    /// Eight digits fit both readings. Uses `all` versions in the file, from genesis on, to choose one.
+    /// Eight digits fit both readings. Uses `all` versions in the file, from genesis on, to choose
+    /// one.
     pub(super) fn settle(self, all: &[&str]) -> Option<Version> {
         if self.hexadecimal.is_none() || self.decimal.is_none() {
             return self.hexadecimal.or(self.decimal);
         }
         let has_decimal = all.iter().any(|text| Self::of(text).hexadecimal.is_none());
-        match (has_decimal || differ_in_first_byte(all), lacks_prefixes(all)) {
+        match (
+            has_decimal || differ_in_first_byte(all),
+            lacks_prefixes(all),
+        ) {
             (true, false) => self.decimal,
             (false, true) => self.hexadecimal,
             (true, true) | (false, false) => None,
@@ -34,22 +42,36 @@ impl Readings {
     }
 }
 
-/// Whether these are decimal versions of a network that counts its forks in the first byte, as most do.
+/// Whether these are decimal versions of a network that counts its forks in the first byte, as most
+/// do.
 fn differ_in_first_byte(all: &[&str]) -> bool {
     let end = |text: &&str| Readings::of(text).decimal.map(|Version([_, end @ ..])| end);
-    let [genesis, later @ ..] = all else { return false };
-    !later.is_empty() && later.iter().all(|text| text != genesis && end(text).is_some() && end(text) == end(genesis))
+    let [genesis, later @ ..] = all else {
+        return false;
+    };
+    !later.is_empty()
+        && later
+            .iter()
+            .all(|text| text != genesis && end(text).is_some() && end(text) == end(genesis))
 }
 
 /// Whether these are hexadecimal versions without `0x`.
 fn lacks_prefixes(all: &[&str]) -> bool {
-    let [genesis, later @ ..] = all else { return false };
+    let [genesis, later @ ..] = all else {
+        return false;
+    };
     let is_bare = |text: &&str| text.len() == 8 && Readings::of(text).decimal.is_none();
-    let mut public = Network::NAMES.iter().filter_map(|name| Network::by_name(name));
-    let is_public = public.any(|network| network.genesis_fork_version().to_string() == format!("0x{genesis}"));
-    // Most networks count their forks in the first byte, which changes every digit of a decimal number.
-    let share_their_end =
-        !later.is_empty() && later.iter().all(|text| text != genesis && text.get(2..) == genesis.get(2..));
+    let mut public = Network::NAMES
+        .iter()
+        .filter_map(|name| Network::by_name(name));
+    let is_public =
+        public.any(|network| network.genesis_fork_version().to_string() == format!("0x{genesis}"));
+    // Most networks count their forks in the first byte, which changes every digit of a decimal
+    // number.
+    let share_their_end = !later.is_empty()
+        && later
+            .iter()
+            .all(|text| text != genesis && text.get(2..) == genesis.get(2..));
     all.iter().any(is_bare) || (genesis.len() == 8 && (is_public || share_their_end))
 }
 
@@ -60,7 +82,11 @@ pub(super) fn uint64(text: &str) -> Option<u64> {
 
 /// Parses an epoch. A float cannot hold 2^64 - 1, so that value may appear rounded or as infinity.
 pub(super) fn epoch(text: &str) -> Option<Epoch> {
-    let is_rounded = text.parse::<f64>().is_ok_and(|number| (1.8e19..1.9e19).contains(&number));
-    let is_infinite = [".inf", "inf", "infinity"].iter().any(|word| word.eq_ignore_ascii_case(text));
+    let is_rounded = text
+        .parse::<f64>()
+        .is_ok_and(|number| (1.8e19..1.9e19).contains(&number));
+    let is_infinite = [".inf", "inf", "infinity"]
+        .iter()
+        .any(|word| word.eq_ignore_ascii_case(text));
     uint64(text).or((is_rounded || is_infinite).then_some(FAR_FUTURE_EPOCH))
 }

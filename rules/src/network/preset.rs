@@ -1,7 +1,8 @@
 //! Presets: the SSZ limits that differ between networks and affect signed messages.
 //!
-//! Source: `presets/{mainnet,minimal}` of the consensus specification 1.7.0b4, and the gnosis preset as Lighthouse
-//! ships it. Values that are equal in all presets are defined next to their containers.
+//! Source: `presets/{mainnet,minimal}` of the consensus specification 1.7.0b4, and the gnosis
+//! preset as Lighthouse ships it. Values that are equal in all presets are defined next to their
+//! containers.
 
 /// Limits of SSZ types, and the length of an epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,7 +35,10 @@ impl Preset {
     };
 
     /// The gnosis preset: like mainnet's, with half as many slots per epoch.
-    pub const GNOSIS: Self = Self { slots_per_epoch: 16, ..Self::MAINNET };
+    pub const GNOSIS: Self = Self {
+        slots_per_epoch: 16,
+        ..Self::MAINNET
+    };
 
     /// The presets that a `PRESET_BASE` may name.
     pub const NAMES: &'static [&'static str] = &["mainnet", "minimal", "gnosis"];

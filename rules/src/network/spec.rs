@@ -12,7 +12,8 @@ const GENESIS_VERSION: &str = "GENESIS_FORK_VERSION";
 const SLOT_DURATION: &str = "SLOT_DURATION_MS";
 const SLOTS_PER_EPOCH: &str = "SLOTS_PER_EPOCH";
 
-/// A network as exchanged between nodes and stored on disk. Uses string keys, since versions may know different ones.
+/// A network as exchanged between nodes and stored on disk. Uses string keys, since versions may
+/// know different ones.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkSpec {
     /// Display name; not compared between specs.
@@ -45,18 +46,35 @@ impl NetworkSpec {
             (SLOT_DURATION, network.slot_duration_ms()),
             (SLOTS_PER_EPOCH, preset.slots_per_epoch),
             ("MAX_COMMITTEES_PER_SLOT", preset.max_committees_per_slot),
-            ("MAX_VALIDATORS_PER_COMMITTEE", preset.max_validators_per_committee),
+            (
+                "MAX_VALIDATORS_PER_COMMITTEE",
+                preset.max_validators_per_committee,
+            ),
             ("SYNC_COMMITTEE_SIZE", preset.sync_committee_size),
         ];
         let values = numbers
             .into_iter()
-            .chain(network.genesis_time().filter(|_| has_clock).map(|time| (GENESIS_TIME, time)))
+            .chain(
+                network
+                    .genesis_time()
+                    .filter(|_| has_clock)
+                    .map(|time| (GENESIS_TIME, time)),
+            )
             .map(|(key, number)| (key, number.to_string()))
-            .chain(network.genesis_validators_root().map(|root| (ROOT, root.to_string())))
+            .chain(
+                network
+                    .genesis_validators_root()
+                    .map(|root| (ROOT, root.to_string())),
+            )
             .chain([(GENESIS_VERSION, network.genesis_fork_version().to_string())]);
         let dated = |fork: &Fork| {
-            let version = network.fork_version(*fork).filter(|_| network.is_scheduled(*fork))?;
-            Some((fork.name().to_owned(), (version.to_string(), network.fork_epoch(*fork))))
+            let version = network
+                .fork_version(*fork)
+                .filter(|_| network.is_scheduled(*fork))?;
+            Some((
+                fork.name().to_owned(),
+                (version.to_string(), network.fork_epoch(*fork)),
+            ))
         };
         Self {
             name: network.name().to_owned(),
@@ -65,7 +83,8 @@ impl NetworkSpec {
         }
     }
 
-    /// Compares with the cluster's identity, which holds only the genesis validators root and a network name.
+    /// Compares with the cluster's identity, which holds only the genesis validators root and a
+    /// network name.
     pub fn check_identity(&self, identity: &ClusterIdentity) -> Result<(), OtherNetwork> {
         let root = identity.genesis_validators_root;
         let mut values = BTreeMap::from([(ROOT.to_owned(), root.to_string())]);
@@ -73,20 +92,36 @@ impl NetworkSpec {
         if !self.name.eq_ignore_ascii_case(&identity.network)
             && let Some(public) = Network::by_name(&identity.network)
         {
-            values.insert(GENESIS_VERSION.to_owned(), public.genesis_fork_version().to_string());
+            values.insert(
+                GENESIS_VERSION.to_owned(),
+                public.genesis_fork_version().to_string(),
+            );
         }
-        self.check(&Self { name: identity.network.clone(), values, forks: BTreeMap::new() }, 0)
+        self.check(
+            &Self {
+                name: identity.network.clone(),
+                values,
+                forks: BTreeMap::new(),
+            },
+            0,
+        )
     }
 
-    /// Checks that this is compatible with `expected` at `now_ms` (milliseconds since the Unix epoch), and reports the
-    /// first conflict. Extra keys are allowed, and so are other dates for forks that are still to come or later than
-    /// Deneb, because schedules are corrected one node at a time. Deneb's is the last date that a signature depends on.
+    /// Checks that this is compatible with `expected` at `now_ms` (milliseconds since the Unix
+    /// epoch), and reports the first conflict. Extra keys are allowed, and so are other dates for
+    /// forks that are still to come or later than Deneb, because schedules are corrected one node
+    /// at a time. Deneb's is the last date that a signature depends on.
     pub fn check(&self, expected: &Self, now_ms: u64) -> Result<(), OtherNetwork> {
-        let is_settled = |name: &str| Fork::ALL.iter().any(|fork| *fork <= Fork::Deneb && fork.name() == name);
+        let is_settled = |name: &str| {
+            Fork::ALL
+                .iter()
+                .any(|fork| *fork <= Fork::Deneb && fork.name() == name)
+        };
         self.compare(expected, now_ms, is_settled)
     }
 
-    /// Like [`Self::check`], but every fork that has begun needs the same date, as earlier versions demand.
+    /// Like [`Self::check`], but every fork that has begun needs the same date, as earlier versions
+    /// demand.
     #[must_use]
     pub fn shares_past_with(&self, expected: &Self, now_ms: u64) -> bool {
         self.compare(expected, now_ms, |_| true).is_ok()
@@ -105,7 +140,10 @@ impl NetworkSpec {
             found_value,
             expected_value,
         };
-        for key in [ROOT, GENESIS_VERSION].into_iter().chain(self.values.keys().map(String::as_str)) {
+        for key in [ROOT, GENESIS_VERSION]
+            .into_iter()
+            .chain(self.values.keys().map(String::as_str))
+        {
             if let (Some(found), Some(wanted)) = (self.values.get(key), expected.values.get(key))
                 && found != wanted
             {
@@ -116,11 +154,17 @@ impl NetworkSpec {
         for (fork, wanted) in &expected.forks {
             let found = self.forks.get(fork);
             let first = found.map_or(wanted.1, |found| found.1.min(wanted.1));
-            // Without a clock, a fork counts as started if both sides schedule it, or if it is active at genesis.
+            // Without a clock, a fork counts as started if both sides schedule it, or if it is
+            // active at genesis.
             let has_begun = now.map_or(found.is_some() || first == 0, |now| first <= now);
             let has_other_version = found.is_some_and(|found| found.0 != wanted.0);
-            if has_begun && (has_other_version || (found != Some(wanted) && needs_same_date(fork))) {
-                return Err(other(&format!("fork {fork}"), schedule(found), schedule(Some(wanted))));
+            if has_begun && (has_other_version || (found != Some(wanted) && needs_same_date(fork)))
+            {
+                return Err(other(
+                    &format!("fork {fork}"),
+                    schedule(found),
+                    schedule(Some(wanted)),
+                ));
             }
         }
         Ok(())
@@ -133,21 +177,42 @@ impl NetworkSpec {
         let forks = forks.into_iter().filter_map(|fork| {
             let here = self.forks.get(fork);
             let there = other.forks.get(fork);
-            (here != there).then(|| format!("fork {fork} is {} there and {} here", schedule(there), schedule(here)))
+            (here != there).then(|| {
+                format!(
+                    "fork {fork} is {} there and {} here",
+                    schedule(there),
+                    schedule(here)
+                )
+            })
         });
-        let [here, there] = [self, other].map(|spec| spec.values.get(GENESIS_TIME).map_or("not set", String::as_str));
-        forks.chain((here != there).then(|| format!("{GENESIS_TIME} is {there} there and {here} here"))).collect()
+        let [here, there] = [self, other].map(|spec| {
+            spec.values
+                .get(GENESIS_TIME)
+                .map_or("not set", String::as_str)
+        });
+        forks
+            .chain(
+                (here != there).then(|| format!("{GENESIS_TIME} is {there} there and {here} here")),
+            )
+            .collect()
     }
 
     fn epoch_at(&self, now_ms: u64) -> Option<Epoch> {
         let number = |key| self.values.get(key)?.parse::<u64>().ok();
-        let clock = SlotClock::new(number(GENESIS_TIME)?, number(SLOT_DURATION)?, number(SLOTS_PER_EPOCH)?)?;
+        let clock = SlotClock::new(
+            number(GENESIS_TIME)?,
+            number(SLOT_DURATION)?,
+            number(SLOTS_PER_EPOCH)?,
+        )?;
         Some(clock.epoch_at(now_ms))
     }
 }
 
 fn schedule(fork: Option<&(String, Epoch)>) -> String {
-    fork.map_or_else(|| "unscheduled".to_owned(), |(version, epoch)| format!("{version} from epoch {epoch}"))
+    fork.map_or_else(
+        || "unscheduled".to_owned(),
+        |(version, epoch)| format!("{version} from epoch {epoch}"),
+    )
 }
 
 #[cfg(test)]
@@ -163,40 +228,74 @@ mod tests {
     fn devnet(more: &str, has_clock: bool) -> NetworkSpec {
         let text = format!("GENESIS_FORK_VERSION: 0x00000009\nSECONDS_PER_SLOT: 12\n{more}\n");
         let network = Network::from_yaml(&text, "devnet").unwrap();
-        NetworkSpec::of(&network.with_genesis_validators_root(Root([7; 32])).with_genesis_time(1), has_clock)
+        NetworkSpec::of(
+            &network
+                .with_genesis_validators_root(Root([7; 32]))
+                .with_genesis_time(1),
+            has_clock,
+        )
     }
 
     #[test]
     fn what_never_changes_must_be_equal() {
         for (more, said) in [
-            ("SLOT_DURATION_MS: 6000", "SLOT_DURATION_MS is 6000, not 12000"),
+            (
+                "SLOT_DURATION_MS: 6000",
+                "SLOT_DURATION_MS is 6000, not 12000",
+            ),
             ("PRESET_BASE: gnosis", "SLOTS_PER_EPOCH is 16, not 32"),
-            ("SYNC_COMMITTEE_SIZE: 32", "SYNC_COMMITTEE_SIZE is 32, not 512"),
+            (
+                "SYNC_COMMITTEE_SIZE: 32",
+                "SYNC_COMMITTEE_SIZE is 32, not 512",
+            ),
         ] {
-            let refused = devnet(more, true).check(&devnet("", true), NOW_MS).unwrap_err();
+            let refused = devnet(more, true)
+                .check(&devnet("", true), NOW_MS)
+                .unwrap_err();
             assert!(refused.to_string().ends_with(said), "{refused}");
         }
-        assert_eq!(devnet("CONFIG_NAME: renamed", false).check(&devnet("", true), NOW_MS), Ok(()));
+        assert_eq!(
+            devnet("CONFIG_NAME: renamed", false).check(&devnet("", true), NOW_MS),
+            Ok(())
+        );
     }
 
     #[test]
     fn schedules_may_differ_about_the_future_alone() {
         let fits = |found: Option<u64>, expected: Option<u64>, has_clock| {
-            let spec = |at: Option<u64>| devnet(&at.map(|at| format!("{ALTAIR} {at}")).unwrap_or_default(), has_clock);
+            let spec = |at: Option<u64>| {
+                devnet(
+                    &at.map(|at| format!("{ALTAIR} {at}")).unwrap_or_default(),
+                    has_clock,
+                )
+            };
             assert_eq!(spec(found).differences(&spec(expected)).len(), 1);
             spec(found).check(&spec(expected), NOW_MS).is_ok()
         };
-        assert!(fits(Some(101), None, true) && fits(None, Some(101), true) && fits(Some(101), Some(200), true));
+        assert!(
+            fits(Some(101), None, true)
+                && fits(None, Some(101), true)
+                && fits(Some(101), Some(200), true)
+        );
         assert!(fits(Some(100), None, true), "a node is upgraded late");
-        assert!(!fits(None, Some(100), true) && !fits(Some(100), Some(200), true) && !fits(Some(200), Some(9), true));
-        assert!(fits(None, Some(9), false) && !fits(Some(200), Some(300), false) && !fits(None, Some(0), false));
+        assert!(
+            !fits(None, Some(100), true)
+                && !fits(Some(100), Some(200), true)
+                && !fits(Some(200), Some(9), true)
+        );
+        assert!(
+            fits(None, Some(9), false)
+                && !fits(Some(200), Some(300), false)
+                && !fits(None, Some(0), false)
+        );
     }
 
     #[test]
     fn the_date_of_a_recent_fork_can_be_corrected_after_it_has_passed() {
         let with_gloas = |version: &str, epoch| {
             let mut spec = devnet("", true);
-            spec.forks.insert(Fork::Gloas.name().to_owned(), (version.to_owned(), epoch));
+            spec.forks
+                .insert(Fork::Gloas.name().to_owned(), (version.to_owned(), epoch));
             spec
         };
         let outdated = with_gloas("0x07000009", 90);
@@ -205,21 +304,32 @@ mod tests {
             assert_eq!(corrected.check(&outdated, NOW_MS), Ok(()));
             assert!(!corrected.shares_past_with(&outdated, NOW_MS));
         }
-        assert_eq!(with_gloas("0x07000001", 90).check(&outdated, NOW_MS).unwrap_err().key, "fork GLOAS");
+        assert_eq!(
+            with_gloas("0x07000001", 90)
+                .check(&outdated, NOW_MS)
+                .unwrap_err()
+                .key,
+            "fork GLOAS"
+        );
     }
 
     #[test]
     fn the_name_in_the_state_tells_public_networks_apart_whatever_the_root() {
         let mainnet = Network::by_name("mainnet").unwrap();
         let genesis_validators_root = mainnet.genesis_validators_root().unwrap();
-        let identity =
-            ClusterIdentity { cluster_id: ClusterId([1; 16]), network: "mainnet".to_owned(), genesis_validators_root };
+        let identity = ClusterIdentity {
+            cluster_id: ClusterId([1; 16]),
+            network: "mainnet".to_owned(),
+            genesis_validators_root,
+        };
         let check = |network: &Network| NetworkSpec::of(network, true).check_identity(&identity);
         assert_eq!(check(&mainnet), Ok(()));
         let hoodi = Network::by_name("hoodi").unwrap();
         assert_eq!(check(&hoodi).unwrap_err().key, ROOT);
         assert_eq!(
-            check(&hoodi.with_genesis_validators_root(genesis_validators_root)).unwrap_err().to_string(),
+            check(&hoodi.with_genesis_validators_root(genesis_validators_root))
+                .unwrap_err()
+                .to_string(),
             "network hoodi is not network mainnet: GENESIS_FORK_VERSION is 0x10000910, not 0x00000000"
         );
     }

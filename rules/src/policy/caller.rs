@@ -1,5 +1,5 @@
-//! A caller's credentials. They must be verified before these types are built: a certificate in the handshake, a token
-//! against its hash and expiry, a JWT against its issuer's keys.
+//! A caller's credentials. They must be verified before these types are built: a certificate in the
+//! handshake, a token against its hash and expiry, a JWT against its issuer's keys.
 
 use super::token::TokenRecord;
 use crate::text::quoted;
@@ -53,9 +53,17 @@ impl Caller<'_> {
             seen.push(format!("token {} ({})", token.name, hex::encode(token.id)));
         }
         if let Some(claims) = self.claims {
-            seen.push(format!("JWT of subject {} by {}", quoted(&claims.subject), quoted(&claims.issuer)));
+            seen.push(format!(
+                "JWT of subject {} by {}",
+                quoted(&claims.subject),
+                quoted(&claims.issuer)
+            ));
         }
-        if seen.is_empty() { "no certificate, token or JWT".to_owned() } else { seen.join(" and ") }
+        if seen.is_empty() {
+            "no certificate, token or JWT".to_owned()
+        } else {
+            seen.join(" and ")
+        }
     }
 }
 

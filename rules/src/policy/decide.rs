@@ -1,7 +1,8 @@
 //! Decides whether a caller may perform an operation with a key.
 //!
-//! A caller has the roles of every client entry that it matches, plus those of its token. Roles are additive: none
-//! revokes what another grants. Only the bound on future slots applies to all callers.
+//! A caller has the roles of every client entry that it matches, plus those of its token. Roles are
+//! additive: none revokes what another grants. Only the bound on future slots applies to all
+//! callers.
 
 use super::caller::{Caller, CertificateNames, Claims};
 use super::model::{CertificateMatch, JwtMatch, KeyScope, Policy, PolicyClient, Rate, Role};
@@ -21,7 +22,8 @@ pub struct Permission {
     pub rate: Option<Rate>,
 }
 
-/// A denied request. The text is sent to the caller: it names what the server saw, never another client's rights.
+/// A denied request. The text is sent to the caller: it names what the server saw, never another
+/// client's rights.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Denial {
     /// The caller's credentials match no client of the policy.
@@ -67,7 +69,9 @@ pub enum Denial {
         now: Slot,
     },
     /// The policy has a bound that this node cannot apply.
-    #[error("the policy limits future slots, but this node does not know the genesis time: set genesis-time")]
+    #[error(
+        "the policy limits future slots, but this node does not know the genesis time: set genesis-time"
+    )]
     NoClock,
 }
 
@@ -101,9 +105,14 @@ impl Policy {
         self.rights(caller)?.decide(operation, key)
     }
 
-    /// Checks a sign request's key, type, fee recipient and distance ahead of the clock. `now` is the current slot, if
-    /// the node knows the genesis time.
-    pub fn admit(&self, caller: &Caller<'_>, request: &SignRequest, now: Option<Slot>) -> Result<Permission, Denial> {
+    /// Checks a sign request's key, type, fee recipient and distance ahead of the clock. `now` is
+    /// the current slot, if the node knows the genesis time.
+    pub fn admit(
+        &self,
+        caller: &Caller<'_>,
+        request: &SignRequest,
+        now: Option<Slot>,
+    ) -> Result<Permission, Denial> {
         self.rights(caller)?.admit(request, now)
     }
 
@@ -116,20 +125,49 @@ impl Policy {
 
     /// Resolves a caller's rights, or fails with [`Denial::UnknownCaller`].
     pub fn rights<'p>(&'p self, caller: &Caller<'_>) -> Result<Rights<'p>, Denial> {
-        let clients = self.clients.iter().filter(|client| client.is_proved_by(caller));
-        let clients = clients.map(|client| (Cow::Borrowed(client.name.as_str()), client.rate, &client.roles));
-        let token = caller.token.map(|token| (Cow::Owned(format!("token:{}", token.name)), None, &token.roles));
+        let clients = self
+            .clients
+            .iter()
+            .filter(|client| client.is_proved_by(caller));
+        let clients = clients.map(|client| {
+            (
+                Cow::Borrowed(client.name.as_str()),
+                client.rate,
+                &client.roles,
+            )
+        });
+        let token = caller.token.map(|token| {
+            (
+                Cow::Owned(format!("token:{}", token.name)),
+                None,
+                &token.roles,
+            )
+        });
         let mut first = None;
         let mut entitled = Vec::new();
         for (client, rate, roles) in clients.chain(token) {
             first.get_or_insert_with(|| (client.clone(), rate));
             // A token may name a role that was removed from the policy; that role grants nothing.
-            let roles = roles.iter().filter_map(|name| self.roles.get_key_value(name));
-            entitled.extend(roles.map(|(name, role)| Entitled { client: client.clone(), rate, name, role }));
+            let roles = roles
+                .iter()
+                .filter_map(|name| self.roles.get_key_value(name));
+            entitled.extend(roles.map(|(name, role)| Entitled {
+                client: client.clone(),
+                rate,
+                name,
+                role,
+            }));
         }
         match first {
-            Some((client, rate)) => Ok(Rights { policy: self, entitled, client, rate }),
-            None => Err(Denial::UnknownCaller { seen: caller.describe() }),
+            Some((client, rate)) => Ok(Rights {
+                policy: self,
+                entitled,
+                client,
+                rate,
+            }),
+            None => Err(Denial::UnknownCaller {
+                seen: caller.describe(),
+            }),
         }
     }
 }
@@ -148,29 +186,47 @@ impl Rights<'_> {
     }
 
     /// See [`Policy::decide`].
-    pub fn decide(&self, operation: Operation, key: Option<&PublicKey>) -> Result<Permission, Denial> {
-        self.with_key(operation, key)?.next().map(Entitled::permission).ok_or_else(|| match key {
-            Some(key) => Denial::KeyNotGranted { client: self.client.clone().into_owned(), operation, key: *key },
-            None => self.not_granted(operation),
-        })
+    pub fn decide(
+        &self,
+        operation: Operation,
+        key: Option<&PublicKey>,
+    ) -> Result<Permission, Denial> {
+        self.with_key(operation, key)?
+            .next()
+            .map(Entitled::permission)
+            .ok_or_else(|| match key {
+                Some(key) => Denial::KeyNotGranted {
+                    client: self.client.clone().into_owned(),
+                    operation,
+                    key: *key,
+                },
+                None => self.not_granted(operation),
+            })
     }
 
     /// Whether [`Self::decide`] would allow this key; for checking many keys.
     #[must_use]
     pub fn reaches(&self, operation: Operation, key: &PublicKey) -> bool {
-        self.with_key(operation, Some(key)).is_ok_and(|mut granting| granting.next().is_some())
+        self.with_key(operation, Some(key))
+            .is_ok_and(|mut granting| granting.next().is_some())
     }
 
     /// See [`Policy::admit`].
     pub fn admit(&self, request: &SignRequest, now: Option<Slot>) -> Result<Permission, Denial> {
         let operation = Operation::Sign(request.signing_type);
         let permission = self.decide(operation, Some(&request.public_key))?;
-        let permission = match (request.signing_type.names_fee_recipient(), request.particulars.fee_recipient) {
+        let permission = match (
+            request.signing_type.names_fee_recipient(),
+            request.particulars.fee_recipient,
+        ) {
             (true, Some(fee_recipient)) => self
                 .with_key(operation, Some(&request.public_key))?
                 .find(|entitled| entitled.role.pays_to(&fee_recipient))
                 .map(Entitled::permission)
-                .ok_or(Denial::FeeRecipient { client: permission.client, fee_recipient })?,
+                .ok_or(Denial::FeeRecipient {
+                    client: permission.client,
+                    fee_recipient,
+                })?,
             (true, None) | (false, _) => permission,
         };
         self.check_bound(request, now)?;
@@ -178,12 +234,20 @@ impl Rights<'_> {
     }
 
     fn check_bound(&self, request: &SignRequest, now: Option<Slot>) -> Result<(), Denial> {
-        let (Some(bound), Some(moment)) = (self.policy.future_slots, request.particulars.moment) else { return Ok(()) };
+        let (Some(bound), Some(moment)) = (self.policy.future_slots, request.particulars.moment)
+        else {
+            return Ok(());
+        };
         let now = now.ok_or(Denial::NoClock)?;
         let asked = moment.slot();
-        // A client asks at the start of its slot, when a clock that is a little behind still shows the slot before.
+        // A client asks at the start of its slot, when a clock that is a little behind still shows
+        // the slot before.
         let latest = now.saturating_add(bound).saturating_add(1);
-        if asked > latest { Err(Denial::TooFarAhead { asked, bound, now }) } else { Ok(()) }
+        if asked > latest {
+            Err(Denial::TooFarAhead { asked, bound, now })
+        } else {
+            Ok(())
+        }
     }
 
     /// The roles that grant an operation for this key.
@@ -192,7 +256,11 @@ impl Rights<'_> {
         operation: Operation,
         key: Option<&'s PublicKey>,
     ) -> Result<impl Iterator<Item = &'s Entitled<'s>>, Denial> {
-        let mut granting = self.entitled.iter().filter(move |entitled| entitled.role.grants(operation)).peekable();
+        let mut granting = self
+            .entitled
+            .iter()
+            .filter(move |entitled| entitled.role.grants(operation))
+            .peekable();
         if granting.peek().is_none() {
             return Err(self.not_granted(operation));
         }
@@ -200,13 +268,20 @@ impl Rights<'_> {
     }
 
     fn not_granted(&self, operation: Operation) -> Denial {
-        Denial::NotGranted { client: self.client.clone().into_owned(), operation }
+        Denial::NotGranted {
+            client: self.client.clone().into_owned(),
+            operation,
+        }
     }
 }
 
 impl Entitled<'_> {
     fn permission(&self) -> Permission {
-        Permission { client: self.client.clone().into_owned(), role: self.name.to_owned(), rate: self.rate }
+        Permission {
+            client: self.client.clone().into_owned(),
+            role: self.name.to_owned(),
+            rate: self.rate,
+        }
     }
 }
 
@@ -214,7 +289,9 @@ impl Role {
     /// Whether the role grants an operation, ignoring keys. Signing implies listing.
     fn grants(&self, operation: Operation) -> bool {
         let lists = operation == Operation::ListKeys;
-        self.operations.iter().any(|grant| grant.includes(operation) || (lists && grant.signs()))
+        self.operations
+            .iter()
+            .any(|grant| grant.includes(operation) || (lists && grant.signs()))
     }
 
     /// Whether the role covers this key, or any key if none is given.
@@ -231,27 +308,54 @@ impl Role {
     }
 
     fn pays_to(&self, fee_recipient: &Address) -> bool {
-        self.fee_recipients.as_ref().is_none_or(|allowed| allowed.contains(fee_recipient))
+        self.fee_recipients
+            .as_ref()
+            .is_none_or(|allowed| allowed.contains(fee_recipient))
     }
 }
 
 impl PolicyClient {
-    /// Whether the caller has every credential that the entry requires. An entry that requires none matches nobody.
+    /// Whether the caller has every credential that the entry requires. An entry that requires none
+    /// matches nobody.
     fn is_proved_by(&self, caller: &Caller<'_>) -> bool {
         let certificate = self.certificate.as_ref();
-        let certificate = certificate.map(|named| caller.certificate.as_ref().is_some_and(|shown| named.is(shown)));
-        let jwt = self.jwt.as_ref().map(|named| caller.claims.is_some_and(|shown| named.is(shown)));
-        matches!((certificate, jwt), (Some(true), None | Some(true)) | (None, Some(true)))
+        let certificate = certificate.map(|named| {
+            caller
+                .certificate
+                .as_ref()
+                .is_some_and(|shown| named.is(shown))
+        });
+        let jwt = self
+            .jwt
+            .as_ref()
+            .map(|named| caller.claims.is_some_and(|shown| named.is(shown)));
+        matches!(
+            (certificate, jwt),
+            (Some(true), None | Some(true)) | (None, Some(true))
+        )
     }
 }
 
 impl CertificateMatch {
     fn is(&self, shown: &CertificateNames<'_>) -> bool {
-        let Self { common_name, dns, uri, fingerprint } = self;
-        let named = common_name.is_some() || dns.is_some() || uri.is_some() || fingerprint.is_some();
+        let Self {
+            common_name,
+            dns,
+            uri,
+            fingerprint,
+        } = self;
+        let named =
+            common_name.is_some() || dns.is_some() || uri.is_some() || fingerprint.is_some();
         named
-            && common_name.as_deref().is_none_or(|name| shown.common_name == Some(name))
-            && dns.as_ref().is_none_or(|name| shown.dns_names.iter().any(|shown| shown.eq_ignore_ascii_case(name)))
+            && common_name
+                .as_deref()
+                .is_none_or(|name| shown.common_name == Some(name))
+            && dns.as_ref().is_none_or(|name| {
+                shown
+                    .dns_names
+                    .iter()
+                    .any(|shown| shown.eq_ignore_ascii_case(name))
+            })
             && uri.as_ref().is_none_or(|uri| shown.uris.contains(uri))
             && fingerprint.is_none_or(|fingerprint| shown.fingerprint == Some(fingerprint))
     }
@@ -260,12 +364,18 @@ impl CertificateMatch {
 impl JwtMatch {
     fn is(&self, shown: &Claims) -> bool {
         let holds = |(name, wanted): (&String, &std::collections::BTreeSet<String>)| {
-            shown.values.get(name).is_some_and(|values| wanted.iter().all(|value| values.contains(value)))
+            shown
+                .values
+                .get(name)
+                .is_some_and(|values| wanted.iter().all(|value| values.contains(value)))
         };
         // The issuer alone proves only that somebody has an account there.
         (self.subject.is_some() || !self.claims.is_empty())
             && shown.issuer == self.issuer
-            && self.subject.as_ref().is_none_or(|subject| *subject == shown.subject)
+            && self
+                .subject
+                .as_ref()
+                .is_none_or(|subject| *subject == shown.subject)
             && self.claims.iter().all(holds)
     }
 }

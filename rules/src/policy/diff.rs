@@ -13,7 +13,9 @@ pub fn diff(old: Option<&Policy>, new: &Policy) -> Vec<String> {
     let nothing = Policy::default();
     let mut lines = Lines(Vec::new());
     if old.is_none() {
-        lines.push("+ a policy: from now on, everything that it does not grant is denied".to_owned());
+        lines.push(
+            "+ a policy: from now on, everything that it does not grant is denied".to_owned(),
+        );
     }
     let old = old.unwrap_or(&nothing);
     lines.value(
@@ -21,12 +23,23 @@ pub fn diff(old: Option<&Policy>, new: &Policy) -> Vec<String> {
         old.hosts.as_ref().map(|list| list.join(", ")),
         new.hosts.as_ref().map(|list| list.join(", ")),
     );
-    for ((listener, old), (_, new)) in old.addresses.by_listener().into_iter().zip(new.addresses.by_listener()) {
+    for ((listener, old), (_, new)) in old
+        .addresses
+        .by_listener()
+        .into_iter()
+        .zip(new.addresses.by_listener())
+    {
         let text = |list: &Option<Vec<String>>| list.as_ref().map(|list| list.join(", "));
         lines.value(&format!("addresses.{listener}"), text(old), text(new));
     }
     lines.value("future-slots", old.future_slots, new.future_slots);
-    lines.map("tag", &old.tags, &new.tags, |keys| format!("{} keys", keys.len()), |old, new| set_changes("", old, new));
+    lines.map(
+        "tag",
+        &old.tags,
+        &new.tags,
+        |keys| format!("{} keys", keys.len()),
+        |old, new| set_changes("", old, new),
+    );
     lines.map("role", &old.roles, &new.roles, describe_role, role_changes);
     lines.map(
         "client",
@@ -42,13 +55,26 @@ pub fn diff(old: Option<&Policy>, new: &Policy) -> Vec<String> {
 }
 
 fn by_name(policy: &Policy) -> BTreeMap<String, &PolicyClient> {
-    policy.clients.iter().map(|client| (client.name.clone(), client)).collect()
+    policy
+        .clients
+        .iter()
+        .map(|client| (client.name.clone(), client))
+        .collect()
 }
 
 /// The clients of one policy that the other has too, in order.
 fn order<'p>(policy: &'p Policy, other: &Policy) -> Vec<&'p str> {
-    let others: BTreeSet<&str> = other.clients.iter().map(|client| client.name.as_str()).collect();
-    policy.clients.iter().map(|client| client.name.as_str()).filter(|name| others.contains(name)).collect()
+    let others: BTreeSet<&str> = other
+        .clients
+        .iter()
+        .map(|client| client.name.as_str())
+        .collect();
+    policy
+        .clients
+        .iter()
+        .map(|client| client.name.as_str())
+        .filter(|name| others.contains(name))
+        .collect()
 }
 
 struct Lines(Vec<String>);
@@ -83,7 +109,11 @@ impl Lines {
                 None => self.push(format!("+ {kind} {name}: {}", describe(now))),
                 Some(before) if before != now => {
                     let changes = changes(before, now);
-                    self.0.extend(changes.into_iter().map(|change| format!("~ {kind} {name}: {change}")));
+                    self.0.extend(
+                        changes
+                            .into_iter()
+                            .map(|change| format!("~ {kind} {name}: {change}")),
+                    );
                 }
                 Some(_) => {}
             }
@@ -93,12 +123,19 @@ impl Lines {
 
 /// `+a, b -c`, long lists cut.
 fn set_changes<T: Ord + Display>(name: &str, old: &BTreeSet<T>, new: &BTreeSet<T>) -> Vec<String> {
-    let prefix = if name.is_empty() { String::new() } else { format!("{name} ") };
+    let prefix = if name.is_empty() {
+        String::new()
+    } else {
+        format!("{name} ")
+    };
     let part = |sign: char, left: &BTreeSet<T>, right: &BTreeSet<T>| {
         let items: Vec<&T> = left.difference(right).collect();
         (!items.is_empty()).then(|| format!("{prefix}{sign} {}", listed(items.into_iter())))
     };
-    [part('+', new, old), part('-', old, new)].into_iter().flatten().collect()
+    [part('+', new, old), part('-', old, new)]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 /// The first few items and a count of the rest.
@@ -106,7 +143,11 @@ fn listed<T: Display>(items: impl ExactSizeIterator<Item = T>) -> String {
     let more = items.len().saturating_sub(NAMED_MAX);
     let named: Vec<String> = items.take(NAMED_MAX).map(|item| item.to_string()).collect();
     let named = named.join(", ");
-    if more > 0 { format!("{named} and {more} more") } else { named }
+    if more > 0 {
+        format!("{named} and {more} more")
+    } else {
+        named
+    }
 }
 
 fn describe_role(role: &Role) -> String {
@@ -129,13 +170,26 @@ fn describe_scope(scope: &KeyScope) -> String {
 }
 
 fn role_changes(old: &Role, new: &Role) -> Vec<String> {
-    let names = |role: &Role| role.operations.iter().map(|grant| grant.name()).collect::<BTreeSet<_>>();
+    let names = |role: &Role| {
+        role.operations
+            .iter()
+            .map(|grant| grant.name())
+            .collect::<BTreeSet<_>>()
+    };
     let mut changes = set_changes("operations", &names(old), &names(new));
     match (&old.keys, &new.keys) {
-        (Some(KeyScope::Keys(old)), Some(KeyScope::Keys(new))) => changes.extend(set_changes("keys", old, new)),
-        (Some(KeyScope::Tags(old)), Some(KeyScope::Tags(new))) => changes.extend(set_changes("tags", old, new)),
+        (Some(KeyScope::Keys(old)), Some(KeyScope::Keys(new))) => {
+            changes.extend(set_changes("keys", old, new))
+        }
+        (Some(KeyScope::Tags(old)), Some(KeyScope::Tags(new))) => {
+            changes.extend(set_changes("tags", old, new))
+        }
         (old, new) if old != new => {
-            let text = |scope: &Option<KeyScope>| scope.as_ref().map_or_else(|| "any".to_owned(), describe_scope);
+            let text = |scope: &Option<KeyScope>| {
+                scope
+                    .as_ref()
+                    .map_or_else(|| "any".to_owned(), describe_scope)
+            };
             changes.push(format!("keys {} -> {}", text(old), text(new)));
         }
         (_, _) => {}
@@ -159,23 +213,48 @@ fn describe_client(client: &PolicyClient) -> String {
 }
 
 fn describe_certificate(named: &CertificateMatch) -> String {
-    let CertificateMatch { common_name, dns, uri, fingerprint } = named;
+    let CertificateMatch {
+        common_name,
+        dns,
+        uri,
+        fingerprint,
+    } = named;
     let fingerprint = fingerprint.map(hex::encode);
-    let parts = [("CN", common_name), ("DNS", dns), ("URI", uri), ("SHA-256", &fingerprint)];
-    let named: Vec<String> =
-        parts.into_iter().filter_map(|(kind, value)| value.as_ref().map(|value| format!("{kind} {value}"))).collect();
+    let parts = [
+        ("CN", common_name),
+        ("DNS", dns),
+        ("URI", uri),
+        ("SHA-256", &fingerprint),
+    ];
+    let named: Vec<String> = parts
+        .into_iter()
+        .filter_map(|(kind, value)| value.as_ref().map(|value| format!("{kind} {value}")))
+        .collect();
     format!("certificate {}", named.join(" and "))
 }
 
 fn describe_jwt(named: &JwtMatch) -> String {
     let mut parts = vec![format!("issuer {}", named.issuer)];
-    parts.extend(named.subject.as_ref().map(|subject| format!("subject {subject}")));
-    parts.extend(named.claims.iter().map(|(name, values)| format!("{name} {}", listed(values.iter()))));
+    parts.extend(
+        named
+            .subject
+            .as_ref()
+            .map(|subject| format!("subject {subject}")),
+    );
+    parts.extend(
+        named
+            .claims
+            .iter()
+            .map(|(name, values)| format!("{name} {}", listed(values.iter()))),
+    );
     format!("JWT of {}", parts.join(" and "))
 }
 
 fn describe_rate(rate: Rate) -> String {
-    format!("{} requests per second, {} at once", rate.per_second, rate.burst)
+    format!(
+        "{} requests per second, {} at once",
+        rate.per_second, rate.burst
+    )
 }
 
 fn client_changes(old: &PolicyClient, new: &PolicyClient) -> Vec<String> {
@@ -190,7 +269,11 @@ fn client_changes(old: &PolicyClient, new: &PolicyClient) -> Vec<String> {
     moved(certificate(old), certificate(new), "no certificate");
     let jwt = |client: &PolicyClient| client.jwt.as_ref().map(describe_jwt);
     moved(jwt(old), jwt(new), "no JWT");
-    moved(old.rate.map(describe_rate), new.rate.map(describe_rate), "no rate limit of its own");
+    moved(
+        old.rate.map(describe_rate),
+        new.rate.map(describe_rate),
+        "no rate limit of its own",
+    );
     changes.extend(set_changes("roles", &old.roles, &new.roles));
     changes
 }

@@ -1,7 +1,8 @@
 //! The replicated access policy. Everything that is not granted is denied.
 //!
-//! The policy decides who may ask, and never affects a slashing verdict. Users of this module supply the current slot,
-//! verify certificates, tokens and JWTs (including expiry), and match addresses and hosts.
+//! The policy decides who may ask, and never affects a slashing verdict. Users of this module
+//! supply the current slot, verify certificates, tokens and JWTs (including expiry), and match
+//! addresses and hosts.
 //!
 //! | module | content |
 //! |---|---|
@@ -28,6 +29,9 @@ pub use caller::{Caller, CertificateNames, Claims};
 pub use decide::{Denial, Permission, Rights};
 pub use diff::diff;
 pub use document::POLICY_TEXT_BYTES_MAX;
-pub use model::{Addresses, CertificateMatch, JwtMatch, KeyScope, POLICY_BYTES_MAX, Policy, PolicyClient, Rate, Role};
+pub use model::{
+    Addresses, CertificateMatch, JwtMatch, KeyScope, POLICY_BYTES_MAX, Policy, PolicyClient, Rate,
+    Role,
+};
 pub use operation::{AdminVerb, Grant, KeyManagerVerb, Operation};
 pub use token::{BadToken, TOKENS_MAX, TokenRecord, check_name};

@@ -17,7 +17,8 @@ pub struct Policy {
     pub hosts: Option<Vec<String>>,
     /// Allowed client addresses; narrows the nodes' own lists.
     pub addresses: Addresses,
-    /// How many slots ahead of the clock a message may be. An admission check only; safety does not depend on it.
+    /// How many slots ahead of the clock a message may be. An admission check only; safety does not
+    /// depend on it.
     pub future_slots: Option<u64>,
     /// Named sets of keys.
     pub tags: BTreeMap<String, BTreeSet<PublicKey>>,
@@ -32,11 +33,16 @@ impl Policy {
     #[must_use]
     pub fn grants(&self, roles: &BTreeSet<String>, operation: Operation) -> bool {
         let mut held = roles.iter().filter_map(|role| self.roles.get(role));
-        held.any(|role| role.operations.iter().any(|grant| grant.includes(operation)))
+        held.any(|role| {
+            role.operations
+                .iter()
+                .any(|grant| grant.includes(operation))
+        })
     }
 }
 
-/// Allowed addresses and networks (`10.0.0.1`, `10.0.0.0/8`, `fd00::/8`) per listener; `None` adds no restriction.
+/// Allowed addresses and networks (`10.0.0.1`, `10.0.0.0/8`, `fd00::/8`) per listener; `None` adds
+/// no restriction.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Addresses {
     /// The signing API.
@@ -52,15 +58,26 @@ pub struct Addresses {
 impl Addresses {
     /// Each list with its name in a policy.
     pub(super) const fn by_listener(&self) -> [(&'static str, &Option<Vec<String>>); 4] {
-        let Self { sign, keymanager, admin, metrics } = self;
-        [("sign", sign), ("keymanager", keymanager), ("admin", admin), ("metrics", metrics)]
+        let Self {
+            sign,
+            keymanager,
+            admin,
+            metrics,
+        } = self;
+        [
+            ("sign", sign),
+            ("keymanager", keymanager),
+            ("admin", admin),
+            ("metrics", metrics),
+        ]
     }
 }
 
 /// A set of operations and the keys that they apply to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Role {
-    /// The keys that its operations may use. `None` means any, and is valid only without signing operations.
+    /// The keys that its operations may use. `None` means any, and is valid only without signing
+    /// operations.
     pub keys: Option<KeyScope>,
     /// The granted operations.
     pub operations: BTreeSet<Grant>,
@@ -94,7 +111,8 @@ pub struct PolicyClient {
     pub rate: Option<Rate>,
 }
 
-/// Conditions on a certificate, all of which must hold. Names are compared in full; there are no patterns.
+/// Conditions on a certificate, all of which must hold. Names are compared in full; there are no
+/// patterns.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CertificateMatch {
     /// The subject's common name, exactly.

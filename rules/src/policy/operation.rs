@@ -90,7 +90,10 @@ impl Operation {
         let signing = SigningType::ALL.iter().copied().map(Self::Sign);
         let keymanager = KeyManagerVerb::ALL.iter().copied().map(Self::KeyManager);
         let admin = AdminVerb::ALL.iter().copied().map(Self::Admin);
-        signing.chain([Self::ListKeys]).chain(keymanager).chain(admin)
+        signing
+            .chain([Self::ListKeys])
+            .chain(keymanager)
+            .chain(admin)
     }
 
     /// The name in a policy: a signing type in upper case, or a verb.
@@ -120,8 +123,8 @@ impl fmt::Display for Operation {
 /// One item of a role's `operations`: an operation, or a name for several.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Grant {
-    /// `duties`: the routine messages of a validator client. Excludes exits, deposits, registrations and commitments,
-    /// which must be granted by name.
+    /// `duties`: the routine messages of a validator client. Excludes exits, deposits,
+    /// registrations and commitments, which must be granted by name.
     Duties,
     /// `keymanager.*`
     AnyKeyManager,
@@ -132,20 +135,34 @@ pub enum Grant {
 }
 
 /// Names for several operations.
-const GROUPS: [(&str, Grant); 3] =
-    [("duties", Grant::Duties), ("keymanager.*", Grant::AnyKeyManager), ("admin.*", Grant::AnyAdmin)];
+const GROUPS: [(&str, Grant); 3] = [
+    ("duties", Grant::Duties),
+    ("keymanager.*", Grant::AnyKeyManager),
+    ("admin.*", Grant::AnyAdmin),
+];
 
 impl Grant {
-    /// Whether the grant includes an operation by itself (listing keys comes with any signing operation of a role).
+    /// Whether the grant includes an operation by itself (listing keys comes with any signing
+    /// operation of a role).
     #[must_use]
     pub fn includes(self, operation: Operation) -> bool {
         match (self, operation) {
             (Self::Duties, Operation::Sign(signing_type)) => signing_type.is_duty(),
-            (Self::AnyKeyManager, Operation::KeyManager(_)) | (Self::AnyAdmin, Operation::Admin(_)) => true,
+            (Self::AnyKeyManager, Operation::KeyManager(_))
+            | (Self::AnyAdmin, Operation::Admin(_)) => true,
             (Self::One(granted), asked) => granted == asked,
-            (Self::Duties, Operation::ListKeys | Operation::KeyManager(_) | Operation::Admin(_))
-            | (Self::AnyKeyManager, Operation::Sign(_) | Operation::ListKeys | Operation::Admin(_))
-            | (Self::AnyAdmin, Operation::Sign(_) | Operation::ListKeys | Operation::KeyManager(_)) => false,
+            (
+                Self::Duties,
+                Operation::ListKeys | Operation::KeyManager(_) | Operation::Admin(_),
+            )
+            | (
+                Self::AnyKeyManager,
+                Operation::Sign(_) | Operation::ListKeys | Operation::Admin(_),
+            )
+            | (
+                Self::AnyAdmin,
+                Operation::Sign(_) | Operation::ListKeys | Operation::KeyManager(_),
+            ) => false,
         }
     }
 
@@ -154,7 +171,9 @@ impl Grant {
     pub const fn is_about_keys(self) -> bool {
         match self {
             Self::Duties | Self::One(Operation::Sign(_) | Operation::ListKeys) => true,
-            Self::AnyKeyManager | Self::AnyAdmin | Self::One(Operation::KeyManager(_) | Operation::Admin(_)) => false,
+            Self::AnyKeyManager
+            | Self::AnyAdmin
+            | Self::One(Operation::KeyManager(_) | Operation::Admin(_)) => false,
         }
     }
 
@@ -165,7 +184,9 @@ impl Grant {
             Self::Duties | Self::One(Operation::Sign(_)) => true,
             Self::AnyKeyManager
             | Self::AnyAdmin
-            | Self::One(Operation::ListKeys | Operation::KeyManager(_) | Operation::Admin(_)) => false,
+            | Self::One(Operation::ListKeys | Operation::KeyManager(_) | Operation::Admin(_)) => {
+                false
+            }
         }
     }
 
@@ -183,13 +204,19 @@ impl Grant {
     /// The grant of exactly this name.
     #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
-        let group = GROUPS.iter().find(|(known, _)| *known == name).map(|(_, grant)| *grant);
+        let group = GROUPS
+            .iter()
+            .find(|(known, _)| *known == name)
+            .map(|(_, grant)| *grant);
         group.or_else(|| Operation::parse(name).map(Self::One))
     }
 
     /// All names, for an error message.
     pub(super) fn names() -> impl Iterator<Item = &'static str> {
-        GROUPS.iter().map(|(name, _)| *name).chain(Operation::all().map(Operation::name))
+        GROUPS
+            .iter()
+            .map(|(name, _)| *name)
+            .chain(Operation::all().map(Operation::name))
     }
 }
 
@@ -201,6 +228,7 @@ impl Serialize for Grant {
 
 impl<'de> Deserialize<'de> for Grant {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Self::parse(&String::deserialize(deserializer)?).ok_or_else(|| de::Error::custom("unknown operation"))
+        Self::parse(&String::deserialize(deserializer)?)
+            .ok_or_else(|| de::Error::custom("unknown operation"))
     }
 }

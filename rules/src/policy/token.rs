@@ -63,9 +63,11 @@ impl TokenRecord {
     }
 }
 
-/// Whether this is a valid name for a role, tag, client or token. Valid names need no quotes in YAML, logs or shells.
+/// Whether this is a valid name for a role, tag, client or token. Valid names need no quotes in
+/// YAML, logs or shells.
 #[must_use]
 pub fn check_name(name: &str) -> bool {
-    let named = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-' | b'@' | b'/');
+    let named =
+        |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-' | b'@' | b'/');
     (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(named)
 }

@@ -10,10 +10,16 @@ impl Policy {
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
-        let given: BTreeSet<&String> = self.clients.iter().flat_map(|client| &client.roles).collect();
+        let given: BTreeSet<&String> = self
+            .clients
+            .iter()
+            .flat_map(|client| &client.roles)
+            .collect();
         for (name, role) in &self.roles {
             if !given.contains(name) {
-                warnings.push(format!("role {name} is given to no client; only tokens can have it"));
+                warnings.push(format!(
+                    "role {name} is given to no client; only tokens can have it"
+                ));
             }
             warnings.extend(self.role_warnings(name, role));
         }
@@ -31,28 +37,48 @@ impl Policy {
 
     fn role_warnings(&self, name: &str, role: &Role) -> Vec<String> {
         let mut warnings = Vec::new();
-        let grants = |operation: Operation| role.operations.iter().any(|grant| grant.includes(operation));
+        let grants = |operation: Operation| {
+            role.operations
+                .iter()
+                .any(|grant| grant.includes(operation))
+        };
         let registers = grants(Operation::Sign(SigningType::ValidatorRegistration));
         if registers && role.fee_recipients.is_none() {
-            warnings.push(format!("role {name} may register any fee recipient; set fee-recipients to restrict them"));
+            warnings.push(format!(
+                "role {name} may register any fee recipient; set fee-recipients to restrict them"
+            ));
         }
-        let names_one =
-            SigningType::ALL.iter().any(|kind| kind.names_fee_recipient() && grants(Operation::Sign(*kind)));
+        let names_one = SigningType::ALL
+            .iter()
+            .any(|kind| kind.names_fee_recipient() && grants(Operation::Sign(*kind)));
         if role.fee_recipients.is_some() && !names_one {
-            warnings.push(format!("role {name} has fee-recipients, but none of its operations has a fee recipient"));
+            warnings.push(format!(
+                "role {name} has fee-recipients, but none of its operations has a fee recipient"
+            ));
         }
         if grants(Operation::Sign(SigningType::VoluntaryExit)) && role.keys == Some(KeyScope::All) {
-            warnings.push(format!("role {name} may exit every validator, which cannot be undone"));
+            warnings.push(format!(
+                "role {name} may exit every validator, which cannot be undone"
+            ));
         }
-        let empty = tags(role).into_iter().flatten().filter(|tag| self.tags.get(*tag).is_none_or(BTreeSet::is_empty));
+        let empty = tags(role)
+            .into_iter()
+            .flatten()
+            .filter(|tag| self.tags.get(*tag).is_none_or(BTreeSet::is_empty));
         warnings.extend(empty.map(|tag| format!("role {name} names tag {tag}, which has no keys")));
         warnings
     }
 
     fn can_be_changed(&self) -> bool {
         let writes = |grant: &Grant| grant.includes(Operation::Admin(AdminVerb::PolicyWrite));
-        let can = |role: &String| self.roles.get(role).is_some_and(|role| role.operations.iter().any(writes));
-        self.clients.iter().any(|client| client.roles.iter().any(can))
+        let can = |role: &String| {
+            self.roles
+                .get(role)
+                .is_some_and(|role| role.operations.iter().any(writes))
+        };
+        self.clients
+            .iter()
+            .any(|client| client.roles.iter().any(can))
     }
 }
 

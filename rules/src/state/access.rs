@@ -1,7 +1,8 @@
 //! State changes for the policy, bearer tokens and audit anchors.
 //!
-//! Any change that reduces rights raises the policy version, which makes intents admitted earlier stale. Verdicts never
-//! read the policy itself. An expired token stays stored until it is revoked; expiry is checked on admission.
+//! Any change that reduces rights raises the policy version, which makes intents admitted earlier
+//! stale. Verdicts never read the policy itself. An expired token stays stored until it is revoked;
+//! expiry is checked on admission.
 
 use super::apply::Step;
 use super::records;
@@ -47,7 +48,10 @@ impl Step<'_> {
     pub(super) fn raise_policy_version(&mut self) -> u64 {
         let cluster = self.state.cluster.clone();
         let version = cluster.policy_version.saturating_add(1);
-        self.replace_cluster(Cluster { policy_version: version, ..cluster });
+        self.replace_cluster(Cluster {
+            policy_version: version,
+            ..cluster
+        });
         self.admission_changed = true;
         self.changes.push(Change::PolicyRenewed(version));
         version
@@ -67,12 +71,19 @@ impl Step<'_> {
         }
         let bytes = codec::encode(policy).len();
         if bytes > POLICY_BYTES_MAX {
-            return Outcome::Rejected(Rejection::PolicyTooLarge { bytes: bytes as u64 });
+            return Outcome::Rejected(Rejection::PolicyTooLarge {
+                bytes: bytes as u64,
+            });
         }
         let since = self.raise_policy_version();
-        let held = HeldPolicy { since, policy: Arc::new(policy.clone()) };
+        let held = HeldPolicy {
+            since,
+            policy: Arc::new(policy.clone()),
+        };
         let before = self.state.policy.as_ref().map(records::policy_record);
-        self.state.digest.replace(before, records::policy_record(&held));
+        self.state
+            .digest
+            .replace(before, records::policy_record(&held));
         self.state.policy = Some(held);
         Outcome::PolicyRenewed(since)
     }
@@ -82,10 +93,15 @@ impl Step<'_> {
             return Outcome::Rejected(rejection);
         }
         if !self.state.tokens.contains_key(&token.id) {
-            self.state.digest.replace(None, records::token_record(token));
+            self.state
+                .digest
+                .replace(None, records::token_record(token));
             self.state.tokens.insert(token.id, Arc::new(token.clone()));
             self.admission_changed = true;
-            self.changes.push(Change::TokenAdded { id: token.id, name: token.name.clone() });
+            self.changes.push(Change::TokenAdded {
+                id: token.id,
+                name: token.name.clone(),
+            });
         }
         Outcome::TokenHeld
     }
@@ -101,20 +117,37 @@ impl Step<'_> {
             return Err(Rejection::PolicyChangedMeanwhile { version });
         }
         token.check().map_err(Rejection::BadToken)?;
-        let known = |role: &&String| self.state.policy().is_some_and(|policy| policy.roles.contains_key(*role));
+        let known = |role: &&String| {
+            self.state
+                .policy()
+                .is_some_and(|policy| policy.roles.contains_key(*role))
+        };
         if let Some(role) = token.roles.iter().find(|role| !known(role)) {
             return Err(Rejection::UnknownRole(role.clone()));
         }
-        if self.state.tokens.len() >= TOKENS_MAX { Err(Rejection::TooManyTokens) } else { Ok(()) }
+        if self.state.tokens.len() >= TOKENS_MAX {
+            Err(Rejection::TooManyTokens)
+        } else {
+            Ok(())
+        }
     }
 
     pub(super) fn revoke_token(&mut self, id: &[u8; 8]) -> Outcome {
         let Some(token) = self.state.tokens.remove(id) else {
-            return Outcome::TokenRevoked { was_held: false, version: self.state.cluster.policy_version };
+            return Outcome::TokenRevoked {
+                was_held: false,
+                version: self.state.cluster.policy_version,
+            };
         };
         self.state.digest.remove(&records::token_record(&token));
-        self.changes.push(Change::TokenRevoked { id: *id, name: token.name.clone() });
-        Outcome::TokenRevoked { was_held: true, version: self.raise_policy_version() }
+        self.changes.push(Change::TokenRevoked {
+            id: *id,
+            name: token.name.clone(),
+        });
+        Outcome::TokenRevoked {
+            was_held: true,
+            version: self.raise_policy_version(),
+        }
     }
 
     /// An anchor only advances, so a truncated or rewritten log cannot reset it.
@@ -126,7 +159,9 @@ impl Step<'_> {
                 return Outcome::Rejected(Rejection::AuditKeyOfAnother { node: held.node });
             }
             Some(held) if held.sequence >= anchor.sequence => {
-                return Outcome::Rejected(Rejection::AuditWentBack { sequence: held.sequence });
+                return Outcome::Rejected(Rejection::AuditWentBack {
+                    sequence: held.sequence,
+                });
             }
             None if self.state.audit_anchors.len() >= AUDIT_ANCHORS_MAX => {
                 return Outcome::Rejected(Rejection::TooManyAudits);
@@ -134,8 +169,12 @@ impl Step<'_> {
             Some(_) | None => {}
         }
         let before = held.map(records::audit_anchor_record);
-        self.state.digest.replace(before, records::audit_anchor_record(anchor));
-        self.state.audit_anchors.insert(anchor.public_key, anchor.clone());
+        self.state
+            .digest
+            .replace(before, records::audit_anchor_record(anchor));
+        self.state
+            .audit_anchors
+            .insert(anchor.public_key, anchor.clone());
         self.changes.push(Change::AuditAnchored(anchor.clone()));
         Outcome::AuditAnchored
     }
@@ -150,6 +189,9 @@ impl Serialize for HeldPolicy {
 impl<'de> Deserialize<'de> for HeldPolicy {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let (since, policy) = <(u64, Policy)>::deserialize(deserializer)?;
-        Ok(Self { since, policy: Arc::new(policy) })
+        Ok(Self {
+            since,
+            policy: Arc::new(policy),
+        })
     }
 }

@@ -3,8 +3,8 @@
 use super::records;
 use super::{Applied, Cluster, State, TouchedKeys};
 use crate::command::{
-    Change, ClusterIdentity, Command, CommandBatch, HighWatermark, HistoryImport, Outcome, Rejection, SignIntent,
-    Verdict,
+    Change, ClusterIdentity, Command, CommandBatch, HighWatermark, HistoryImport, Outcome,
+    Rejection, SignIntent, Verdict,
 };
 use crate::primitives::PublicKey;
 use crate::slashing::{History, Ruling};
@@ -25,11 +25,25 @@ impl State {
         };
 
         step.advance_time(batch.commands.first());
-        let outcomes = batch.commands.iter().map(|command| step.command(command)).collect();
+        let outcomes = batch
+            .commands
+            .iter()
+            .map(|command| step.command(command))
+            .collect();
         step.record_timeline(&timeline);
 
-        let Step { changes, touched, admission_changed, .. } = step;
-        Applied { outcomes, changes, touched, admission_changed }
+        let Step {
+            changes,
+            touched,
+            admission_changed,
+            ..
+        } = step;
+        Applied {
+            outcomes,
+            changes,
+            touched,
+            admission_changed,
+        }
     }
 }
 
@@ -58,29 +72,48 @@ impl Step<'_> {
             Command::Initialise(identity) => self.initialise(identity),
             Command::Sign(intent) => Outcome::Judged(self.sign(intent)),
             Command::AddDataKey(data_key) => self.add_data_key(data_key),
-            Command::ImportKey { sealed, history, deletions_seen } => {
-                self.import_key(sealed, history.as_ref(), None, *deletions_seen)
-            }
-            Command::ImportKeyWithFloor { sealed, history, deletions_seen, floor } => {
-                self.import_key(sealed, history.as_ref(), Some(*floor), *deletions_seen)
-            }
+            Command::ImportKey {
+                sealed,
+                history,
+                deletions_seen,
+            } => self.import_key(sealed, history.as_ref(), None, *deletions_seen),
+            Command::ImportKeyWithFloor {
+                sealed,
+                history,
+                deletions_seen,
+                floor,
+            } => self.import_key(sealed, history.as_ref(), Some(*floor), *deletions_seen),
             Command::ImportHistory(history) => {
                 let raised = self.merge_history(history);
-                Outcome::HistoryMerged { public_key: history.public_key, raised }
+                Outcome::HistoryMerged {
+                    public_key: history.public_key,
+                    raised,
+                }
             }
             Command::SetHighWatermark(limit) => self.set_high_watermark(*limit),
             Command::RenewPolicy => Outcome::PolicyRenewed(self.raise_policy_version()),
-            Command::DeleteKey { public_key, deletions_seen } => self.delete_key(public_key, *deletions_seen),
+            Command::DeleteKey {
+                public_key,
+                deletions_seen,
+            } => self.delete_key(public_key, *deletions_seen),
             Command::Reseal(resealed) => self.reseal(resealed),
             Command::RemoveDataKey(id) => self.remove_data_key(id),
             Command::SetPolicy { policy, replaces } => self.set_policy(policy, *replaces),
-            Command::AddToken { token, policy_version } => self.add_token(token, *policy_version),
+            Command::AddToken {
+                token,
+                policy_version,
+            } => self.add_token(token, *policy_version),
             Command::RevokeToken { id } => self.revoke_token(id),
             Command::AnchorAudit(anchor) => self.anchor_audit(anchor),
             Command::RaiseRules { version } => self.raise_rules(*version),
             Command::AddJoinToken(token) => self.add_join_token(token),
             Command::RevokeJoinToken { id } => self.revoke_join_token(id),
-            Command::AdmitNode { node, name, incarnation, token } => self.admit_node(*node, name, incarnation, token),
+            Command::AdmitNode {
+                node,
+                name,
+                incarnation,
+                token,
+            } => self.admit_node(*node, name, incarnation, token),
             Command::RetireNode { node } => self.retire_node(*node),
             Command::NotePositions(positions) => self.note_positions(positions),
             Command::Resume(floor) => self.resume(floor),
@@ -100,15 +133,20 @@ impl Step<'_> {
         if let Some(present) = &self.state.cluster.identity {
             return Outcome::Rejected(Rejection::AlreadyInitialised(present.cluster_id));
         }
-        self.replace_cluster(Cluster { identity: Some(identity.clone()), ..self.state.cluster.clone() });
-        self.changes.push(Change::ClusterInitialised(identity.clone()));
+        self.replace_cluster(Cluster {
+            identity: Some(identity.clone()),
+            ..self.state.cluster.clone()
+        });
+        self.changes
+            .push(Change::ClusterInitialised(identity.clone()));
         Outcome::Initialised
     }
 
     /// Judges an intent and records it if it is safe, in one atomic step.
     fn sign(&mut self, intent: &SignIntent) -> Verdict {
         let ruling = self.judge(intent);
-        self.changes.extend(recorded(intent, &ruling, self.state.rules_version()));
+        self.changes
+            .extend(recorded(intent, &ruling, self.state.rules_version()));
         Verdict {
             request_id: intent.request_id,
             public_key: intent.public_key,
@@ -124,21 +162,36 @@ impl Step<'_> {
         }
         let cluster = &self.state.cluster;
         if intent.policy_version != cluster.policy_version {
-            return Ruling::Stale { policy_version: cluster.policy_version };
+            return Ruling::Stale {
+                policy_version: cluster.policy_version,
+            };
         }
         let limit = cluster.high_watermark;
-        let Some(validator) = self.state.validators.get(&intent.public_key).filter(|known| known.key.is_some()) else {
+        let Some(validator) = self
+            .state
+            .validators
+            .get(&intent.public_key)
+            .filter(|known| known.key.is_some())
+        else {
             return Ruling::UnknownKey;
         };
         let mut history = validator.history;
         let message = (&intent.duty, &intent.signing_root);
-        let ruling = self.state.timeline.judge(self.now_ms, (&mut history, validator.floor), message, limit.as_ref());
+        let ruling = self.state.timeline.judge(
+            self.now_ms,
+            (&mut history, validator.floor),
+            message,
+            limit.as_ref(),
+        );
         self.replace_history(&intent.public_key, history);
         ruling
     }
 
     pub(super) fn merge_history(&mut self, import: &HistoryImport) -> bool {
-        let mut history = self.state.validator(&import.public_key).map_or_else(History::default, |known| known.history);
+        let mut history = self
+            .state
+            .validator(&import.public_key)
+            .map_or_else(History::default, |known| known.history);
         let raised = history.merge(import);
         if raised {
             self.replace_history(&import.public_key, history);
@@ -151,20 +204,33 @@ impl Step<'_> {
         if let Some(limit) = &limit {
             let covered = |history: &History| {
                 history.block.is_none_or(|mark| mark.max_slot < limit.slot)
-                    && history.attestation.is_none_or(|mark| mark.max_target.max(mark.max_source) < limit.epoch)
+                    && history
+                        .attestation
+                        .is_none_or(|mark| mark.max_target.max(mark.max_source) < limit.epoch)
             };
-            if let Some((key, _)) = self.state.validators.iter().find(|(_, known)| !covered(&known.history)) {
+            if let Some((key, _)) = self
+                .state
+                .validators
+                .iter()
+                .find(|(_, known)| !covered(&known.history))
+            {
                 return Outcome::Rejected(Rejection::HighWatermarkBelowHistory(*key));
             }
         }
-        self.replace_cluster(Cluster { high_watermark: limit, ..self.state.cluster.clone() });
+        self.replace_cluster(Cluster {
+            high_watermark: limit,
+            ..self.state.cluster.clone()
+        });
         self.changes.push(Change::HighWatermarkSet(limit));
         Outcome::HighWatermarkSet
     }
 
     pub(super) fn replace_cluster(&mut self, cluster: Cluster) {
-        let before = (self.state.cluster != Cluster::default()).then(|| records::cluster_record(&self.state.cluster));
-        self.state.digest.replace(before, records::cluster_record(&cluster));
+        let before = (self.state.cluster != Cluster::default())
+            .then(|| records::cluster_record(&self.state.cluster));
+        self.state
+            .digest
+            .replace(before, records::cluster_record(&cluster));
         self.state.cluster = cluster;
     }
 
@@ -173,29 +239,57 @@ impl Step<'_> {
         if validator.history == history {
             return;
         }
-        let before =
-            (validator.history != History::default()).then(|| records::history_record(public_key, &validator.history));
+        let before = (validator.history != History::default())
+            .then(|| records::history_record(public_key, &validator.history));
         validator.history = history;
-        self.state.digest.replace(before, records::history_record(public_key, &history));
+        self.state
+            .digest
+            .replace(before, records::history_record(public_key, &history));
     }
 }
 
 /// The outbox change for a ruling, if any, in the form of the given rules version.
 fn recorded(intent: &SignIntent, ruling: &Ruling, rules: u32) -> Option<Change> {
-    let SignIntent { request_id, public_key, duty, signing_root, .. } = *intent;
+    let SignIntent {
+        request_id,
+        public_key,
+        duty,
+        signing_root,
+        ..
+    } = *intent;
     let node = request_id.node();
     let peer = intent.peer.clone();
     match *ruling {
-        Ruling::Safe if rules < RULES_VERSION_WITH_NODE_IDS => {
-            Some(Change::Signed { public_key, duty, signing_root, peer })
-        }
-        Ruling::Safe => Some(Change::SignedVia { public_key, duty, signing_root, peer, node }),
+        Ruling::Safe if rules < RULES_VERSION_WITH_NODE_IDS => Some(Change::Signed {
+            public_key,
+            duty,
+            signing_root,
+            peer,
+        }),
+        Ruling::Safe => Some(Change::SignedVia {
+            public_key,
+            duty,
+            signing_root,
+            peer,
+            node,
+        }),
         Ruling::Refused(violation) if rules < RULES_VERSION_WITH_NODE_IDS => {
-            Some(Change::Refused { public_key, duty, signing_root, peer, violation })
+            Some(Change::Refused {
+                public_key,
+                duty,
+                signing_root,
+                peer,
+                violation,
+            })
         }
-        Ruling::Refused(violation) => {
-            Some(Change::RefusedVia { public_key, duty, signing_root, peer, violation, node })
-        }
+        Ruling::Refused(violation) => Some(Change::RefusedVia {
+            public_key,
+            duty,
+            signing_root,
+            peer,
+            violation,
+            node,
+        }),
         Ruling::Repeat | Ruling::Stale { .. } | Ruling::UnknownKey | Ruling::AwaitingFloor => None,
     }
 }

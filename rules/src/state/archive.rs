@@ -1,8 +1,8 @@
 //! The archive cursor: one record that only advances.
 //!
-//! Every node purges its outbox up to the cursor, so moving it back or skipping ahead would lose rows. The proposer
-//! ensures beforehand that the rows are archived. Advancing emits no [`crate::Change`], which would itself need
-//! archiving, forever.
+//! Every node purges its outbox up to the cursor, so moving it back or skipping ahead would lose
+//! rows. The proposer ensures beforehand that the rows are archived. Advancing emits no
+//! [`crate::Change`], which would itself need archiving, forever.
 
 use super::State;
 use super::apply::Step;
@@ -19,7 +19,8 @@ impl State {
 }
 
 impl Step<'_> {
-    /// Advances the cursor if it is still at `after`. Of two concurrent exporters, the later is rejected.
+    /// Advances the cursor if it is still at `after`. Of two concurrent exporters, the later is
+    /// rejected.
     pub(super) fn advance_archive(&mut self, after: u64, mark: &ArchiveCursor) -> Outcome {
         let held = self.state.archive_cursor;
         // A retry of the same proposal after a lost response.
@@ -31,7 +32,10 @@ impl Step<'_> {
         if after != index || mark.index <= after {
             return Outcome::Rejected(Rejection::ArchiveMoved { index });
         }
-        self.state.digest.replace(held.as_ref().map(records::archive_mark_record), records::archive_mark_record(mark));
+        self.state.digest.replace(
+            held.as_ref().map(records::archive_mark_record),
+            records::archive_mark_record(mark),
+        );
         self.state.archive_cursor = Some(*mark);
         Outcome::ArchiveAdvanced
     }

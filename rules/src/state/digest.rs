@@ -1,7 +1,8 @@
 //! An order-independent digest over records, updated in O(1) when one record changes.
 //!
-//! The sum, lane by lane modulo 2^64, of the SHA-256 of every record. It detects divergence between honest nodes and
-//! damaged disks; it is no defence against somebody who may choose records at will.
+//! The sum, lane by lane modulo 2^64, of the SHA-256 of every record. It detects divergence between
+//! honest nodes and damaged disks; it is no defence against somebody who may choose records at
+//! will.
 
 use super::Record;
 use crate::primitives::Root;
@@ -39,7 +40,11 @@ impl Digest {
         preimage.extend_from_slice(&(record.key.len() as u64).to_le_bytes());
         preimage.extend_from_slice(&record.key);
         preimage.extend_from_slice(&record.value);
-        for (lane, chunk) in self.0.iter_mut().zip(Sha256::digest(&preimage).chunks_exact(8)) {
+        for (lane, chunk) in self
+            .0
+            .iter_mut()
+            .zip(Sha256::digest(&preimage).chunks_exact(8))
+        {
             let mut word = [0_u8; 8];
             word.copy_from_slice(chunk);
             *lane = operation(*lane, u64::from_le_bytes(word));

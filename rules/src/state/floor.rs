@@ -1,5 +1,5 @@
-//! A restored cluster, which signs nothing until it has a floor above anything that its sources may have missed.
-//! Rules 2 to 4 merged that floor into the histories.
+//! A restored cluster, which signs nothing until it has a floor above anything that its sources may
+//! have missed. Rules 2 to 4 merged that floor into the histories.
 
 use super::apply::Step;
 use super::records;
@@ -22,7 +22,8 @@ pub struct Rebirth {
 }
 
 impl State {
-    /// Whether the cluster signs nothing until its operator resumes it, after a restore or a long gap.
+    /// Whether the cluster signs nothing until its operator resumes it, after a restore or a long
+    /// gap.
     #[must_use]
     pub fn awaiting_floor(&self) -> bool {
         self.awaits_first_resume() || self.timeline.paused_since_ms().is_some()
@@ -45,10 +46,11 @@ impl State {
 
     /// Builds the state of a new cluster that keeps the old one's signing history.
     ///
-    /// Keeps histories, deletion counts, the high watermark and the policy. Drops bearer tokens, join tokens, node
-    /// records, positions and audit anchors. Also drops the archive cursor, which belongs to the old cluster id, and
-    /// the instance id, since the old cluster may still run. Admissions under the old policy version become stale. Keys
-    /// not in `rebirth` are dropped, and so are floors: the next one covers them.
+    /// Keeps histories, deletion counts, the high watermark and the policy. Drops bearer tokens,
+    /// join tokens, node records, positions and audit anchors. Also drops the archive cursor, which
+    /// belongs to the old cluster id, and the instance id, since the old cluster may still run.
+    /// Admissions under the old policy version become stale. Keys not in `rebirth` are dropped, and
+    /// so are floors: the next one covers them.
     #[must_use]
     pub fn reborn(self, rebirth: Rebirth) -> Self {
         let cluster = Cluster {
@@ -57,10 +59,23 @@ impl State {
             policy_version: self.cluster.policy_version.saturating_add(1),
             high_watermark: self.cluster.high_watermark,
         };
-        let without_key = |(public_key, validator)| (public_key, Validator { key: None, floor: None, ..validator });
+        let without_key = |(public_key, validator)| {
+            (
+                public_key,
+                Validator {
+                    key: None,
+                    floor: None,
+                    ..validator
+                },
+            )
+        };
         let mut reborn = Self {
             cluster,
-            data_keys: rebirth.data_keys.into_iter().map(|data_key| (data_key.id, data_key)).collect(),
+            data_keys: rebirth
+                .data_keys
+                .into_iter()
+                .map(|data_key| (data_key.id, data_key))
+                .collect(),
             validators: self.validators.into_iter().map(without_key).collect(),
             policy: self.policy,
             floor: Some(HeldFloor::Awaited),
@@ -71,8 +86,11 @@ impl State {
             let public_key = sealed.public_key;
             reborn.validators.entry(public_key).or_default().key = Some(Arc::new(sealed));
         }
-        // A validator without key, history or deletions has no record, so a reload would drop it too.
-        reborn.validators.retain(|_, validator| *validator != Validator::default());
+        // A validator without key, history or deletions has no record, so a reload would drop it
+        // too.
+        reborn
+            .validators
+            .retain(|_, validator| *validator != Validator::default());
         reborn.with_derived()
     }
 }
@@ -83,23 +101,38 @@ impl Step<'_> {
         match self.state.floor {
             Some(HeldFloor::Awaited) => {}
             // A retry of the same proposal after a lost response.
-            Some(HeldFloor::Raised(raised)) if raised == *floor => return Outcome::Resumed { raised: 0 },
-            Some(HeldFloor::Raised(_)) | None => return Outcome::Rejected(Rejection::NotAwaitingFloor),
+            Some(HeldFloor::Raised(raised)) if raised == *floor => {
+                return Outcome::Resumed { raised: 0 };
+            }
+            Some(HeldFloor::Raised(_)) | None => {
+                return Outcome::Rejected(Rejection::NotAwaitingFloor);
+            }
         }
         let before = self.state.floor.as_ref().map(records::floor_record);
         let held = HeldFloor::Raised(*floor);
-        self.state.digest.replace(before, records::floor_record(&held));
+        self.state
+            .digest
+            .replace(before, records::floor_record(&held));
         self.state.floor = Some(held);
         let validators: Vec<PublicKey> = self.state.validators.keys().copied().collect();
-        let raised = validators.iter().filter(|public_key| self.raise_to_floor(public_key)).count() as u64;
+        let raised = validators
+            .iter()
+            .filter(|public_key| self.raise_to_floor(public_key))
+            .count() as u64;
         self.changes.push(Change::Resumed(*floor));
         Outcome::Resumed { raised }
     }
 
-    /// Raises one history to the floor, if any, and returns whether it rose. Only [`Change::Resumed`] reports this.
+    /// Raises one history to the floor, if any, and returns whether it rose. Only
+    /// [`Change::Resumed`] reports this.
     pub(super) fn raise_to_floor(&mut self, public_key: &PublicKey) -> bool {
-        let Some(floor) = self.state.floor() else { return false };
-        let mut history = self.state.validator(public_key).map_or_else(History::default, |known| known.history);
+        let Some(floor) = self.state.floor() else {
+            return false;
+        };
+        let mut history = self
+            .state
+            .validator(public_key)
+            .map_or_else(History::default, |known| known.history);
         let raised = history.merge(&floor.as_import(*public_key));
         if raised {
             self.replace_history(public_key, history);

@@ -5,7 +5,9 @@
 use super::State;
 use super::apply::Step;
 use super::records;
-use crate::command::{Change, DataKey, Floor, HistoryImport, KeyDeletion, Outcome, Rejection, ResealedKey, SealedKey};
+use crate::command::{
+    Change, DataKey, Floor, HistoryImport, KeyDeletion, Outcome, Rejection, ResealedKey, SealedKey,
+};
 use crate::primitives::PublicKey;
 use crate::slashing::History;
 use std::collections::BTreeMap;
@@ -27,7 +29,9 @@ impl State {
     /// How many validator keys are sealed under each data key, by id; zero for those without.
     #[must_use]
     pub fn keys_by_data_key(&self) -> BTreeMap<[u8; 16], u64> {
-        self.data_keys().map(|data_key| (data_key.id, self.keys_under(&data_key.id))).collect()
+        self.data_keys()
+            .map(|data_key| (data_key.id, self.keys_under(&data_key.id)))
+            .collect()
     }
 
     /// Counts the keys from scratch.
@@ -51,7 +55,9 @@ impl Step<'_> {
             Some(present) if present == data_key => Outcome::DataKeyHeld,
             Some(_) => Outcome::Rejected(Rejection::DataKeyConflict),
             None => {
-                self.state.digest.replace(None, records::data_key_record(data_key));
+                self.state
+                    .digest
+                    .replace(None, records::data_key_record(data_key));
                 self.state.data_keys.insert(data_key.id, data_key.clone());
                 self.touched.data_keys.insert(data_key.id);
                 self.changes.push(Change::DataKeyAdded(data_key.id));
@@ -69,14 +75,19 @@ impl Step<'_> {
         self.state.key_counts.remove(id);
         let removed = self.state.data_keys.remove(id);
         if let Some(data_key) = &removed {
-            self.state.digest.remove(&records::data_key_record(data_key));
+            self.state
+                .digest
+                .remove(&records::data_key_record(data_key));
             self.touched.data_keys.insert(*id);
             self.changes.push(Change::DataKeyRemoved(*id));
         }
-        Outcome::DataKeyRemoved { was_held: removed.is_some() }
+        Outcome::DataKeyRemoved {
+            was_held: removed.is_some(),
+        }
     }
 
-    /// Merges the history and then enables the key in one step, so that the key is never enabled without its history.
+    /// Merges the history and then enables the key in one step, so that the key is never enabled
+    /// without its history.
     pub(super) fn import_key(
         &mut self,
         sealed: &SealedKey,
@@ -107,23 +118,33 @@ impl Step<'_> {
                 self.set_key_floor(public_key, floor);
             }
             self.state.digest.replace(None, records::key_record(sealed));
-            self.state.validators.entry(public_key).or_default().key = Some(Arc::new(sealed.clone()));
+            self.state.validators.entry(public_key).or_default().key =
+                Some(Arc::new(sealed.clone()));
             self.state.count_key(sealed, 1);
             self.touched.keys.insert(public_key);
             self.changes.push(Change::KeyAdded(public_key));
         }
-        Outcome::KeyImported { public_key, duplicate }
+        Outcome::KeyImported {
+            public_key,
+            duplicate,
+        }
     }
 
     /// Removes the key. Its history and deletion count are kept forever.
     pub(super) fn delete_key(&mut self, public_key: &PublicKey, deletions_seen: u64) -> Outcome {
         let public_key = *public_key;
         let Some(validator) = self.state.validators.get_mut(&public_key) else {
-            return Outcome::KeyDeleted { public_key, status: KeyDeletion::NotFound };
+            return Outcome::KeyDeleted {
+                public_key,
+                status: KeyDeletion::NotFound,
+            };
         };
         let deletions = validator.deletions;
         let has_floor = self.state.timeline.floor_with(validator.floor).is_some();
-        let status = match (&validator.key, validator.history == History::default() && !has_floor) {
+        let status = match (
+            &validator.key,
+            validator.history == History::default() && !has_floor,
+        ) {
             (Some(_), _) if deletions > deletions_seen => {
                 return Outcome::Rejected(Rejection::DeletedMeanwhile { deletions });
             }
@@ -152,8 +173,15 @@ impl Step<'_> {
             }
         }
         let replaced: u64 = moved.values().sum();
-        self.changes.extend(moved.into_iter().map(|(data_key, keys)| Change::KeysResealed { data_key, keys }));
-        Outcome::Resealed { replaced, skipped: resealed.len() as u64 - replaced }
+        self.changes.extend(
+            moved
+                .into_iter()
+                .map(|(data_key, keys)| Change::KeysResealed { data_key, keys }),
+        );
+        Outcome::Resealed {
+            replaced,
+            skipped: resealed.len() as u64 - replaced,
+        }
     }
 
     /// Returns whether the key was replaced.
@@ -161,13 +189,24 @@ impl Step<'_> {
         if !self.state.data_keys.contains_key(&sealed.data_key) {
             return false;
         }
-        let Some(validator) = self.state.validators.get_mut(&sealed.public_key) else { return false };
-        let Some(present) = validator.key.as_mut().filter(|present| present.data_key == *from) else { return false };
+        let Some(validator) = self.state.validators.get_mut(&sealed.public_key) else {
+            return false;
+        };
+        let Some(present) = validator
+            .key
+            .as_mut()
+            .filter(|present| present.data_key == *from)
+        else {
+            return false;
+        };
         let before = std::mem::replace(present, Arc::new(sealed.clone()));
         self.state.count_key(&before, -1);
         self.state.count_key(sealed, 1);
         self.touched.keys.insert(sealed.public_key);
-        self.state.digest.replace(Some(records::key_record(&before)), records::key_record(sealed));
+        self.state.digest.replace(
+            Some(records::key_record(&before)),
+            records::key_record(sealed),
+        );
         true
     }
 }

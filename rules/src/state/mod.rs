@@ -1,7 +1,8 @@
-//! The replicated state. Applying a committed [`CommandBatch`] yields [`Applied`]: outcomes and changes.
+//! The replicated state. Applying a committed [`CommandBatch`] yields [`Applied`]: outcomes and
+//! changes.
 //!
-//! This is the only place where slashing verdicts are reached. It uses no I/O, clocks, randomness or logging, so the
-//! same state and batch give the same result on every node.
+//! This is the only place where slashing verdicts are reached. It uses no I/O, clocks, randomness
+//! or logging, so the same state and batch give the same result on every node.
 
 mod access;
 #[cfg(test)]
@@ -33,8 +34,8 @@ mod time_tests;
 use crate::archive::ArchiveCursor;
 pub use crate::command::{AUDIT_ANCHORS_MAX, JOIN_TOKENS_MAX, NODES_MAX};
 use crate::command::{
-    AuditAnchor, Change, ClusterIdentity, DataKey, Floor, HighWatermark, HistoryImport, ImportedAttestation,
-    ImportedBlock, JoinToken, NodePosition, Outcome, SealedKey,
+    AuditAnchor, Change, ClusterIdentity, DataKey, Floor, HighWatermark, HistoryImport,
+    ImportedAttestation, ImportedBlock, JoinToken, NodePosition, Outcome, SealedKey,
 };
 use crate::policy::{Policy, TokenRecord};
 use crate::primitives::{InstanceId, PublicKey, Root};
@@ -56,7 +57,8 @@ pub struct State {
     cluster: Cluster,
     data_keys: BTreeMap<[u8; 16], DataKey>,
     validators: BTreeMap<PublicKey, Validator>,
-    /// How many keys are sealed under each data key. Derived, like the digest, so that no probe walks all validators.
+    /// How many keys are sealed under each data key. Derived, like the digest, so that no probe
+    /// walks all validators.
     key_counts: BTreeMap<[u8; 16], u64>,
     policy: Option<HeldPolicy>,
     tokens: BTreeMap<[u8; 8], Arc<TokenRecord>>,
@@ -86,7 +88,12 @@ pub struct Cluster {
 
 impl Default for Cluster {
     fn default() -> Self {
-        Self { identity: None, rules_version: INITIAL_RULES_VERSION, policy_version: 1, high_watermark: None }
+        Self {
+            identity: None,
+            rules_version: INITIAL_RULES_VERSION,
+            policy_version: 1,
+            high_watermark: None,
+        }
     }
 }
 
@@ -97,7 +104,8 @@ pub struct Validator {
     pub key: Option<Arc<SealedKey>>,
     /// What it signed, here or elsewhere.
     pub history: History,
-    /// What it may have signed before its import. The cluster's floor applies too: see [`State::floor_of`].
+    /// What it may have signed before its import. The cluster's floor applies too: see
+    /// [`State::floor_of`].
     pub floor: Option<ActiveFloor>,
     /// How often its key was deleted.
     pub deletions: u64,
@@ -106,7 +114,8 @@ pub struct Validator {
 /// The current policy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct HeldPolicy {
-    /// The version at which it was applied. Later revocations raise the version without changing the document.
+    /// The version at which it was applied. Later revocations raise the version without changing
+    /// the document.
     since: u64,
     policy: Arc<Policy>,
 }
@@ -116,8 +125,8 @@ struct HeldPolicy {
 enum HeldFloor {
     /// None yet: nothing is signed.
     Awaited,
-    /// All histories were raised to this. So is that of every key imported later, which may have signed in the old
-    /// cluster after the backup.
+    /// All histories were raised to this. So is that of every key imported later, which may have
+    /// signed in the old cluster after the backup.
     Raised(Floor),
 }
 
@@ -174,13 +183,17 @@ impl State {
     /// Whether the cluster holds this validator's key.
     #[must_use]
     pub fn holds(&self, public_key: &PublicKey) -> bool {
-        self.validators.get(public_key).is_some_and(|known| known.key.is_some())
+        self.validators
+            .get(public_key)
+            .is_some_and(|known| known.key.is_some())
     }
 
     /// A key's deletion count. An import or deletion must carry it to take effect.
     #[must_use]
     pub fn deletions(&self, public_key: &PublicKey) -> u64 {
-        self.validators.get(public_key).map_or(0, |known| known.deletions)
+        self.validators
+            .get(public_key)
+            .map_or(0, |known| known.deletions)
     }
 
     /// All validators with a history or a key, or that had a key, by public key.
@@ -190,7 +203,9 @@ impl State {
 
     /// The keys that may sign, by public key.
     pub fn keys(&self) -> impl Iterator<Item = &Arc<SealedKey>> {
-        self.validators.values().filter_map(|validator| validator.key.as_ref())
+        self.validators
+            .values()
+            .filter_map(|validator| validator.key.as_ref())
     }
 
     /// A data key by its id.
@@ -224,18 +239,28 @@ impl State {
 
     /// History of every validator as an import of maxima, without floors.
     pub fn histories(&self) -> impl Iterator<Item = HistoryImport> {
-        self.validators.iter().map(|(public_key, validator)| export(public_key, &validator.history))
+        self.validators
+            .iter()
+            .map(|(public_key, validator)| export(public_key, &validator.history))
     }
 
     /// What another signer has to be told: every history, raised to its floor.
     pub fn covered_histories(&self) -> impl Iterator<Item = HistoryImport> {
-        self.validators.iter().map(|(public_key, validator)| export(public_key, &self.covered(validator)))
+        self.validators
+            .iter()
+            .map(|(public_key, validator)| export(public_key, &self.covered(validator)))
     }
 
-    /// As [`State::covered_histories`], of the chosen validators only, whether or not their keys are (still) held.
-    pub fn histories_of(&self, chosen: &BTreeSet<PublicKey>) -> impl Iterator<Item = HistoryImport> {
+    /// As [`State::covered_histories`], of the chosen validators only, whether or not their keys
+    /// are (still) held.
+    pub fn histories_of(
+        &self,
+        chosen: &BTreeSet<PublicKey>,
+    ) -> impl Iterator<Item = HistoryImport> {
         chosen.iter().filter_map(|public_key| {
-            self.validators.get(public_key).map(|validator| export(public_key, &self.covered(validator)))
+            self.validators
+                .get(public_key)
+                .map(|validator| export(public_key, &self.covered(validator)))
         })
     }
 }
@@ -243,7 +268,10 @@ impl State {
 fn export(public_key: &PublicKey, history: &History) -> HistoryImport {
     HistoryImport {
         public_key: *public_key,
-        block: history.block.map(|mark| ImportedBlock { slot: mark.max_slot, signing_root: mark.signed_root }),
+        block: history.block.map(|mark| ImportedBlock {
+            slot: mark.max_slot,
+            signing_root: mark.signed_root,
+        }),
         attestation: history.attestation.map(|mark| ImportedAttestation {
             max_source_epoch: mark.max_source,
             max_target_epoch: mark.max_target,

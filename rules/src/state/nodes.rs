@@ -1,12 +1,14 @@
 //! State changes for join tokens, used node ids and node positions.
 //!
-//! A node id is used once: it belongs to the first disk admitted under it, and is never reassigned. Raft keeps the
-//! membership itself. Token expiry is checked on admission, not here.
+//! A node id is used once: it belongs to the first disk admitted under it, and is never reassigned.
+//! Raft keeps the membership itself. Token expiry is checked on admission, not here.
 
 use super::State;
 use super::apply::Step;
 use super::records;
-use crate::command::{Change, JOIN_TOKENS_MAX, JoinToken, NODES_MAX, NodePosition, Outcome, Rejection};
+use crate::command::{
+    Change, JOIN_TOKENS_MAX, JoinToken, NODES_MAX, NodePosition, Outcome, Rejection,
+};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -69,9 +71,14 @@ impl Step<'_> {
         if self.state.join_tokens.len() >= JOIN_TOKENS_MAX {
             return Outcome::Rejected(Rejection::TooManyJoinTokens);
         }
-        self.state.digest.replace(None, records::join_token_record(token));
+        self.state
+            .digest
+            .replace(None, records::join_token_record(token));
         self.state.join_tokens.insert(token.id, token.clone());
-        self.changes.push(Change::JoinTokenAdded { id: token.id, node: token.node });
+        self.changes.push(Change::JoinTokenAdded {
+            id: token.id,
+            node: token.node,
+        });
         Outcome::JoinTokenHeld
     }
 
@@ -79,13 +86,27 @@ impl Step<'_> {
         let Some(token) = self.state.join_tokens.remove(id) else {
             return Outcome::JoinTokenRevoked { was_held: false };
         };
-        self.state.digest.remove(&records::join_token_record(&token));
-        self.changes.push(Change::JoinTokenRevoked { id: *id, node: token.node });
+        self.state
+            .digest
+            .remove(&records::join_token_record(&token));
+        self.changes.push(Change::JoinTokenRevoked {
+            id: *id,
+            node: token.node,
+        });
         Outcome::JoinTokenRevoked { was_held: true }
     }
 
-    pub(super) fn admit_node(&mut self, node: u64, name: &str, incarnation: &[u8; 16], token: &[u8; 8]) -> Outcome {
-        let admitted = NodeRecord { incarnation: Some(*incarnation), retired: false };
+    pub(super) fn admit_node(
+        &mut self,
+        node: u64,
+        name: &str,
+        incarnation: &[u8; 16],
+        token: &[u8; 8],
+    ) -> Outcome {
+        let admitted = NodeRecord {
+            incarnation: Some(*incarnation),
+            retired: false,
+        };
         match self.state.nodes.get(&node) {
             // A retry of the same proposal after a lost response; its token is already consumed.
             Some(record) if *record == admitted => return Outcome::NodeAdmitted,
@@ -104,7 +125,11 @@ impl Step<'_> {
         }
         self.forget_join_tokens_of(node);
         self.replace_node(node, admitted);
-        self.changes.push(Change::NodeAdmitted { node, name: name.to_owned(), incarnation: *incarnation });
+        self.changes.push(Change::NodeAdmitted {
+            node,
+            name: name.to_owned(),
+            incarnation: *incarnation,
+        });
         Outcome::NodeAdmitted
     }
 
@@ -118,42 +143,73 @@ impl Step<'_> {
         }
         self.forget_join_tokens_of(node);
         if let Some(position) = self.state.positions.remove(&node) {
-            self.state.digest.remove(&records::position_record(node, &position));
+            self.state
+                .digest
+                .remove(&records::position_record(node, &position));
         }
-        self.replace_node(node, NodeRecord { retired: true, ..before.unwrap_or_default() });
+        self.replace_node(
+            node,
+            NodeRecord {
+                retired: true,
+                ..before.unwrap_or_default()
+            },
+        );
         self.state.timeline.member_left();
         self.changes.push(Change::NodeRetired { node });
         Outcome::NodeRetired
     }
 
-    /// Positions only rise, and a late update must not recreate that of a retired node. Emits no [`Change`]: this runs
-    /// every few seconds and is irrelevant to the archive.
+    /// Positions only rise, and a late update must not recreate that of a retired node. Emits no
+    /// [`Change`]: this runs every few seconds and is irrelevant to the archive.
     pub(super) fn note_positions(&mut self, positions: &BTreeMap<u64, NodePosition>) -> Outcome {
         for (node, position) in positions {
             let held = self.state.positions.get(node).copied();
-            let retired = self.state.nodes.get(node).is_some_and(|record| record.retired);
+            let retired = self
+                .state
+                .nodes
+                .get(node)
+                .is_some_and(|record| record.retired);
             let full = held.is_none() && self.state.positions.len() >= NODES_MAX;
             if retired || full || held >= Some(*position) {
                 continue;
             }
             let before = held.map(|held| records::position_record(*node, &held));
-            self.state.digest.replace(before, records::position_record(*node, position));
+            self.state
+                .digest
+                .replace(before, records::position_record(*node, position));
             self.state.positions.insert(*node, *position);
         }
         Outcome::PositionsNoted
     }
 
     fn replace_node(&mut self, node: u64, record: NodeRecord) {
-        let before = self.state.nodes.insert(node, record).map(|before| records::node_record(node, &before));
-        self.state.digest.replace(before, records::node_record(node, &record));
+        let before = self
+            .state
+            .nodes
+            .insert(node, record)
+            .map(|before| records::node_record(node, &before));
+        self.state
+            .digest
+            .replace(before, records::node_record(node, &record));
     }
 
     /// Drops the join tokens for a node id that is used up.
     fn forget_join_tokens_of(&mut self, node: u64) {
-        let ids: Vec<[u8; 8]> =
-            self.state.join_tokens.values().filter(|token| token.node == node).map(|token| token.id).collect();
-        for token in ids.iter().filter_map(|id| self.state.join_tokens.remove(id)).collect::<Vec<_>>() {
-            self.state.digest.remove(&records::join_token_record(&token));
+        let ids: Vec<[u8; 8]> = self
+            .state
+            .join_tokens
+            .values()
+            .filter(|token| token.node == node)
+            .map(|token| token.id)
+            .collect();
+        for token in ids
+            .iter()
+            .filter_map(|id| self.state.join_tokens.remove(id))
+            .collect::<Vec<_>>()
+        {
+            self.state
+                .digest
+                .remove(&records::join_token_record(&token));
         }
     }
 }

@@ -19,9 +19,9 @@
 //! | `t` + token id | [`TokenRecord`] |
 //! | `x` + public key | how often the key was deleted, if it was |
 //!
-//! Values are in the form of [`crate::codec`]; node ids in names are big-endian. `f`, `j`, `n` and `q` came with rules
-//! version 2, `m` with 3, `i` with 4, `g` and `l` with 5. A new kind of record needs a new version of the rules, and a
-//! kind never changes its form.
+//! Values are in the form of [`crate::codec`]; node ids in names are big-endian. `f`, `j`, `n` and
+//! `q` came with rules version 2, `m` with 3, `i` with 4, `g` and `l` with 5. A new kind of record
+//! needs a new version of the rules, and a kind never changes its form.
 
 use super::digest::Digest;
 use super::{Cluster, HeldFloor, HeldPolicy, NodeRecord, Record, State, supported_rules};
@@ -69,7 +69,8 @@ pub enum CorruptRecord {
     /// The value names another validator or data key than the record's key.
     #[error("state record of kind '{0}' is stored under another record's key")]
     Misplaced(char),
-    /// The state uses a rules version unknown to this binary, whose verdicts could differ from other nodes'.
+    /// The state uses a rules version unknown to this binary, whose verdicts could differ from
+    /// other nodes'.
     #[error(
         "the state asks for rules version {found}, this binary knows up to {}; run a newer binary",
         supported_rules()
@@ -81,67 +82,115 @@ pub enum CorruptRecord {
 }
 
 pub(super) fn cluster_record(cluster: &Cluster) -> Record {
-    Record { key: vec![CLUSTER], value: codec::encode(cluster) }
+    Record {
+        key: vec![CLUSTER],
+        value: codec::encode(cluster),
+    }
 }
 
 pub(super) fn data_key_record(data_key: &DataKey) -> Record {
-    Record { key: named(DATA_KEY, &data_key.id), value: codec::encode(data_key) }
+    Record {
+        key: named(DATA_KEY, &data_key.id),
+        value: codec::encode(data_key),
+    }
 }
 
 pub(super) fn history_record(public_key: &PublicKey, history: &History) -> Record {
-    Record { key: named(HISTORY, public_key.as_bytes()), value: codec::encode(history) }
+    Record {
+        key: named(HISTORY, public_key.as_bytes()),
+        value: codec::encode(history),
+    }
 }
 
 pub(super) fn key_record(key: &SealedKey) -> Record {
-    Record { key: named(KEY, key.public_key.as_bytes()), value: codec::encode(key) }
+    Record {
+        key: named(KEY, key.public_key.as_bytes()),
+        value: codec::encode(key),
+    }
 }
 
 pub(super) fn deletions_record(public_key: &PublicKey, deletions: u64) -> Record {
-    Record { key: named(DELETIONS, public_key.as_bytes()), value: codec::encode(&deletions) }
+    Record {
+        key: named(DELETIONS, public_key.as_bytes()),
+        value: codec::encode(&deletions),
+    }
 }
 
 pub(super) fn policy_record(policy: &HeldPolicy) -> Record {
-    Record { key: vec![POLICY], value: codec::encode(policy) }
+    Record {
+        key: vec![POLICY],
+        value: codec::encode(policy),
+    }
 }
 
 pub(super) fn token_record(token: &TokenRecord) -> Record {
-    Record { key: named(TOKEN, &token.id), value: codec::encode(token) }
+    Record {
+        key: named(TOKEN, &token.id),
+        value: codec::encode(token),
+    }
 }
 
 pub(super) fn audit_anchor_record(anchor: &AuditAnchor) -> Record {
-    Record { key: named(AUDIT_ANCHOR, &anchor.public_key), value: codec::encode(anchor) }
+    Record {
+        key: named(AUDIT_ANCHOR, &anchor.public_key),
+        value: codec::encode(anchor),
+    }
 }
 
 pub(super) fn floor_record(floor: &HeldFloor) -> Record {
-    Record { key: vec![FLOOR], value: codec::encode(floor) }
+    Record {
+        key: vec![FLOOR],
+        value: codec::encode(floor),
+    }
 }
 
 pub(super) fn timeline_record(timeline: &Timeline) -> Option<Record> {
-    (*timeline != Timeline::default()).then(|| Record { key: vec![TIMELINE], value: codec::encode(timeline) })
+    (*timeline != Timeline::default()).then(|| Record {
+        key: vec![TIMELINE],
+        value: codec::encode(timeline),
+    })
 }
 
 pub(super) fn key_floor_record(public_key: &PublicKey, floor: &ActiveFloor) -> Record {
-    Record { key: named(KEY_FLOOR, public_key.as_bytes()), value: codec::encode(floor) }
+    Record {
+        key: named(KEY_FLOOR, public_key.as_bytes()),
+        value: codec::encode(floor),
+    }
 }
 
 pub(super) fn join_token_record(token: &JoinToken) -> Record {
-    Record { key: named(JOIN_TOKEN, &token.id), value: codec::encode(token) }
+    Record {
+        key: named(JOIN_TOKEN, &token.id),
+        value: codec::encode(token),
+    }
 }
 
 pub(super) fn node_record(node: u64, record: &NodeRecord) -> Record {
-    Record { key: named(NODE, &node.to_be_bytes()), value: codec::encode(record) }
+    Record {
+        key: named(NODE, &node.to_be_bytes()),
+        value: codec::encode(record),
+    }
 }
 
 pub(super) fn position_record(node: u64, position: &NodePosition) -> Record {
-    Record { key: named(POSITION, &node.to_be_bytes()), value: codec::encode(position) }
+    Record {
+        key: named(POSITION, &node.to_be_bytes()),
+        value: codec::encode(position),
+    }
 }
 
 pub(super) fn archive_mark_record(mark: &ArchiveCursor) -> Record {
-    Record { key: vec![ARCHIVE_MARK], value: codec::encode(mark) }
+    Record {
+        key: vec![ARCHIVE_MARK],
+        value: codec::encode(mark),
+    }
 }
 
 pub(super) fn instance_record(instance: &InstanceId) -> Record {
-    Record { key: vec![INSTANCE], value: codec::encode(instance) }
+    Record {
+        key: vec![INSTANCE],
+        value: codec::encode(instance),
+    }
 }
 
 fn named(kind: u8, name: &[u8]) -> Vec<u8> {
@@ -158,17 +207,25 @@ impl State {
         let cluster = (self.cluster != Cluster::default()).then(|| cluster_record(&self.cluster));
         let data_keys = self.data_keys.values().map(data_key_record);
         let validators = self.validators.iter().flat_map(|(public_key, validator)| {
-            let history =
-                (validator.history != History::default()).then(|| history_record(public_key, &validator.history));
-            let deletions = (validator.deletions > 0).then(|| deletions_record(public_key, validator.deletions));
-            let floor = validator.floor.map(|floor| key_floor_record(public_key, &floor));
-            history.into_iter().chain(validator.key.as_deref().map(key_record)).chain(deletions).chain(floor)
+            let history = (validator.history != History::default())
+                .then(|| history_record(public_key, &validator.history));
+            let deletions = (validator.deletions > 0)
+                .then(|| deletions_record(public_key, validator.deletions));
+            let floor = validator
+                .floor
+                .map(|floor| key_floor_record(public_key, &floor));
+            history
+                .into_iter()
+                .chain(validator.key.as_deref().map(key_record))
+                .chain(deletions)
+                .chain(floor)
         });
         let policy = self.policy.as_ref().map(policy_record);
         let tokens = self.tokens.values().map(|token| token_record(token));
         let anchors = self.audit_anchors.values().map(audit_anchor_record);
         let access = policy.into_iter().chain(tokens).chain(anchors);
-        // A follower checks the timeline in the first part of a snapshot, before it gives up its own log.
+        // A follower checks the timeline in the first part of a snapshot, before it gives up its
+        // own log.
         let timeline = timeline_record(&self.timeline);
         timeline
             .into_iter()
@@ -182,15 +239,29 @@ impl State {
     fn lifecycle_records(&self) -> impl Iterator<Item = Record> {
         let floor = self.floor.as_ref().map(floor_record);
         let join_tokens = self.join_tokens.values().map(join_token_record);
-        let nodes = self.nodes.iter().map(|(node, record)| node_record(*node, record));
-        let positions = self.positions.iter().map(|(node, position)| position_record(*node, position));
+        let nodes = self
+            .nodes
+            .iter()
+            .map(|(node, record)| node_record(*node, record));
+        let positions = self
+            .positions
+            .iter()
+            .map(|(node, position)| position_record(*node, position));
         let mark = self.archive_cursor.as_ref().map(archive_mark_record);
         let instance = self.instance.as_ref().map(instance_record);
-        floor.into_iter().chain(join_tokens).chain(nodes).chain(positions).chain(mark).chain(instance)
+        floor
+            .into_iter()
+            .chain(join_tokens)
+            .chain(nodes)
+            .chain(positions)
+            .chain(mark)
+            .chain(instance)
     }
 
     /// Builds a state from records in any order. One unreadable record fails the whole load.
-    pub fn from_records<K, V>(records: impl IntoIterator<Item = (K, V)>) -> Result<Self, CorruptRecord>
+    pub fn from_records<K, V>(
+        records: impl IntoIterator<Item = (K, V)>,
+    ) -> Result<Self, CorruptRecord>
     where
         K: AsRef<[u8]>,
         V: AsRef<[u8]>,
@@ -206,7 +277,9 @@ impl State {
             }
         }
         if state.cluster.rules_version > supported_rules() {
-            return Err(CorruptRecord::NewerRules { found: state.cluster.rules_version });
+            return Err(CorruptRecord::NewerRules {
+                found: state.cluster.rules_version,
+            });
         }
         match first {
             Some(corrupt) => Err(corrupt),
@@ -220,7 +293,11 @@ impl State {
         for record in self.records() {
             digest.add(&record);
         }
-        Self { digest, key_counts: self.count_keys(), ..self }
+        Self {
+            digest,
+            key_counts: self.count_keys(),
+            ..self
+        }
     }
 
     fn load(&mut self, key: &[u8], value: &[u8]) -> Result<(), CorruptRecord> {
@@ -233,7 +310,10 @@ impl State {
                 self.data_keys.insert(data_key.id, data_key);
             }
             (HISTORY, PublicKey::LENGTH) => {
-                let public_key = PublicKey(name.try_into().map_err(|_| CorruptRecord::UnknownKey(key.len()))?);
+                let public_key = PublicKey(
+                    name.try_into()
+                        .map_err(|_| CorruptRecord::UnknownKey(key.len()))?,
+                );
                 self.validators.entry(public_key).or_default().history = read(*kind, value)?;
             }
             (KEY, PublicKey::LENGTH) => {
@@ -243,11 +323,17 @@ impl State {
                 self.validators.entry(public_key).or_default().key = Some(Arc::new(sealed));
             }
             (DELETIONS, PublicKey::LENGTH) => {
-                let public_key = PublicKey(name.try_into().map_err(|_| CorruptRecord::UnknownKey(key.len()))?);
+                let public_key = PublicKey(
+                    name.try_into()
+                        .map_err(|_| CorruptRecord::UnknownKey(key.len()))?,
+                );
                 self.validators.entry(public_key).or_default().deletions = read(*kind, value)?;
             }
             (KEY_FLOOR, PublicKey::LENGTH) => {
-                let public_key = PublicKey(name.try_into().map_err(|_| CorruptRecord::UnknownKey(key.len()))?);
+                let public_key = PublicKey(
+                    name.try_into()
+                        .map_err(|_| CorruptRecord::UnknownKey(key.len()))?,
+                );
                 self.validators.entry(public_key).or_default().floor = Some(read(*kind, value)?);
             }
             (TIMELINE, 0) => self.timeline = read(*kind, value)?,
@@ -283,13 +369,22 @@ impl State {
 }
 
 fn node_id(name: &[u8]) -> Result<u64, CorruptRecord> {
-    name.try_into().map(u64::from_be_bytes).map_err(|_| CorruptRecord::UnknownKey(1 + name.len()))
+    name.try_into()
+        .map(u64::from_be_bytes)
+        .map_err(|_| CorruptRecord::UnknownKey(1 + name.len()))
 }
 
 fn read<T: serde::de::DeserializeOwned>(kind: u8, value: &[u8]) -> Result<T, CorruptRecord> {
-    codec::decode(value).map_err(|source| CorruptRecord::Value { kind: char::from(kind), source })
+    codec::decode(value).map_err(|source| CorruptRecord::Value {
+        kind: char::from(kind),
+        source,
+    })
 }
 
 fn expect_name(kind: u8, expected: &[u8], found: &[u8]) -> Result<(), CorruptRecord> {
-    if expected == found { Ok(()) } else { Err(CorruptRecord::Misplaced(char::from(kind))) }
+    if expected == found {
+        Ok(())
+    } else {
+        Err(CorruptRecord::Misplaced(char::from(kind)))
+    }
 }

@@ -1,5 +1,5 @@
-//! The rules version: part of the state, and raised only by a command. The leader checks that every member supports a
-//! version before proposing it.
+//! The rules version: part of the state, and raised only by a command. The leader checks that every
+//! member supports a version before proposing it.
 
 use super::apply::Step;
 use super::{Cluster, State, records};
@@ -21,7 +21,8 @@ pub const RULES_VERSION: u32 = 5;
 
 static PLAYS_NEXT_RELEASE: AtomicBool = AtomicBool::new(false);
 
-/// The newest rules version that this process supports. It must not apply commands to a state with a higher one.
+/// The newest rules version that this process supports. It must not apply commands to a state with
+/// a higher one.
 ///
 /// In a release build this is always [`RULES_VERSION`].
 #[must_use]
@@ -29,18 +30,20 @@ pub fn supported_rules() -> u32 {
     RULES_VERSION + u32::from(cfg!(debug_assertions) && PLAYS_NEXT_RELEASE.load(Ordering::Relaxed))
 }
 
-/// For tests of upgrades: makes a debug build support one more rules version, which changes no rule.
+/// For tests of upgrades: makes a debug build support one more rules version, which changes no
+/// rule.
 pub fn play_next_release() {
     PLAYS_NEXT_RELEASE.store(true, Ordering::Relaxed);
 }
 
 /// The rules version of every new cluster; never raised along with [`RULES_VERSION`].
 ///
-/// A newer binary must reach the same bytes when it replays an old log or joins a cluster of older binaries. So the
-/// state may depend only on the commands, never on the binary that applies them.
+/// A newer binary must reach the same bytes when it replays an old log or joins a cluster of older
+/// binaries. So the state may depend only on the commands, never on the binary that applies them.
 pub(super) const INITIAL_RULES_VERSION: u32 = 1;
 
-/// A batch that raises the rules beyond this binary's, whose verdicts could then differ from other nodes'.
+/// A batch that raises the rules beyond this binary's, whose verdicts could then differ from other
+/// nodes'.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the cluster moves to rules version {found}, this binary knows up to {}; run a newer binary",
@@ -70,7 +73,9 @@ impl State {
     /// [`TooNew`]: the node must stop with the batch unapplied.
     pub fn knows(batch: &CommandBatch) -> Result<(), TooNew> {
         let asked = batch.commands.iter().filter_map(|command| {
-            let Command::RaiseRules { version } = command else { return None };
+            let Command::RaiseRules { version } = command else {
+                return None;
+            };
             Some(*version)
         });
         match asked.max() {
@@ -88,11 +93,15 @@ impl Step<'_> {
             return Outcome::Rejected(Rejection::RulesWentBack { current });
         }
         if version > current {
-            self.replace_cluster(Cluster { rules_version: version, ..self.state.cluster.clone() });
+            self.replace_cluster(Cluster {
+                rules_version: version,
+                ..self.state.cluster.clone()
+            });
             self.changes.push(Change::RulesRaised(version));
         }
         if (current + 1..=version).contains(&RULES_WITH_TIMELINE) {
-            // An earlier release would have raised the rules to its own version right after forming the cluster.
+            // An earlier release would have raised the rules to its own version right after forming
+            // the cluster.
             if current == INITIAL_RULES_VERSION {
                 self.state.timeline = Timeline::of_new_cluster();
             }
@@ -101,10 +110,13 @@ impl Step<'_> {
         Outcome::RulesRaised(version)
     }
 
-    /// The first id wins, since two leaders may each propose one. Emits no [`Change`]: it is irrelevant to the archive.
+    /// The first id wins, since two leaders may each propose one. Emits no [`Change`]: it is
+    /// irrelevant to the archive.
     pub(super) fn set_instance(&mut self, instance: InstanceId) -> Outcome {
         if self.state.instance.is_none() {
-            self.state.digest.replace(None, records::instance_record(&instance));
+            self.state
+                .digest
+                .replace(None, records::instance_record(&instance));
             self.state.instance = Some(instance);
         }
         Outcome::Initialised

@@ -37,8 +37,8 @@ impl State {
         history
     }
 
-    /// The highest source and target on record, without targets beyond `epoch`. Votes that were signed here take
-    /// precedence over imported ones, which may be another signer's floor.
+    /// The highest source and target on record, without targets beyond `epoch`. Votes that were
+    /// signed here take precedence over imported ones, which may be another signer's floor.
     #[must_use]
     pub fn highest_vote(&self, epoch: Epoch) -> Option<(Epoch, Epoch)> {
         let marks = || {
@@ -47,10 +47,15 @@ impl State {
                 .filter_map(|validator| validator.history.attestation)
                 .filter(|mark| mark.max_target <= epoch)
         };
-        let highest = |one: (Epoch, Epoch), other: (Epoch, Epoch)| (one.0.max(other.0), one.1.max(other.1));
+        let highest =
+            |one: (Epoch, Epoch), other: (Epoch, Epoch)| (one.0.max(other.0), one.1.max(other.1));
 
         let signed_here = marks().filter_map(|mark| Some((mark.newest?.source, mark.max_target)));
-        signed_here.reduce(highest).or_else(|| marks().map(|mark| (mark.max_source, mark.max_target)).reduce(highest))
+        signed_here.reduce(highest).or_else(|| {
+            marks()
+                .map(|mark| (mark.max_source, mark.max_target))
+                .reduce(highest)
+        })
     }
 }
 
@@ -61,9 +66,15 @@ impl Step<'_> {
             return;
         }
 
-        let note = if let Some(Command::NoteTime(note)) = first { Some(*note) } else { None };
+        let note = if let Some(Command::NoteTime(note)) = first {
+            Some(*note)
+        } else {
+            None
+        };
         let mut timeline = std::mem::take(&mut self.state.timeline);
-        timeline.advance(self.now_ms, note, |epoch| stalled_at(self.state.highest_vote(epoch)));
+        timeline.advance(self.now_ms, note, |epoch| {
+            stalled_at(self.state.highest_vote(epoch))
+        });
         self.state.timeline = timeline;
     }
 
@@ -71,28 +82,54 @@ impl Step<'_> {
     pub(super) fn record_timeline(&mut self, before: &Timeline) {
         let after = &self.state.timeline;
         if let Some(record) = records::timeline_record(after) {
-            self.state.digest.replace(records::timeline_record(before), record);
+            self.state
+                .digest
+                .replace(records::timeline_record(before), record);
         }
         if let Some(floor) = after.floor().filter(|floor| before.floor() != Some(*floor)) {
-            self.changes.push(Change::FloorSet { public_key: None, floor });
+            self.changes.push(Change::FloorSet {
+                public_key: None,
+                floor,
+            });
         }
     }
 
     pub(super) fn raise_floor(&mut self, marks: Floor) -> Outcome {
         let stall = stalled_at(self.state.highest_vote(marks.target));
-        self.state.timeline.raise(ActiveFloor { marks, cause: FloorCause::Restart, set_at_ms: self.now_ms }, stall);
+        self.state.timeline.raise(
+            ActiveFloor {
+                marks,
+                cause: FloorCause::Restart,
+                set_at_ms: self.now_ms,
+            },
+            stall,
+        );
         Outcome::TimelineUpdated
     }
 
     pub(super) fn set_key_floor(&mut self, public_key: PublicKey, marks: Floor) {
         let held = &mut self.state.validators.entry(public_key).or_default().floor;
         // The source may be the operator's word, which replaces an earlier guess.
-        let marks = held.map_or(marks, |earlier| Floor { source: marks.source, ..earlier.marks.max(marks) });
-        let floor = ActiveFloor { marks, cause: FloorCause::Import, set_at_ms: self.now_ms };
+        let marks = held.map_or(marks, |earlier| Floor {
+            source: marks.source,
+            ..earlier.marks.max(marks)
+        });
+        let floor = ActiveFloor {
+            marks,
+            cause: FloorCause::Import,
+            set_at_ms: self.now_ms,
+        };
 
-        let before = held.replace(floor).map(|before| records::key_floor_record(&public_key, &before));
-        self.state.digest.replace(before, records::key_floor_record(&public_key, &floor));
-        self.changes.push(Change::FloorSet { public_key: Some(public_key), floor });
+        let before = held
+            .replace(floor)
+            .map(|before| records::key_floor_record(&public_key, &before));
+        self.state
+            .digest
+            .replace(before, records::key_floor_record(&public_key, &floor));
+        self.changes.push(Change::FloorSet {
+            public_key: Some(public_key),
+            floor,
+        });
     }
 
     pub(super) fn correct_floors(&mut self, correction: &Correction) -> Outcome {
@@ -107,21 +144,34 @@ impl Step<'_> {
 
         let mut is_any_corrected = false;
         for (public_key, validator) in &mut state.validators {
-            let Some(floor) = &mut validator.floor else { continue };
+            let Some(floor) = &mut validator.floor else {
+                continue;
+            };
             let corrected = floor.corrected(limit, correction.justified);
             if corrected != *floor {
                 let before = records::key_floor_record(public_key, floor);
-                state.digest.replace(Some(before), records::key_floor_record(public_key, &corrected));
+                state.digest.replace(
+                    Some(before),
+                    records::key_floor_record(public_key, &corrected),
+                );
                 *floor = corrected;
                 is_any_corrected = true;
             }
         }
         if is_any_corrected {
             // One change for each key could exceed the size of an outbox row.
-            self.changes.push(Change::KeyFloorsCorrected { limit, justified: correction.justified });
+            self.changes.push(Change::KeyFloorsCorrected {
+                limit,
+                justified: correction.justified,
+            });
         }
 
-        let below = state.validators.values().filter(|validator| state.covered(validator) != validator.history);
-        Outcome::Resumed { raised: below.count() as u64 }
+        let below = state
+            .validators
+            .values()
+            .filter(|validator| state.covered(validator) != validator.history);
+        Outcome::Resumed {
+            raised: below.count() as u64,
+        }
     }
 }

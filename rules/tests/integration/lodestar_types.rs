@@ -13,11 +13,20 @@ fn generate(preset: &str) -> Value {
     let output = need::command("node")
         .current_dir(need::npm_package("@lodestar/types"))
         .env("LODESTAR_PRESET", preset)
-        .args(["--input-type=module", "--eval", GENERATOR, &seed().to_string()])
+        .args([
+            "--input-type=module",
+            "--eval",
+            GENERATOR,
+            &seed().to_string(),
+        ])
         .output()
         .unwrap();
 
-    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
@@ -32,17 +41,34 @@ fn random_requests_have_the_signing_roots_of_lodestar() {
         let mut forks = BTreeSet::new();
         for (number, case) in generated["requests"].as_array().unwrap().iter().enumerate() {
             let fork = field(case, "fork").to_uppercase();
-            let name = format!("{preset}, request {number}: {} in {fork}", case["body"]["type"]);
+            let name = format!(
+                "{preset}, request {number}: {} in {fork}",
+                case["body"]["type"]
+            );
 
-            let request = parse(&case["body"], &network).unwrap_or_else(|error| panic!("{name}: {error}"));
-            assert_eq!(request.signing_root.to_string(), field(case, "signing_root"), "{name}");
+            let request =
+                parse(&case["body"], &network).unwrap_or_else(|error| panic!("{name}: {error}"));
+            assert_eq!(
+                request.signing_root.to_string(),
+                field(case, "signing_root"),
+                "{name}"
+            );
             types.insert(request.signing_type);
             forks.insert(fork);
         }
 
         // Lodestar knows nothing of Commit-Boost.
-        let untried: Vec<_> = SigningType::ALL.iter().filter(|kind| !types.contains(kind)).collect();
+        let untried: Vec<_> = SigningType::ALL
+            .iter()
+            .filter(|kind| !types.contains(kind))
+            .collect();
         assert_eq!(untried, [&SigningType::CommitBoost]);
-        assert_eq!(forks, Fork::ALL.iter().map(|fork| fork.name().to_owned()).collect());
+        assert_eq!(
+            forks,
+            Fork::ALL
+                .iter()
+                .map(|fork| fork.name().to_owned())
+                .collect()
+        );
     }
 }

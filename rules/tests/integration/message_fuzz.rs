@@ -67,10 +67,17 @@ fn networks() -> [Network; 4] {
 fn damaged_bodies_are_answered() {
     let kats = kats();
     let networks = networks();
-    let bodies: Vec<Vec<u8>> = kats.iter().map(|kat| serde_json::to_vec(&kat.request).unwrap()).collect();
+    let bodies: Vec<Vec<u8>> = kats
+        .iter()
+        .map(|kat| serde_json::to_vec(&kat.request).unwrap())
+        .collect();
     let (accepted, refused) = (Cell::new(0), Cell::new(0));
     let mut runner = TestRunner::new(seed::cases(20_000));
-    let strategy = (0..bodies.len(), 0..networks.len(), prop::collection::vec(damage(), 1..6));
+    let strategy = (
+        0..bodies.len(),
+        0..networks.len(),
+        prop::collection::vec(damage(), 1..6),
+    );
     runner
         .run(&strategy, |(body, network, damages)| {
             let mut body = bodies[body].clone();
@@ -86,14 +93,22 @@ fn damaged_bodies_are_answered() {
                 // Deterministic: the same bytes mean the same thing.
                 Ok(request) => {
                     accepted.set(accepted.get() + 1);
-                    prop_assert_eq!(SignRequest::parse(PUBLIC_KEY, &body, &networks[network]), Ok(request));
+                    prop_assert_eq!(
+                        SignRequest::parse(PUBLIC_KEY, &body, &networks[network]),
+                        Ok(request)
+                    );
                 }
             }
             Ok(())
         })
         .unwrap();
     // Both outcomes occurred, so both were tested.
-    assert!(accepted.get() > 10 && refused.get() > 1000, "{} accepted, {} refused", accepted.get(), refused.get());
+    assert!(
+        accepted.get() > 10 && refused.get() > 1000,
+        "{} accepted, {} refused",
+        accepted.get(),
+        refused.get()
+    );
 }
 
 /// Well-formed JSON with misplaced values, which byte damage rarely produces.
@@ -102,11 +117,18 @@ fn damaged_bodies_are_answered() {
 fn bodies_with_values_of_other_bodies_are_answered() {
     let kats = kats();
     let networks = networks();
-    let places: Vec<Vec<String>> = kats.iter().map(|kat| message_support::places(&kat.request)).collect();
+    let places: Vec<Vec<String>> = kats
+        .iter()
+        .map(|kat| message_support::places(&kat.request))
+        .collect();
     let (accepted, refused) = (Cell::new(0), Cell::new(0));
     let mut runner = TestRunner::new(seed::cases(20_000));
     let index = any::<prop::sample::Index>;
-    let strategy = (index(), index(), prop::collection::vec((index(), index(), index()), 1..4));
+    let strategy = (
+        index(),
+        index(),
+        prop::collection::vec((index(), index(), index()), 1..4),
+    );
     runner
         .run(&strategy, |(body, network, moves)| {
             let body = body.index(kats.len());
@@ -115,7 +137,11 @@ fn bodies_with_values_of_other_bodies_are_answered() {
             request.as_object_mut().unwrap().remove("signingRoot");
             for (to, other, from) in moves {
                 let other = other.index(kats.len());
-                let value = kats[other].request.pointer(from.get(places[other].as_slice()).as_str()).unwrap().clone();
+                let value = kats[other]
+                    .request
+                    .pointer(from.get(places[other].as_slice()).as_str())
+                    .unwrap()
+                    .clone();
                 if let Some(place) = request.pointer_mut(to.get(places[body].as_slice()).as_str()) {
                     *place = value;
                 }
@@ -134,5 +160,10 @@ fn bodies_with_values_of_other_bodies_are_answered() {
         })
         .unwrap();
     // Both outcomes occurred, so both were tested.
-    assert!(accepted.get() > 10 && refused.get() > 1000, "{} accepted, {} refused", accepted.get(), refused.get());
+    assert!(
+        accepted.get() > 10 && refused.get() > 1000,
+        "{} accepted, {} refused",
+        accepted.get(),
+        refused.get()
+    );
 }

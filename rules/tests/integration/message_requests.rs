@@ -22,27 +22,39 @@ fn mainnet() -> Network {
 }
 
 fn kat(name: &str) -> Kat {
-    kats().into_iter().find(|kat| kat.name == name).unwrap_or_else(|| panic!("no vector {name}"))
+    kats()
+        .into_iter()
+        .find(|kat| kat.name == name)
+        .unwrap_or_else(|| panic!("no vector {name}"))
 }
 
 /// The path of a JSON pointer as error messages write it: `a.b[0].c`.
 fn path_of(pointer: &str) -> String {
-    pointer.split('/').skip(1).fold(String::new(), |path, step| match step.parse::<usize>() {
-        Ok(index) => format!("{path}[{index}]"),
-        Err(_) if path.is_empty() => step.to_owned(),
-        Err(_) => format!("{path}.{step}"),
-    })
+    pointer
+        .split('/')
+        .skip(1)
+        .fold(String::new(), |path, step| match step.parse::<usize>() {
+            Ok(index) => format!("{path}[{index}]"),
+            Err(_) if path.is_empty() => step.to_owned(),
+            Err(_) => format!("{path}.{step}"),
+        })
 }
 
-/// One body of every type and shape, from the repository and the vectors; the other known answers differ in fork only.
+/// One body of every type and shape, from the repository and the vectors; the other known answers
+/// differ in fork only.
 fn one_of_each(vectors: Vec<Kat>) -> Vec<Kat> {
     let known = known_roots().into_iter().map(|(name, mut known)| {
         let request = known["request"].take();
-        Kat { name, signing_root: field(&request, "signingRoot"), request }
+        Kat {
+            name,
+            signing_root: field(&request, "signingRoot"),
+            request,
+        }
     });
     let mut seen = std::collections::BTreeSet::new();
     let all = known.chain(vectors);
-    all.filter(|kat| seen.insert((field(&kat.request, "type"), places(&kat.request)))).collect()
+    all.filter(|kat| seen.insert((field(&kat.request, "type"), places(&kat.request))))
+        .collect()
 }
 
 #[test]
@@ -64,24 +76,38 @@ fn remove_each_field(kats: Vec<Kat>) -> usize {
     for kat in &kats {
         for pointer in places(&kat.request) {
             let (parent, name) = pointer.rsplit_once('/').unwrap();
-            // Without `version` the object is bare, which is a different request. List elements may be omitted.
+            // Without `version` the object is bare, which is a different request. List elements may
+            // be omitted.
             let optional = name == "signingRoot" || name.parse::<usize>().is_ok();
             if optional || (name == "version" && pointer != "/beacon_block/version") {
                 continue;
             }
             let mut without = kat.request.clone();
-            without.pointer_mut(parent).unwrap().as_object_mut().unwrap().remove(name);
+            without
+                .pointer_mut(parent)
+                .unwrap()
+                .as_object_mut()
+                .unwrap()
+                .remove(name);
             let error = parse(&without, &network).unwrap_err();
             let path = path_of(&pointer);
             assert_eq!(
                 error,
-                ParseError::Field { path, problem: "missing".to_owned() },
+                ParseError::Field {
+                    path,
+                    problem: "missing".to_owned()
+                },
                 "{} without {pointer}",
                 kat.name
             );
             let mut null = kat.request.clone();
             *null.pointer_mut(&pointer).unwrap() = Value::Null;
-            assert_eq!(parse(&null, &network).unwrap_err(), error, "{} with null {pointer}", kat.name);
+            assert_eq!(
+                parse(&null, &network).unwrap_err(),
+                error,
+                "{} with null {pointer}",
+                kat.name
+            );
             removed += 1;
         }
     }
@@ -109,14 +135,29 @@ fn replace_each_value(kats: Vec<Kat>) -> usize {
         for pointer in pointers.iter().filter(|pointer| *pointer != "/type") {
             let old = kat.request.pointer(pointer).unwrap();
             let wrong = match old {
-                // One byte too many. Byte and bit lists accept any length, so they get invalid digits instead.
-                Value::String(text) if is_byte_or_bit_list(pointer) => vec![json!(text.replace("0x", "0xzz"))],
+                // One byte too many. Byte and bit lists accept any length, so they get invalid
+                // digits instead.
+                Value::String(text) if is_byte_or_bit_list(pointer) => {
+                    vec![json!(text.replace("0x", "0xzz"))]
+                }
                 Value::String(text) if text.starts_with("0x") => {
-                    vec![json!(format!("{text}00")), json!(text[..text.len() - 2]), json!(text.replace("0x", "0xzz"))]
+                    vec![
+                        json!(format!("{text}00")),
+                        json!(text[..text.len() - 2]),
+                        json!(text.replace("0x", "0xzz")),
+                    ]
                 }
                 Value::String(text) if text.bytes().all(|byte| byte.is_ascii_digit()) => {
                     let wide = "9".repeat(80);
-                    vec![json!(wide), json!("-1"), json!("+1"), json!("0x1"), json!(""), json!(1.5), json!(-1)]
+                    vec![
+                        json!(wide),
+                        json!("-1"),
+                        json!("+1"),
+                        json!("0x1"),
+                        json!(""),
+                        json!(1.5),
+                        json!(-1),
+                    ]
                 }
                 _ => vec![json!(17), json!("text")],
             };
@@ -124,8 +165,15 @@ fn replace_each_value(kats: Vec<Kat>) -> usize {
                 let mut body = kat.request.clone();
                 *body.pointer_mut(pointer).unwrap() = wrong.clone();
                 let error = parse(&body, &network).unwrap_err();
-                let ParseError::Field { path, .. } = &error else { panic!("{} {pointer} {wrong}: {error}", kat.name) };
-                assert_eq!(*path, path_of(pointer), "{} with {wrong}: {error}", kat.name);
+                let ParseError::Field { path, .. } = &error else {
+                    panic!("{} {pointer} {wrong}: {error}", kat.name)
+                };
+                assert_eq!(
+                    *path,
+                    path_of(pointer),
+                    "{} with {wrong}: {error}",
+                    kat.name
+                );
                 replaced += 1;
             }
         }
@@ -136,28 +184,76 @@ fn replace_each_value(kats: Vec<Kat>) -> usize {
 /// The slot or epoch fields of the types in the vectors.
 const MOMENTS: &[(&str, &[&str])] = &[
     ("BLOCK", &["/block/slot"]),
-    ("BLOCK_V2", &["/beacon_block/block_header/slot", "/beacon_block/block/slot"]),
+    (
+        "BLOCK_V2",
+        &[
+            "/beacon_block/block_header/slot",
+            "/beacon_block/block/slot",
+        ],
+    ),
     ("AGGREGATION_SLOT", &["/aggregation_slot/slot"]),
     (
         "AGGREGATE_AND_PROOF",
-        &["/aggregate_and_proof/data/aggregate/data/slot", "/aggregate_and_proof/aggregate/data/slot"],
+        &[
+            "/aggregate_and_proof/data/aggregate/data/slot",
+            "/aggregate_and_proof/aggregate/data/slot",
+        ],
     ),
     (
         "AGGREGATE_AND_PROOF_V2",
-        &["/aggregate_and_proof/data/aggregate/data/slot", "/aggregate_and_proof/aggregate/data/slot"],
+        &[
+            "/aggregate_and_proof/data/aggregate/data/slot",
+            "/aggregate_and_proof/aggregate/data/slot",
+        ],
     ),
     ("SYNC_COMMITTEE_MESSAGE", &["/sync_committee_message/slot"]),
-    ("SYNC_COMMITTEE_SELECTION_PROOF", &["/sync_aggregator_selection_data/slot"]),
-    ("SYNC_COMMITTEE_CONTRIBUTION_AND_PROOF", &["/contribution_and_proof/contribution/slot"]),
-    ("EXECUTION_PAYLOAD_BID", &["/execution_payload_bid/data/slot", "/execution_payload_bid/slot"]),
+    (
+        "SYNC_COMMITTEE_SELECTION_PROOF",
+        &["/sync_aggregator_selection_data/slot"],
+    ),
+    (
+        "SYNC_COMMITTEE_CONTRIBUTION_AND_PROOF",
+        &["/contribution_and_proof/contribution/slot"],
+    ),
+    (
+        "EXECUTION_PAYLOAD_BID",
+        &[
+            "/execution_payload_bid/data/slot",
+            "/execution_payload_bid/slot",
+        ],
+    ),
     (
         "EXECUTION_PAYLOAD_ENVELOPE",
-        &["/execution_payload_envelope/data/payload/slot_number", "/execution_payload_envelope/payload/slot_number"],
+        &[
+            "/execution_payload_envelope/data/payload/slot_number",
+            "/execution_payload_envelope/payload/slot_number",
+        ],
     ),
-    ("PAYLOAD_ATTESTATION_MESSAGE", &["/payload_attestation_message/data/slot", "/payload_attestation_message/slot"]),
-    ("PROPOSER_PREFERENCES", &["/proposer_preferences/data/proposal_slot", "/proposer_preferences/proposal_slot"]),
-    ("BUILDER_REQUEST_AUTH", &["/builder_request_auth/data/slot", "/builder_request_auth/slot"]),
-    ("INCLUSION_LIST", &["/inclusion_list/data/slot", "/inclusion_list/slot"]),
+    (
+        "PAYLOAD_ATTESTATION_MESSAGE",
+        &[
+            "/payload_attestation_message/data/slot",
+            "/payload_attestation_message/slot",
+        ],
+    ),
+    (
+        "PROPOSER_PREFERENCES",
+        &[
+            "/proposer_preferences/data/proposal_slot",
+            "/proposer_preferences/proposal_slot",
+        ],
+    ),
+    (
+        "BUILDER_REQUEST_AUTH",
+        &[
+            "/builder_request_auth/data/slot",
+            "/builder_request_auth/slot",
+        ],
+    ),
+    (
+        "INCLUSION_LIST",
+        &["/inclusion_list/data/slot", "/inclusion_list/slot"],
+    ),
 ];
 
 /// The future-slot bound and the fee recipient list must see the values in the body.
@@ -171,31 +267,57 @@ fn the_particulars_of_a_request_are_those_of_its_body() {
     for kat in &kats {
         let number = |pointer: &str| {
             let value = kat.request.pointer(pointer)?;
-            value.as_str().map_or_else(|| value.as_u64(), |text| text.parse().ok())
+            value
+                .as_str()
+                .map_or_else(|| value.as_u64(), |text| text.parse().ok())
         };
         let parsed = parse(&kat.request, &network).unwrap();
         let kind = parsed.signing_type.name();
-        let at_epoch = |epoch: u64| Some(Moment::Epoch { epoch, first_slot: epoch * slots });
+        let at_epoch = |epoch: u64| {
+            Some(Moment::Epoch {
+                epoch,
+                first_slot: epoch * slots,
+            })
+        };
         let expected = match kind {
             "ATTESTATION" => {
-                let named = ["source", "target"].map(|end| number(&format!("/attestation/{end}/epoch")).unwrap());
-                at_epoch(named[0].max(named[1]).max(number("/attestation/slot").unwrap() / slots))
+                let named = ["source", "target"]
+                    .map(|end| number(&format!("/attestation/{end}/epoch")).unwrap());
+                at_epoch(
+                    named[0]
+                        .max(named[1])
+                        .max(number("/attestation/slot").unwrap() / slots),
+                )
             }
             "RANDAO_REVEAL" => at_epoch(number("/randao_reveal/epoch").unwrap()),
             "VOLUNTARY_EXIT" => at_epoch(number("/voluntary_exit/epoch").unwrap()),
             "DEPOSIT" | "VALIDATOR_REGISTRATION" => None,
             _ => {
-                let (_, places) = MOMENTS.iter().find(|(known, _)| *known == kind).unwrap_or_else(|| panic!("{kind}"));
-                Some(Moment::Slot(places.iter().find_map(|place| number(place)).unwrap_or_else(|| panic!("{kind}"))))
+                let (_, places) = MOMENTS
+                    .iter()
+                    .find(|(known, _)| *known == kind)
+                    .unwrap_or_else(|| panic!("{kind}"));
+                Some(Moment::Slot(
+                    places
+                        .iter()
+                        .find_map(|place| number(place))
+                        .unwrap_or_else(|| panic!("{kind}")),
+                ))
             }
         };
         assert_eq!(parsed.particulars.moment, expected, "{}", kat.name);
-        let recipient = ["/validator_registration/fee_recipient", "/proposer_preferences/data/fee_recipient"]
-            .iter()
-            .chain(&["/proposer_preferences/fee_recipient"])
-            .find_map(|place| kat.request.pointer(place)?.as_str()?.parse().ok());
+        let recipient = [
+            "/validator_registration/fee_recipient",
+            "/proposer_preferences/data/fee_recipient",
+        ]
+        .iter()
+        .chain(&["/proposer_preferences/fee_recipient"])
+        .find_map(|place| kat.request.pointer(place)?.as_str()?.parse().ok());
         assert_eq!(parsed.particulars.fee_recipient, recipient, "{}", kat.name);
-        assert_eq!(recipient.is_some(), ["VALIDATOR_REGISTRATION", "PROPOSER_PREFERENCES"].contains(&kind));
+        assert_eq!(
+            recipient.is_some(),
+            ["VALIDATOR_REGISTRATION", "PROPOSER_PREFERENCES"].contains(&kind)
+        );
         seen.insert(kind);
     }
     assert!(seen.len() >= 19, "{seen:?}");
@@ -207,12 +329,19 @@ fn the_particulars_of_a_request_are_those_of_its_body() {
 fn the_furthest_number_of_an_attestation_counts() {
     let kats = kats();
     let network = mainnet();
-    let kat = kats.iter().find(|kat| field(&kat.request, "type") == "ATTESTATION").unwrap();
+    let kat = kats
+        .iter()
+        .find(|kat| field(&kat.request, "type") == "ATTESTATION")
+        .unwrap();
     for (place, value, slot) in [
         ("/attestation/target/epoch", "9000000", 9_000_000 * 32),
         ("/attestation/source/epoch", "9000000", 9_000_000 * 32),
         ("/attestation/slot", "288000031", 9_000_000 * 32),
-        ("/attestation/target/epoch", "18446744073709551615", u64::MAX),
+        (
+            "/attestation/target/epoch",
+            "18446744073709551615",
+            u64::MAX,
+        ),
     ] {
         let mut body = kat.request.clone();
         *body.pointer_mut(place).unwrap() = json!(value);
@@ -264,15 +393,28 @@ fn check_spellings(kats: Vec<Kat>) {
 #[test]
 fn unknown_types_and_the_withdrawal_keys_type_are_refused() {
     for name in ["ATTESTATION2", "", "BLOCK ", &"A".repeat(10_000)] {
-        let text = parse(&json!({ "type": name }), &mainnet()).unwrap_err().to_string();
+        let text = parse(&json!({ "type": name }), &mainnet())
+            .unwrap_err()
+            .to_string();
         assert!(text.contains("unknown signing type"), "{text}");
-        assert!(SigningType::ALL.iter().all(|known| text.contains(known.name())), "{text}");
+        assert!(
+            SigningType::ALL
+                .iter()
+                .all(|known| text.contains(known.name())),
+            "{text}"
+        );
         assert!(text.len() < 1000);
     }
     let change = parse(&json!({ "type": "bls_to_execution_change" }), &mainnet()).unwrap_err();
     assert_eq!(change, ParseError::BlsToExecutionChange);
-    assert_eq!(parse(&json!({}), &mainnet()).unwrap_err().to_string(), "type: missing");
-    assert_eq!(parse(&json!([]), &mainnet()).unwrap_err().to_string(), "body: expected an object, found an array");
+    assert_eq!(
+        parse(&json!({}), &mainnet()).unwrap_err().to_string(),
+        "type: missing"
+    );
+    assert_eq!(
+        parse(&json!([]), &mainnet()).unwrap_err().to_string(),
+        "body: expected an object, found an array"
+    );
 }
 
 #[test]
@@ -280,18 +422,49 @@ fn unknown_types_and_the_withdrawal_keys_type_are_refused() {
 fn gloas_objects_may_be_bare_and_under_lighthouses_names() {
     let network = mainnet();
     for (name, key, alias) in [
-        ("gloas_payload_attestation_message", "payload_attestation_message", "payload_attestation_data"),
-        ("gloas_builder_request_auth", "builder_request_auth", "request_auth"),
-        ("gloas_proposer_preferences", "proposer_preferences", "proposer_preferences"),
-        ("gloas_execution_payload_envelope", "execution_payload_envelope", "execution_payload_envelope"),
-        ("gloas_execution_payload_bid", "execution_payload_bid", "execution_payload_bid"),
-        ("heze_execution_payload_bid", "execution_payload_bid", "execution_payload_bid"),
+        (
+            "gloas_payload_attestation_message",
+            "payload_attestation_message",
+            "payload_attestation_data",
+        ),
+        (
+            "gloas_builder_request_auth",
+            "builder_request_auth",
+            "request_auth",
+        ),
+        (
+            "gloas_proposer_preferences",
+            "proposer_preferences",
+            "proposer_preferences",
+        ),
+        (
+            "gloas_execution_payload_envelope",
+            "execution_payload_envelope",
+            "execution_payload_envelope",
+        ),
+        (
+            "gloas_execution_payload_bid",
+            "execution_payload_bid",
+            "execution_payload_bid",
+        ),
+        (
+            "heze_execution_payload_bid",
+            "execution_payload_bid",
+            "execution_payload_bid",
+        ),
     ] {
         let mut kat = kat(name);
         let body = kat.request.as_object_mut().unwrap();
         let data = body.remove(key).unwrap()["data"].take();
         body.insert(alias.to_owned(), data);
-        assert_eq!(parse(&kat.request, &network).unwrap().signing_root.to_string(), kat.signing_root, "{name}");
+        assert_eq!(
+            parse(&kat.request, &network)
+                .unwrap()
+                .signing_root
+                .to_string(),
+            kat.signing_root,
+            "{name}"
+        );
     }
 }
 
@@ -301,8 +474,14 @@ fn versions_of_blocks_are_upper_case_and_those_of_other_objects_in_any_case() {
     let mut block = kat("fulu_block_v2");
     block.request["beacon_block"]["version"] = json!("fulu");
     let error = parse(&block.request, &mainnet()).unwrap_err().to_string();
-    assert!(error.starts_with("beacon_block.version: unknown version \"fulu\""), "{error}");
-    for name in ["fulu_aggregate_and_proof_v2", "deneb_aggregate_and_proof_v2"] {
+    assert!(
+        error.starts_with("beacon_block.version: unknown version \"fulu\""),
+        "{error}"
+    );
+    for name in [
+        "fulu_aggregate_and_proof_v2",
+        "deneb_aggregate_and_proof_v2",
+    ] {
         let mut aggregate = kat(name);
         let version = field(&aggregate.request["aggregate_and_proof"], "version").to_lowercase();
         aggregate.request["aggregate_and_proof"]["version"] = json!(version);
@@ -311,7 +490,10 @@ fn versions_of_blocks_are_upper_case_and_those_of_other_objects_in_any_case() {
     let mut bid = kat("gloas_execution_payload_bid");
     bid.request["execution_payload_bid"]["version"] = json!("FULU");
     let error = parse(&bid.request, &mainnet()).unwrap_err().to_string();
-    assert!(error.starts_with("execution_payload_bid.version:") && error.ends_with("GLOAS, HEZE"), "{error}");
+    assert!(
+        error.starts_with("execution_payload_bid.version:") && error.ends_with("GLOAS, HEZE"),
+        "{error}"
+    );
 }
 
 #[test]
@@ -321,25 +503,47 @@ fn the_version_of_an_aggregate_must_fit_its_fork_info_whatever_our_calendar_says
     let mut wrong = electra.request.clone();
     wrong["aggregate_and_proof"]["version"] = json!("DENEB");
     let error = parse(&wrong, &mainnet()).unwrap_err().to_string();
-    assert!(error.starts_with("aggregate_and_proof.version: DENEB does not fit slot"), "{error}");
+    assert!(
+        error.starts_with("aggregate_and_proof.version: DENEB does not fit slot"),
+        "{error}"
+    );
     // Electra and Fulu share a shape: the name alone may differ.
     let mut same_shape = electra.request.clone();
     same_shape["aggregate_and_proof"]["version"] = json!("FULU");
-    assert_eq!(parse(&same_shape, &mainnet()).unwrap().signing_root.to_string(), electra.signing_root);
+    assert_eq!(
+        parse(&same_shape, &mainnet())
+            .unwrap()
+            .signing_root
+            .to_string(),
+        electra.signing_root
+    );
 
     // In the first calendar the date of Gloas was withdrawn; in the last it was brought forward.
     for network in [411_392, 500_000, 500_008].map(mainnet_with_gloas) {
-        for name in ["gloas_aggregate_and_proof_v2", "gloas_aggregate_and_proof_legacy", "fulu_aggregate_and_proof_v2"]
-        {
+        for name in [
+            "gloas_aggregate_and_proof_v2",
+            "gloas_aggregate_and_proof_legacy",
+            "fulu_aggregate_and_proof_v2",
+        ] {
             let known = kat(name);
-            assert_eq!(parse(&known.request, &network).unwrap().signing_root.to_string(), known.signing_root, "{name}");
+            assert_eq!(
+                parse(&known.request, &network)
+                    .unwrap()
+                    .signing_root
+                    .to_string(),
+                known.signing_root,
+                "{name}"
+            );
         }
     }
 }
 
 fn mainnet_with_gloas(epoch: u64) -> Network {
     let text = std::fs::read_to_string(need::vectors("networks/mainnet.yaml")).unwrap();
-    let text = text.replace(&format!("GLOAS_FORK_EPOCH: {}", u64::MAX), &format!("GLOAS_FORK_EPOCH: {epoch}"));
+    let text = text.replace(
+        &format!("GLOAS_FORK_EPOCH: {}", u64::MAX),
+        &format!("GLOAS_FORK_EPOCH: {epoch}"),
+    );
     Network::from_yaml(&text, "mainnet").unwrap()
 }
 
@@ -354,16 +558,26 @@ fn a_block_is_a_header_or_for_the_first_two_forks_whole_but_not_both() {
     let mut both = altair.request.clone();
     both["beacon_block"]["block_header"] = fulu.request["beacon_block"]["block_header"].clone();
     let error = parse(&both, &mainnet()).unwrap_err().to_string();
-    assert_eq!(error, "beacon_block.block_header: given together with \"block\"; give one of them");
+    assert_eq!(
+        error,
+        "beacon_block.block_header: given together with \"block\"; give one of them"
+    );
     let mut whole_later = altair.request;
     whole_later["beacon_block"]["version"] = json!("CAPELLA");
-    assert_eq!(parse(&whole_later, &mainnet()).unwrap_err().to_string(), "beacon_block.block_header: missing");
+    assert_eq!(
+        parse(&whole_later, &mainnet()).unwrap_err().to_string(),
+        "beacon_block.block_header: missing"
+    );
 }
 
 #[test]
 #[ignore = "needs the test vectors"]
 fn fork_info_is_not_read_where_no_chain_is_meant_and_must_be_whole_elsewhere() {
-    for name in ["validator_registration", "deposit", "gloas_builder_request_auth"] {
+    for name in [
+        "validator_registration",
+        "deposit",
+        "gloas_builder_request_auth",
+    ] {
         let mut kat = kat(name);
         for fork_info in [
             Value::Null,
@@ -378,7 +592,12 @@ fn fork_info_is_not_read_where_no_chain_is_meant_and_must_be_whole_elsewhere() {
     }
     let mut attestation = kat("fulu_attestation");
     attestation.request["fork_info"]["fork"] = Value::Null;
-    assert_eq!(parse(&attestation.request, &mainnet()).unwrap_err().to_string(), "fork_info.fork: missing");
+    assert_eq!(
+        parse(&attestation.request, &mainnet())
+            .unwrap_err()
+            .to_string(),
+        "fork_info.fork: missing"
+    );
 }
 
 /// EIP-7044: an exit may name an epoch before Deneb on a chain that is past it.
@@ -393,7 +612,8 @@ fn an_old_exit_has_the_capella_domain_when_the_chain_is_past_deneb() {
         parse(&body, &mainnet()).unwrap().signing_root
     };
     let current = request(kat.request.clone());
-    let capella = json!({ "previous_version": "0x03000000", "current_version": "0x03000000", "epoch": "0" });
+    let capella =
+        json!({ "previous_version": "0x03000000", "current_version": "0x03000000", "epoch": "0" });
     kat.request["fork_info"]["fork"] = capella;
     assert_eq!(current, request(kat.request));
 }
@@ -403,18 +623,30 @@ fn an_old_exit_has_the_capella_domain_when_the_chain_is_past_deneb() {
 fn plain_numbers_unknown_fields_and_missing_prefixes_are_taken() {
     let kat = kat("fulu_attestation");
     let mut body = kat.request.clone();
-    for pointer in ["/attestation/slot", "/attestation/source/epoch", "/fork_info/fork/epoch"] {
+    for pointer in [
+        "/attestation/slot",
+        "/attestation/source/epoch",
+        "/fork_info/fork/epoch",
+    ] {
         let value = body.pointer_mut(pointer).unwrap();
         *value = json!(value.as_str().unwrap().parse::<u64>().unwrap());
     }
     body["attestation"]["extra"] = json!({ "anything": [1, -2, 3.5, "text", null, true] });
     body["proofs"] = json!([]);
-    let root = body["attestation"]["beacon_block_root"].as_str().unwrap().trim_start_matches("0x").to_owned();
+    let root = body["attestation"]["beacon_block_root"]
+        .as_str()
+        .unwrap()
+        .trim_start_matches("0x")
+        .to_owned();
     body["attestation"]["beacon_block_root"] = json!(root);
-    assert_eq!(parse(&body, &mainnet()).unwrap().signing_root.to_string(), kat.signing_root);
+    assert_eq!(
+        parse(&body, &mainnet()).unwrap().signing_root.to_string(),
+        kat.signing_root
+    );
 }
 
-/// Parsers disagree on which duplicate field wins, so what was checked and what is signed could differ.
+/// Parsers disagree on which duplicate field wins, so what was checked and what is signed could
+/// differ.
 #[test]
 #[ignore = "needs the test vectors"]
 fn a_field_given_twice_is_refused_wherever_it_stands() {
@@ -429,7 +661,9 @@ fn a_field_given_twice_is_refused_wherever_it_stands() {
     ] {
         let body = text.replace(once, twice);
         assert_ne!(body, text);
-        let error = SignRequest::parse(PUBLIC_KEY, body.as_bytes(), &mainnet()).unwrap_err().to_string();
+        let error = SignRequest::parse(PUBLIC_KEY, body.as_bytes(), &mainnet())
+            .unwrap_err()
+            .to_string();
         assert!(error.contains("is given twice"), "{error}");
     }
 }
@@ -441,14 +675,19 @@ fn both_spellings_of_the_signing_root_must_be_right() {
     kat.request["signing_root"] = json!(kat.signing_root);
     assert!(parse(&kat.request, &mainnet()).is_ok());
     kat.request["signing_root"] = json!(message_support::flip_last_digit(&kat.signing_root));
-    assert!(matches!(parse(&kat.request, &mainnet()).unwrap_err(), ParseError::SigningRootMismatch { .. }));
+    assert!(matches!(
+        parse(&kat.request, &mainnet()).unwrap_err(),
+        ParseError::SigningRootMismatch { .. }
+    ));
 }
 
 #[test]
 fn bodies_made_to_exhaust_are_refused_early() {
     let network = mainnet();
     let refused = |body: String, why: &str| {
-        let error = SignRequest::parse(PUBLIC_KEY, body.as_bytes(), &network).unwrap_err().to_string();
+        let error = SignRequest::parse(PUBLIC_KEY, body.as_bytes(), &network)
+            .unwrap_err()
+            .to_string();
         assert!(error.contains(why), "{error}");
     };
     refused("[".repeat(1 << 20), "recursion limit");
@@ -468,10 +707,21 @@ fn lists_longer_than_their_limit_are_refused() {
     let slashing = kat.request["beacon_block"]["block"]["body"]["proposer_slashings"][0].clone();
     kat.request["beacon_block"]["block"]["body"]["proposer_slashings"] = json!(vec![slashing; 17]);
     let error = parse(&kat.request, &mainnet()).unwrap_err().to_string();
-    assert_eq!(error, "beacon_block.block.body.proposer_slashings: expected at most 16 elements, found 17");
+    assert_eq!(
+        error,
+        "beacon_block.block.body.proposer_slashings: expected at most 16 elements, found 17"
+    );
     let mut aggregate = self::kat("deneb_aggregate_and_proof_v2");
-    let bits = aggregate.request.pointer_mut("/aggregate_and_proof/data/aggregate/aggregation_bits").unwrap();
+    let bits = aggregate
+        .request
+        .pointer_mut("/aggregate_and_proof/data/aggregate/aggregation_bits")
+        .unwrap();
     *bits = json!(format!("0x{}02", "00".repeat(256)));
-    let error = parse(&aggregate.request, &mainnet()).unwrap_err().to_string();
-    assert!(error.ends_with("aggregation_bits: expected at most 2048 bits, found 2049"), "{error}");
+    let error = parse(&aggregate.request, &mainnet())
+        .unwrap_err()
+        .to_string();
+    assert!(
+        error.ends_with("aggregation_bits: expected at most 2048 bits, found 2049"),
+        "{error}"
+    );
 }

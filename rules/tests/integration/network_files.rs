@@ -6,7 +6,11 @@ use consigner_rules::network::Fork;
 use consigner_testkit::need;
 
 /// Rows that are newer than the files. The tests of the table itself hold their values.
-const NEWER: &[(&str, Fork)] = &[("sepolia", Fork::Gloas), ("hoodi", Fork::Gloas), ("lukso", Fork::Fulu)];
+const NEWER: &[(&str, Fork)] = &[
+    ("sepolia", Fork::Gloas),
+    ("hoodi", Fork::Gloas),
+    ("lukso", Fork::Fulu),
+];
 
 #[test]
 #[ignore = "needs the test vectors"]
@@ -17,9 +21,20 @@ fn the_table_equals_the_files() {
         assert_eq!(file.name(), builtin.name());
         assert_eq!(file.preset(), builtin.preset());
         assert_eq!(file.slot_duration_ms(), builtin.slot_duration_ms());
-        for fork in Fork::ALL.iter().filter(|fork| !NEWER.contains(&(name, **fork))) {
-            assert_eq!(file.fork_version(*fork), builtin.fork_version(*fork), "{name} {fork}");
-            assert_eq!(file.fork_epoch(*fork), builtin.fork_epoch(*fork), "{name} {fork}");
+        for fork in Fork::ALL
+            .iter()
+            .filter(|fork| !NEWER.contains(&(name, **fork)))
+        {
+            assert_eq!(
+                file.fork_version(*fork),
+                builtin.fork_version(*fork),
+                "{name} {fork}"
+            );
+            assert_eq!(
+                file.fork_epoch(*fork),
+                builtin.fork_epoch(*fork),
+                "{name} {fork}"
+            );
         }
     }
 }
@@ -32,7 +47,12 @@ fn the_specifications_own_configurations_are_read() {
         let network = Network::from_yaml(&std::fs::read_to_string(path).unwrap(), name).unwrap();
         let builtin = Network::by_name(name).unwrap();
         assert_eq!(network.preset(), builtin.preset());
-        assert!(Fork::ALL.iter().all(|fork| network.fork_version(*fork) == builtin.fork_version(*fork)), "{name}");
+        assert!(
+            Fork::ALL
+                .iter()
+                .all(|fork| network.fork_version(*fork) == builtin.fork_version(*fork)),
+            "{name}"
+        );
     }
 }
 
@@ -45,13 +65,25 @@ fn presets_equal_the_specifications() {
         let value = |file: &str, key: &str| -> u64 {
             let path = need::vectors(&format!("consensus-specs/presets/{name}/{file}.yaml"));
             let text = std::fs::read_to_string(path).unwrap();
-            let line = text.lines().find(|line| line.starts_with(&format!("{key}:"))).unwrap();
+            let line = text
+                .lines()
+                .find(|line| line.starts_with(&format!("{key}:")))
+                .unwrap();
             line.split_once(':').unwrap().1.trim().parse().unwrap()
         };
         assert_eq!(preset.slots_per_epoch, value("phase0", "SLOTS_PER_EPOCH"));
-        assert_eq!(preset.max_committees_per_slot, value("phase0", "MAX_COMMITTEES_PER_SLOT"));
-        assert_eq!(preset.max_validators_per_committee, value("phase0", "MAX_VALIDATORS_PER_COMMITTEE"));
-        assert_eq!(preset.sync_committee_size, value("altair", "SYNC_COMMITTEE_SIZE"));
+        assert_eq!(
+            preset.max_committees_per_slot,
+            value("phase0", "MAX_COMMITTEES_PER_SLOT")
+        );
+        assert_eq!(
+            preset.max_validators_per_committee,
+            value("phase0", "MAX_VALIDATORS_PER_COMMITTEE")
+        );
+        assert_eq!(
+            preset.sync_committee_size,
+            value("altair", "SYNC_COMMITTEE_SIZE")
+        );
         for (file, key, fixed) in [
             ("phase0", "MAX_PROPOSER_SLASHINGS", 16),
             ("phase0", "MAX_ATTESTER_SLASHINGS", 2),

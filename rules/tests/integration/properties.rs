@@ -1,14 +1,16 @@
 //! Property tests over random command batches, bytes and files.
 //!
-//! After every batch, `Checked` asserts that no watermark falls (S3), equal nodes agree (S8), applying the commands one
-//! by one gives the same result, the incremental digest equals the recomputed one, and the stored records match the
-//! state. The tests here add the oracle, the codec and the interchange. Half of the file is the shared generators.
+//! After every batch, `Checked` asserts that no watermark falls (S3), equal nodes agree (S8),
+//! applying the commands one by one gives the same result, the incremental digest equals the
+//! recomputed one, and the stored records match the state. The tests here add the oracle, the codec
+//! and the interchange. Half of the file is the shared generators.
 
 use crate::slashing_common::oracle::{Demand, Message, Oracle};
 use crate::slashing_common::{Checked, batch, data_key, identity, intent, key, root, sealed};
 use consigner_rules::command::{
-    AuditAnchor, ClusterIdentity, DataKey, Floor, HighWatermark, HistoryImport, ImportedAttestation, ImportedBlock,
-    JoinToken, KeyDeletion, NodePosition, Rejection, ResealedKey,
+    AuditAnchor, ClusterIdentity, DataKey, Floor, HighWatermark, HistoryImport,
+    ImportedAttestation, ImportedBlock, JoinToken, KeyDeletion, NodePosition, Rejection,
+    ResealedKey,
 };
 use consigner_rules::interchange::{Interchange, SignedAttestation, SignedBlock};
 use consigner_rules::policy::{Grant, KeyScope, Policy, Role, TokenRecord};
@@ -16,7 +18,8 @@ use consigner_rules::primitives::{ClusterId, InstanceId};
 use consigner_rules::slashing::History;
 use consigner_rules::state::{Cluster, Rebirth, State};
 use consigner_rules::{
-    AgreedDuty, ArchiveCursor, Command, CommandBatch, Outcome, PublicKey, Root, Ruling, SealedKey, codec,
+    AgreedDuty, ArchiveCursor, Command, CommandBatch, Outcome, PublicKey, Root, Ruling, SealedKey,
+    codec,
 };
 use consigner_testkit::seed;
 use proptest::collection::vec;
@@ -47,7 +50,8 @@ fn duties() -> impl Strategy<Value = AgreedDuty> {
 }
 
 fn imports() -> impl Strategy<Value = HistoryImport> {
-    let block = (small(8), option::of(roots())).prop_map(|(slot, signing_root)| ImportedBlock { slot, signing_root });
+    let block = (small(8), option::of(roots()))
+        .prop_map(|(slot, signing_root)| ImportedBlock { slot, signing_root });
     let attestation = (small(6), small(8), option::of((small(6), roots()))).prop_map(
         |(max_source_epoch, max_target_epoch, at_max_target)| ImportedAttestation {
             max_source_epoch,
@@ -55,23 +59,33 @@ fn imports() -> impl Strategy<Value = HistoryImport> {
             at_max_target,
         },
     );
-    (keys(), option::of(block), option::of(attestation)).prop_map(|(public_key, block, attestation)| HistoryImport {
-        public_key,
-        block,
-        attestation,
-    })
+    (keys(), option::of(block), option::of(attestation)).prop_map(
+        |(public_key, block, attestation)| HistoryImport {
+            public_key,
+            block,
+            attestation,
+        },
+    )
 }
 
 fn commands() -> impl Strategy<Value = Command> {
     let data_keys = (1_u8..4, prop::bool::weighted(0.2)).prop_map(|(number, other)| {
         let sealer = if other { "vault" } else { "local" }.to_owned();
-        DataKey { sealer, ..data_key(number) }
+        DataKey {
+            sealer,
+            ..data_key(number)
+        }
     });
     let sealed_keys = || {
-        (keys(), 1_u8..4, any::<u8>())
-            .prop_map(|(public_key, data_key, nonce)| SealedKey { nonce: [nonce; 12], ..sealed(public_key, data_key) })
+        (keys(), 1_u8..4, any::<u8>()).prop_map(|(public_key, data_key, nonce)| SealedKey {
+            nonce: [nonce; 12],
+            ..sealed(public_key, data_key)
+        })
     };
-    let resealed = (1_u8..4, sealed_keys()).prop_map(|(from, sealed)| ResealedKey { from: [from; 16], sealed });
+    let resealed = (1_u8..4, sealed_keys()).prop_map(|(from, sealed)| ResealedKey {
+        from: [from; 16],
+        sealed,
+    });
     let limits = (2_u64..12, 2_u64..12).prop_map(|(epoch, slot)| HighWatermark { epoch, slot });
     prop_oneof![
         1 => (1_u8..3).prop_map(|number| {
@@ -107,8 +121,11 @@ fn lifecycle() -> impl Strategy<Value = Command> {
         created_ms: 1,
         expires_ms: 2,
     });
-    let positions =
-        (1_u64..4, 1_u64..3, 0_u64..9).prop_map(|(term, leader, index)| NodePosition { term, leader, index });
+    let positions = (1_u64..4, 1_u64..3, 0_u64..9).prop_map(|(term, leader, index)| NodePosition {
+        term,
+        leader,
+        index,
+    });
     prop_oneof![
         2 => (0_u32..=4).prop_map(|version| Command::RaiseRules { version }),
         4 => tokens.prop_map(Command::AddJoinToken),
@@ -131,30 +148,45 @@ fn lifecycle() -> impl Strategy<Value = Command> {
 }
 
 fn floors() -> impl Strategy<Value = Floor> {
-    (small(10), small(10), small(10)).prop_map(|(slot, source, target)| Floor { slot, source, target })
+    (small(10), small(10), small(10)).prop_map(|(slot, source, target)| Floor {
+        slot,
+        source,
+        target,
+    })
 }
 
 /// Access commands, with the low policy versions of a young cluster.
 fn access() -> impl Strategy<Value = Command> {
-    let role = || Role { keys: Some(KeyScope::All), operations: [Grant::Duties].into(), fee_recipients: None };
-    let policies = vec(prop::sample::select(vec!["a", "b", "c"]), 0..3).prop_map(move |names| Policy {
-        roles: names.into_iter().map(|name| (name.to_owned(), role())).collect(),
-        ..Policy::default()
-    });
-    let tokens =
-        (1_u8..4, prop::sample::select(vec!["a", "b", "c"]), 1_u8..3).prop_map(|(id, role, hash)| TokenRecord {
+    let role = || Role {
+        keys: Some(KeyScope::All),
+        operations: [Grant::Duties].into(),
+        fee_recipients: None,
+    };
+    let policies =
+        vec(prop::sample::select(vec!["a", "b", "c"]), 0..3).prop_map(move |names| Policy {
+            roles: names
+                .into_iter()
+                .map(|name| (name.to_owned(), role()))
+                .collect(),
+            ..Policy::default()
+        });
+    let tokens = (1_u8..4, prop::sample::select(vec!["a", "b", "c"]), 1_u8..3).prop_map(
+        |(id, role, hash)| TokenRecord {
             id: [id; 8],
             name: format!("token-{id}"),
             hash: [hash; 32],
             roles: [role.to_owned()].into(),
             created_ms: 1,
             expires_ms: None,
-        });
-    let anchors = (1_u64..3, 1_u8..3, 0_u64..6, 1_u8..3).prop_map(|(node, key, sequence, hash)| AuditAnchor {
-        node,
-        public_key: [key; 32],
-        sequence,
-        hash: [hash; 32],
+        },
+    );
+    let anchors = (1_u64..3, 1_u8..3, 0_u64..6, 1_u8..3).prop_map(|(node, key, sequence, hash)| {
+        AuditAnchor {
+            node,
+            public_key: [key; 32],
+            sequence,
+            hash: [hash; 32],
+        }
     });
     prop_oneof![
         2 => (policies, 1_u64..5)
@@ -181,7 +213,11 @@ enum Step {
 fn messages(roots: impl Strategy<Value = Option<Root>> + Clone) -> impl Strategy<Value = Message> {
     prop_oneof![
         (0_u64..7, roots.clone()).prop_map(|(slot, root)| Message::Block { slot, root }),
-        (0_u64..7, 0_u64..7, roots).prop_map(|(source, target, root)| Message::Attestation { source, target, root }),
+        (0_u64..7, 0_u64..7, roots).prop_map(|(source, target, root)| Message::Attestation {
+            source,
+            target,
+            root
+        }),
     ]
 }
 
@@ -203,8 +239,15 @@ fn file_of(messages: &[Message]) -> Interchange {
     let records = file.records_mut(key(1));
     for message in messages {
         match *message {
-            Message::Block { slot, root } => records.blocks.push(SignedBlock { slot, signing_root: root }),
-            Message::Attestation { source, target, root } => records.attestations.push(SignedAttestation {
+            Message::Block { slot, root } => records.blocks.push(SignedBlock {
+                slot,
+                signing_root: root,
+            }),
+            Message::Attestation {
+                source,
+                target,
+                root,
+            } => records.attestations.push(SignedAttestation {
                 source_epoch: source,
                 target_epoch: target,
                 signing_root: root,
@@ -278,8 +321,8 @@ proptest! {
         }
     }
 
-    /// S3 across a restore: the cluster signs nothing until it has a floor, and then nothing at or below it, even with
-    /// a key imported later.
+    /// S3 across a restore: the cluster signs nothing until it has a floor, and then nothing at or
+    /// below it, even with a key imported later.
     #[test]
     fn a_restored_cluster_signs_nothing_up_to_its_floor(
         before in vec(batches(), 0..6),
@@ -322,7 +365,8 @@ proptest! {
         }
     }
 
-    /// Policy affects only admission: clusters with and without policies reach the same verdicts on non-stale intents.
+    /// Policy affects only admission: clusters with and without policies reach the same verdicts on
+    /// non-stale intents.
     #[test]
     fn no_policy_changes_a_verdict(steps in steps(), rights in vec(access(), 24)) {
         let mut plain = Checked::initialised(root(9));
@@ -364,7 +408,8 @@ proptest! {
                     let Outcome::Judged(verdict) = cluster.one(Command::Sign(intent)) else { panic!("not judged") };
                     match oracle.demand(&message) {
                         Demand::Refuse => prop_assert!(matches!(verdict.ruling, Ruling::Refused(_)), "{verdict:?}"),
-                        // A file's maxima may come from two records, so a repeat may be refused after an import.
+                        // A file's maxima may come from two records, so a repeat may be refused
+                        // after an import.
                         Demand::AllowRepeat if oracle.imported.is_empty() => {
                             prop_assert_eq!(&verdict.ruling, &Ruling::Repeat);
                         }
@@ -380,7 +425,8 @@ proptest! {
         }
     }
 
-    /// S2: a cluster that imports the export refuses everything that was signed or imported, and little else.
+    /// S2: a cluster that imports the export refuses everything that was signed or imported, and
+    /// little else.
     #[test]
     fn the_export_covers_the_state(
         batches in vec(batches(), 0..12),
@@ -495,11 +541,21 @@ fn json(depth: u32) -> impl Strategy<Value = String> {
         Just("null".to_owned()),
         Just("true".to_owned()),
         any::<i64>().prop_map(|number| number.to_string()),
-        any::<f32>().prop_filter("JSON has no infinity", |number| number.is_finite()).prop_map(|n| format!("{n:?}")),
+        any::<f32>()
+            .prop_filter("JSON has no infinity", |number| number.is_finite())
+            .prop_map(|n| format!("{n:?}")),
         any::<u64>().prop_map(|number| format!("\"{number}\"")),
         "[0-9a-fx+é-]{0,12}".prop_map(|text| format!("\"{text}\"")),
     ];
-    let names = ["pubkey", "signed_blocks", "signed_attestations", "slot", "source_epoch", "signing_root", "data"];
+    let names = [
+        "pubkey",
+        "signed_blocks",
+        "signed_attestations",
+        "slot",
+        "source_epoch",
+        "signing_root",
+        "data",
+    ];
     leaf.prop_recursive(depth, 32, 4, move |inner| {
         let entries = prop::sample::subsequence(names.to_vec(), 0..=4).prop_flat_map({
             let inner = inner.clone();
@@ -511,7 +567,10 @@ fn json(depth: u32) -> impl Strategy<Value = String> {
         prop_oneof![
             vec(inner, 0..4).prop_map(|items| format!("[{}]", items.join(","))),
             entries.prop_map(|(names, values)| {
-                let entries = names.iter().zip(values).map(|(name, value)| format!("\"{name}\":{value}"));
+                let entries = names
+                    .iter()
+                    .zip(values)
+                    .map(|(name, value)| format!("\"{name}\":{value}"));
                 format!("{{{}}}", entries.collect::<Vec<_>>().join(","))
             }),
         ]

@@ -8,7 +8,8 @@ use crate::primitives::LogPosition;
 pub struct Acked {
     /// The newest committed position on its disk.
     pub committed: Option<LogPosition>,
-    /// The newest term in which it gave this node a vote or followed it: stored on its disk before it answered.
+    /// The newest term in which it gave this node a vote or followed it: stored on its disk before
+    /// it answered.
     term: u64,
     /// The newest position that it acknowledged in that term, committed or not.
     in_term: Option<LogPosition>,
@@ -23,17 +24,32 @@ impl Acked {
         }
     }
 
-    /// The peer holds this node's log up to `matched`. This node leads in `term`, and has committed up to `committed`.
-    pub fn acknowledged(&mut self, term: u64, matched: Option<LogPosition>, committed: Option<LogPosition>) {
+    /// The peer holds this node's log up to `matched`. This node leads in `term`, and has committed
+    /// up to `committed`.
+    pub fn acknowledged(
+        &mut self,
+        term: u64,
+        matched: Option<LogPosition>,
+        committed: Option<LogPosition>,
+    ) {
         self.voted(term);
         if term == self.term {
             self.in_term = self.in_term.max(matched);
         }
 
-        // A committed position of a later term means that this node was deposed; the matched entries may be gone.
-        let Some(committed) = committed.filter(|committed| committed.term <= term) else { return };
+        // A committed position of a later term means that this node was deposed; the matched
+        // entries may be gone.
+        let Some(committed) = committed.filter(|committed| committed.term <= term) else {
+            return;
+        };
         // Both are in the leader's own log, so the lower index is the earlier position.
-        let floor = matched.map(|matched| if matched.index <= committed.index { matched } else { committed });
+        let floor = matched.map(|matched| {
+            if matched.index <= committed.index {
+                matched
+            } else {
+                committed
+            }
+        });
         self.committed = self.committed.max(floor);
     }
 
@@ -42,12 +58,17 @@ impl Acked {
         self.in_term.filter(|_| self.term == term)
     }
 
-    /// What the peer's disk must hold if its vote is of `term`. `noted` is its position in the replicated state.
+    /// What the peer's disk must hold if its vote is of `term`. `noted` is its position in the
+    /// replicated state.
     ///
-    /// In the newest term in which the peer followed this node, only this node could have truncated its log. So if its
-    /// vote is still of that term, its log must reach the exact entry that it acknowledged.
+    /// In the newest term in which the peer followed this node, only this node could have truncated
+    /// its log. So if its vote is still of that term, its log must reach the exact entry that it
+    /// acknowledged.
     pub fn behind(&self, noted: Option<LogPosition>, term: u64) -> Behind {
-        Behind { floor: self.committed.max(noted).max(self.matched(term)), term: self.term }
+        Behind {
+            floor: self.committed.max(noted).max(self.matched(term)),
+            term: self.term,
+        }
     }
 }
 
@@ -66,8 +87,9 @@ impl Behind {
         last < self.floor || term < self.term
     }
 
-    /// Judges this claim of `peer` about a hello that was sent in `term_asked`. The hello may have been overtaken, so the
-    /// disk's current state decides: the end of its log, and the term and candidate of its vote.
+    /// Judges this claim of `peer` about a hello that was sent in `term_asked`. The hello may have
+    /// been overtaken, so the disk's current state decides: the end of its log, and the term and
+    /// candidate of its vote.
     pub fn judge(
         &self,
         peer: u64,
@@ -82,13 +104,21 @@ impl Behind {
             return Answer::HeldBack(reason);
         }
 
-        // Two nodes can lead in one term, one after the other. The second may have legitimately truncated what this node
-        // acknowledged to the first.
-        if self.floor.is_some_and(|floor| (floor.term, floor.node) == (term, peer)) && candidate > peer {
+        // Two nodes can lead in one term, one after the other. The second may have legitimately
+        // truncated what this node acknowledged to the first.
+        if self
+            .floor
+            .is_some_and(|floor| (floor.term, floor.node) == (term, peer))
+            && candidate > peer
+        {
             return Answer::Silent(reason);
         }
 
-        if self.holds(last, term) { Answer::Expelled } else { Answer::HeldBack(reason) }
+        if self.holds(last, term) {
+            Answer::Expelled
+        } else {
+            Answer::HeldBack(reason)
+        }
     }
 }
 
@@ -97,19 +127,37 @@ mod tests {
     use super::*;
 
     fn at(term: u64, index: u64) -> Option<LogPosition> {
-        Some(LogPosition { term, node: 1, index })
+        Some(LogPosition {
+            term,
+            node: 1,
+            index,
+        })
     }
 
     #[test]
     fn a_floor_is_what_was_acknowledged_as_far_as_it_was_committed() {
         let mut acked = Acked::default();
-        assert_eq!(acked.behind(None, 0), Behind { floor: None, term: 0 });
+        assert_eq!(
+            acked.behind(None, 0),
+            Behind {
+                floor: None,
+                term: 0
+            }
+        );
         acked.acknowledged(3, at(3, 20), at(3, 10));
         assert_eq!(acked.committed, at(3, 10), "the rest may lawfully vanish");
         acked.acknowledged(3, at(3, 20), at(3, 30));
-        assert_eq!(acked.committed, at(3, 20), "more was agreed, but not with it");
+        assert_eq!(
+            acked.committed,
+            at(3, 20),
+            "more was agreed, but not with it"
+        );
         acked.acknowledged(3, at(3, 15), at(3, 40));
-        assert_eq!(acked.committed, at(3, 20), "an answer that was overtaken lowers nothing");
+        assert_eq!(
+            acked.committed,
+            at(3, 20),
+            "an answer that was overtaken lowers nothing"
+        );
     }
 
     #[test]
@@ -127,10 +175,19 @@ mod tests {
         let mut acked = Acked::default();
         acked.acknowledged(3, at(3, 20), at(3, 10));
         acked.voted(3);
-        assert!(acked.behind(None, 3).holds(at(3, 19), 3), "uncommitted, but nobody else can have taken it");
+        assert!(
+            acked.behind(None, 3).holds(at(3, 19), 3),
+            "uncommitted, but nobody else can have taken it"
+        );
         assert!(!acked.behind(None, 3).holds(at(3, 20), 3));
-        assert!(!acked.behind(None, 4).holds(at(3, 10), 4), "a later leader may have");
-        assert!(acked.behind(None, 4).holds(at(3, 9), 4), "but not below what was agreed");
+        assert!(
+            !acked.behind(None, 4).holds(at(3, 10), 4),
+            "a later leader may have"
+        );
+        assert!(
+            acked.behind(None, 4).holds(at(3, 9), 4),
+            "but not below what was agreed"
+        );
     }
 
     #[test]
@@ -149,12 +206,19 @@ mod tests {
         let behind = acked.behind(at(3, 20), 5);
         assert!(behind.holds(at(3, 19), 5) && behind.holds(None, 5) && !behind.holds(at(3, 20), 5));
         acked.acknowledged(5, at(5, 25), at(5, 25));
-        assert_eq!(acked.behind(at(3, 20), 5).floor, at(5, 25), "the higher one");
+        assert_eq!(
+            acked.behind(at(3, 20), 5).floor,
+            at(5, 25),
+            "the higher one"
+        );
     }
 
     #[test]
     fn a_node_stops_only_if_no_other_leader_can_have_truncated_its_log() {
-        let claim = Behind { floor: at(3, 20), term: 3 };
+        let claim = Behind {
+            floor: at(3, 20),
+            term: 3,
+        };
         let judge = |peer, last, vote| claim.judge(peer, 3, last, vote, String::new());
 
         assert_eq!(judge(1, at(3, 19), (3, 1)), Answer::Expelled);

@@ -1,8 +1,9 @@
 //! Whether this node holds every record that the cluster has agreed on.
 //!
-//! Under a live lease it does. When the lease ends it still does, as long as enough of the others answer that they have
-//! just started or hear no leader. A closed port or a long silence proves nothing, because a firewall looks the same. It is
-//! tolerated only for the length of a gap, so that a quick restart is free while another voter is down.
+//! Under a live lease it does. When the lease ends it still does, as long as enough of the others
+//! answer that they have just started or hear no leader. A closed port or a long silence proves
+//! nothing, because a firewall looks the same. It is tolerated only for the length of a gap, so
+//! that a quick restart is free while another voter is down.
 
 use crate::clock::Moment;
 use crate::quorum::is_quorum;
@@ -45,7 +46,10 @@ pub struct Observations {
 impl Observations {
     /// Has seen nothing yet.
     pub fn new(lease: Duration) -> Self {
-        Self { unseen_max: lease * LEASES_UNSEEN, ..Self::default() }
+        Self {
+            unseen_max: lease * LEASES_UNSEEN,
+            ..Self::default()
+        }
     }
 
     /// Records that this node had applied everything committed at `since`.
@@ -57,7 +61,9 @@ impl Observations {
     /// Whether it holds everything now.
     pub fn is_complete(&self, now: Moment) -> bool {
         let unproved_max = Duration::from_millis(GAP_MS).max(self.unseen_max);
-        recent(self.complete, now, self.unseen_max).and(recent(self.proved, now, unproved_max)).is_some()
+        recent(self.complete, now, self.unseen_max)
+            .and(recent(self.proved, now, unproved_max))
+            .is_some()
     }
 
     /// Records a poll of all other voters that began at `asked` and ends `now`.
@@ -68,24 +74,39 @@ impl Observations {
         (asked, now): (Moment, Moment),
         states: &BTreeMap<u64, VoterState>,
     ) {
-        let answered = states.iter().filter(|(_, state)| **state != VoterState::Silent);
-        self.answered.extend(answered.map(|(node, _)| (*node, asked.since_boot)));
-        let Some(complete) = recent(self.complete, now, self.unseen_max) else { return };
+        let answered = states
+            .iter()
+            .filter(|(_, state)| **state != VoterState::Silent);
+        self.answered
+            .extend(answered.map(|(node, _)| (*node, asked.since_boot)));
+        let Some(complete) = recent(self.complete, now, self.unseen_max) else {
+            return;
+        };
 
         // A voter that was silent long before this node was last complete is down, and must rejoin.
         let long_before = complete.since_boot.saturating_sub(self.unseen_max);
         let may_agree = |node: &u64| match states.get(node) {
             Some(VoterState::Idle | VoterState::Starting | VoterState::Closed) => false,
             Some(VoterState::Active | VoterState::Refused) | None => true,
-            Some(VoterState::Silent) => self.answered.get(node).is_some_and(|answered| *answered >= long_before),
+            Some(VoterState::Silent) => self
+                .answered
+                .get(node)
+                .is_some_and(|answered| *answered >= long_before),
         };
         let others = voters.iter().flatten().copied().filter(|node| *node != me);
         if !is_quorum(voters, &others.clone().filter(may_agree).collect()) {
             self.complete = Some(complete.max(asked));
         }
 
-        let unproved = others.filter(|node| !matches!(states.get(node), Some(VoterState::Idle | VoterState::Starting)));
-        if recent(self.proved, now, self.unseen_max).is_some() && !is_quorum(voters, &unproved.collect()) {
+        let unproved = others.filter(|node| {
+            !matches!(
+                states.get(node),
+                Some(VoterState::Idle | VoterState::Starting)
+            )
+        });
+        if recent(self.proved, now, self.unseen_max).is_some()
+            && !is_quorum(voters, &unproved.collect())
+        {
             self.proved = self.proved.max(Some(asked));
         }
     }
@@ -102,7 +123,10 @@ mod tests {
 
     fn at(second: u64) -> Moment {
         let time = Duration::from_secs(100 + second);
-        Moment { since_boot: time, wall: time }
+        Moment {
+            since_boot: time,
+            wall: time,
+        }
     }
 
     /// For how many seconds node 1 stays complete while its polls of nodes 2 and 3 show this.
@@ -112,7 +136,12 @@ mod tests {
 
         let is_complete = |second: &u64| {
             let now = at(*second);
-            observations.poll(&[[1, 2, 3].into()], 1, (now, now), &(2..).zip(states_at(*second)).collect());
+            observations.poll(
+                &[[1, 2, 3].into()],
+                1,
+                (now, now),
+                &(2..).zip(states_at(*second)).collect(),
+            );
             observations.is_complete(now)
         };
         (0..60).take_while(is_complete).count()
@@ -123,12 +152,18 @@ mod tests {
         assert_eq!(seconds_complete(|_| [Idle, Silent]), 60);
         assert_eq!(seconds_complete(|_| [Closed, Silent]), 12);
         assert_eq!(seconds_complete(|_| [Silent, Silent]), 12);
-        assert_eq!(seconds_complete(|second| [if second < 5 { Closed } else { Starting }, Silent]), 12);
+        assert_eq!(
+            seconds_complete(|second| [if second < 5 { Closed } else { Starting }, Silent]),
+            12
+        );
     }
 
     #[test]
     fn a_quorum_that_may_go_on_alone_ends_it_within_two_leases() {
         assert_eq!(seconds_complete(|_| [Active; 2]), 2);
-        assert_eq!(seconds_complete(|second| [if second == 0 { Active } else { Silent }; 2]), 2);
+        assert_eq!(
+            seconds_complete(|second| [if second == 0 { Active } else { Silent }; 2]),
+            2
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! The rule for whether a node that has started may vote again, without sockets or clocks.
 //!
-//! A disk that was rolled back looks like one that was merely stopped at that moment. Only other nodes can tell, and
-//! only those that were neither down nor rolled back themselves.
+//! A disk that was rolled back looks like one that was merely stopped at that moment. Only other
+//! nodes can tell, and only those that were neither down nor rolled back themselves.
 
 pub mod acked;
 pub mod completeness;
@@ -33,15 +33,18 @@ pub struct Responses {
     pub welcomed: BTreeSet<u64>,
     /// Whether any voter that answers refuses this node.
     pub is_refused: bool,
-    /// The holdings that each voter has reported since this node started, including voters that are silent now.
+    /// The holdings that each voter has reported since this node started, including voters that are
+    /// silent now.
     pub holdings: BTreeMap<u64, Holdings>,
 }
 
 impl Responses {
-    /// Whether a voter that answers reports that it holds every committed record. Older versions do not report this.
+    /// Whether a voter that answers reports that it holds every committed record. Older versions do
+    /// not report this.
     pub fn is_nothing_lost(&self) -> bool {
-        let holds_all =
-            |(id, held): (&u64, &Holdings)| held.is_complete && held.last.is_some() && self.welcomed.contains(id);
+        let holds_all = |(id, held): (&u64, &Holdings)| {
+            held.is_complete && held.last.is_some() && self.welcomed.contains(id)
+        };
         self.holdings.iter().any(holds_all)
     }
 }
@@ -51,7 +54,8 @@ impl Responses {
 pub enum Admission {
     /// Too few answer, or somebody objects.
     Wait,
-    /// It may vote, but until its own log reaches `reach`, only for logs that do: it may have lost earlier entries.
+    /// It may vote, but until its own log reaches `reach`, only for logs that do: it may have lost
+    /// earlier entries.
     Enter {
         /// The newest position that another voter reported.
         reach: Option<LogPosition>,
@@ -65,7 +69,8 @@ pub fn is_quorum_with(configs: &[BTreeSet<u64>], me: u64, others: &BTreeSet<u64>
     is_quorum(configs, &others.iter().copied().chain([me]).collect())
 }
 
-/// Judges the start of node `me`. `configs` are the sets of voters that decide; more than one while they change.
+/// Judges the start of node `me`. `configs` are the sets of voters that decide; more than one while
+/// they change.
 pub fn judge(configs: &[BTreeSet<u64>], me: u64, heard: &Responses) -> Admission {
     if heard.is_refused || !is_quorum_with(configs, me, &heard.welcomed) {
         return Admission::Wait;
@@ -78,7 +83,9 @@ pub fn judge(configs: &[BTreeSet<u64>], me: u64, heard: &Responses) -> Admission
     }
     // Every disk was seen, so a record that none of them has cannot reappear.
     if voters().all(|id| heard.holdings.contains_key(id)) {
-        return Admission::Enter { reach: said().map(|(_, said)| said.last).max().flatten() };
+        return Admission::Enter {
+            reach: said().map(|(_, said)| said.last).max().flatten(),
+        };
     }
     Admission::Unknown
 }

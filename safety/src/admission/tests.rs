@@ -1,4 +1,5 @@
-//! One record was committed. Tries every way for disks to lose it, every order of starts, and any silent voters.
+//! One record was committed. Tries every way for disks to lose it, every order of starts, and any
+//! silent voters.
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
@@ -25,19 +26,47 @@ enum Fate {
 }
 
 const KINDS: [Voter; 8] = [
-    Voter { had: true, fate: Fate::Runs { knows: true } },
+    Voter {
+        had: true,
+        fate: Fate::Runs { knows: true },
+    },
     // It was frozen, or cut off, for a while.
-    Voter { had: true, fate: Fate::Runs { knows: false } },
-    Voter { had: false, fate: Fate::Runs { knows: false } },
-    Voter { had: true, fate: Fate::Starts },
-    Voter { had: false, fate: Fate::Starts },
-    Voter { had: true, fate: Fate::StartsPutBack },
-    Voter { had: true, fate: Fate::Silent },
-    Voter { had: false, fate: Fate::Silent },
+    Voter {
+        had: true,
+        fate: Fate::Runs { knows: false },
+    },
+    Voter {
+        had: false,
+        fate: Fate::Runs { knows: false },
+    },
+    Voter {
+        had: true,
+        fate: Fate::Starts,
+    },
+    Voter {
+        had: false,
+        fate: Fate::Starts,
+    },
+    Voter {
+        had: true,
+        fate: Fate::StartsPutBack,
+    },
+    Voter {
+        had: true,
+        fate: Fate::Silent,
+    },
+    Voter {
+        had: false,
+        fate: Fate::Silent,
+    },
 ];
 
 fn at(has_record: bool) -> Option<LogPosition> {
-    Some(LogPosition { term: 1, node: 1, index: u64::from(has_record) })
+    Some(LogPosition {
+        term: 1,
+        node: 1,
+        index: u64::from(has_record),
+    })
 }
 
 /// A voter that is up.
@@ -84,10 +113,22 @@ struct Course<'a> {
 impl Course<'_> {
     fn new(voters: &[Voter]) -> Course<'_> {
         let config = (0..voters.len() as u64).collect();
-        let mut course = Course { voters, config, up: BTreeMap::new(), heard: BTreeMap::new() };
+        let mut course = Course {
+            voters,
+            config,
+            up: BTreeMap::new(),
+            heard: BTreeMap::new(),
+        };
         for (id, voter) in (0..).zip(voters) {
             if let Fate::Runs { knows } = voter.fate {
-                course.up.insert(id, Up { has: voter.had, is_complete: knows, enters: Some(None) });
+                course.up.insert(
+                    id,
+                    Up {
+                        has: voter.had,
+                        is_complete: knows,
+                        enters: Some(None),
+                    },
+                );
             }
         }
         course
@@ -96,16 +137,38 @@ impl Course<'_> {
     /// A voter boots, and all that wait ask until nothing changes any more.
     fn start(&mut self, id: u64) {
         let voter = self.voters[usize::try_from(id).unwrap()];
-        self.up.insert(id, Up { has: voter.had && voter.fate == Fate::Starts, is_complete: false, enters: None });
-        let waiting: Vec<u64> = self.up.iter().filter(|(_, up)| up.enters.is_none()).map(|(id, _)| *id).collect();
+        self.up.insert(
+            id,
+            Up {
+                has: voter.had && voter.fate == Fate::Starts,
+                is_complete: false,
+                enters: None,
+            },
+        );
+        let waiting: Vec<u64> = self
+            .up
+            .iter()
+            .filter(|(_, up)| up.enters.is_none())
+            .map(|(id, _)| *id)
+            .collect();
         for me in waiting {
             let others = || self.up.iter().filter(|(id, _)| **id != me);
-            let said = |up: &Up| Holdings { last: at(up.has), is_complete: up.is_complete, ..Holdings::default() };
+            let said = |up: &Up| Holdings {
+                last: at(up.has),
+                is_complete: up.is_complete,
+                ..Holdings::default()
+            };
             let holdings = self.heard.entry(me).or_default();
             holdings.extend(others().map(|(id, up)| (*id, said(up))));
             let welcomed = others().map(|(id, _)| *id).collect();
-            let heard = Responses { welcomed, is_refused: false, holdings: holdings.clone() };
-            if let Admission::Enter { reach } = judge(std::slice::from_ref(&self.config), me, &heard) {
+            let heard = Responses {
+                welcomed,
+                is_refused: false,
+                holdings: holdings.clone(),
+            };
+            if let Admission::Enter { reach } =
+                judge(std::slice::from_ref(&self.config), me, &heard)
+            {
                 let up = self.up.get_mut(&me).unwrap();
                 up.enters = Some(reach);
                 up.is_complete = at(up.has) >= reach;
@@ -117,20 +180,39 @@ impl Course<'_> {
     fn electable(&self, has: bool) -> bool {
         let is_willing = |voter: &Up, candidate: &Up| {
             let reaches = |up: &Up| voter.enters.is_some_and(|reach| at(up.has) >= reach);
-            candidate.has >= voter.has && voter.enters.is_some() && (reaches(voter) || reaches(candidate))
+            candidate.has >= voter.has
+                && voter.enters.is_some()
+                && (reaches(voter) || reaches(candidate))
         };
         let may_stand = |up: &&Up| up.enters.is_some_and(|reach| at(up.has) >= reach);
-        self.up.values().filter(may_stand).filter(|candidate| candidate.has == has).any(|candidate| {
-            let votes = self.up.values().filter(|voter| is_willing(voter, candidate)).count();
-            votes > self.voters.len() / 2
-        })
+        self.up
+            .values()
+            .filter(may_stand)
+            .filter(|candidate| candidate.has == has)
+            .any(|candidate| {
+                let votes = self
+                    .up
+                    .values()
+                    .filter(|voter| is_willing(voter, candidate))
+                    .count();
+                votes > self.voters.len() / 2
+            })
     }
 
     fn judge(&self) -> Tally {
-        let is_agreed = self.voters.iter().filter(|voter| voter.had).count() > self.voters.len() / 2;
-        let is_left = self.voters.iter().any(|voter| voter.had && voter.fate != Fate::StartsPutBack);
+        let is_agreed =
+            self.voters.iter().filter(|voter| voter.had).count() > self.voters.len() / 2;
+        let is_left = self
+            .voters
+            .iter()
+            .any(|voter| voter.had && voter.fate != Fate::StartsPutBack);
         let loses = is_agreed && self.electable(false);
-        assert!(!loses || !is_left, "{:?}: a leader without the record; up: {:?}", self.voters, self.up);
+        assert!(
+            !loses || !is_left,
+            "{:?}: a leader without the record; up: {:?}",
+            self.voters,
+            self.up
+        );
         let is_admitted = self.electable(true) || self.electable(false);
         let has_quorum = self.up.len() > self.voters.len() / 2;
         Tally {
@@ -154,8 +236,12 @@ fn courses(course: &Course<'_>, left: &[u64]) -> Tally {
         if left[..place].iter().any(alike) {
             continue;
         }
-        let mut after =
-            Course { up: course.up.clone(), heard: course.heard.clone(), config: course.config.clone(), ..*course };
+        let mut after = Course {
+            up: course.up.clone(),
+            heard: course.heard.clone(),
+            config: course.config.clone(),
+            ..*course
+        };
         after.start(*next);
         after.judge();
         let rest: Vec<u64> = left.iter().copied().filter(|other| other != next).collect();
@@ -176,9 +262,17 @@ fn all(size: usize, from: usize, voters: &mut Vec<Voter>) -> Tally {
         return tally;
     }
     let course = Course::new(voters);
-    let starts: Vec<u64> = (0..size as u64).filter(|id| !course.up.contains_key(id)).collect();
+    let starts: Vec<u64> = (0..size as u64)
+        .filter(|id| !course.up.contains_key(id))
+        .collect();
     let is_silent = |id: &u64| voters[*id as usize].fate == Fate::Silent;
-    courses(&course, &starts.into_iter().filter(|id| !is_silent(id)).collect::<Vec<_>>())
+    courses(
+        &course,
+        &starts
+            .into_iter()
+            .filter(|id| !is_silent(id))
+            .collect::<Vec<_>>(),
+    )
 }
 
 /// The table of docs/concepts/safety.md.
@@ -192,34 +286,84 @@ fn no_order_of_starts_brings_a_leader_that_lacks_an_agreed_record() {
         undetectable,
     };
     assert_eq!(all(3, 0, &mut Vec::new()), tally([152, 100, 30, 22, 5]));
-    assert_eq!(all(5, 0, &mut Vec::new()), tally([1_704, 1_086, 486, 132, 22]));
+    assert_eq!(
+        all(5, 0, &mut Vec::new()),
+        tally([1_704, 1_086, 486, 132, 22])
+    );
 }
 
 #[test]
 fn a_restart_is_let_in_at_once_by_one_that_knows() {
     let config = [BTreeSet::from([1, 2, 3])];
-    let said = |is_complete| Holdings { last: at(true), is_complete, ..Holdings::default() };
+    let said = |is_complete| Holdings {
+        last: at(true),
+        is_complete,
+        ..Holdings::default()
+    };
     let heard = |is_complete| Responses {
         welcomed: BTreeSet::from([2]),
         is_refused: false,
         holdings: BTreeMap::from([(2, said(is_complete))]),
     };
-    assert_eq!(judge(&config, 1, &heard(true)), Admission::Enter { reach: at(true) });
-    assert_eq!(judge(&config, 1, &heard(false)), Admission::Unknown, "node 3 may know more");
-    assert_eq!(judge(&config, 1, &Responses { is_refused: true, ..heard(true) }), Admission::Wait);
-    let gone = Responses { welcomed: BTreeSet::new(), ..heard(true) };
-    assert_eq!(judge(&config, 1, &gone), Admission::Wait, "who is gone vouches for nobody");
+    assert_eq!(
+        judge(&config, 1, &heard(true)),
+        Admission::Enter { reach: at(true) }
+    );
+    assert_eq!(
+        judge(&config, 1, &heard(false)),
+        Admission::Unknown,
+        "node 3 may know more"
+    );
+    assert_eq!(
+        judge(
+            &config,
+            1,
+            &Responses {
+                is_refused: true,
+                ..heard(true)
+            }
+        ),
+        Admission::Wait
+    );
+    let gone = Responses {
+        welcomed: BTreeSet::new(),
+        ..heard(true)
+    };
+    assert_eq!(
+        judge(&config, 1, &gone),
+        Admission::Wait,
+        "who is gone vouches for nobody"
+    );
     let both = [BTreeSet::from([1, 2]), BTreeSet::from([1, 4, 5])];
-    assert_eq!(judge(&both, 1, &heard(true)), Admission::Wait, "while the membership changes both sets must answer");
+    assert_eq!(
+        judge(&both, 1, &heard(true)),
+        Admission::Wait,
+        "while the membership changes both sets must answer"
+    );
 }
 
 #[test]
 fn only_a_complete_voter_that_answers_and_names_its_log_shows_that_nothing_is_lost() {
-    for (is_complete, last, answering, expected) in
-        [(true, at(true), 2, true), (false, at(true), 2, false), (true, None, 2, false), (true, at(true), 3, false)]
-    {
-        let holdings = [(2, Holdings { last, is_complete, ..Holdings::default() })].into();
-        let responses = Responses { welcomed: [answering].into(), is_refused: false, holdings };
+    for (is_complete, last, answering, expected) in [
+        (true, at(true), 2, true),
+        (false, at(true), 2, false),
+        (true, None, 2, false),
+        (true, at(true), 3, false),
+    ] {
+        let holdings = [(
+            2,
+            Holdings {
+                last,
+                is_complete,
+                ..Holdings::default()
+            },
+        )]
+        .into();
+        let responses = Responses {
+            welcomed: [answering].into(),
+            is_refused: false,
+            holdings,
+        };
         assert_eq!(responses.is_nothing_lost(), expected, "{responses:?}");
     }
 }

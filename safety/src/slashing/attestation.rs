@@ -11,7 +11,8 @@ pub struct AttestationMark {
     pub max_source: Epoch,
     /// Greatest target epoch ever signed or imported.
     pub max_target: Epoch,
-    /// The attestation at `max_target`, if this cluster judged it safe. Otherwise it cannot be repeated.
+    /// The attestation at `max_target`, if this cluster judged it safe. Otherwise it cannot be
+    /// repeated.
     pub newest: Option<NewestAttestation>,
 }
 
@@ -35,8 +36,15 @@ pub(super) fn judge(
     let allowed = check(mark.as_ref(), source, target, root, limit)?;
 
     if allowed == Allowed::New {
-        let newest = Some(NewestAttestation { source, root: *root });
-        *mark = Some(AttestationMark { max_source: source, max_target: target, newest });
+        let newest = Some(NewestAttestation {
+            source,
+            root: *root,
+        });
+        *mark = Some(AttestationMark {
+            max_source: source,
+            max_target: target,
+            newest,
+        });
     }
     Ok(allowed)
 }
@@ -49,37 +57,64 @@ fn check(
     limit: Option<&HighWatermark>,
 ) -> Result<Allowed, Violation> {
     if source > target {
-        return Err(Violation::SourceAfterTarget { source_epoch: source, target_epoch: target });
+        return Err(Violation::SourceAfterTarget {
+            source_epoch: source,
+            target_epoch: target,
+        });
     }
     if let Some(limit) = limit.filter(|limit| source >= limit.epoch || target >= limit.epoch) {
-        return Err(Violation::HighWatermarkEpoch { source_epoch: source, target_epoch: target, limit: limit.epoch });
+        return Err(Violation::HighWatermarkEpoch {
+            source_epoch: source,
+            target_epoch: target,
+            limit: limit.epoch,
+        });
     }
-    let Some(stored) = mark else { return Ok(Allowed::New) };
+    let Some(stored) = mark else {
+        return Ok(Allowed::New);
+    };
     //= EIP-3076 condition 4
-    // "Refuse to sign any attestation with source epoch less than the minimum source epoch"; the minimal strategy
-    // keeps the maximum, which also excludes surrounding a signed vote.
+    // "Refuse to sign any attestation with source epoch less than the minimum source epoch"; the
+    // minimal strategy keeps the maximum, which also excludes surrounding a signed vote.
     if source < stored.max_source {
-        return Err(Violation::SourceBelow { asked: source, target_epoch: target, stored: stored.max_source });
+        return Err(Violation::SourceBelow {
+            asked: source,
+            target_epoch: target,
+            stored: stored.max_source,
+        });
     }
     if target > stored.max_target {
         return Ok(Allowed::New);
     }
     //= EIP-3076 condition 5
-    // "Refuse to sign any attestation with target epoch less than or equal to the minimum target epoch"; below the
-    // maximum the vote could double a signed one or be surrounded by it.
+    // "Refuse to sign any attestation with target epoch less than or equal to the minimum target
+    // epoch"; below the maximum the vote could double a signed one or be surrounded by it.
     if target < stored.max_target {
-        return Err(Violation::TargetBelow { asked: target, source_epoch: source, stored: stored.max_target });
+        return Err(Violation::TargetBelow {
+            asked: target,
+            source_epoch: source,
+            stored: stored.max_target,
+        });
     }
     //= EIP-3076 condition 3
-    // "Refuse to sign any attestation that is slashable with respect to the attestations"; identical is not.
-    if stored.newest == Some(NewestAttestation { source, root: *root }) {
+    // "Refuse to sign any attestation that is slashable with respect to the attestations";
+    // identical is not.
+    if stored.newest
+        == Some(NewestAttestation {
+            source,
+            root: *root,
+        })
+    {
         return Ok(Allowed::Repeat);
     }
-    Err(Violation::DoubleVote { source_epoch: source, target_epoch: target, stored_source: stored.max_source })
+    Err(Violation::DoubleVote {
+        source_epoch: source,
+        target_epoch: target,
+        stored_source: stored.max_source,
+    })
 }
 
-/// Merges by maxima. An imported attestation at or above the newest target makes the newest unrepeatable, unless they
-/// are identical.
+/// Merges by maxima. An imported attestation at or above the newest target makes the newest
+/// unrepeatable, unless they are identical.
 pub(super) fn merge(mark: &mut Option<AttestationMark>, imported: &ImportedAttestation) {
     let Some(stored) = mark else {
         *mark = Some(AttestationMark {

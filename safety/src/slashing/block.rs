@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 pub struct BlockMark {
     /// Greatest slot ever signed or imported.
     pub max_slot: Slot,
-    /// The root at that slot, if this cluster judged it safe. Otherwise the block cannot be repeated.
+    /// The root at that slot, if this cluster judged it safe. Otherwise the block cannot be
+    /// repeated.
     pub signed_root: Option<Root>,
 }
 
@@ -21,18 +22,24 @@ pub(super) fn judge(
     limit: Option<&HighWatermark>,
 ) -> Result<Allowed, Violation> {
     if let Some(limit) = limit.filter(|limit| slot >= limit.slot) {
-        return Err(Violation::HighWatermarkSlot { asked: slot, limit: limit.slot });
+        return Err(Violation::HighWatermarkSlot {
+            asked: slot,
+            limit: limit.slot,
+        });
     }
     if let Some(stored) = mark {
         //= EIP-3076 condition 2
-        // "Refuse to sign any block with slot <= min(b.slot for b in data.signed_blocks ...)"; the minimal strategy
-        // keeps only the maximum.
+        // "Refuse to sign any block with slot <= min(b.slot for b in data.signed_blocks ...)"; the
+        // minimal strategy keeps only the maximum.
         if slot < stored.max_slot {
-            return Err(Violation::BlockBelow { asked: slot, stored: stored.max_slot });
+            return Err(Violation::BlockBelow {
+                asked: slot,
+                stored: stored.max_slot,
+            });
         }
         //= EIP-3076 condition 1
-        // "Refuse to sign any block that is slashable with respect to the blocks contained in the interchange";
-        // the same root again is the same message.
+        // "Refuse to sign any block that is slashable with respect to the blocks contained in the
+        // interchange"; the same root again is the same message.
         if slot == stored.max_slot {
             return if stored.signed_root == Some(*root) {
                 Ok(Allowed::Repeat)
@@ -41,12 +48,15 @@ pub(super) fn judge(
             };
         }
     }
-    *mark = Some(BlockMark { max_slot: slot, signed_root: Some(*root) });
+    *mark = Some(BlockMark {
+        max_slot: slot,
+        signed_root: Some(*root),
+    });
     Ok(Allowed::New)
 }
 
-/// Merges by maximum. An imported block at or above the newest slot makes the newest unrepeatable, unless it has the
-/// same root.
+/// Merges by maximum. An imported block at or above the newest slot makes the newest unrepeatable,
+/// unless it has the same root.
 pub(super) fn merge(mark: &mut Option<BlockMark>, imported: &ImportedBlock) {
     match mark {
         Some(stored) if imported.slot < stored.max_slot => {}
@@ -55,6 +65,11 @@ pub(super) fn merge(mark: &mut Option<BlockMark>, imported: &ImportedBlock) {
                 stored.signed_root = None;
             }
         }
-        Some(_) | None => *mark = Some(BlockMark { max_slot: imported.slot, signed_root: None }),
+        Some(_) | None => {
+            *mark = Some(BlockMark {
+                max_slot: imported.slot,
+                signed_root: None,
+            })
+        }
     }
 }

@@ -1,5 +1,5 @@
-//! Floors: what a validator may have signed without a record. A floor is an assumption, so it is kept apart from the
-//! history and can be corrected.
+//! Floors: what a validator may have signed without a record. A floor is an assumption, so it is
+//! kept apart from the history and can be corrected.
 
 use super::{AgreedDuty, HistoryImport, ImportedAttestation, ImportedBlock};
 use crate::clock::{CLOCKS_APART_MAX_MS, SlotClock};
@@ -19,15 +19,20 @@ pub struct Floor {
 }
 
 impl Floor {
-    /// The most that is signed at this time. An epoch cannot be justified before it ends, so the source is one lower.
+    /// The most that is signed at this time. An epoch cannot be justified before it ends, so the
+    /// source is one lower.
     pub fn ceiling(clock: SlotClock, now_ms: u64) -> Self {
         let ahead_ms = now_ms.saturating_add(clock.margin_ms());
         let target = clock.epoch_at(ahead_ms);
-        Self { slot: clock.slot_at(ahead_ms), source: target.saturating_sub(1), target }
+        Self {
+            slot: clock.slot_at(ahead_ms),
+            source: target.saturating_sub(1),
+            target,
+        }
     }
 
-    /// Covers every ceiling up to this time. An earlier leader's clock may have been ahead of a voter's by as much as
-    /// this one is behind it.
+    /// Covers every ceiling up to this time. An earlier leader's clock may have been ahead of a
+    /// voter's by as much as this one is behind it.
     pub fn covering(clock: SlotClock, now_ms: u64) -> Self {
         Self::ceiling(clock, now_ms.saturating_add(2 * CLOCKS_APART_MAX_MS))
     }
@@ -36,14 +41,16 @@ impl Floor {
     pub const fn covers(&self, duty: &AgreedDuty) -> bool {
         match *duty {
             AgreedDuty::Block { slot } => slot <= self.slot,
-            AgreedDuty::Attestation { source_epoch, target_epoch } => {
-                source_epoch <= self.source && target_epoch <= self.target
-            }
+            AgreedDuty::Attestation {
+                source_epoch,
+                target_epoch,
+            } => source_epoch <= self.source && target_epoch <= self.target,
             AgreedDuty::VoluntaryExit { .. } => true,
         }
     }
 
-    /// Whether slot and target are at least the other's. The source is left out because an operator may lower it.
+    /// Whether slot and target are at least the other's. The source is left out because an operator
+    /// may lower it.
     pub const fn reaches(&self, other: &Self) -> bool {
         self.slot >= other.slot && self.target >= other.target
     }
@@ -57,11 +64,15 @@ impl Floor {
         }
     }
 
-    /// The floor as one validator's history. It has no roots, so nothing at the floor can be repeated.
+    /// The floor as one validator's history. It has no roots, so nothing at the floor can be
+    /// repeated.
     pub const fn as_import(&self, public_key: PublicKey) -> HistoryImport {
         HistoryImport {
             public_key,
-            block: Some(ImportedBlock { slot: self.slot, signing_root: None }),
+            block: Some(ImportedBlock {
+                slot: self.slot,
+                signing_root: None,
+            }),
             attestation: Some(ImportedAttestation {
                 max_source_epoch: self.source,
                 max_target_epoch: self.target,
@@ -110,21 +121,37 @@ impl ActiveFloor {
     /// Covers both floors, with the cause and time of the one that lasts longer.
     pub fn max(self, other: Option<Self>) -> Self {
         let Some(other) = other else { return self };
-        let longer = if self.marks.reaches(&other.marks) { self } else { other };
-        Self { marks: self.marks.max(other.marks), ..longer }
+        let longer = if self.marks.reaches(&other.marks) {
+            self
+        } else {
+            other
+        };
+        Self {
+            marks: self.marks.max(other.marks),
+            ..longer
+        }
     }
 
-    /// Whether the floor came from a clock that was ahead of this one. The operator may choose a later one on purpose.
+    /// Whether the floor came from a clock that was ahead of this one. The operator may choose a
+    /// later one on purpose.
     pub fn is_ahead(&self, clock: SlotClock, now_ms: u64) -> bool {
         let chosen_ms = now_ms.saturating_add(clock.margin_ms());
         let is_chosen = self.cause == FloorCause::Resume && self.set_at_ms <= chosen_ms;
         !is_chosen && self.marks.target > Floor::covering(clock, now_ms).target.saturating_add(1)
     }
 
-    /// Lowers the floor to `limit`. No vote had a source above the `justified` epoch, so that replaces the source.
+    /// Lowers the floor to `limit`. No vote had a source above the `justified` epoch, so that
+    /// replaces the source.
     pub fn corrected(self, limit: Floor, justified: Option<Epoch>) -> Self {
         let target = self.marks.target.min(limit.target);
         let source = justified.unwrap_or(self.marks.source).min(target);
-        Self { marks: Floor { slot: self.marks.slot.min(limit.slot), source, target }, ..self }
+        Self {
+            marks: Floor {
+                slot: self.marks.slot.min(limit.slot),
+                source,
+                target,
+            },
+            ..self
+        }
     }
 }

@@ -1,7 +1,8 @@
 //! The slashing rule: whether a message may be signed, given the validator's [`History`].
 //!
-//! Implements minimal EIP-3076 (maximum watermarks), and also keeps the roots of the newest block and attestation so
-//! that they can be repeated. [`crate::timeline`] adds the bounds that depend on time.
+//! Implements minimal EIP-3076 (maximum watermarks), and also keeps the roots of the newest block
+//! and attestation so that they can be repeated. [`crate::timeline`] adds the bounds that depend on
+//! time.
 
 mod attestation;
 mod block;
@@ -30,8 +31,8 @@ pub enum AgreedDuty {
         /// The vote's target epoch.
         target_epoch: Epoch,
     },
-    /// A voluntary exit: not slashable but irrevocable, so it is agreed and recorded. Earlier exits never cause a
-    /// refusal, whatever their epoch.
+    /// A voluntary exit: not slashable but irrevocable, so it is agreed and recorded. Earlier exits
+    /// never cause a refusal, whatever their epoch.
     VoluntaryExit {
         /// The exit's epoch.
         epoch: Epoch,
@@ -49,7 +50,8 @@ pub enum Ruling {
     Repeat,
     /// Slashable; nothing was recorded.
     Refused(Violation),
-    /// Admitted under an outdated policy version. Nothing was recorded; the node repeats the admission.
+    /// Admitted under an outdated policy version. Nothing was recorded; the node repeats the
+    /// admission.
     Stale {
         /// The current policy version.
         policy_version: u64,
@@ -101,7 +103,9 @@ pub enum Violation {
         slot: Slot,
     },
     /// A vote that no honest validator makes; refused whatever is stored.
-    #[error("slashing protection: source epoch {source_epoch} is after target epoch {target_epoch}")]
+    #[error(
+        "slashing protection: source epoch {source_epoch} is after target epoch {target_epoch}"
+    )]
     SourceAfterTarget {
         /// Source epoch of the request.
         source_epoch: Epoch,
@@ -215,17 +219,24 @@ impl History {
     ) -> Result<Allowed, Violation> {
         match *duty {
             AgreedDuty::Block { slot } => block::judge(&mut self.block, slot, signing_root, limit),
-            AgreedDuty::Attestation { source_epoch, target_epoch } => {
-                attestation::judge(&mut self.attestation, source_epoch, target_epoch, signing_root, limit)
-            }
+            AgreedDuty::Attestation {
+                source_epoch,
+                target_epoch,
+            } => attestation::judge(
+                &mut self.attestation,
+                source_epoch,
+                target_epoch,
+                signing_root,
+                limit,
+            ),
             AgreedDuty::VoluntaryExit { .. } => Ok(Allowed::New),
         }
     }
 
     /// Merges imported history by maxima. Returns whether anything changed.
     ///
-    /// Never lowers a watermark, and never makes an imported root repeatable: a forged or faulty import must not become
-    /// permission to sign.
+    /// Never lowers a watermark, and never makes an imported root repeatable: a forged or faulty
+    /// import must not become permission to sign.
     pub fn merge(&mut self, import: &HistoryImport) -> bool {
         let before = *self;
         if let Some(imported) = &import.block {
@@ -237,17 +248,23 @@ impl History {
         *self != before
     }
 
-    /// Whether an import covers everything signed here, as the history of a signer that took over from this one does.
+    /// Whether an import covers everything signed here, as the history of a signer that took over
+    /// from this one does.
     #[must_use]
     pub fn is_covered_by(&self, import: &HistoryImport) -> bool {
         let block = self.block.filter(|mark| mark.signed_root.is_some());
-        let vote = self.attestation.and_then(|mark| Some((mark.newest?.source, mark.max_target)));
-        block.is_none_or(|mark| import.block.is_some_and(|known| known.slot >= mark.max_slot))
-            && vote.is_none_or(|(source, target)| {
-                import
-                    .attestation
-                    .is_some_and(|known| known.max_source_epoch >= source && known.max_target_epoch >= target)
+        let vote = self
+            .attestation
+            .and_then(|mark| Some((mark.newest?.source, mark.max_target)));
+        block.is_none_or(|mark| {
+            import
+                .block
+                .is_some_and(|known| known.slot >= mark.max_slot)
+        }) && vote.is_none_or(|(source, target)| {
+            import.attestation.is_some_and(|known| {
+                known.max_source_epoch >= source && known.max_target_epoch >= target
             })
+        })
     }
 }
 
@@ -267,7 +284,8 @@ pub struct HistoryImport {
 pub struct ImportedBlock {
     /// Greatest slot in the import.
     pub slot: Slot,
-    /// The one signing root that the import names at that slot; `None` when it names none or several.
+    /// The one signing root that the import names at that slot; `None` when it names none or
+    /// several.
     pub signing_root: Option<Root>,
 }
 
@@ -278,7 +296,8 @@ pub struct ImportedAttestation {
     pub max_source_epoch: Epoch,
     /// Greatest target epoch in the import.
     pub max_target_epoch: Epoch,
-    /// Source and root of the one attestation at the greatest target; `None` when there is no root or several.
+    /// Source and root of the one attestation at the greatest target; `None` when there is no root
+    /// or several.
     pub at_max_target: Option<(Epoch, Root)>,
 }
 
@@ -291,7 +310,8 @@ pub struct HighWatermark {
     pub slot: Slot,
 }
 
-/// The decision on one intent, echoing the committed record. Permits for agreed duties come only from this.
+/// The decision on one intent, echoing the committed record. Permits for agreed duties come only
+/// from this.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Verdict {
     /// The request that is answered.

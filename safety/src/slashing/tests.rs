@@ -1,6 +1,11 @@
 //! Every boundary of the rule, as tables.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "tests"
+)]
 
 use super::*;
 use crate::primitives::PublicKey;
@@ -13,21 +18,32 @@ fn block(slot: Slot) -> AgreedDuty {
 }
 
 fn vote(source_epoch: Epoch, target_epoch: Epoch) -> AgreedDuty {
-    AgreedDuty::Attestation { source_epoch, target_epoch }
+    AgreedDuty::Attestation {
+        source_epoch,
+        target_epoch,
+    }
 }
 
 /// A history built by signing these messages, each of which must be safe.
 fn signed(messages: &[(AgreedDuty, Root)]) -> History {
     let mut history = History::default();
     for (duty, root) in messages {
-        assert_eq!(history.judge(duty, root, None), Ok(Allowed::New), "{duty:?}");
+        assert_eq!(
+            history.judge(duty, root, None),
+            Ok(Allowed::New),
+            "{duty:?}"
+        );
     }
     history
 }
 
 fn import_block(slot: Slot, signing_root: Option<Root>) -> HistoryImport {
     let block = Some(ImportedBlock { slot, signing_root });
-    HistoryImport { public_key: PublicKey([1; 48]), block, attestation: None }
+    HistoryImport {
+        public_key: PublicKey([1; 48]),
+        block,
+        attestation: None,
+    }
 }
 
 fn import_votes(
@@ -35,14 +51,25 @@ fn import_votes(
     max_target_epoch: Epoch,
     at_max_target: Option<(Epoch, Root)>,
 ) -> HistoryImport {
-    let attestation = Some(ImportedAttestation { max_source_epoch, max_target_epoch, at_max_target });
-    HistoryImport { public_key: PublicKey([1; 48]), block: None, attestation }
+    let attestation = Some(ImportedAttestation {
+        max_source_epoch,
+        max_target_epoch,
+        at_max_target,
+    });
+    HistoryImport {
+        public_key: PublicKey([1; 48]),
+        block: None,
+        attestation,
+    }
 }
 
 fn judge(history: &History, duty: AgreedDuty, root: Root) -> Result<Allowed, Violation> {
     let mut after = *history;
     let ruling = after.judge(&duty, &root, None);
-    assert_eq!(ruling == Ok(Allowed::New) && !matches!(duty, AgreedDuty::VoluntaryExit { .. }), after != *history);
+    assert_eq!(
+        ruling == Ok(Allowed::New) && !matches!(duty, AgreedDuty::VoluntaryExit { .. }),
+        after != *history
+    );
     ruling
 }
 
@@ -55,8 +82,24 @@ fn blocks() {
     let cases = [
         (empty, 0, A, Ok(Allowed::New)),
         (empty, u64::MAX, A, Ok(Allowed::New)),
-        (one, 4, A, Err(Violation::BlockBelow { asked: 4, stored: 5 })),
-        (one, 0, A, Err(Violation::BlockBelow { asked: 0, stored: 5 })),
+        (
+            one,
+            4,
+            A,
+            Err(Violation::BlockBelow {
+                asked: 4,
+                stored: 5,
+            }),
+        ),
+        (
+            one,
+            0,
+            A,
+            Err(Violation::BlockBelow {
+                asked: 0,
+                stored: 5,
+            }),
+        ),
         (one, 5, A, Ok(Allowed::Repeat)),
         (one, 5, B, Err(Violation::DoubleBlock { slot: 5 })),
         (one, 6, A, Ok(Allowed::New)),
@@ -65,18 +108,41 @@ fn blocks() {
         (genesis, 0, B, Err(Violation::DoubleBlock { slot: 0 })),
         (genesis, 1, A, Ok(Allowed::New)),
         (last, u64::MAX, A, Ok(Allowed::Repeat)),
-        (last, u64::MAX, B, Err(Violation::DoubleBlock { slot: u64::MAX })),
-        (last, u64::MAX - 1, A, Err(Violation::BlockBelow { asked: u64::MAX - 1, stored: u64::MAX })),
+        (
+            last,
+            u64::MAX,
+            B,
+            Err(Violation::DoubleBlock { slot: u64::MAX }),
+        ),
+        (
+            last,
+            u64::MAX - 1,
+            A,
+            Err(Violation::BlockBelow {
+                asked: u64::MAX - 1,
+                stored: u64::MAX,
+            }),
+        ),
     ];
     for (history, slot, root, expected) in cases {
-        assert_eq!(judge(&history, block(slot), root), expected, "slot {slot} after {history:?}");
+        assert_eq!(
+            judge(&history, block(slot), root),
+            expected,
+            "slot {slot} after {history:?}"
+        );
     }
 }
 
 #[test]
 fn a_newer_block_ends_the_repeat_of_the_older() {
     let history = signed(&[(block(5), A), (block(6), B)]);
-    assert_eq!(judge(&history, block(5), A), Err(Violation::BlockBelow { asked: 5, stored: 6 }));
+    assert_eq!(
+        judge(&history, block(5), A),
+        Err(Violation::BlockBelow {
+            asked: 5,
+            stored: 6
+        })
+    );
     assert_eq!(judge(&history, block(6), B), Ok(Allowed::Repeat));
 }
 
@@ -84,10 +150,25 @@ fn a_newer_block_ends_the_repeat_of_the_older() {
 fn attestations() {
     let empty = History::default();
     let one = signed(&[(vote(3, 5), A)]);
-    let double = |source_epoch| Violation::DoubleVote { source_epoch, target_epoch: 5, stored_source: 3 };
-    let source_below = |asked, target_epoch| Violation::SourceBelow { asked, target_epoch, stored: 3 };
-    let target_below = |source_epoch, asked| Violation::TargetBelow { asked, source_epoch, stored: 5 };
-    let reversed = |source_epoch, target_epoch| Violation::SourceAfterTarget { source_epoch, target_epoch };
+    let double = |source_epoch| Violation::DoubleVote {
+        source_epoch,
+        target_epoch: 5,
+        stored_source: 3,
+    };
+    let source_below = |asked, target_epoch| Violation::SourceBelow {
+        asked,
+        target_epoch,
+        stored: 3,
+    };
+    let target_below = |source_epoch, asked| Violation::TargetBelow {
+        asked,
+        source_epoch,
+        stored: 5,
+    };
+    let reversed = |source_epoch, target_epoch| Violation::SourceAfterTarget {
+        source_epoch,
+        target_epoch,
+    };
     let cases = [
         (empty, (0, 0), A, Ok(Allowed::New)),
         (empty, (0, 1), A, Ok(Allowed::New)),
@@ -113,7 +194,11 @@ fn attestations() {
         (one, (u64::MAX, u64::MAX), A, Ok(Allowed::New)),
     ];
     for (history, (source, target), root, expected) in cases {
-        assert_eq!(judge(&history, vote(source, target), root), expected, "{source}->{target} after {history:?}");
+        assert_eq!(
+            judge(&history, vote(source, target), root),
+            expected,
+            "{source}->{target} after {history:?}"
+        );
     }
 }
 
@@ -121,7 +206,11 @@ fn attestations() {
 fn the_genesis_vote_repeats_and_is_not_doubled() {
     let history = signed(&[(vote(0, 0), A)]);
     assert_eq!(judge(&history, vote(0, 0), A), Ok(Allowed::Repeat));
-    let double = Violation::DoubleVote { source_epoch: 0, target_epoch: 0, stored_source: 0 };
+    let double = Violation::DoubleVote {
+        source_epoch: 0,
+        target_epoch: 0,
+        stored_source: 0,
+    };
     assert_eq!(judge(&history, vote(0, 0), B), Err(double));
     assert_eq!(judge(&history, vote(0, 1), A), Ok(Allowed::New));
 }
@@ -132,12 +221,17 @@ fn a_refused_message_names_what_is_stored_and_what_was_asked_but_no_root() {
     for (duty, parts) in [
         (block(4), vec!["block slot 4", "newest signed slot 5"]),
         (block(5), vec!["asked slot 5", "stored slot 5"]),
-        (vote(2, 6), vec!["source epoch 2", "target 6", "source epoch 3"]),
+        (
+            vote(2, 6),
+            vec!["source epoch 2", "target 6", "source epoch 3"],
+        ),
         (vote(3, 4), vec!["target epoch 4", "target epoch 5"]),
         (vote(4, 5), vec!["asked 4->5", "stored 3->5"]),
         (vote(6, 5), vec!["source epoch 6", "target epoch 5"]),
     ] {
-        let Err(violation) = history.judge(&duty, &B, None) else { panic!("{duty:?}") };
+        let Err(violation) = history.judge(&duty, &B, None) else {
+            panic!("{duty:?}")
+        };
         let text = violation.to_string();
         assert!(text.starts_with("slashing protection: "), "{text}");
         assert!(parts.iter().all(|part| text.contains(part)), "{text}");
@@ -159,7 +253,10 @@ fn exits_are_always_safe_and_leave_no_mark() {
     let before = history;
     let limit = HighWatermark { epoch: 0, slot: 0 };
     for epoch in [0, 5, u64::MAX, 0] {
-        let exit = AgreedDuty::VoluntaryExit { epoch, validator_index: 1 };
+        let exit = AgreedDuty::VoluntaryExit {
+            epoch,
+            validator_index: 1,
+        };
         assert_eq!(history.judge(&exit, &A, Some(&limit)), Ok(Allowed::New));
     }
     assert_eq!(history, before);
@@ -167,9 +264,17 @@ fn exits_are_always_safe_and_leave_no_mark() {
 
 #[test]
 fn the_high_watermark_stops_everything_at_or_above_it_and_records_nothing() {
-    let limit = HighWatermark { epoch: 10, slot: 20 };
-    let epoch =
-        |source_epoch, target_epoch| Err(Violation::HighWatermarkEpoch { source_epoch, target_epoch, limit: 10 });
+    let limit = HighWatermark {
+        epoch: 10,
+        slot: 20,
+    };
+    let epoch = |source_epoch, target_epoch| {
+        Err(Violation::HighWatermarkEpoch {
+            source_epoch,
+            target_epoch,
+            limit: 10,
+        })
+    };
     let slot = |asked| Err(Violation::HighWatermarkSlot { asked, limit: 20 });
     let cases = [
         (block(19), Ok(Allowed::New)),
@@ -193,7 +298,10 @@ fn the_high_watermark_stops_everything_at_or_above_it_and_records_nothing() {
 fn the_high_watermark_stops_a_repeat_too() {
     let limit = HighWatermark { epoch: 5, slot: 5 };
     let mut history = signed(&[(block(5), A), (vote(3, 5), A)]);
-    assert!(matches!(history.judge(&block(5), &A, Some(&limit)), Err(Violation::HighWatermarkSlot { .. })));
+    assert!(matches!(
+        history.judge(&block(5), &A, Some(&limit)),
+        Err(Violation::HighWatermarkSlot { .. })
+    ));
     let ruling = history.judge(&vote(3, 5), &A, Some(&limit));
     assert!(matches!(ruling, Err(Violation::HighWatermarkEpoch { .. })));
 }
@@ -208,14 +316,18 @@ fn an_imported_block_is_never_repeatable_by_itself() {
             assert_eq!(judge(&history, block(5), root), double, "{named:?}");
         }
         assert_eq!(judge(&history, block(6), A), Ok(Allowed::New));
-        assert!(!history.merge(&import_block(5, named)), "the same import again changes nothing");
+        assert!(
+            !history.merge(&import_block(5, named)),
+            "the same import again changes nothing"
+        );
     }
 }
 
 #[test]
 fn an_imported_block_over_a_signed_one() {
     let cases = [
-        // slot and root of the import; newest slot after it; whether the signed block 5 still repeats; whether anything rose
+        // slot and root of the import; newest slot after it; whether the signed block 5 still
+        // repeats; whether anything rose
         (4, Some(B), 5, true, false),
         (4, None, 5, true, false),
         (5, Some(A), 5, true, false),
@@ -226,9 +338,17 @@ fn an_imported_block_over_a_signed_one() {
     ];
     for (slot, root, newest, repeats, raised) in cases {
         let mut history = signed(&[(block(5), A)]);
-        assert_eq!(history.merge(&import_block(slot, root)), raised, "{slot} {root:?}");
+        assert_eq!(
+            history.merge(&import_block(slot, root)),
+            raised,
+            "{slot} {root:?}"
+        );
         assert_eq!(history.block.unwrap().max_slot, newest);
-        assert_eq!(judge(&history, block(5), A) == Ok(Allowed::Repeat), repeats, "{slot} {root:?}");
+        assert_eq!(
+            judge(&history, block(5), A) == Ok(Allowed::Repeat),
+            repeats,
+            "{slot} {root:?}"
+        );
         assert_ne!(judge(&history, block(5), B), Ok(Allowed::Repeat));
         assert_eq!(judge(&history, block(newest + 1), B), Ok(Allowed::New));
     }
@@ -239,10 +359,17 @@ fn what_one_import_made_unrepeatable_no_later_import_makes_repeatable() {
     let mut history = signed(&[(block(5), A), (vote(3, 5), A)]);
     history.merge(&import_block(5, Some(B)));
     history.merge(&import_block(5, Some(A)));
-    assert_eq!(judge(&history, block(5), A), Err(Violation::DoubleBlock { slot: 5 }));
+    assert_eq!(
+        judge(&history, block(5), A),
+        Err(Violation::DoubleBlock { slot: 5 })
+    );
     history.merge(&import_votes(3, 5, Some((3, B))));
     history.merge(&import_votes(3, 5, Some((3, A))));
-    let double = Violation::DoubleVote { source_epoch: 3, target_epoch: 5, stored_source: 3 };
+    let double = Violation::DoubleVote {
+        source_epoch: 3,
+        target_epoch: 5,
+        stored_source: 3,
+    };
     assert_eq!(judge(&history, vote(3, 5), A), Err(double));
 }
 
@@ -252,7 +379,11 @@ fn imported_attestations_are_never_repeatable_by_themselves() {
         let mut history = History::default();
         assert!(history.merge(&import_votes(3, 5, named)));
         for root in [A, B] {
-            let double = Violation::DoubleVote { source_epoch: 3, target_epoch: 5, stored_source: 3 };
+            let double = Violation::DoubleVote {
+                source_epoch: 3,
+                target_epoch: 5,
+                stored_source: 3,
+            };
             assert_eq!(judge(&history, vote(3, 5), root), Err(double), "{named:?}");
         }
         assert_eq!(judge(&history, vote(3, 6), A), Ok(Allowed::New));
@@ -261,7 +392,8 @@ fn imported_attestations_are_never_repeatable_by_themselves() {
 
 #[test]
 fn imported_attestations_over_a_signed_one() {
-    // maxima and newest of the import; maxima after it; whether the signed 3->5 still repeats; whether anything rose
+    // maxima and newest of the import; maxima after it; whether the signed 3->5 still repeats;
+    // whether anything rose
     let cases = [
         ((2, 4, Some((2, B))), (3, 5), true, false),
         ((3, 4, None), (3, 5), true, false),
@@ -278,10 +410,22 @@ fn imported_attestations_over_a_signed_one() {
     ];
     for ((source, target, newest), (max_source, max_target), repeats, raised) in cases {
         let mut history = signed(&[(vote(3, 5), A)]);
-        assert_eq!(history.merge(&import_votes(source, target, newest)), raised, "{source}->{target} {newest:?}");
+        assert_eq!(
+            history.merge(&import_votes(source, target, newest)),
+            raised,
+            "{source}->{target} {newest:?}"
+        );
         let mark = history.attestation.unwrap();
-        assert_eq!((mark.max_source, mark.max_target), (max_source, max_target), "{source}->{target} {newest:?}");
-        assert_eq!(judge(&history, vote(3, 5), A) == Ok(Allowed::Repeat), repeats, "{source}->{target} {newest:?}");
+        assert_eq!(
+            (mark.max_source, mark.max_target),
+            (max_source, max_target),
+            "{source}->{target} {newest:?}"
+        );
+        assert_eq!(
+            judge(&history, vote(3, 5), A) == Ok(Allowed::Repeat),
+            repeats,
+            "{source}->{target} {newest:?}"
+        );
         let next = max_source.max(max_target + 1);
         assert_eq!(judge(&history, vote(max_source, next), B), Ok(Allowed::New));
     }
@@ -290,7 +434,11 @@ fn imported_attestations_over_a_signed_one() {
 #[test]
 fn an_empty_import_changes_nothing() {
     let mut history = signed(&[(block(5), A), (vote(3, 5), A)]);
-    let empty = HistoryImport { public_key: PublicKey([1; 48]), block: None, attestation: None };
+    let empty = HistoryImport {
+        public_key: PublicKey([1; 48]),
+        block: None,
+        attestation: None,
+    };
     assert!(!history.merge(&empty));
     assert!(!History::default().merge(&empty));
 }
@@ -301,8 +449,18 @@ fn an_import_covers_a_history_only_if_it_reaches_every_signed_number() {
     history.judge(&block(5), &A, None).unwrap();
     history.judge(&vote(2, 3), &A, None).unwrap();
 
-    for (slot, source, target, covers) in [(5, 2, 3, true), (4, 2, 3, false), (5, 1, 3, false), (5, 2, 2, false)] {
-        let import = Floor { slot, source, target }.as_import(PublicKey([1; 48]));
+    for (slot, source, target, covers) in [
+        (5, 2, 3, true),
+        (4, 2, 3, false),
+        (5, 1, 3, false),
+        (5, 2, 2, false),
+    ] {
+        let import = Floor {
+            slot,
+            source,
+            target,
+        }
+        .as_import(PublicKey([1; 48]));
         assert_eq!(history.is_covered_by(&import), covers, "{import:?}");
     }
 }

@@ -1,8 +1,8 @@
 //! The rule for lost time.
 //!
-//! Every log entry carries its leader's time, and a running cluster writes one every few seconds. A log that lacks
-//! records therefore has a gap in its time, whatever lost them. After a gap, everything up to the ceiling counts as
-//! signed.
+//! Every log entry carries its leader's time, and a running cluster writes one every few seconds. A
+//! log that lacks records therefore has a gap in its time, whatever lost them. After a gap,
+//! everything up to the ceiling counts as signed.
 
 #[cfg(test)]
 mod tests;
@@ -10,10 +10,13 @@ mod tests;
 use crate::clock::SlotClock;
 use crate::lineage::Lineage;
 use crate::primitives::{Epoch, Root};
-use crate::slashing::{ActiveFloor, AgreedDuty, Floor, FloorCause, HighWatermark, History, Ruling, Violation};
+use crate::slashing::{
+    ActiveFloor, AgreedDuty, Floor, FloorCause, HighWatermark, History, Ruling, Violation,
+};
 use serde::{Deserialize, Serialize};
 
-/// Entries further apart than this have a gap between them. A failover or a restart of all nodes takes less.
+/// Entries further apart than this have a gap between them. A failover or a restart of all nodes
+/// takes less.
 pub const GAP_MS: u64 = 12_000;
 
 /// After a longer gap, the keys may well have been moved to another signer.
@@ -70,14 +73,22 @@ pub struct Timeline {
 impl Timeline {
     /// For a cluster that is newly formed or restored. An upgraded one starts from the default.
     pub fn of_new_cluster() -> Self {
-        Self { pauses_by_default: true, ..Self::default() }
+        Self {
+            pauses_by_default: true,
+            ..Self::default()
+        }
     }
 
     /// Takes the time of the next entry, before its commands are applied.
     ///
-    /// After a gap it asks [`stalled_at`] of the votes up to the ceiling before the gap. Later ones, which were imported
-    /// or signed without a ceiling, say nothing about the chain.
-    pub fn advance(&mut self, now_ms: u64, note: Option<TimeNote>, stalled_at: impl FnOnce(Epoch) -> Option<Epoch>) {
+    /// After a gap it asks [`stalled_at`] of the votes up to the ceiling before the gap. Later
+    /// ones, which were imported or signed without a ceiling, say nothing about the chain.
+    pub fn advance(
+        &mut self,
+        now_ms: u64,
+        note: Option<TimeNote>,
+        stalled_at: impl FnOnce(Epoch) -> Option<Epoch>,
+    ) {
         self.lineage.count_entry();
         if let Some(note) = note {
             self.rules = note.rules;
@@ -91,11 +102,20 @@ impl Timeline {
         let latest_ms = newest_ms.max(now_ms);
         let marks = Floor::covering(rules.clock, latest_ms);
         let is_gap = self.is_gap(now_ms, note.and_then(|note| note.quiet_since_ms));
-        // No gap would show until the clocks have caught up with the log, so that time is covered in advance.
-        let is_behind = latest_ms - now_ms > GAP_MS && !self.floor.is_some_and(|floor| floor.marks.reaches(&marks));
+        // No gap would show until the clocks have caught up with the log, so that time is covered
+        // in advance.
+        let is_behind = latest_ms - now_ms > GAP_MS
+            && !self.floor.is_some_and(|floor| floor.marks.reaches(&marks));
         if is_gap || is_behind {
             let stalled_at = stalled_at(Floor::ceiling(rules.clock, newest_ms.min(now_ms)).target);
-            self.raise(ActiveFloor { marks, cause: FloorCause::Gap, set_at_ms: now_ms }, stalled_at);
+            self.raise(
+                ActiveFloor {
+                    marks,
+                    cause: FloorCause::Gap,
+                    set_at_ms: now_ms,
+                },
+                stalled_at,
+            );
         }
 
         if is_gap && rules.pauses && now_ms - newest_ms > LONG_GAP_MS {
@@ -107,20 +127,25 @@ impl Timeline {
     /// Whether records could have been committed between the newest entry and one with this time.
     pub fn is_gap(&self, now_ms: u64, quiet_since_ms: Option<u64>) -> bool {
         self.newest_ms.is_some_and(|newest_ms| {
-            now_ms.saturating_sub(newest_ms) > GAP_MS && quiet_since_ms.is_none_or(|since_ms| since_ms > newest_ms)
+            now_ms.saturating_sub(newest_ms) > GAP_MS
+                && quiet_since_ms.is_none_or(|since_ms| since_ms > newest_ms)
         })
     }
 
     /// Raises the floor because records may be lost. See [`stalled_at`].
     pub fn raise(&mut self, floor: ActiveFloor, stalled_at: Option<Epoch>) {
-        let settled_source = self.fallback_source.or(self.floor.map(|before| before.marks.source));
+        let settled_source = self
+            .fallback_source
+            .or(self.floor.map(|before| before.marks.source));
         // A key whose own record is older may have lost a vote with the source of the stall.
-        self.fallback_source = stalled_at.map(|justified| justified.max(settled_source.unwrap_or(0)));
+        self.fallback_source =
+            stalled_at.map(|justified| justified.max(settled_source.unwrap_or(0)));
         self.floor = Some(floor.max(self.floor));
         self.lineage.branch(floor.set_at_ms);
     }
 
-    /// Judges a message of an entry with the time `now_ms`, and records it in `history` if it is safe.
+    /// Judges a message of an entry with the time `now_ms`, and records it in `history` if it is
+    /// safe.
     ///
     /// A floor refuses repeats too: a rollback can bring back a record that was never committed.
     pub fn judge(
@@ -136,11 +161,13 @@ impl Timeline {
 
         // A conflict with a real record tells the operator more than a floor does.
         let mut recorded = *history;
-        let result = recorded.judge(duty, signing_root, limit).and_then(|allowed| {
-            self.check_bounds(now_ms, key_floor, duty)?;
-            *history = recorded;
-            Ok(allowed)
-        });
+        let result = recorded
+            .judge(duty, signing_root, limit)
+            .and_then(|allowed| {
+                self.check_bounds(now_ms, key_floor, duty)?;
+                *history = recorded;
+                Ok(allowed)
+            });
         result.into()
     }
 
@@ -155,19 +182,30 @@ impl Timeline {
             return Err(Violation::AboveCeiling(ceiling));
         }
 
-        let Some(floor) = self.floor_with(key_floor) else { return Ok(()) };
+        let Some(floor) = self.floor_with(key_floor) else {
+            return Ok(());
+        };
         match *duty {
-            AgreedDuty::Block { slot } if slot <= floor.marks.slot => Err(Violation::BelowFloor(floor)),
+            AgreedDuty::Block { slot } if slot <= floor.marks.slot => {
+                Err(Violation::BelowFloor(floor))
+            }
             AgreedDuty::Attestation { target_epoch, .. } if target_epoch <= floor.marks.target => {
                 Err(Violation::BelowFloor(floor))
             }
-            AgreedDuty::Attestation { source_epoch, target_epoch } if source_epoch < floor.marks.source => {
+            AgreedDuty::Attestation {
+                source_epoch,
+                target_epoch,
+            } if source_epoch < floor.marks.source => {
                 self.blocked_vote = Some((source_epoch, target_epoch));
-                Err(Violation::SourceBelowFloor { asked: source_epoch, floor })
+                Err(Violation::SourceBelowFloor {
+                    asked: source_epoch,
+                    floor,
+                })
             }
             AgreedDuty::Attestation { target_epoch, .. } => {
                 // A validator that is still blocked is refused again in every epoch.
-                self.blocked_vote.take_if(|(_, blocked)| target_epoch.saturating_sub(*blocked) > 1);
+                self.blocked_vote
+                    .take_if(|(_, blocked)| target_epoch.saturating_sub(*blocked) > 1);
                 Ok(())
             }
             AgreedDuty::Block { .. } | AgreedDuty::VoluntaryExit { .. } => Ok(()),
@@ -176,8 +214,14 @@ impl Timeline {
 
     /// Ends a pause, or the wait of a cluster that `is_restored`, and corrects the floor.
     ///
-    /// Returns the limit for the floors of single keys; `None`, and changes nothing, if the word is too old to hold.
-    pub fn resume(&mut self, now_ms: u64, correction: &Correction, is_restored: bool) -> Option<Floor> {
+    /// Returns the limit for the floors of single keys; `None`, and changes nothing, if the word is
+    /// too old to hold.
+    pub fn resume(
+        &mut self,
+        now_ms: u64,
+        correction: &Correction,
+        is_restored: bool,
+    ) -> Option<Floor> {
         let limit = match self.rules {
             Some(_) if now_ms.abs_diff(correction.asked_at_ms) > GAP_MS => return None,
             Some(rules) => correction.limit.max(Floor::covering(rules.clock, now_ms)),
@@ -186,7 +230,11 @@ impl Timeline {
 
         // Another signer may have had the keys until now, and no voter knows what that one signed.
         if self.paused_since_ms.take().is_some() || is_restored {
-            self.floor = Some(ActiveFloor { marks: limit, cause: FloorCause::Resume, set_at_ms: now_ms });
+            self.floor = Some(ActiveFloor {
+                marks: limit,
+                cause: FloorCause::Resume,
+                set_at_ms: now_ms,
+            });
             self.fallback_source = None;
         }
         if correction.justified.is_some() {
@@ -194,17 +242,21 @@ impl Timeline {
             self.blocked_vote = None;
         }
 
-        self.floor = self.floor.map(|floor| floor.corrected(limit, correction.justified));
+        self.floor = self
+            .floor
+            .map(|floor| floor.corrected(limit, correction.justified));
         self.newest_ms = Some(now_ms);
         Some(limit)
     }
 
-    /// Names the gap whose bound on the source ends once every voter follows this log, if there is one.
+    /// Names the gap whose bound on the source ends once every voter follows this log, if there is
+    /// one.
     pub fn awaited_return(&self) -> Option<u64> {
         self.fallback_source.and(self.lineage.last_branch())
     }
 
-    /// Every voter has followed this log past the `gap`, so none of them had a committed record that it lacks.
+    /// Every voter has followed this log past the `gap`, so none of them had a committed record
+    /// that it lacks.
     pub fn voters_returned(&mut self, gap: u64) {
         if self.awaited_return() == Some(gap)
             && let Some((floor, source)) = self.floor.as_mut().zip(self.fallback_source.take())
@@ -249,7 +301,8 @@ impl Timeline {
         self.paused_since_ms
     }
 
-    /// Source and target of the last vote that was refused only for a floor's source, unless that has ended.
+    /// Source and target of the last vote that was refused only for a floor's source, unless that
+    /// has ended.
     pub const fn blocked_vote(&self) -> Option<(Epoch, Epoch)> {
         self.blocked_vote
     }
@@ -260,11 +313,14 @@ impl Timeline {
     }
 }
 
-/// The last justified epoch, if these votes (source and target) show a chain that is not justifying.
+/// The last justified epoch, if these votes (source and target) show a chain that is not
+/// justifying.
 ///
-/// A source lags by one epoch on a healthy chain, and by two after a poor epoch. One current source disproves a stall:
-/// the other votes come from stale beacon nodes.
+/// A source lags by one epoch on a healthy chain, and by two after a poor epoch. One current source
+/// disproves a stall: the other votes come from stale beacon nodes.
 pub fn stalled_at(votes: impl IntoIterator<Item = (Epoch, Epoch)>) -> Option<Epoch> {
-    let (source, target) = votes.into_iter().fold((0, 0), |max, vote| (vote.0.max(max.0), vote.1.max(max.1)));
+    let (source, target) = votes
+        .into_iter()
+        .fold((0, 0), |max, vote| (vote.0.max(max.0), vote.1.max(max.1)));
     (target.saturating_sub(source) > 2).then_some(source)
 }

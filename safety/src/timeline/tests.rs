@@ -1,4 +1,5 @@
-//! The boundaries of the rule, on mainnet's slots. `safety/tests/model` checks how its parts work together.
+//! The boundaries of the rule, on mainnet's slots. `safety/tests/model` checks how its parts work
+//! together.
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
@@ -10,12 +11,23 @@ const EPOCH_MS: u64 = 384_000;
 const START: u64 = 100 * EPOCH_MS;
 
 fn rules() -> TimeRules {
-    TimeRules { clock: SlotClock::new(0, 12_000, 32).unwrap(), pauses: true }
+    TimeRules {
+        clock: SlotClock::new(0, 12_000, 32).unwrap(),
+        pauses: true,
+    }
 }
 
 fn running(rules: Option<TimeRules>) -> Timeline {
     let mut timeline = Timeline::default();
-    timeline.advance(START, Some(TimeNote { rules, quiet_since_ms: None, term: 2 }), |_| None);
+    timeline.advance(
+        START,
+        Some(TimeNote {
+            rules,
+            quiet_since_ms: None,
+            term: 2,
+        }),
+        |_| None,
+    );
     assert_eq!(timeline.rules(), rules);
     timeline
 }
@@ -27,22 +39,39 @@ fn after_gap(length_ms: u64, is_stalled: bool) -> Timeline {
 }
 
 fn marks(timeline: &Timeline) -> Option<[u64; 3]> {
-    timeline.floor().map(|floor| [floor.marks.slot, floor.marks.source, floor.marks.target])
+    timeline
+        .floor()
+        .map(|floor| [floor.marks.slot, floor.marks.source, floor.marks.target])
 }
 
 fn vote(source_epoch: Epoch, target_epoch: Epoch) -> AgreedDuty {
-    AgreedDuty::Attestation { source_epoch, target_epoch }
+    AgreedDuty::Attestation {
+        source_epoch,
+        target_epoch,
+    }
 }
 
 fn judge(timeline: &mut Timeline, now_ms: u64, duty: AgreedDuty) -> Ruling {
     let mut history = History::default();
     let ruling = timeline.judge(now_ms, (&mut history, None), (&duty, &Root([1; 32])), None);
-    assert_eq!(history != History::default(), ruling == Ruling::Safe, "only what is signed is recorded");
+    assert_eq!(
+        history != History::default(),
+        ruling == Ruling::Safe,
+        "only what is signed is recorded"
+    );
     ruling
 }
 
 fn correction(asked_at_ms: u64, justified: Option<Epoch>) -> Correction {
-    Correction { asked_at_ms, limit: Floor { slot: 0, source: 0, target: 0 }, justified }
+    Correction {
+        asked_at_ms,
+        limit: Floor {
+            slot: 0,
+            source: 0,
+            target: 0,
+        },
+        justified,
+    }
 }
 
 #[test]
@@ -56,7 +85,11 @@ fn nothing_is_signed_more_than_a_slot_ahead() {
         (last_slot, vote(100, 101), true),
         (0, vote(0, 0), true),
     ] {
-        assert_eq!(judge(&mut running(Some(rules())), now_ms, duty) == Ruling::Safe, is_signed, "{duty:?}");
+        assert_eq!(
+            judge(&mut running(Some(rules())), now_ms, duty) == Ruling::Safe,
+            is_signed,
+            "{duty:?}"
+        );
         assert_eq!(judge(&mut running(None), now_ms, duty), Ruling::Safe);
     }
 }
@@ -65,14 +98,30 @@ fn nothing_is_signed_more_than_a_slot_ahead() {
 fn a_gap_raises_the_floor_unless_a_quorum_was_quiet_throughout() {
     assert_eq!(marks(&after_gap(GAP_MS, false)), None);
     assert_eq!(marks(&after_gap(GAP_MS + 1, false)), Some([3_202, 99, 100]));
-    assert_eq!(marks(&after_gap(EPOCH_MS - 20_001, false)), Some([3_231, 99, 100]));
-    assert_eq!(marks(&after_gap(EPOCH_MS - 20_000, false)), Some([3_232, 100, 101]));
+    assert_eq!(
+        marks(&after_gap(EPOCH_MS - 20_001, false)),
+        Some([3_231, 99, 100])
+    );
+    assert_eq!(
+        marks(&after_gap(EPOCH_MS - 20_000, false)),
+        Some([3_232, 100, 101])
+    );
 
     for (since_ms, is_free) in [(START, true), (START + 1, false)] {
         let mut timeline = running(Some(rules()));
-        let note = TimeNote { rules: Some(rules()), quiet_since_ms: Some(since_ms), term: 2 };
+        let note = TimeNote {
+            rules: Some(rules()),
+            quiet_since_ms: Some(since_ms),
+            term: 2,
+        };
         timeline.advance(START + 2 * LONG_GAP_MS, Some(note), |_| None);
-        assert_eq!((timeline.floor().is_none(), timeline.paused_since_ms().is_none()), (is_free, is_free));
+        assert_eq!(
+            (
+                timeline.floor().is_none(),
+                timeline.paused_since_ms().is_none()
+            ),
+            (is_free, is_free)
+        );
     }
 }
 
@@ -86,8 +135,15 @@ fn a_refusal_names_the_floor_and_its_end() {
          signs blocks from slot 3203 and attestations from epoch 101 on"
     );
 
-    for duty in [AgreedDuty::Block { slot: 3_202 }, vote(99, 100), vote(5, 100)] {
-        assert_eq!(judge(&mut timeline, START + EPOCH_MS, duty), Ruling::Refused(violation));
+    for duty in [
+        AgreedDuty::Block { slot: 3_202 },
+        vote(99, 100),
+        vote(5, 100),
+    ] {
+        assert_eq!(
+            judge(&mut timeline, START + EPOCH_MS, duty),
+            Ruling::Refused(violation)
+        );
     }
     for duty in [AgreedDuty::Block { slot: 3_203 }, vote(99, 101)] {
         assert_eq!(judge(&mut timeline, START + EPOCH_MS, duty), Ruling::Safe);
@@ -98,8 +154,11 @@ fn a_refusal_names_the_floor_and_its_end() {
 #[test]
 fn a_blocked_vote_is_reported_until_an_epoch_passes_without_one() {
     let mut timeline = after_gap(13_000, false);
-    for (duty, blocked) in [(vote(98, 101), Some((98, 101))), (vote(101, 102), Some((98, 101))), (vote(102, 103), None)]
-    {
+    for (duty, blocked) in [
+        (vote(98, 101), Some((98, 101))),
+        (vote(101, 102), Some((98, 101))),
+        (vote(102, 103), None),
+    ] {
         judge(&mut timeline, START + 3 * EPOCH_MS, duty);
         assert_eq!(timeline.blocked_vote(), blocked, "{duty:?}");
     }
@@ -108,7 +167,10 @@ fn a_blocked_vote_is_reported_until_an_epoch_passes_without_one() {
 #[test]
 fn a_long_gap_waits_for_the_operator_where_that_is_set() {
     assert_eq!(after_gap(LONG_GAP_MS, false).paused_since_ms(), None);
-    let mut upgraded = running(Some(TimeRules { pauses: Timeline::default().pauses_by_default(), ..rules() }));
+    let mut upgraded = running(Some(TimeRules {
+        pauses: Timeline::default().pauses_by_default(),
+        ..rules()
+    }));
     upgraded.advance(START + 2 * LONG_GAP_MS, None, |_| None);
     assert_eq!(upgraded.paused_since_ms(), None);
     assert!(Timeline::of_new_cluster().pauses_by_default());
@@ -116,12 +178,26 @@ fn a_long_gap_waits_for_the_operator_where_that_is_set() {
     let mut timeline = after_gap(LONG_GAP_MS + 1, true);
     let now_ms = 120 * EPOCH_MS;
     assert_eq!(timeline.paused_since_ms(), Some(START));
-    assert_eq!(timeline.resume(now_ms, &correction(now_ms - GAP_MS - 1, None), false), None);
-    assert_eq!(judge(&mut timeline, now_ms, vote(119, 120)), Ruling::AwaitingFloor);
+    assert_eq!(
+        timeline.resume(now_ms, &correction(now_ms - GAP_MS - 1, None), false),
+        None
+    );
+    assert_eq!(
+        judge(&mut timeline, now_ms, vote(119, 120)),
+        Ruling::AwaitingFloor
+    );
 
-    timeline.resume(now_ms, &correction(now_ms - GAP_MS, None), false).unwrap();
-    assert_eq!((marks(&timeline), timeline.awaited_return()), (Some([3_841, 119, 120]), None));
-    assert_eq!(judge(&mut timeline, now_ms + EPOCH_MS, vote(120, 121)), Ruling::Safe);
+    timeline
+        .resume(now_ms, &correction(now_ms - GAP_MS, None), false)
+        .unwrap();
+    assert_eq!(
+        (marks(&timeline), timeline.awaited_return()),
+        (Some([3_841, 119, 120]), None)
+    );
+    assert_eq!(
+        judge(&mut timeline, now_ms + EPOCH_MS, vote(120, 121)),
+        Ruling::Safe
+    );
 }
 
 #[test]
@@ -134,10 +210,18 @@ fn clocks_that_go_back_are_covered_once_and_the_operator_can_correct_that() {
     timeline.advance(now_ms, None, |_| None);
     let floor = timeline.floor();
     timeline.advance(now_ms + 1, None, |_| None);
-    assert_eq!((marks(&timeline), timeline.floor()), (Some([3_201, 99, 100]), floor));
+    assert_eq!(
+        (marks(&timeline), timeline.floor()),
+        (Some([3_201, 99, 100]), floor)
+    );
 
-    timeline.resume(now_ms, &correction(now_ms, Some(40)), false).unwrap();
-    assert_eq!((marks(&timeline), timeline.newest_ms()), (Some([2_881, 40, 90]), Some(now_ms)));
+    timeline
+        .resume(now_ms, &correction(now_ms, Some(40)), false)
+        .unwrap();
+    assert_eq!(
+        (marks(&timeline), timeline.newest_ms()),
+        (Some([2_881, 40, 90]), Some(now_ms))
+    );
 }
 
 #[test]
@@ -163,10 +247,27 @@ fn returning_voters_end_only_the_bounds_that_a_stalled_chain_got() {
 fn a_key_has_the_higher_of_its_own_floor_and_the_clusters() {
     let timeline = after_gap(13_000, false);
     for (slot, cause) in [(3_201, FloorCause::Gap), (3_231, FloorCause::Import)] {
-        let own =
-            ActiveFloor { marks: Floor { slot, source: 7, target: 100 }, cause: FloorCause::Import, set_at_ms: 1 };
+        let own = ActiveFloor {
+            marks: Floor {
+                slot,
+                source: 7,
+                target: 100,
+            },
+            cause: FloorCause::Import,
+            set_at_ms: 1,
+        };
         let floor = timeline.floor_with(Some(own)).unwrap();
-        assert_eq!((floor.marks, floor.cause), (Floor { slot: slot.max(3_202), source: 99, target: 100 }, cause));
+        assert_eq!(
+            (floor.marks, floor.cause),
+            (
+                Floor {
+                    slot: slot.max(3_202),
+                    source: 99,
+                    target: 100
+                },
+                cause
+            )
+        );
     }
 }
 
@@ -182,8 +283,14 @@ fn a_key_without_a_record_of_the_stall_cannot_surround_a_vote_of_it() {
     let mut timeline = after_gap(13_000, true);
     timeline.voters_returned(timeline.awaited_return().unwrap());
 
-    assert_ne!(judge(&mut timeline, START + EPOCH_MS, vote(49, 101)), Ruling::Safe);
-    assert_eq!(judge(&mut timeline, START + EPOCH_MS, vote(50, 101)), Ruling::Safe);
+    assert_ne!(
+        judge(&mut timeline, START + EPOCH_MS, vote(49, 101)),
+        Ruling::Safe
+    );
+    assert_eq!(
+        judge(&mut timeline, START + EPOCH_MS, vote(50, 101)),
+        Ruling::Safe
+    );
 }
 
 #[test]
@@ -194,7 +301,15 @@ fn a_floor_far_ahead_is_reported_unless_the_operator_chose_it() {
         (FloorCause::Resume, START, 200, false),
         (FloorCause::Resume, START + EPOCH_MS, 200, true),
     ] {
-        let floor = ActiveFloor { marks: Floor { slot: 0, source: 0, target }, cause, set_at_ms };
+        let floor = ActiveFloor {
+            marks: Floor {
+                slot: 0,
+                source: 0,
+                target,
+            },
+            cause,
+            set_at_ms,
+        };
         assert_eq!(floor.is_ahead(rules().clock, START), is_ahead, "{floor:?}");
     }
 }
@@ -204,8 +319,19 @@ fn a_branch_outranks_the_term_that_fast_clocks_have_left() {
     let fast_term = START / 1_000 + 9 * 3_600;
     let mut timeline = running(Some(rules()));
     for term in [fast_term, 7] {
-        timeline.advance(START, Some(TimeNote { rules: Some(rules()), quiet_since_ms: None, term }), |_| None);
+        timeline.advance(
+            START,
+            Some(TimeNote {
+                rules: Some(rules()),
+                quiet_since_ms: None,
+                term,
+            }),
+            |_| None,
+        );
     }
 
-    assert_eq!(timeline.lineage().branch_term(START + 13_000), fast_term + 13);
+    assert_eq!(
+        timeline.lineage().branch_term(START + 13_000),
+        fast_term + 13
+    );
 }

@@ -1,6 +1,12 @@
-//! Explores every order of a few entries, epochs and faults. docs/concepts/safety.md lists the bounds and what is left out.
+//! Explores every order of a few entries, epochs and faults. docs/concepts/safety.md lists the
+//! bounds and what is left out.
 
-#![allow(clippy::unwrap_used, clippy::panic, clippy::print_stdout, reason = "tests")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::panic,
+    clippy::print_stdout,
+    reason = "tests"
+)]
 
 mod world;
 
@@ -72,7 +78,11 @@ struct Scenario {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Action {
     Tick,
-    Commit { leader: usize, group: Group, command: Command },
+    Commit {
+        leader: usize,
+        group: Group,
+        command: Command,
+    },
     Inject(Fault, Group),
 }
 
@@ -93,8 +103,15 @@ impl Model for Scenario {
 
         for group in 1..1 << NODES {
             // As in the election driver, the highest id wins among equal logs.
-            if let Some(leader) = members(group).filter(|leader| world.may_lead(*leader, group)).last() {
-                actions.extend(self.commands.iter().map(|&command| Action::Commit { leader, group, command }));
+            if let Some(leader) = members(group)
+                .filter(|leader| world.may_lead(*leader, group))
+                .last()
+            {
+                actions.extend(self.commands.iter().map(|&command| Action::Commit {
+                    leader,
+                    group,
+                    command,
+                }));
             }
         }
         if left.epochs > 0 {
@@ -114,7 +131,11 @@ impl Model for Scenario {
                 world.tick();
                 left.epochs -= 1;
             }
-            Action::Commit { leader, group, command } => {
+            Action::Commit {
+                leader,
+                group,
+                command,
+            } => {
                 left.entries -= u8::from(world.commit(self, leader, group, command).is_some());
             }
             Action::Inject(fault, group) => {
@@ -126,11 +147,14 @@ impl Model for Scenario {
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        let mut properties = vec![Property::<Self>::always(NEVER_TWO, |_, (world, _)| !world.has_signed_twice)];
+        let mut properties = vec![Property::<Self>::always(NEVER_TWO, |_, (world, _)| {
+            !world.has_signed_twice
+        })];
         if self.dropped.is_none() && self.old.is_empty() {
-            properties.push(Property::<Self>::always(SIGNS_AGAIN, |scenario, (world, _)| {
-                world.clone().signs_again(scenario)
-            }));
+            properties.push(Property::<Self>::always(
+                SIGNS_AGAIN,
+                |scenario, (world, _)| world.clone().signs_again(scenario),
+            ));
         }
         properties
     }
@@ -138,11 +162,22 @@ impl Model for Scenario {
 
 impl Scenario {
     const fn within(self, entries: u8, epochs: u8, faults: u8) -> Self {
-        Self { bounds: Bounds { entries, epochs, faults }, ..self }
+        Self {
+            bounds: Bounds {
+                entries,
+                epochs,
+                faults,
+            },
+            ..self
+        }
     }
 
     fn holds(self) {
-        let checker = self.checker().finish_when(HasDiscoveries::AnyFailures).spawn_dfs().join();
+        let checker = self
+            .checker()
+            .finish_when(HasDiscoveries::AnyFailures)
+            .spawn_dfs()
+            .join();
         if let Some((property, path)) = checker.discoveries().into_iter().next() {
             panic!("{self:?} breaks \"{property}\": {:?}", path.into_actions());
         }
@@ -151,8 +186,15 @@ impl Scenario {
 
     fn signs_twice(self) {
         let checker = self.checker().spawn_dfs().join();
-        let path = checker.discovery(NEVER_TWO).unwrap_or_else(|| panic!("no counterexample for {self:?}"));
-        println!("{:?}, {:?}: {:?}", self.dropped, self.old, path.into_actions());
+        let path = checker
+            .discovery(NEVER_TWO)
+            .unwrap_or_else(|| panic!("no counterexample for {self:?}"));
+        println!(
+            "{:?}, {:?}: {:?}",
+            self.dropped,
+            self.old,
+            path.into_actions()
+        );
     }
 }
 
@@ -161,7 +203,11 @@ const RESTORED_DISKS: Scenario = Scenario {
     commands: &[Command::Sign],
     is_stalled: false,
     had_fast_clocks: false,
-    bounds: Bounds { entries: 2, epochs: 2, faults: 1 },
+    bounds: Bounds {
+        entries: 2,
+        epochs: 2,
+        faults: 1,
+    },
     dropped: None,
     old: &[],
 };
@@ -198,7 +244,12 @@ const STALLED_CHAIN: Scenario = Scenario {
 
 const OPERATOR: Scenario = Scenario {
     faults: &[Fault::RestoreDisks, Fault::LongOutage],
-    commands: &[Command::Sign, Command::Resume, Command::DeleteKey, Command::Replace],
+    commands: &[
+        Command::Sign,
+        Command::Resume,
+        Command::DeleteKey,
+        Command::Replace,
+    ],
     ..RESTORED_DISKS
 };
 
@@ -214,7 +265,12 @@ fn one_fault_neither_signs_twice_nor_silences_the_key() {
 #[cfg(not(debug_assertions))]
 fn several_faults_neither_sign_twice_nor_silence_the_key() {
     RESTORED_DISKS.within(5, 2, 1).holds();
-    Scenario { had_fast_clocks: true, ..RESTORED_DISKS }.within(4, 2, 1).holds();
+    Scenario {
+        had_fast_clocks: true,
+        ..RESTORED_DISKS
+    }
+    .within(4, 2, 1)
+    .holds();
     for scenario in [MACHINES, CLOCKS, STALLED_CHAIN, OPERATOR] {
         scenario.within(3, 2, 2).holds();
     }
@@ -224,32 +280,70 @@ fn several_faults_neither_sign_twice_nor_silence_the_key() {
 #[ignore = "slow computation"]
 fn every_limit_is_needed() {
     let signing = &[Command::Sign];
-    let resuming = Scenario { commands: &[Command::Sign, Command::Resume], ..RESTORED_DISKS };
-    let replacing = Scenario { commands: &[Command::Sign, Command::Replace], ..RESTORED_DISKS };
-    let deleting = Scenario { commands: &[Command::Sign, Command::DeleteKey], ..RESTORED_DISKS };
+    let resuming = Scenario {
+        commands: &[Command::Sign, Command::Resume],
+        ..RESTORED_DISKS
+    };
+    let replacing = Scenario {
+        commands: &[Command::Sign, Command::Replace],
+        ..RESTORED_DISKS
+    };
+    let deleting = Scenario {
+        commands: &[Command::Sign, Command::DeleteKey],
+        ..RESTORED_DISKS
+    };
     for (limit, scenario) in [
         (Limit::RollbackIsLongerThanAGap, RESTORED_DISKS),
         (Limit::OneCopyRuns, MACHINES),
         (Limit::RemovedNodesAreErased, replacing.within(4, 2, 1)),
         (Limit::ClocksAreRightAroundARollback, CLOCKS.within(2, 1, 2)),
         (Limit::LostDeletionIsAnHourOld, deleting.within(3, 2, 1)),
-        (Limit::StallOutlastsLostRecords, Scenario { commands: signing, ..STALLED_CHAIN.within(3, 2, 2) }),
+        (
+            Limit::StallOutlastsLostRecords,
+            Scenario {
+                commands: signing,
+                ..STALLED_CHAIN.within(3, 2, 2)
+            },
+        ),
         (Limit::OperatorKnowsJustifiedEpoch, resuming.within(3, 2, 1)),
     ] {
-        Scenario { dropped: Some(limit), ..scenario }.signs_twice();
+        Scenario {
+            dropped: Some(limit),
+            ..scenario
+        }
+        .signs_twice();
     }
 }
 
 #[test]
 #[ignore = "slow computation"]
 fn each_old_rule_signs_twice() {
-    let without_gap_rule = Scenario { old: &[OldRule::NoGapRule], ..RESTORED_DISKS };
+    let without_gap_rule = Scenario {
+        old: &[OldRule::NoGapRule],
+        ..RESTORED_DISKS
+    };
     without_gap_rule.signs_twice();
-    Scenario { faults: &[Fault::RevertMemory], ..without_gap_rule }.signs_twice();
+    Scenario {
+        faults: &[Fault::RevertMemory],
+        ..without_gap_rule
+    }
+    .signs_twice();
 
-    // One restored disk does no harm even without the gap rule, so these two are faults of their own.
-    let one_disk = Scenario { faults: &[Fault::RestoreOneDisk], ..without_gap_rule.within(4, 2, 1) };
+    // One restored disk does no harm even without the gap rule, so these two are faults of their
+    // own.
+    let one_disk = Scenario {
+        faults: &[Fault::RestoreOneDisk],
+        ..without_gap_rule.within(4, 2, 1)
+    };
     one_disk.holds();
-    Scenario { old: &[OldRule::NoGapRule, OldRule::UnrankedForks], ..one_disk }.signs_twice();
-    Scenario { old: &[OldRule::NoGapRule, OldRule::SilenceIsProof], ..one_disk }.signs_twice();
+    Scenario {
+        old: &[OldRule::NoGapRule, OldRule::UnrankedForks],
+        ..one_disk
+    }
+    .signs_twice();
+    Scenario {
+        old: &[OldRule::NoGapRule, OldRule::SilenceIsProof],
+        ..one_disk
+    }
+    .signs_twice();
 }

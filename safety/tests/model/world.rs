@@ -1,7 +1,9 @@
-//! Three voters, a spare and one key. Every decision about time is made by the code that the nodes run.
+//! Three voters, a spare and one key. Every decision about time is made by the code that the nodes
+//! run.
 //!
-//! Raft is reduced to its contract: in one step, a node with the newest log of a group commits an entry with that group.
-//! Lost messages appear as the choice of the group, and as entries that only their leader stores.
+//! Raft is reduced to its contract: in one step, a node with the newest log of a group commits an
+//! entry with that group. Lost messages appear as the choice of the group, and as entries that only
+//! their leader stores.
 
 use crate::{Fault, Limit, OldRule, Scenario};
 use consigner_safety::admission::{self, Admission, Holdings, Responses};
@@ -22,7 +24,8 @@ pub const NODES: usize = 4;
 /// An epoch of two slots. It is longer than a gap, so a quorum has to account for every tick.
 pub const TICK_MS: u64 = 24_000;
 
-/// The second slot of an epoch: the ceiling reaches the next epoch, but not by a clock that is slightly slow.
+/// The second slot of an epoch: the ceiling reaches the next epoch, but not by a clock that is
+/// slightly slow.
 const START_MS: u64 = 10_000 * TICK_MS + 12_000;
 
 fn clock() -> SlotClock {
@@ -43,7 +46,8 @@ fn ids(group: Group) -> BTreeSet<u64> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Command {
     Pulse,
-    /// The latest block and vote that the cluster accepts: what these conflict with includes all that earlier ones do.
+    /// The latest block and vote that the cluster accepts: what these conflict with includes all
+    /// that earlier ones do.
     Sign,
     Resume,
     DeleteKey,
@@ -73,12 +77,19 @@ struct Log {
 
 impl Log {
     fn rank(&self) -> (u64, usize, usize) {
-        self.entries.last().map_or((0, 0, 0), |last| (last.term, last.leader, self.entries.len()))
+        self.entries.last().map_or((0, 0, 0), |last| {
+            (last.term, last.leader, self.entries.len())
+        })
     }
 
     fn signs(&mut self, now_ms: u64, duty: AgreedDuty, root: u8) -> bool {
         !self.is_deleted
-            && self.timeline.judge(now_ms, (&mut self.history, None), (&duty, &Root([root; 32])), None) == Ruling::Safe
+            && self.timeline.judge(
+                now_ms,
+                (&mut self.history, None),
+                (&duty, &Root([root; 32])),
+                None,
+            ) == Ruling::Safe
     }
 }
 
@@ -119,7 +130,10 @@ pub struct World {
 impl World {
     /// A cluster that has just signed.
     pub fn new(scenario: &Scenario) -> Self {
-        let log = Arc::new(Log { voters: 0b0111, ..Log::default() });
+        let log = Arc::new(Log {
+            voters: 0b0111,
+            ..Log::default()
+        });
         let witness = Witness::new(START_MS, START_MS / 2);
         let nodes = std::array::from_fn(|_| Node {
             log: Arc::clone(&log),
@@ -168,7 +182,10 @@ impl World {
     fn run_until(&mut self, end_ms: u64) {
         for true_ms in (self.true_ms..=end_ms).step_by(PAUSE_MAX_MS as usize) {
             for (node, error_ms) in self.nodes.iter_mut().zip(self.clock_errors_ms) {
-                node.witness.report(true_ms.saturating_add_signed(error_ms), true_ms - node.lost_ms);
+                node.witness.report(
+                    true_ms.saturating_add_signed(error_ms),
+                    true_ms - node.lost_ms,
+                );
             }
         }
         self.true_ms = end_ms;
@@ -179,7 +196,8 @@ impl World {
     }
 
     const fn wall_ms(&self, node: usize) -> u64 {
-        self.true_ms.saturating_add_signed(self.clock_errors_ms[node])
+        self.true_ms
+            .saturating_add_signed(self.clock_errors_ms[node])
     }
 
     /// Whether this group could elect the node. A quick filter: [`Self::commit`] checks the rest.
@@ -187,15 +205,28 @@ impl World {
         let log = &self.nodes[leader].log;
         group & !log.voters == 0
             && group.count_ones() > 1
-            && members(group).all(|node| !self.nodes[node].is_expelled && self.nodes[node].log.rank() <= log.rank())
+            && members(group).all(|node| {
+                !self.nodes[node].is_expelled && self.nodes[node].log.rank() <= log.rank()
+            })
     }
 
-    /// Returns whether a vote was signed; `None` if nothing was committed. Nodes may be expelled either way.
-    pub fn commit(&mut self, scenario: &Scenario, leader: usize, group: Group, command: Command) -> Option<bool> {
+    /// Returns whether a vote was signed; `None` if nothing was committed. Nodes may be expelled
+    /// either way.
+    pub fn commit(
+        &mut self,
+        scenario: &Scenario,
+        leader: usize,
+        group: Group,
+        command: Command,
+    ) -> Option<bool> {
         self.compare_pasts(scenario, leader, group);
         let mut log = self.propose(scenario, leader, group)?;
         let now_ms = self.wall_ms(leader);
-        if let Some(gap) = log.timeline.awaited_return().filter(|_| group == log.voters) {
+        if let Some(gap) = log
+            .timeline
+            .awaited_return()
+            .filter(|_| group == log.voters)
+        {
             log.timeline.voters_returned(gap);
         }
 
@@ -229,27 +260,39 @@ impl World {
         Some(has_voted)
     }
 
-    /// Expels the nodes that a peer knows to be rolled back, and then those whose committed entries the leader lacks.
+    /// Expels the nodes that a peer knows to be rolled back, and then those whose committed entries
+    /// the leader lacks.
     fn compare_pasts(&mut self, scenario: &Scenario, leader: usize, group: Group) {
         let are_forks_ranked = !scenario.old.contains(&OldRule::UnrankedForks);
-        for (node, peer) in members(group).flat_map(|node| members(group).map(move |peer| (node, peer))) {
+        for (node, peer) in
+            members(group).flat_map(|node| members(group).map(move |peer| (node, peer)))
+        {
             let own = &self.nodes[node].log;
             let theirs = &self.nodes[peer].committed;
-            let has_forgotten = |entry: &Entry| entry.stored_by & (1 << node) != 0 && !own.entries.contains(entry);
+            let has_forgotten =
+                |entry: &Entry| entry.stored_by & (1 << node) != 0 && !own.entries.contains(entry);
             if theirs.entries.iter().any(has_forgotten)
                 && (!are_forks_ranked
-                    || must_believe(own.rank().0, self.nodes[node].vote.0, self.nodes[peer].log.rank().0))
+                    || must_believe(
+                        own.rank().0,
+                        self.nodes[node].vote.0,
+                        self.nodes[peer].log.rank().0,
+                    ))
             {
                 self.nodes[node].is_expelled = true;
             }
         }
 
-        // Every follower catches up by snapshot, about which less can be checked than about an append.
+        // Every follower catches up by snapshot, about which less can be checked than about an
+        // append.
         let log = Arc::clone(&self.nodes[leader].log);
         if are_forks_ranked && self.may_lead(leader, group) {
             for node in members(group) {
                 let node = &mut self.nodes[node];
-                node.is_expelled = !log.timeline.lineage().continues(node.committed.timeline.lineage());
+                node.is_expelled = !log
+                    .timeline
+                    .lineage()
+                    .continues(node.committed.timeline.lineage());
             }
         }
     }
@@ -257,7 +300,9 @@ impl World {
     /// The leader's log with one more entry, whose time is applied.
     fn propose(&mut self, scenario: &Scenario, leader: usize, group: Group) -> Option<Log> {
         let now_ms = self.wall_ms(leader);
-        if !self.may_lead(leader, group) || !members(group).all(|node| clocks_agree(self.wall_ms(node), now_ms)) {
+        if !self.may_lead(leader, group)
+            || !members(group).all(|node| clocks_agree(self.wall_ms(node), now_ms))
+        {
             return None;
         }
 
@@ -266,12 +311,18 @@ impl World {
         let reports = members(group).map(|id| {
             let wall_ms = self.wall_ms(id);
             let node = &mut self.nodes[id];
-            (id as u64, node.witness.report(wall_ms, self.true_ms - node.lost_ms))
+            (
+                id as u64,
+                node.witness.report(wall_ms, self.true_ms - node.lost_ms),
+            )
         });
         let reports = reports.collect();
 
         let has_gap_rule = !scenario.old.contains(&OldRule::NoGapRule);
-        let rules = has_gap_rule.then(|| TimeRules { clock: clock(), pauses: true });
+        let rules = has_gap_rule.then(|| TimeRules {
+            clock: clock(),
+            pauses: true,
+        });
         let (mut term, last_leader) = members(group).map(|node| self.nodes[node].vote).max()?;
         let branch_term = log.timeline.lineage().branch_term(now_ms);
         // A restarted node waits for the absent voter, so two branches are taken to be a gap apart.
@@ -287,20 +338,33 @@ impl World {
         let mut proposer = Proposer::default();
         let first_try = proposer.step(Duration::ZERO, view);
         let starts_branch = first_try == Err(Delay::AbsentVoters);
-        let note = first_try.or_else(|_| proposer.step(VOTERS_WAIT, view)).ok()?;
+        let note = first_try
+            .or_else(|_| proposer.step(VOTERS_WAIT, view))
+            .ok()?;
 
-        let is_unknown =
-            members(group).any(|node| self.admission(scenario, &voters, node, group) == Admission::Unknown);
+        let is_unknown = members(group)
+            .any(|node| self.admission(scenario, &voters, node, group) == Admission::Unknown);
         // Such a node waits for the absent voter, and for longer than a gap.
         if is_unknown && log.entries.last()?.true_ms == self.true_ms {
             return None;
         }
 
-        let stalled = stalled_at(log.history.attestation.map(|mark| (mark.max_source, mark.max_target)));
+        let stalled = stalled_at(
+            log.history
+                .attestation
+                .map(|mark| (mark.max_source, mark.max_target)),
+        );
         log.timeline.advance(now_ms, note, |_| stalled);
         if is_unknown && !has_gap_rule {
             let marks = Floor::covering(clock(), now_ms);
-            log.timeline.raise(ActiveFloor { marks, cause: FloorCause::Restart, set_at_ms: now_ms }, stalled);
+            log.timeline.raise(
+                ActiveFloor {
+                    marks,
+                    cause: FloorCause::Restart,
+                    set_at_ms: now_ms,
+                },
+                stalled,
+            );
         }
 
         term += u64::from(last_leader != leader || !self.nodes[leader].is_admitted);
@@ -312,30 +376,60 @@ impl World {
         }
 
         self.entries_written += 1;
-        log.entries.push(Entry { serial: self.entries_written, term, leader, stored_by: group, true_ms: self.true_ms });
+        log.entries.push(Entry {
+            serial: self.entries_written,
+            term,
+            leader,
+            stored_by: group,
+            true_ms: self.true_ms,
+        });
         Some(log)
     }
 
-    fn admission(&self, scenario: &Scenario, voters: &[BTreeSet<u64>], node: usize, group: Group) -> Admission {
+    fn admission(
+        &self,
+        scenario: &Scenario,
+        voters: &[BTreeSet<u64>],
+        node: usize,
+        group: Group,
+    ) -> Admission {
         if self.nodes[node].is_admitted {
             return Admission::Enter { reach: None };
         }
 
         let peers = group & !(1 << node);
-        let still_holds = |at_ms| at_ms == self.true_ms || scenario.old.contains(&OldRule::SilenceIsProof);
+        let still_holds =
+            |at_ms| at_ms == self.true_ms || scenario.old.contains(&OldRule::SilenceIsProof);
         let holdings = members(peers).map(|peer| {
             let is_complete = self.nodes[peer].complete_at_ms.is_some_and(still_holds);
-            (peer as u64, Holdings { is_complete, ..Holdings::default() })
+            (
+                peer as u64,
+                Holdings {
+                    is_complete,
+                    ..Holdings::default()
+                },
+            )
         });
-        let responses = Responses { welcomed: ids(peers), is_refused: false, holdings: holdings.collect() };
+        let responses = Responses {
+            welcomed: ids(peers),
+            is_refused: false,
+            holdings: holdings.collect(),
+        };
         admission::judge(voters, node as u64, &responses)
     }
 
     fn resume(&self, scenario: &Scenario, log: &mut Log, now_ms: u64) {
-        let error = if scenario.dropped == Some(Limit::OperatorKnowsJustifiedEpoch) { 5 } else { 0 };
+        let error = if scenario.dropped == Some(Limit::OperatorKnowsJustifiedEpoch) {
+            5
+        } else {
+            0
+        };
         let justified = self.stalled_at.unwrap_or(clock().epoch_at(now_ms)) - error;
-        let correction =
-            Correction { asked_at_ms: now_ms, limit: Floor::ceiling(clock(), now_ms), justified: Some(justified) };
+        let correction = Correction {
+            asked_at_ms: now_ms,
+            limit: Floor::ceiling(clock(), now_ms),
+            justified: Some(justified),
+        };
         log.timeline.resume(now_ms, &correction, false).unwrap();
         // The message of a paused cluster tells the operator to do this first.
         log.is_deleted |= self.signs_elsewhere;
@@ -348,9 +442,13 @@ impl World {
         // Without a ceiling, clients have to be trusted not to run ahead.
         let ahead = if log.timeline.rules().is_some() { 3 } else { 1 };
 
-        let mut blocks = (slot..=slot + ahead).rev().map(|slot| AgreedDuty::Block { slot });
+        let mut blocks = (slot..=slot + ahead)
+            .rev()
+            .map(|slot| AgreedDuty::Block { slot });
         let block = blocks.find(|block| log.signs(now_ms, *block, 1));
-        let mut votes = (epoch..=epoch + ahead).rev().map(|target| vote(self.stalled_at.unwrap_or(target - 1), target));
+        let mut votes = (epoch..=epoch + ahead)
+            .rev()
+            .map(|target| vote(self.stalled_at.unwrap_or(target - 1), target));
         let vote = votes.find(|vote| log.signs(now_ms, *vote, 1));
 
         self.released.extend(block.into_iter().chain(vote));
@@ -358,42 +456,63 @@ impl World {
         vote.is_some()
     }
 
-    /// Asks for a double of every released message, and for votes that surround it or that it surrounds.
+    /// Asks for a double of every released message, and for votes that surround it or that it
+    /// surrounds.
     fn would_sign_a_rival(&self, log: &Log, now_ms: u64) -> bool {
         let mut log = log.clone();
         let mut signs = |duty| log.signs(now_ms, duty, 2);
         let epoch = clock().epoch_at(now_ms);
 
         self.released.iter().any(|duty| {
-            let AgreedDuty::Attestation { source_epoch: source, target_epoch: target } = *duty else {
+            let AgreedDuty::Attestation {
+                source_epoch: source,
+                target_epoch: target,
+            } = *duty
+            else {
                 return signs(*duty);
             };
             signs(vote(target - 1, target))
                 || (source + 1 < target && signs(vote(source + 1, target - 1)))
-                || [epoch, epoch + 1].into_iter().any(|later| later > target && signs(vote(source - 1, later)))
+                || [epoch, epoch + 1]
+                    .into_iter()
+                    .any(|later| later > target && signs(vote(source - 1, later)))
         })
     }
 
     /// Returns `None` if the fault cannot happen, or only beyond a limit that the scenario keeps.
     pub fn inject(&mut self, scenario: &Scenario, fault: Fault, group: Group) -> Option<()> {
-        let needs_dropped = |limit, is_beyond: bool| (!is_beyond || scenario.dropped == Some(limit)).then_some(());
+        let needs_dropped =
+            |limit, is_beyond: bool| (!is_beyond || scenario.dropped == Some(limit)).then_some(());
 
         match fault {
             Fault::Snapshot => self.take_snapshot(),
             Fault::Crash => members(group).for_each(|node| self.restart(node)),
             Fault::RestoreOneDisk | Fault::LongOutage if group.count_ones() > 1 => return None,
-            Fault::RestoreDisks | Fault::RestoreOneDisk | Fault::RevertMemory | Fault::RevertSuspended => {
+            Fault::RestoreDisks
+            | Fault::RestoreOneDisk
+            | Fault::RevertMemory
+            | Fault::RevertSuspended => {
                 for node in members(group) {
                     let current = &self.nodes[node].log;
                     let past = &self.snapshot.1[node].log;
-                    let mut lost = current.entries.iter().filter(|entry| !past.entries.contains(entry));
+                    let mut lost = current
+                        .entries
+                        .iter()
+                        .filter(|entry| !past.entries.contains(entry));
                     let first = lost.find(|entry| entry.stored_by & (1 << node) != 0);
                     let has_voted = self.nodes[node].vote != self.snapshot.1[node].vote;
-                    let first_ms =
-                        first.map(|entry| entry.true_ms).or(has_voted.then_some(self.nodes[node].voted_at_ms));
-                    needs_dropped(Limit::RollbackIsLongerThanAGap, first_ms == Some(self.true_ms))?;
+                    let first_ms = first
+                        .map(|entry| entry.true_ms)
+                        .or(has_voted.then_some(self.nodes[node].voted_at_ms));
+                    needs_dropped(
+                        Limit::RollbackIsLongerThanAGap,
+                        first_ms == Some(self.true_ms),
+                    )?;
                     let loses_deletion = current.is_deleted && !past.is_deleted;
-                    needs_dropped(Limit::LostDeletionIsAnHourOld, loses_deletion && !self.is_long_silent())?;
+                    needs_dropped(
+                        Limit::LostDeletionIsAnHourOld,
+                        loses_deletion && !self.is_long_silent(),
+                    )?;
                     self.roll_back(node, fault);
                 }
             }
@@ -415,21 +534,35 @@ impl World {
             }
             Fault::SetClock(error_ms) => {
                 members(group).for_each(|node| self.clock_errors_ms[node] = error_ms);
-                let wrong = (0..NODES).filter(|node| !clocks_agree(self.wall_ms(*node), self.true_ms));
+                let wrong =
+                    (0..NODES).filter(|node| !clocks_agree(self.wall_ms(*node), self.true_ms));
                 self.had_wrong_quorum |= wrong.count() > 1;
             }
             Fault::LongOutage => self.run_until(self.true_ms + LONG_GAP_MS + TICK_MS),
             Fault::ChainJustifies => self.stalled_at = None,
         }
 
-        needs_dropped(Limit::ClocksAreRightAroundARollback, self.had_wrong_quorum && self.rollbacks > 0)?;
+        needs_dropped(
+            Limit::ClocksAreRightAroundARollback,
+            self.had_wrong_quorum && self.rollbacks > 0,
+        )?;
         let has_recovered = scenario.is_stalled && self.stalled_at.is_none();
-        needs_dropped(Limit::StallOutlastsLostRecords, has_recovered && self.rollbacks > 1)
+        needs_dropped(
+            Limit::StallOutlastsLostRecords,
+            has_recovered && self.rollbacks > 1,
+        )
     }
 
     fn is_long_silent(&self) -> bool {
-        let entries = self.nodes.iter().filter(|node| !node.log.is_deleted).flat_map(|node| &node.log.entries);
-        entries.map(|entry| entry.true_ms).chain([self.snapshot.0]).all(|at_ms| self.true_ms - at_ms > LONG_GAP_MS)
+        let entries = self
+            .nodes
+            .iter()
+            .filter(|node| !node.log.is_deleted)
+            .flat_map(|node| &node.log.entries);
+        entries
+            .map(|entry| entry.true_ms)
+            .chain([self.snapshot.0])
+            .all(|at_ms| self.true_ms - at_ms > LONG_GAP_MS)
     }
 
     fn restart(&mut self, id: usize) {
@@ -449,24 +582,29 @@ impl World {
         }
     }
 
-    /// Whether the key attests within four epochs once clocks and links are repaired. The operator acts only on what
-    /// the status reports.
+    /// Whether the key attests within four epochs once clocks and links are repaired. The operator
+    /// acts only on what the status reports.
     pub fn signs_again(mut self, scenario: &Scenario) -> bool {
         self.clock_errors_ms = [0; NODES];
         for _ in 0..4 {
             self.tick();
             let Some((leader, group)) = self.gather(scenario) else {
-                // Each rollback may cost one node. After two the way out is a restore, which the model does not have.
+                // Each rollback may cost one node. After two the way out is a restore, which the
+                // model does not have.
                 return self.rollbacks > 1;
             };
-            if self.signs_elsewhere || self.commit(scenario, leader, group, Command::Sign) == Some(true) {
+            if self.signs_elsewhere
+                || self.commit(scenario, leader, group, Command::Sign) == Some(true)
+            {
                 return true;
             }
 
             let timeline = &self.nodes[leader].log.timeline;
             if timeline.paused_since_ms().is_some()
                 || timeline.blocked_vote().is_some()
-                || timeline.floor().is_some_and(|floor| floor.is_ahead(clock(), self.true_ms))
+                || timeline
+                    .floor()
+                    .is_some_and(|floor| floor.is_ahead(clock(), self.true_ms))
             {
                 self.commit(scenario, leader, group, Command::Resume);
             }
@@ -478,8 +616,11 @@ impl World {
     fn gather(&mut self, scenario: &Scenario) -> Option<(usize, Group)> {
         loop {
             let running = (0..NODES).filter(|node| !self.nodes[*node].is_expelled);
-            let leader = running.clone().max_by_key(|node| self.nodes[*node].log.rank())?;
-            let group = running.map(|node| 1 << node).sum::<Group>() & self.nodes[leader].log.voters;
+            let leader = running
+                .clone()
+                .max_by_key(|node| self.nodes[*node].log.rank())?;
+            let group =
+                running.map(|node| 1 << node).sum::<Group>() & self.nodes[leader].log.voters;
             if !self.may_lead(leader, group) {
                 return None;
             }
@@ -493,5 +634,8 @@ impl World {
 }
 
 const fn vote(source_epoch: Epoch, target_epoch: Epoch) -> AgreedDuty {
-    AgreedDuty::Attestation { source_epoch, target_epoch }
+    AgreedDuty::Attestation {
+        source_epoch,
+        target_epoch,
+    }
 }

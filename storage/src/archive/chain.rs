@@ -9,7 +9,8 @@ use super::read::unsigned;
 use super::session::{Parameter, Transaction, column, fixed};
 use super::{Archive, ArchiveError, ArchivedCluster, ErrorKind};
 
-/// One writer per cluster at a time. The first key is "CNSG"; this program's other locks have a negative second key.
+/// One writer per cluster at a time. The first key is "CNSG"; this program's other locks have a
+/// negative second key.
 const LOCK: &str = "SELECT pg_advisory_xact_lock(1129206599, $1)";
 
 const HEAD: &str = "SELECT last_index, rows_after, chain_after
@@ -23,7 +24,10 @@ const NEWEST: &str = "SELECT coalesce((extract(epoch FROM max(written_at)) * 100
 
 impl Archive {
     /// The end of this cluster's chain; `None` if nothing was ever written.
-    pub async fn head(&mut self, cluster: &ArchivedCluster) -> Result<Option<ArchiveCursor>, ArchiveError> {
+    pub async fn head(
+        &mut self,
+        cluster: &ArchivedCluster,
+    ) -> Result<Option<ArchiveCursor>, ArchiveError> {
         head(&self.begin("say where its head is").await?, cluster).await
     }
 
@@ -33,17 +37,27 @@ impl Archive {
         cluster: &ArchivedCluster,
         expected: &ArchiveCursor,
     ) -> Result<(), ArchiveError> {
-        check_head(&self.begin("say where its head is").await?, cluster, expected).await
+        check_head(
+            &self.begin("say where its head is").await?,
+            cluster,
+            expected,
+        )
+        .await
     }
 
     /// When any cluster last wrote, in Unix milliseconds by the database's clock; 0 if none has.
     pub async fn newest_ms(&mut self) -> Result<u64, ArchiveError> {
-        let newest: i64 = self.begin("say when it was last written").await?.value(NEWEST, &[]).await?;
+        let newest: i64 = self
+            .begin("say when it was last written")
+            .await?
+            .value(NEWEST, &[])
+            .await?;
         Ok(u64::try_from(newest).unwrap_or(0))
     }
 }
 
-/// A link that is being appended: the transaction holds the cluster's lock, and the head is where the link begins.
+/// A link that is being appended: the transaction holds the cluster's lock, and the head is where
+/// the link begins.
 pub(super) struct Append<'a> {
     pub(super) transaction: Transaction<'a>,
     pub(super) cluster: i32,
@@ -62,20 +76,35 @@ impl<'a> Append<'a> {
     ) -> Result<Self, ArchiveError> {
         let after_index = signed_index(before.index)?;
         let last_index = signed_index(after.index)?;
-        transaction.query(LOCK, &[(&cluster.id, Type::INT4)]).await?;
-        // A statement of its own, so that it sees what was committed while this one waited for the lock.
+        transaction
+            .query(LOCK, &[(&cluster.id, Type::INT4)])
+            .await?;
+        // A statement of its own, so that it sees what was committed while this one waited for the
+        // lock.
         check_head(&transaction, cluster, &before).await?;
-        Ok(Self { transaction, cluster: cluster.id, after_index, last_index, before, after })
+        Ok(Self {
+            transaction,
+            cluster: cluster.id,
+            after_index,
+            last_index,
+            before,
+            after,
+        })
     }
 
     /// Inserts the link, written by `node`, and commits.
     pub(super) async fn commit(self, is_gap: bool, node: u64) -> Result<(), ArchiveError> {
-        let counted = |count: u64| i64::try_from(count).map_err(|_| ArchiveError::bad_batch("too many rows to count"));
+        let counted = |count: u64| {
+            i64::try_from(count).map_err(|_| ArchiveError::bad_batch("too many rows to count"))
+        };
         let values: [Parameter<'_>; 9] = [
             (&self.cluster, Type::INT4),
             (&self.after_index, Type::INT8),
             (&self.last_index, Type::INT8),
-            (&counted(self.after.rows.saturating_sub(self.before.rows))?, Type::INT8),
+            (
+                &counted(self.after.rows.saturating_sub(self.before.rows))?,
+                Type::INT8,
+            ),
             (&counted(self.after.rows)?, Type::INT8),
             (&self.before.chain.0.as_slice(), Type::BYTEA),
             (&self.after.chain.0.as_slice(), Type::BYTEA),
@@ -102,12 +131,25 @@ pub(super) async fn check_head(
         }
         None => "empty".to_owned(),
     };
-    Err(ErrorKind::Behind.error(format!("the archive's head is {found}, not where this batch begins")))
+    Err(ErrorKind::Behind.error(format!(
+        "the archive's head is {found}, not where this batch begins"
+    )))
 }
 
-async fn head(transaction: &Transaction<'_>, cluster: &ArchivedCluster) -> Result<Option<ArchiveCursor>, ArchiveError> {
-    let rows = transaction.query(HEAD, &[(&cluster.id, Type::INT4)]).await?;
-    let Some(row) = rows.first() else { return Ok(None) };
+async fn head(
+    transaction: &Transaction<'_>,
+    cluster: &ArchivedCluster,
+) -> Result<Option<ArchiveCursor>, ArchiveError> {
+    let rows = transaction
+        .query(HEAD, &[(&cluster.id, Type::INT4)])
+        .await?;
+    let Some(row) = rows.first() else {
+        return Ok(None);
+    };
     let index = unsigned(column(row, 0)?)?;
-    Ok(Some(ArchiveCursor { index, rows: unsigned(column(row, 1)?)?, chain: Root(fixed(row, 2)?) }))
+    Ok(Some(ArchiveCursor {
+        index,
+        rows: unsigned(column(row, 1)?)?,
+        chain: Root(fixed(row, 2)?),
+    }))
 }

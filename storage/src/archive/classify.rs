@@ -1,4 +1,5 @@
-//! Turns errors of the Postgres driver into an [`ArchiveError`] that names the cause and the remedy.
+//! Turns errors of the Postgres driver into an [`ArchiveError`] that names the cause and the
+//! remedy.
 //!
 //! The driver keeps some of its error kinds private; those are recognised by their text.
 
@@ -36,16 +37,24 @@ const AWAY: [SqlState; 9] = [
 ];
 
 /// The server hit a time limit of the transaction.
-const LATE: [SqlState; 3] =
-    [SqlState::QUERY_CANCELED, SqlState::LOCK_NOT_AVAILABLE, SqlState::IDLE_IN_TRANSACTION_SESSION_TIMEOUT];
+const LATE: [SqlState; 3] = [
+    SqlState::QUERY_CANCELED,
+    SqlState::LOCK_NOT_AVAILABLE,
+    SqlState::IDLE_IN_TRANSACTION_SESSION_TIMEOUT,
+];
 
-const READ_ONLY: &str = "the archive's database is read-only: a standby, or default_transaction_read_only is on";
+const READ_ONLY: &str =
+    "the archive's database is read-only: a standby, or default_transaction_read_only is on";
 
 /// Classifies a statement that failed while the database was to do `what`.
 pub(super) fn query_error(what: &str, limit: Duration, error: &Error) -> ArchiveError {
     match error.code() {
         Some(&SqlState::READ_ONLY_SQL_TRANSACTION) => caused(ErrorKind::ReadOnly, READ_ONLY, error),
-        Some(&SqlState::DISK_FULL) => caused(ErrorKind::Full, "the disk of the archive's database is full", error),
+        Some(&SqlState::DISK_FULL) => caused(
+            ErrorKind::Full,
+            "the disk of the archive's database is full",
+            error,
+        ),
         Some(&SqlState::INSUFFICIENT_PRIVILEGE) => {
             let message = format!(
                 "the role lacks the right to {what}: the owner of the archive gives rights with `consigner archive \
@@ -58,18 +67,28 @@ pub(super) fn query_error(what: &str, limit: Duration, error: &Error) -> Archive
         }
         Some(code) if LATE.contains(code) => ArchiveError::deadline(what, limit),
         code if code.map_or_else(|| is_connection_lost(error), |code| AWAY.contains(code)) => {
-            caused(ErrorKind::Address, "the archive's database cannot be reached, or closed the connection", error)
+            caused(
+                ErrorKind::Address,
+                "the archive's database cannot be reached, or closed the connection",
+                error,
+            )
         }
-        _ => caused(ErrorKind::Other, &format!("the archive's database failed to {what}"), error),
+        _ => caused(
+            ErrorKind::Other,
+            &format!("the archive's database failed to {what}"),
+            error,
+        ),
     }
 }
 
 pub(super) fn connect_error(fault: ConnectFault, limit: Duration) -> ArchiveError {
     match fault {
-        ConnectFault::Url(why) => {
-            ErrorKind::Address.error(format!("the URL of the archive's database is not usable: {why}"))
+        ConnectFault::Url(why) => ErrorKind::Address.error(format!(
+            "the URL of the archive's database is not usable: {why}"
+        )),
+        ConnectFault::File { path, problem } => {
+            ErrorKind::Tls.error(format!("{}: {problem}", path.display()))
         }
-        ConnectFault::File { path, problem } => ErrorKind::Tls.error(format!("{}: {problem}", path.display())),
         ConnectFault::Password(why) => password_error(&why),
         ConnectFault::Lookup(why) => {
             ErrorKind::Address.error(format!("the archive's database cannot be reached: {why}"))
@@ -81,7 +100,9 @@ pub(super) fn connect_error(fault: ConnectFault, limit: Duration) -> ArchiveErro
 }
 
 fn password_error(why: &str) -> ArchiveError {
-    ErrorKind::Auth.error(format!("the password of the archive's database cannot be used: {why}"))
+    ErrorKind::Auth.error(format!(
+        "the password of the archive's database cannot be used: {why}"
+    ))
 }
 
 fn caused(kind: ErrorKind, message: &str, cause: &Error) -> ArchiveError {
@@ -89,13 +110,25 @@ fn caused(kind: ErrorKind, message: &str, cause: &Error) -> ArchiveError {
 }
 
 fn login_error(error: &Error, limit: Duration) -> ArchiveError {
-    let untrusted = |why| caused(ErrorKind::Tls, &format!("the archive's database is not trusted: {why}"), error);
+    let untrusted = |why| {
+        caused(
+            ErrorKind::Tls,
+            &format!("the archive's database is not trusted: {why}"),
+            error,
+        )
+    };
     let rejected = |why| {
-        let message = format!("the archive's database does not accept this node's certificate: {why}");
+        let message =
+            format!("the archive's database does not accept this node's certificate: {why}");
         caused(ErrorKind::Tls, &message, error)
     };
-    let io = error.source().and_then(|source| source.downcast_ref::<std::io::Error>());
-    if let Some(tls) = io.and_then(std::io::Error::get_ref).and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
+    let io = error
+        .source()
+        .and_then(|source| source.downcast_ref::<std::io::Error>());
+    if let Some(tls) = io
+        .and_then(std::io::Error::get_ref)
+        .and_then(|inner| inner.downcast_ref::<rustls::Error>())
+    {
         if let Some(why) = certificate_problem(error) {
             return untrusted(why);
         }
@@ -107,17 +140,23 @@ fn login_error(error: &Error, limit: Duration) -> ArchiveError {
         return untrusted("the TLS handshake failed");
     }
     let cause = error.source().map(ToString::to_string).unwrap_or_default();
-    match error.as_db_error().map(|error| (error.code(), error.message())) {
+    match error
+        .as_db_error()
+        .map(|error| (error.code(), error.message()))
+    {
         Some((_, text)) if text.contains("valid client certificate") => {
             rejected("it asks for one and got none that it knows")
         }
-        Some((code, text)) if code.code().starts_with("28") || text.contains("authentication failed") => {
-            let message =
-                "the archive's database does not let this role in (password, or the name in the client certificate)";
+        Some((code, text))
+            if code.code().starts_with("28") || text.contains("authentication failed") =>
+        {
+            let message = "the archive's database does not let this role in (password, or the name in the client certificate)";
             caused(ErrorKind::Auth, message, error)
         }
         None if cause == "server does not support TLS" => untrusted("it does not speak TLS"),
-        None if cause == "password missing" => password_error("the server asks for one, and none is configured"),
+        None if cause == "password missing" => {
+            password_error("the server asks for one, and none is configured")
+        }
         None if error.to_string() == "authentication error" => {
             let message = "the password exchange with the archive's database failed before it was sent: the server \
                  offers no channel binding (PgBouncer), or its certificate is signed with Ed25519, RSA-PSS or ECDSA \
@@ -130,23 +169,46 @@ fn login_error(error: &Error, limit: Duration) -> ArchiveError {
 }
 
 fn is_connection_lost(error: &Error) -> bool {
-    let is_io = error.source().is_some_and(|source| source.is::<std::io::Error>());
+    let is_io = error
+        .source()
+        .is_some_and(|source| source.is::<std::io::Error>());
     is_io || error.is_closed() || error.to_string() == "timeout waiting for server"
 }
 
 fn alert_reason(alert: AlertDescription) -> Option<&'static str> {
     [
-        (AlertDescription::CertificateRequired, "it asks for one and got none"),
+        (
+            AlertDescription::CertificateRequired,
+            "it asks for one and got none",
+        ),
         // The TLS 1.2 equivalent.
-        (AlertDescription::HandshakeFailure, "it asks for one and got none that it knows"),
-        (AlertDescription::UnknownCA, "it is of a CA that the server does not know"),
+        (
+            AlertDescription::HandshakeFailure,
+            "it asks for one and got none that it knows",
+        ),
+        (
+            AlertDescription::UnknownCA,
+            "it is of a CA that the server does not know",
+        ),
         (AlertDescription::CertificateExpired, "it has expired"),
         (AlertDescription::CertificateRevoked, "it was revoked"),
         (AlertDescription::BadCertificate, "the server finds it bad"),
-        (AlertDescription::UnsupportedCertificate, "it is of a kind that the server does not support"),
-        (AlertDescription::CertificateUnknown, "the server does not say why"),
-        (AlertDescription::AccessDenied, "the server denies access to it"),
-        (AlertDescription::DecryptError, "its signature cannot be checked"),
+        (
+            AlertDescription::UnsupportedCertificate,
+            "it is of a kind that the server does not support",
+        ),
+        (
+            AlertDescription::CertificateUnknown,
+            "the server does not say why",
+        ),
+        (
+            AlertDescription::AccessDenied,
+            "the server denies access to it",
+        ),
+        (
+            AlertDescription::DecryptError,
+            "its signature cannot be checked",
+        ),
     ]
     .into_iter()
     .find_map(|(known, reason)| (known == alert).then_some(reason))

@@ -1,7 +1,7 @@
 //! The clusters whose records a database holds, one [`ArchivedCluster`] per cluster id.
 //!
-//! The first cluster registers itself. Another one is refused until an operator adopts it (after a restore, which gives
-//! a cluster a new id), and always if it belongs to another chain.
+//! The first cluster registers itself. Another one is refused until an operator adopts it (after a
+//! restore, which gives a cluster a new id), and always if it belongs to another chain.
 
 use std::time::Duration;
 
@@ -29,13 +29,13 @@ pub struct ArchivedCluster {
     pub adopted: bool,
 }
 
-const ALL: &str =
-    "SELECT id, cluster_id, network, genesis_validators_root, adopted FROM consigner.clusters ORDER BY id";
+const ALL: &str = "SELECT id, cluster_id, network, genesis_validators_root, adopted FROM consigner.clusters ORDER BY id";
 
 /// Serializes registrations.
 pub(super) const LOCK: &str = "SELECT pg_advisory_xact_lock(1129206599, -1)";
 
-const ENTER: &str = "INSERT INTO consigner.clusters (cluster_id, network, genesis_validators_root, adopted)
+const ENTER: &str =
+    "INSERT INTO consigner.clusters (cluster_id, network, genesis_validators_root, adopted)
     VALUES ($1, $2, $3, $4) RETURNING id";
 
 /// Uses the database's clock. `adopt` gives a cluster a higher id than the one that it replaces.
@@ -46,7 +46,10 @@ const SUCCESSOR: &str = "SELECT c.cluster_id FROM consigner.clusters c CROSS JOI
 
 impl Archive {
     /// Finds this cluster's registration, and creates it if the archive is empty.
-    pub async fn enter(&mut self, identity: &ClusterIdentity) -> Result<ArchivedCluster, ArchiveError> {
+    pub async fn enter(
+        &mut self,
+        identity: &ClusterIdentity,
+    ) -> Result<ArchivedCluster, ArchiveError> {
         let transaction = self.begin("register this cluster").await?;
         if let Some(cluster) = admitted(&all(&transaction).await?, identity)? {
             return Ok(cluster);
@@ -70,9 +73,14 @@ impl Archive {
         within: Duration,
     ) -> Result<Option<ClusterId>, ArchiveError> {
         let transaction = self.begin("name the clusters that write to it").await?;
-        let values: [Parameter<'_>; 2] = [(&cluster.id, Type::INT4), (&within.as_secs_f64(), Type::FLOAT8)];
+        let values: [Parameter<'_>; 2] = [
+            (&cluster.id, Type::INT4),
+            (&within.as_secs_f64(), Type::FLOAT8),
+        ];
         let rows = transaction.query(SUCCESSOR, &values).await?;
-        rows.first().map(|row| fixed(row, 0).map(ClusterId)).transpose()
+        rows.first()
+            .map(|row| fixed(row, 0).map(ClusterId))
+            .transpose()
     }
 }
 
@@ -87,11 +95,19 @@ pub fn check_network(clusters: &[ArchivedCluster], own: Root) -> Result<(), Arch
 }
 
 /// The cluster's registration; `None` in an empty archive, and an error if it may not write here.
-fn admitted(known: &[ArchivedCluster], identity: &ClusterIdentity) -> Result<Option<ArchivedCluster>, ArchiveError> {
+fn admitted(
+    known: &[ArchivedCluster],
+    identity: &ClusterIdentity,
+) -> Result<Option<ArchivedCluster>, ArchiveError> {
     check_network(known, identity.genesis_validators_root)?;
-    let own = known.iter().find(|cluster| cluster.cluster_id == identity.cluster_id);
+    let own = known
+        .iter()
+        .find(|cluster| cluster.cluster_id == identity.cluster_id);
     if own.is_none() && !known.is_empty() {
-        let others: Vec<String> = known.iter().map(|cluster| cluster.cluster_id.to_string()).collect();
+        let others: Vec<String> = known
+            .iter()
+            .map(|cluster| cluster.cluster_id.to_string())
+            .collect();
         return Err(ErrorKind::Foreign.error(format!(
             "the archive holds the records of another cluster ({}); if this one goes on in its place, run `consigner \
              archive migrate --adopt {}`",
@@ -102,7 +118,9 @@ fn admitted(known: &[ArchivedCluster], identity: &ClusterIdentity) -> Result<Opt
     Ok(own.cloned())
 }
 
-pub(super) async fn all(transaction: &Transaction<'_>) -> Result<Vec<ArchivedCluster>, ArchiveError> {
+pub(super) async fn all(
+    transaction: &Transaction<'_>,
+) -> Result<Vec<ArchivedCluster>, ArchiveError> {
     let rows = transaction.query(ALL, &[]).await?;
     rows.iter().map(of_row).collect()
 }
@@ -123,7 +141,11 @@ pub(super) async fn insert(
     identity: &ClusterIdentity,
     adopted: bool,
 ) -> Result<ArchivedCluster, ArchiveError> {
-    let ClusterIdentity { cluster_id, network, genesis_validators_root } = identity.clone();
+    let ClusterIdentity {
+        cluster_id,
+        network,
+        genesis_validators_root,
+    } = identity.clone();
     let values: [Parameter<'_>; 4] = [
         (&cluster_id.0.as_slice(), Type::BYTEA),
         (&network, Type::TEXT),
@@ -132,5 +154,11 @@ pub(super) async fn insert(
     ];
     let id = transaction.value(ENTER, &values).await?;
     transaction.commit().await?;
-    Ok(ArchivedCluster { id, cluster_id, network, genesis_validators_root, adopted })
+    Ok(ArchivedCluster {
+        id,
+        cluster_id,
+        network,
+        genesis_validators_root,
+        adopted,
+    })
 }

@@ -1,6 +1,7 @@
 //! The rows of one table as one statement, with an array parameter per column.
 //!
-//! `COPY` would need a named statement, which a pooler in transaction mode may give to another client.
+//! `COPY` would need a named statement, which a pooler in transaction mode may give to another
+//! client.
 
 use std::collections::HashMap;
 use std::error::Error;
@@ -32,7 +33,11 @@ struct Column<'a> {
 struct Value<'a>(Box<dyn ToSql + Sync + Send + 'a>);
 
 impl ToSql for Value<'_> {
-    fn to_sql(&self, kind: &Type, out: &mut BytesMut) -> Result<IsNull, Box<dyn Error + Sync + Send>> {
+    fn to_sql(
+        &self,
+        kind: &Type,
+        out: &mut BytesMut,
+    ) -> Result<IsNull, Box<dyn Error + Sync + Send>> {
         self.0.to_sql_checked(kind, out)
     }
 
@@ -50,14 +55,31 @@ impl<'a> TableRows<'a> {
         rows: &'a [(&ArchiveRow, Projection)],
         ids: &HashMap<PublicKey, i32>,
     ) -> Result<Option<Self>, ArchiveError> {
-        let mut own = Self { table, columns: Vec::new() };
-        for (row, projection) in rows.iter().filter(|(_, projection)| projection.table() == table) {
-            let ordinal = i32::try_from(row.ordinal)
-                .map_err(|_| ArchiveError::bad_batch("an entry has more than 31 bits of changes"))?;
+        let mut own = Self {
+            table,
+            columns: Vec::new(),
+        };
+        for (row, projection) in rows
+            .iter()
+            .filter(|(_, projection)| projection.table() == table)
+        {
+            let ordinal = i32::try_from(row.ordinal).map_err(|_| {
+                ArchiveError::bad_batch("an entry has more than 31 bits of changes")
+            })?;
             own.push("log_index", Type::INT8_ARRAY, signed_index(row.index)?);
             own.push("ordinal", Type::INT4_ARRAY, ordinal);
-            own.push("proposed_at_ms", Type::INT8_ARRAY, row.proposed_at_ms.cast_signed());
-            own.push("validator", Type::INT4_ARRAY, projection.public_key().and_then(|key| ids.get(key).copied()));
+            own.push(
+                "proposed_at_ms",
+                Type::INT8_ARRAY,
+                row.proposed_at_ms.cast_signed(),
+            );
+            own.push(
+                "validator",
+                Type::INT4_ARRAY,
+                projection
+                    .public_key()
+                    .and_then(|key| ids.get(key).copied()),
+            );
             own.push_projection(projection);
         }
         Ok(Some(own).filter(|own| !own.columns.is_empty()))
@@ -87,7 +109,11 @@ impl<'a> TableRows<'a> {
     }
 
     fn push_request(&mut self, request: &'a SignedColumns) {
-        self.push("signing_root", Type::BYTEA_ARRAY, request.signing_root.0.as_slice());
+        self.push(
+            "signing_root",
+            Type::BYTEA_ARRAY,
+            request.signing_root.0.as_slice(),
+        );
         self.push("peer", Type::TEXT_ARRAY, &request.peer);
         self.push("node", Type::INT8_ARRAY, request.node.map(u64::cast_signed));
     }
@@ -95,34 +121,61 @@ impl<'a> TableRows<'a> {
     fn push_duty(&mut self, duty: AgreedDuty) {
         match duty {
             AgreedDuty::Block { slot } => self.push("slot", Type::NUMERIC_ARRAY, Uint(slot)),
-            AgreedDuty::Attestation { source_epoch, target_epoch } => {
+            AgreedDuty::Attestation {
+                source_epoch,
+                target_epoch,
+            } => {
                 self.push("source_epoch", Type::NUMERIC_ARRAY, Uint(source_epoch));
                 self.push("target_epoch", Type::NUMERIC_ARRAY, Uint(target_epoch));
             }
-            AgreedDuty::VoluntaryExit { epoch, validator_index } => {
+            AgreedDuty::VoluntaryExit {
+                epoch,
+                validator_index,
+            } => {
                 self.push("epoch", Type::NUMERIC_ARRAY, Uint(epoch));
-                self.push("validator_index", Type::NUMERIC_ARRAY, Uint(validator_index));
+                self.push(
+                    "validator_index",
+                    Type::NUMERIC_ARRAY,
+                    Uint(validator_index),
+                );
             }
         }
     }
 
     fn push_marks(&mut self, marks: Marks) {
         self.push("slot", Type::NUMERIC_ARRAY, marks.slot.map(Uint));
-        self.push("source_epoch", Type::NUMERIC_ARRAY, marks.source_epoch.map(Uint));
-        self.push("target_epoch", Type::NUMERIC_ARRAY, marks.target_epoch.map(Uint));
+        self.push(
+            "source_epoch",
+            Type::NUMERIC_ARRAY,
+            marks.source_epoch.map(Uint),
+        );
+        self.push(
+            "target_epoch",
+            Type::NUMERIC_ARRAY,
+            marks.target_epoch.map(Uint),
+        );
     }
 
     fn push(&mut self, name: &'static str, array_type: Type, value: impl ToSql + Sync + Send + 'a) {
         let value = Value(Box::new(value));
         match self.columns.iter_mut().find(|column| column.name == name) {
             Some(column) => column.values.push(value),
-            None => self.columns.push(Column { name, array_type, values: vec![value] }),
+            None => self.columns.push(Column {
+                name,
+                array_type,
+                values: vec![value],
+            }),
         }
     }
 
-    /// The statement that inserts all rows; with `skip_known`, rows whose key already exists are skipped.
+    /// The statement that inserts all rows; with `skip_known`, rows whose key already exists are
+    /// skipped.
     pub(super) fn insert(&self, skip_known: bool) -> String {
-        let conflict = if skip_known { " ON CONFLICT (cluster, log_index, ordinal) DO NOTHING" } else { "" };
+        let conflict = if skip_known {
+            " ON CONFLICT (cluster, log_index, ordinal) DO NOTHING"
+        } else {
+            ""
+        };
         format!(
             "INSERT INTO consigner.{} (cluster, {}) SELECT $1, * FROM unnest({}){conflict}",
             self.table.name(),
@@ -148,16 +201,28 @@ impl<'a> TableRows<'a> {
     /// The parameters of both statements: the cluster's number, then the columns.
     pub(super) fn parameters<'s>(&'s self, cluster: &'s i32) -> Vec<Parameter<'s>> {
         let mut parameters: Vec<Parameter<'s>> = vec![(cluster, Type::INT4)];
-        parameters.extend(self.columns.iter().map(|column| (&column.values as _, column.array_type.clone())));
+        parameters.extend(
+            self.columns
+                .iter()
+                .map(|column| (&column.values as _, column.array_type.clone())),
+        );
         parameters
     }
 
     fn arrays(&self) -> String {
-        (2..).zip(&self.columns).map(|(number, _)| format!("${number}")).collect::<Vec<_>>().join(", ")
+        (2..)
+            .zip(&self.columns)
+            .map(|(number, _)| format!("${number}"))
+            .collect::<Vec<_>>()
+            .join(", ")
     }
 
     fn names(&self, prefix: &str) -> String {
-        self.columns.iter().map(|column| format!("{prefix}{}", column.name)).collect::<Vec<_>>().join(", ")
+        self.columns
+            .iter()
+            .map(|column| format!("{prefix}{}", column.name))
+            .collect::<Vec<_>>()
+            .join(", ")
     }
 }
 

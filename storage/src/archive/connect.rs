@@ -1,4 +1,5 @@
-//! Opens the connection. Certificates and password are read again each time, so rotating them needs no restart.
+//! Opens the connection. Certificates and password are read again each time, so rotating them needs
+//! no restart.
 
 use std::time::Duration;
 
@@ -22,8 +23,11 @@ impl ArchiveDb {
         let has_several = postgres::has_several_hosts(&self.url, &self.server);
         match self.open(has_several).await {
             Err(error) if error.kind == ErrorKind::ReadOnly => self.open(false).await,
-            // The error of a primary that is starting or stopping would hide a standby that answers.
-            Err(error) if has_several && error.kind != ErrorKind::Deadline => self.open(false).await.map_err(|_| error),
+            // The error of a primary that is starting or stopping would hide a standby that
+            // answers.
+            Err(error) if has_several && error.kind != ErrorKind::Deadline => {
+                self.open(false).await.map_err(|_| error)
+            }
             opened => opened,
         }
     }
@@ -44,9 +48,14 @@ impl ArchiveDb {
             deadline,
             writable,
         };
-        let opened =
-            dial::timeout_without_lookups(deadline + FILES_DEADLINE, Box::pin(postgres::connect(&target))).await;
-        let session = opened.unwrap_or(Err(ConnectFault::Silent(deadline))).map_err(|fault| self.error(fault))?;
+        let opened = dial::timeout_without_lookups(
+            deadline + FILES_DEADLINE,
+            Box::pin(postgres::connect(&target)),
+        )
+        .await;
+        let session = opened
+            .unwrap_or(Err(ConnectFault::Silent(deadline)))
+            .map_err(|fault| self.error(fault))?;
         Ok(Archive { session, deadline })
     }
 

@@ -43,7 +43,8 @@ pub enum ErrorKind {
     Hole,
     /// The cluster did not confirm a read or a move of the cursor.
     Cluster,
-    /// The cluster cannot export yet: it is not initialised, or runs older rules. Not counted as an error.
+    /// The cluster cannot export yet: it is not initialised, or runs older rules. Not counted as an
+    /// error.
     NotReady,
     /// A cluster that was adopted later writes to the database too.
     Superseded,
@@ -54,7 +55,10 @@ pub enum ErrorKind {
 impl ErrorKind {
     /// An error of this kind.
     pub fn error(self, message: impl Into<String>) -> ArchiveError {
-        ArchiveError { kind: self, message: message.into() }
+        ArchiveError {
+            kind: self,
+            message: message.into(),
+        }
     }
 }
 
@@ -81,7 +85,10 @@ impl ArchiveError {
     }
 
     pub(super) fn content(what: impl AsRef<str>) -> Self {
-        ErrorKind::Content.error(format!("the archive holds something that is not understood: {}", what.as_ref()))
+        ErrorKind::Content.error(format!(
+            "the archive holds something that is not understood: {}",
+            what.as_ref()
+        ))
     }
 
     /// A bug in the caller.
@@ -90,7 +97,10 @@ impl ArchiveError {
     }
 
     pub(super) fn deadline(what: &str, limit: Duration) -> Self {
-        ErrorKind::Deadline.error(format!("the archive's database did not {what} within {} ms", limit.as_millis()))
+        ErrorKind::Deadline.error(format!(
+            "the archive's database did not {what} within {} ms",
+            limit.as_millis()
+        ))
     }
 
     pub(super) fn damaged(what: &str) -> Self {

@@ -16,7 +16,8 @@ pub const SHOWN_MAX: usize = 10_000;
 pub struct RowFilter {
     /// Of this validator.
     pub public_key: Option<PublicKey>,
-    /// Attestations whose target, and exits whose epoch, is in this range; in addition to what `slots` selects.
+    /// Attestations whose target, and exits whose epoch, is in this range; in addition to what
+    /// `slots` selects.
     pub epochs: Option<RangeInclusive<u64>>,
     /// Blocks whose slot is in this range; in addition to what `epochs` selects.
     pub slots: Option<RangeInclusive<u64>>,
@@ -37,14 +38,28 @@ impl RowFilter {
     pub fn selects(&self, row: &ArchiveRow, columns: &Projection) -> bool {
         let request = columns.request();
         let within = |number: Option<u64>, range: &Option<RangeInclusive<u64>>| {
-            request.is_some() && number.zip(range.as_ref()).is_some_and(|(number, range)| range.contains(&number))
+            request.is_some()
+                && number
+                    .zip(range.as_ref())
+                    .is_some_and(|(number, range)| range.contains(&number))
         };
-        let Marks { slot, target_epoch, .. } = columns.shown_marks();
+        let Marks {
+            slot, target_epoch, ..
+        } = columns.shown_marks();
         let any_time = self.epochs.is_none() && self.slots.is_none();
-        self.public_key.is_none_or(|key| columns.public_key() == Some(&key))
-            && self.since_ms.is_none_or(|since| row.proposed_at_ms >= since)
-            && self.tables.as_ref().is_none_or(|tables| tables.contains(&columns.table()))
-            && self.client.as_ref().is_none_or(|name| request.is_some_and(|request| request.peer == escape(name)))
+        self.public_key
+            .is_none_or(|key| columns.public_key() == Some(&key))
+            && self
+                .since_ms
+                .is_none_or(|since| row.proposed_at_ms >= since)
+            && self
+                .tables
+                .as_ref()
+                .is_none_or(|tables| tables.contains(&columns.table()))
+            && self
+                .client
+                .as_ref()
+                .is_none_or(|name| request.is_some_and(|request| request.peer == escape(name)))
             && (self.node.is_none() || self.node == columns.node())
             && (any_time || within(slot, &self.slots) || within(target_epoch, &self.epochs))
     }
@@ -62,7 +77,11 @@ impl Projection {
 
     /// The node that was asked, or that an event is about.
     pub fn node(&self) -> Option<u64> {
-        if let Self::Event(_, event) = self { event.node } else { self.request()?.node }
+        if let Self::Event(_, event) = self {
+            event.node
+        } else {
+            self.request()?.node
+        }
     }
 
     /// Slot and epochs; the epoch of an exit counts as a target.
@@ -73,11 +92,22 @@ impl Projection {
             Self::Event(_, event) => return event.marks,
         };
         match duty {
-            AgreedDuty::Block { slot } => Marks { slot: Some(slot), ..Marks::default() },
-            AgreedDuty::Attestation { source_epoch, target_epoch } => {
-                Marks { slot: None, source_epoch: Some(source_epoch), target_epoch: Some(target_epoch) }
-            }
-            AgreedDuty::VoluntaryExit { epoch, .. } => Marks { target_epoch: Some(epoch), ..Marks::default() },
+            AgreedDuty::Block { slot } => Marks {
+                slot: Some(slot),
+                ..Marks::default()
+            },
+            AgreedDuty::Attestation {
+                source_epoch,
+                target_epoch,
+            } => Marks {
+                slot: None,
+                source_epoch: Some(source_epoch),
+                target_epoch: Some(target_epoch),
+            },
+            AgreedDuty::VoluntaryExit { epoch, .. } => Marks {
+                target_epoch: Some(epoch),
+                ..Marks::default()
+            },
         }
     }
 }

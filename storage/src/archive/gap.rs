@@ -1,4 +1,5 @@
-//! Records that rows are lost, in the chain itself, so that an archive with a gap can never pass as complete.
+//! Records that rows are lost, in the chain itself, so that an archive with a gap can never pass as
+//! complete.
 
 use consigner_rules::archive::ArchiveCursor;
 use consigner_rules::{HistoryImport, codec};
@@ -12,7 +13,8 @@ use super::validators::validator_ids;
 use super::write::check_only;
 use super::{Archive, ArchiveError, ArchivedCluster};
 
-const GAP: &str = "INSERT INTO consigner.gaps (cluster, after_index, last_index, reason, written_by)
+const GAP: &str =
+    "INSERT INTO consigner.gaps (cluster, after_index, last_index, reason, written_by)
     VALUES ($1, $2, $3, $4, $5)";
 
 const BASELINE: &str = "INSERT INTO consigner.baselines
@@ -20,7 +22,8 @@ const BASELINE: &str = "INSERT INTO consigner.baselines
     SELECT $1, $2, * FROM unnest($3::integer[], $4::numeric[], $5::numeric[], $6::numeric[], $7::bytea[])";
 
 impl Archive {
-    /// Records that the rows of `(before, after]` are lost, with the reason and each validator's signed maxima.
+    /// Records that the rows of `(before, after]` are lost, with the reason and each validator's
+    /// signed maxima.
     pub async fn write_gap(
         &mut self,
         cluster: &ArchivedCluster,
@@ -33,11 +36,19 @@ impl Archive {
         let mut skipped = *before;
         skipped.skip(after.index);
         if skipped != *after || before.index >= after.index {
-            return Err(ArchiveError::bad_batch("the cursor behind the gap does not follow from the cursor before it"));
+            return Err(ArchiveError::bad_batch(
+                "the cursor behind the gap does not follow from the cursor before it",
+            ));
         }
-        let append = Append::begin(self.begin("write a gap").await?, cluster, *before, *after).await?;
+        let append =
+            Append::begin(self.begin("write a gap").await?, cluster, *before, *after).await?;
         // Stored rows are not lost, and a gap over them could never be verified.
-        check_only(&append.transaction, (cluster.id, append.after_index, append.last_index), &[]).await?;
+        check_only(
+            &append.transaction,
+            (cluster.id, append.after_index, append.last_index),
+            &[],
+        )
+        .await?;
         let values: [Parameter<'_>; 5] = [
             (&cluster.id, Type::INT4),
             (&append.after_index, Type::INT8),
@@ -51,11 +62,24 @@ impl Archive {
     }
 }
 
-async fn write_baseline(append: &Append<'_>, baseline: &[HistoryImport]) -> Result<(), ArchiveError> {
-    let ids = validator_ids(&append.transaction, baseline.iter().map(|history| &history.public_key).collect()).await?;
-    let validators: Vec<Option<&i32>> = baseline.iter().map(|history| ids.get(&history.public_key)).collect();
+async fn write_baseline(
+    append: &Append<'_>,
+    baseline: &[HistoryImport],
+) -> Result<(), ArchiveError> {
+    let ids = validator_ids(
+        &append.transaction,
+        baseline.iter().map(|history| &history.public_key).collect(),
+    )
+    .await?;
+    let validators: Vec<Option<&i32>> = baseline
+        .iter()
+        .map(|history| ids.get(&history.public_key))
+        .collect();
     let numbers = |field: fn(Marks) -> Option<u64>| -> Vec<Option<Uint>> {
-        baseline.iter().map(|history| field(Marks::of_history(history)).map(Uint)).collect()
+        baseline
+            .iter()
+            .map(|history| field(Marks::of_history(history)).map(Uint))
+            .collect()
     };
     let content: Vec<Vec<u8>> = baseline.iter().map(codec::encode).collect();
     let values: [Parameter<'_>; 7] = [

@@ -26,8 +26,8 @@ const LAST_WRITER: &str = "SELECT c.id, c.cluster_id, (extract(epoch FROM newest
     WHERE NOT EXISTS (SELECT FROM consigner.clusters WHERE cluster_id = $1)
     ORDER BY newest.written_at DESC LIMIT 1";
 
-/// A cluster's keys, limited to `$2` if given. A restored cluster has keys that were added without a row: those of the
-/// earlier clusters, and those that it signs with.
+/// A cluster's keys, limited to `$2` if given. A restored cluster has keys that were added without
+/// a row: those of the earlier clusters, and those that it signs with.
 const HELD: &str = "SELECT v.public_key FROM consigner.validators v
     LEFT JOIN LATERAL (SELECT cluster, kind FROM consigner.key_events
         WHERE validator = v.id AND cluster <= $1 AND kind IN ('key_added', 'key_removed')
@@ -38,7 +38,8 @@ const HELD: &str = "SELECT v.public_key FROM consigner.validators v
         AND (event.kind = 'key_added' OR vote.cluster = $1 AND event.cluster IS DISTINCT FROM $1)
     ORDER BY v.public_key";
 
-/// The cluster that last wrote to an archive, as reported to a cluster that may not write there yet.
+/// The cluster that last wrote to an archive, as reported to a cluster that may not write there
+/// yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OtherWriter {
     /// Its id.
@@ -52,31 +53,51 @@ pub struct OtherWriter {
 impl Archive {
     /// The keys that this cluster or a later one deleted, and that were not added again.
     ///
-    /// Each comes with the time of its deletion (Unix milliseconds; `None` if the proposer had no clock) and its log
-    /// index (`None` if a later cluster deleted it, because that has another log).
+    /// Each comes with the time of its deletion (Unix milliseconds; `None` if the proposer had no
+    /// clock) and its log index (`None` if a later cluster deleted it, because that has another
+    /// log).
     pub async fn removed_keys(
         &mut self,
         cluster: &ArchivedCluster,
     ) -> Result<Vec<(PublicKey, Option<u64>, Option<u64>)>, ArchiveError> {
         let transaction = self.begin_read("name the keys that were deleted").await?;
-        transaction.query(REMOVED, &[(&cluster.id, Type::INT4)]).await?.iter().map(removed).collect()
+        transaction
+            .query(REMOVED, &[(&cluster.id, Type::INT4)])
+            .await?
+            .iter()
+            .map(removed)
+            .collect()
     }
 
     /// The keys that a cluster held when it last wrote.
-    pub async fn held_keys(&mut self, cluster: &ArchivedCluster) -> Result<Vec<PublicKey>, ArchiveError> {
-        held(&self.begin_read("name the keys that were held").await?, cluster.id, None).await
+    pub async fn held_keys(
+        &mut self,
+        cluster: &ArchivedCluster,
+    ) -> Result<Vec<PublicKey>, ArchiveError> {
+        held(
+            &self.begin_read("name the keys that were held").await?,
+            cluster.id,
+            None,
+        )
+        .await
     }
 
-    /// The cluster that wrote last, and its keys (limited to `among` if given). `None` if no cluster ever wrote, or if
-    /// `own` is registered.
+    /// The cluster that wrote last, and its keys (limited to `among` if given). `None` if no
+    /// cluster ever wrote, or if `own` is registered.
     pub async fn other_writer(
         &mut self,
         own: &ClusterId,
         among: Option<&[PublicKey]>,
     ) -> Result<Option<OtherWriter>, ArchiveError> {
-        let transaction = self.begin_read("say which cluster wrote to it last").await?;
-        let writers = transaction.query(LAST_WRITER, &[(&own.0.as_slice(), Type::BYTEA)]).await?;
-        let Some(writer) = writers.first() else { return Ok(None) };
+        let transaction = self
+            .begin_read("say which cluster wrote to it last")
+            .await?;
+        let writers = transaction
+            .query(LAST_WRITER, &[(&own.0.as_slice(), Type::BYTEA)])
+            .await?;
+        let Some(writer) = writers.first() else {
+            return Ok(None);
+        };
         Ok(Some(OtherWriter {
             cluster_id: ClusterId(fixed(writer, 1)?),
             written_ms: unsigned(column(writer, 2)?)?,
@@ -90,9 +111,15 @@ async fn held(
     cluster: i32,
     among: Option<&[PublicKey]>,
 ) -> Result<Vec<PublicKey>, ArchiveError> {
-    let among: Option<Vec<&[u8]>> = among.map(|keys| keys.iter().map(|key| key.0.as_slice()).collect());
+    let among: Option<Vec<&[u8]>> =
+        among.map(|keys| keys.iter().map(|key| key.0.as_slice()).collect());
     let values: [Parameter<'_>; 2] = [(&cluster, Type::INT4), (&among, Type::BYTEA_ARRAY)];
-    transaction.query(HELD, &values).await?.iter().map(key).collect()
+    transaction
+        .query(HELD, &values)
+        .await?
+        .iter()
+        .map(key)
+        .collect()
 }
 
 fn removed(row: &Row) -> Result<(PublicKey, Option<u64>, Option<u64>), ArchiveError> {

@@ -1,7 +1,9 @@
-//! Each validator's signed maxima, from signed rows, imported history, the baselines of gaps, and the floors that
-//! rules 2 to 4 merged into histories. Later floors are left out, because a caller would make them permanent.
+//! Each validator's signed maxima, from signed rows, imported history, the baselines of gaps, and
+//! the floors that rules 2 to 4 merged into histories. Later floors are left out, because a caller
+//! would make them permanent.
 //!
-//! The result is one [`HistoryImport`] per validator, with no watermark below anything that the archive holds.
+//! The result is one [`HistoryImport`] per validator, with no watermark below anything that the
+//! archive holds.
 
 use std::collections::BTreeSet;
 
@@ -36,14 +38,20 @@ const EVENTS: &str = "SELECT content FROM consigner.key_events
     UNION ALL SELECT content FROM consigner.cluster_events
         WHERE cluster = coalesce($1, cluster) AND kind = 'resumed'";
 
-const BASELINES: &str = "SELECT content FROM consigner.baselines WHERE cluster = coalesce($1, cluster)";
+const BASELINES: &str =
+    "SELECT content FROM consigner.baselines WHERE cluster = coalesce($1, cluster)";
 
 /// The queries for one cluster or all; `$1` as above.
-const OF_CLUSTER: Queries =
-    Queries { blocks: BLOCKS, attestations: ATTESTATIONS, events: EVENTS, baselines: BASELINES };
+const OF_CLUSTER: Queries = Queries {
+    blocks: BLOCKS,
+    attestations: ATTESTATIONS,
+    events: EVENTS,
+    baselines: BASELINES,
+};
 
-/// `$1`: public keys. Reads only the newest rows, through the indexes: a cluster never signs below what it has signed,
-/// so a few rows hold the maxima, even of several clusters and years of history.
+/// `$1`: public keys. Reads only the newest rows, through the indexes: a cluster never signs below
+/// what it has signed, so a few rows hold the maxima, even of several clusters and years of
+/// history.
 const OF_KEYS: Queries = Queries {
     blocks: "SELECT v.public_key, b.slot, b.signing_root FROM consigner.validators v CROSS JOIN LATERAL (
         SELECT slot, signing_root FROM consigner.signed_blocks WHERE validator = v.id ORDER BY slot DESC LIMIT 16) b
@@ -69,28 +77,44 @@ struct Queries {
 }
 
 impl Archive {
-    /// Each validator's signed maxima in one cluster or in all, ordered by public key. The floor of a restore applies
-    /// to every validator that the selected clusters name.
+    /// Each validator's signed maxima in one cluster or in all, ordered by public key. The floor of
+    /// a restore applies to every validator that the selected clusters name.
     ///
     /// Reads every signed row, so the connection needs a long enough deadline.
-    pub async fn maxima(&mut self, cluster: Option<&ArchivedCluster>) -> Result<Vec<HistoryImport>, ArchiveError> {
+    pub async fn maxima(
+        &mut self,
+        cluster: Option<&ArchivedCluster>,
+    ) -> Result<Vec<HistoryImport>, ArchiveError> {
         let cluster = cluster.map(|cluster| cluster.id);
         self.greatest(&OF_CLUSTER, (&cluster, Type::INT4)).await
     }
 
-    /// The signed maxima of these validators in all clusters. Reads only a few rows of each, so it is fast.
-    pub async fn maxima_of(&mut self, keys: &[PublicKey]) -> Result<Vec<HistoryImport>, ArchiveError> {
+    /// The signed maxima of these validators in all clusters. Reads only a few rows of each, so it
+    /// is fast.
+    pub async fn maxima_of(
+        &mut self,
+        keys: &[PublicKey],
+    ) -> Result<Vec<HistoryImport>, ArchiveError> {
         let keys: Vec<&[u8]> = keys.iter().map(|key| key.0.as_slice()).collect();
         self.greatest(&OF_KEYS, (&keys, Type::BYTEA_ARRAY)).await
     }
 
-    async fn greatest(&mut self, queries: &Queries, about: Parameter<'_>) -> Result<Vec<HistoryImport>, ArchiveError> {
-        let transaction = self.begin_read("say what each validator signed at most").await?;
+    async fn greatest(
+        &mut self,
+        queries: &Queries,
+        about: Parameter<'_>,
+    ) -> Result<Vec<HistoryImport>, ArchiveError> {
+        let transaction = self
+            .begin_read("say what each validator signed at most")
+            .await?;
         let values = [about];
         // The chain does not matter here: the caller knows it.
         let mut file = Interchange::new(Root([0; 32]));
         for row in transaction.query(queries.blocks, &values).await? {
-            let block = SignedBlock { slot: number(&row, 1)?, signing_root: Some(Root(fixed(&row, 2)?)) };
+            let block = SignedBlock {
+                slot: number(&row, 1)?,
+                signing_root: Some(Root(fixed(&row, 2)?)),
+            };
             file.records_mut(key(&row)?).blocks.push(block);
         }
         for row in transaction.query(queries.attestations, &values).await? {
@@ -126,10 +150,18 @@ fn add_attestation(file: &mut Interchange, row: &Row) -> Result<(), ArchiveError
     let target_epoch = number(row, 2)?;
     let source_epoch = number(row, 3)?;
     let attestations = &mut file.records_mut(key(row)?).attestations;
-    attestations.push(SignedAttestation { source_epoch, target_epoch, signing_root: Some(Root(fixed(row, 4)?)) });
+    attestations.push(SignedAttestation {
+        source_epoch,
+        target_epoch,
+        signing_root: Some(Root(fixed(row, 4)?)),
+    });
     if greatest_source > source_epoch {
         // The greatest source belongs to another attestation, whose target does not matter.
-        attestations.push(SignedAttestation { source_epoch: greatest_source, target_epoch: 0, signing_root: None });
+        attestations.push(SignedAttestation {
+            source_epoch: greatest_source,
+            target_epoch: 0,
+            signing_root: None,
+        });
     }
     Ok(())
 }
@@ -138,7 +170,9 @@ fn add_attestation(file: &mut Interchange, row: &Row) -> Result<(), ArchiveError
 pub(super) fn key(row: &Row) -> Result<PublicKey, ArchiveError> {
     let known: Option<&[u8]> = column(row, 0)?;
     if known.is_none() {
-        return Err(ArchiveError::content("a row is of a validator that is not in the table validators"));
+        return Err(ArchiveError::content(
+            "a row is of a validator that is not in the table validators",
+        ));
     }
     Ok(PublicKey(fixed(row, 0)?))
 }

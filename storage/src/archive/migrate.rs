@@ -1,7 +1,8 @@
 //! Migrates the tables to this binary's version, and grants the writer and the reader their rights.
 //!
-//! Forward only: no row is ever dropped or rewritten. Everything runs in one transaction under a lock, so concurrent
-//! migrations are safe. The writer may read and insert, the reader may read, and neither may do anything else.
+//! Forward only: no row is ever dropped or rewritten. Everything runs in one transaction under a
+//! lock, so concurrent migrations are safe. The writer may read and insert, the reader may read,
+//! and neither may do anything else.
 
 use consigner_rules::command::ClusterIdentity;
 use consigner_rules::primitives::ClusterId;
@@ -15,8 +16,10 @@ use super::{Archive, ArchiveError, ArchivedCluster, ErrorKind, clusters};
 
 const LOCK: &str = "SELECT pg_advisory_xact_lock(1129206599, -2)";
 
-/// Queries the catalog directly: `to_regclass` may have cached that a table is missing, even after taking the lock.
-const THERE: &str = "SELECT EXISTS (SELECT FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n
+/// Queries the catalog directly: `to_regclass` may have cached that a table is missing, even after
+/// taking the lock.
+const THERE: &str =
+    "SELECT EXISTS (SELECT FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n
     ON n.oid = c.relnamespace WHERE n.nspname = 'consigner' AND c.relname = 'schema_version')";
 
 const ABSENT: &str = "SELECT name FROM unnest($1::text[]) AS name WHERE NOT EXISTS (SELECT FROM pg_catalog.pg_class c
@@ -24,14 +27,16 @@ const ABSENT: &str = "SELECT name FROM unnest($1::text[]) AS name WHERE NOT EXIS
 
 const APPLIED: &str = "SELECT version, checksum FROM consigner.schema_version ORDER BY version";
 
-const RECORD: &str = "INSERT INTO consigner.schema_version (version, name, checksum) VALUES ($1, $2, $3)";
+const RECORD: &str =
+    "INSERT INTO consigner.schema_version (version, name, checksum) VALUES ($1, $2, $3)";
 
 const GRANTED: &str = "SELECT role, writes FROM consigner.granted ORDER BY role";
 
 const GRANT: &str = "INSERT INTO consigner.granted (role, writes) VALUES ($1, $2)
     ON CONFLICT (role) DO UPDATE SET writes = excluded.writes";
 
-/// Whether each role exists, and whether it has all rights of the current role or may write to every table.
+/// Whether each role exists, and whether it has all rights of the current role or may write to
+/// every table.
 const ROLES: &str = "SELECT r.name, p.rolname IS NOT NULL, coalesce(pg_has_role(p.oid, current_user, 'MEMBER')
         OR EXISTS (SELECT FROM pg_roles w WHERE w.rolname = 'pg_write_all_data' AND pg_has_role(p.oid, w.oid, 'MEMBER')),
         false)
@@ -39,8 +44,10 @@ const ROLES: &str = "SELECT r.name, p.rolname IS NOT NULL, coalesce(pg_has_role(
 
 const MAY_CREATE: &str = "SELECT has_database_privilege(current_database(), 'CREATE')";
 
-/// Removes what `DROP SCHEMA consigner CASCADE` leaves behind. Without `CASCADE` it fails if anything else is there.
-const DROP_REMAINS: &str = "DROP FUNCTION IF EXISTS consigner_view.unsigned(bigint), consigner_view.at(bigint);
+/// Removes what `DROP SCHEMA consigner CASCADE` leaves behind. Without `CASCADE` it fails if
+/// anything else is there.
+const DROP_REMAINS: &str =
+    "DROP FUNCTION IF EXISTS consigner_view.unsigned(bigint), consigner_view.at(bigint);
     DROP VIEW IF EXISTS web3signer.database_version;
     DROP SCHEMA IF EXISTS consigner_view, web3signer";
 
@@ -85,13 +92,17 @@ impl Archive {
         Err(ErrorKind::Schema.error(format!("{problem}; run `consigner archive migrate`")))
     }
 
-    /// Like [`Archive::check_schema`], but creates the tables in a database that has none. Existing tables are never
-    /// upgraded, because that would lock out the nodes with an older binary.
+    /// Like [`Archive::check_schema`], but creates the tables in a database that has none. Existing
+    /// tables are never upgraded, because that would lock out the nodes with an older binary.
     pub async fn ensure_schema(&mut self) -> Result<(), ArchiveError> {
         if found(&self.begin("say the version of its tables").await?).await? > 0 {
             return self.check_schema().await;
         }
-        let may_create: bool = self.begin("say the rights of this role").await?.value(MAY_CREATE, &[]).await?;
+        let may_create: bool = self
+            .begin("say the rights of this role")
+            .await?
+            .value(MAY_CREATE, &[])
+            .await?;
         if !may_create {
             return Err(ErrorKind::Schema.error(
                 "the database has no archive schema, and this role may not create it: restore a backup, run `consigner \
@@ -99,7 +110,9 @@ impl Archive {
             ));
         }
         apply(self, &Roles::default()).await?;
-        tracing::warn!("the database had no archive schema; it was created, and belongs to the role of the nodes");
+        tracing::warn!(
+            "the database had no archive schema; it was created, and belongs to the role of the nodes"
+        );
         Ok(())
     }
 }
@@ -120,21 +133,30 @@ pub async fn apply(archive: &mut Archive, roles: &Roles) -> Result<Plan, Archive
     for step in &plan.steps {
         transaction.script(step.sql).await?;
         let checksum = step.checksum();
-        let record = [(&step.version as _, Type::INT4), (&step.name as _, Type::TEXT), (&checksum as _, Type::BYTEA)];
+        let record = [
+            (&step.version as _, Type::INT4),
+            (&step.name as _, Type::TEXT),
+            (&checksum as _, Type::BYTEA),
+        ];
         transaction.query(RECORD, &record).await?;
     }
     for grant in &plan.grants {
         transaction.script(grant).await?;
     }
     for (role, writes) in &plan.roles {
-        transaction.query(GRANT, &[(role as _, Type::TEXT), (writes as _, Type::BOOL)]).await?;
+        transaction
+            .query(GRANT, &[(role as _, Type::TEXT), (writes as _, Type::BOOL)])
+            .await?;
     }
     transaction.commit().await?;
     Ok(plan)
 }
 
 /// Lets a restored cluster write to this archive beside the clusters that it replaces.
-pub async fn adopt(archive: &mut Archive, cluster: &ClusterId) -> Result<ArchivedCluster, ArchiveError> {
+pub async fn adopt(
+    archive: &mut Archive,
+    cluster: &ClusterId,
+) -> Result<ArchivedCluster, ArchiveError> {
     let transaction = archive.begin("adopt a cluster").await?;
     transaction.query(clusters::LOCK, &[]).await?;
     let known = clusters::all(&transaction).await?;
@@ -155,7 +177,11 @@ pub async fn adopt(archive: &mut Archive, cluster: &ClusterId) -> Result<Archive
 
 async fn planned(transaction: &Transaction<'_>, roles: &Roles) -> Result<Plan, ArchiveError> {
     let found = found(transaction).await?;
-    let steps = MIGRATIONS.iter().filter(|migration| migration.version > found).copied().collect();
+    let steps = MIGRATIONS
+        .iter()
+        .filter(|migration| migration.version > found)
+        .copied()
+        .collect();
     let mut named: Vec<(String, bool)> = Vec::new();
     if found > 0 {
         for row in transaction.query(GRANTED, &[]).await? {
@@ -169,11 +195,21 @@ async fn planned(transaction: &Transaction<'_>, roles: &Roles) -> Result<Plan, A
         }
     }
     check_roles(transaction, &named).await?;
-    let grants = named.iter().flat_map(|(role, writes)| grants(role, *writes)).collect();
-    Ok(Plan { found, needed: VERSION, steps, grants, roles: named })
+    let grants = named
+        .iter()
+        .flat_map(|(role, writes)| grants(role, *writes))
+        .collect();
+    Ok(Plan {
+        found,
+        needed: VERSION,
+        steps,
+        grants,
+        roles: named,
+    })
 }
 
-/// The schema version; 0 if there are no tables. Fails if they do not match this binary's migrations.
+/// The schema version; 0 if there are no tables. Fails if they do not match this binary's
+/// migrations.
 async fn found(transaction: &Transaction<'_>) -> Result<i32, ArchiveError> {
     if !transaction.value::<bool>(THERE, &[]).await? {
         return Ok(0);
@@ -182,15 +218,20 @@ async fn found(transaction: &Transaction<'_>) -> Result<i32, ArchiveError> {
     for row in transaction.query(APPLIED, &[]).await? {
         newest = column(&row, 0)?;
         let checksum: &[u8] = column(&row, 1)?;
-        if MIGRATIONS.iter().any(|own| own.version == newest && own.checksum() != checksum) {
-            let message =
-                format!("migration {newest} of the archive was applied with another content than this binary's");
+        if MIGRATIONS
+            .iter()
+            .any(|own| own.version == newest && own.checksum() != checksum)
+        {
+            let message = format!(
+                "migration {newest} of the archive was applied with another content than this binary's"
+            );
             return Err(ErrorKind::Schema.error(message));
         }
     }
     if newest > VERSION {
-        let message =
-            format!("the archive has schema version {newest}, this binary knows up to {VERSION}; run a newer binary");
+        let message = format!(
+            "the archive has schema version {newest}, this binary knows up to {VERSION}; run a newer binary"
+        );
         return Err(ErrorKind::Schema.error(message));
     }
     if newest == VERSION {
@@ -202,15 +243,35 @@ async fn found(transaction: &Transaction<'_>) -> Result<i32, ArchiveError> {
 /// A dropped table has lost its rows, and no migration brings them back.
 async fn check_tables(transaction: &Transaction<'_>) -> Result<(), ArchiveError> {
     let tables = [Table::ALL.map(Table::name).as_slice(), &OTHER_TABLES].concat();
-    let absent = transaction.query(ABSENT, &[(&tables, Type::TEXT_ARRAY)]).await?;
-    let name = |row| Ok(format!("table consigner.{} is missing", column::<&str>(row, 0)?));
-    let absent = absent.iter().map(name).collect::<Result<Vec<_>, ArchiveError>>()?;
-    if absent.is_empty() { Ok(()) } else { Err(ArchiveError::damaged(&absent.join(", "))) }
+    let absent = transaction
+        .query(ABSENT, &[(&tables, Type::TEXT_ARRAY)])
+        .await?;
+    let name = |row| {
+        Ok(format!(
+            "table consigner.{} is missing",
+            column::<&str>(row, 0)?
+        ))
+    };
+    let absent = absent
+        .iter()
+        .map(name)
+        .collect::<Result<Vec<_>, ArchiveError>>()?;
+    if absent.is_empty() {
+        Ok(())
+    } else {
+        Err(ArchiveError::damaged(&absent.join(", ")))
+    }
 }
 
-async fn check_roles(transaction: &Transaction<'_>, named: &[(String, bool)]) -> Result<(), ArchiveError> {
+async fn check_roles(
+    transaction: &Transaction<'_>,
+    named: &[(String, bool)],
+) -> Result<(), ArchiveError> {
     let names: Vec<&str> = named.iter().map(|(role, _)| role.as_str()).collect();
-    for row in transaction.query(ROLES, &[(&names, Type::TEXT_ARRAY)]).await? {
+    for row in transaction
+        .query(ROLES, &[(&names, Type::TEXT_ARRAY)])
+        .await?
+    {
         let role: String = column(&row, 0)?;
         let exists: bool = column(&row, 1)?;
         let is_too_powerful: bool = column(&row, 2)?;
@@ -233,27 +294,42 @@ async fn check_roles(transaction: &Transaction<'_>, named: &[(String, bool)]) ->
 /// Grants exactly these rights: the role's earlier ones are revoked first.
 fn grants(role: &str, writes: bool) -> Vec<String> {
     let role = quoted(role);
-    let listed =
-        |tables: &[&str]| tables.iter().map(|table| format!("consigner.{table}")).collect::<Vec<_>>().join(", ");
+    let listed = |tables: &[&str]| {
+        tables
+            .iter()
+            .map(|table| format!("consigner.{table}"))
+            .collect::<Vec<_>>()
+            .join(", ")
+    };
     let rows = Table::ALL.map(Table::name);
     let tables = [rows.as_slice(), &OTHER_TABLES].concat();
     let mut statements: Vec<String> = Vec::new();
     for schema in ["consigner"].iter().chain(VIEW_SCHEMAS) {
         statements.push(format!("REVOKE ALL ON SCHEMA {schema} FROM {role}"));
-        statements.push(format!("REVOKE ALL ON ALL TABLES IN SCHEMA {schema} FROM {role}"));
+        statements.push(format!(
+            "REVOKE ALL ON ALL TABLES IN SCHEMA {schema} FROM {role}"
+        ));
     }
     statements.extend([
         format!("REVOKE ALL ON FUNCTION consigner.ensure_partitions(bigint) FROM {role}"),
         format!("GRANT USAGE ON SCHEMA consigner TO {role}"),
-        format!("GRANT SELECT ON {}, {} TO {role}", listed(&tables), listed(&ABOUT)),
+        format!(
+            "GRANT SELECT ON {}, {} TO {role}",
+            listed(&tables),
+            listed(&ABOUT)
+        ),
     ]);
     if writes {
         statements.push(format!("GRANT INSERT ON {} TO {role}", listed(&tables)));
-        statements.push(format!("GRANT EXECUTE ON FUNCTION consigner.ensure_partitions(bigint) TO {role}"));
+        statements.push(format!(
+            "GRANT EXECUTE ON FUNCTION consigner.ensure_partitions(bigint) TO {role}"
+        ));
     }
     for schema in VIEW_SCHEMAS {
         statements.push(format!("GRANT USAGE ON SCHEMA {schema} TO {role}"));
-        statements.push(format!("GRANT SELECT ON ALL TABLES IN SCHEMA {schema} TO {role}"));
+        statements.push(format!(
+            "GRANT SELECT ON ALL TABLES IN SCHEMA {schema} TO {role}"
+        ));
     }
     statements
 }

@@ -1,10 +1,11 @@
-//! The archive: every decision of the cluster in a Postgres database, exactly once, chained in log order.
+//! The archive: every decision of the cluster in a Postgres database, exactly once, chained in log
+//! order.
 //!
-//! The chain in the table `batches` proves that no row is missing, altered or doubled. Each call is one transaction
-//! and leaves no session state behind, so it works through a pooler.
+//! The chain in the table `batches` proves that no row is missing, altered or doubled. Each call is
+//! one transaction and leaves no session state behind, so it works through a pooler.
 //!
-//! A call that misses its deadline closes the connection, and may or may not have taken effect. That is harmless: the
-//! head shows which, and writing the same rows again changes nothing.
+//! A call that misses its deadline closes the connection, and may or may not have taken effect.
+//! That is harmless: the head shows which, and writing the same rows again changes nothing.
 
 mod chain;
 mod classify;

@@ -1,4 +1,5 @@
-//! Converts between `u64` and the binary format of `numeric`: exact, and without a string per value.
+//! Converts between `u64` and the binary format of `numeric`: exact, and without a string per
+//! value.
 
 use std::error::Error;
 
@@ -48,7 +49,9 @@ impl ToSql for Uint {
 
 impl<'a> FromSql<'a> for Uint {
     fn from_sql(_: &Type, raw: &'a [u8]) -> Result<Self, Box<dyn Error + Sync + Send>> {
-        let mut words = raw.chunks_exact(2).map(|word| u16::from_be_bytes([word[0], word[1]]));
+        let mut words = raw
+            .chunks_exact(2)
+            .map(|word| u16::from_be_bytes([word[0], word[1]]));
         let mut next = || words.next().ok_or("numeric: too short");
         let count = next()?;
         let weight = next()?.cast_signed();
@@ -57,14 +60,20 @@ impl<'a> FromSql<'a> for Uint {
         if sign != POSITIVE || scale != 0 || raw.len() != 8 + 2 * usize::from(count) {
             return Err("numeric: not an unsigned whole number".into());
         }
-        let places = if count == 0 { 0 } else { usize::try_from(weight)? + 1 };
+        let places = if count == 0 {
+            0
+        } else {
+            usize::try_from(weight)? + 1
+        };
         if places < usize::from(count) || places > 5 {
             return Err("numeric: more than 64 bits, or not whole".into());
         }
         let mut value = 0_u64;
         // Trailing zeros are not sent.
         for digit in words.chain(std::iter::repeat(0)).take(places) {
-            let next = value.checked_mul(BASE).and_then(|value| value.checked_add(u64::from(digit)));
+            let next = value
+                .checked_mul(BASE)
+                .and_then(|value| value.checked_add(u64::from(digit)));
             value = next.ok_or("numeric: more than 64 bits")?;
         }
         Ok(Self(value))
@@ -82,7 +91,10 @@ mod tests {
 
     fn encoded(value: u64) -> Vec<u8> {
         let mut out = BytesMut::new();
-        assert!(matches!(Uint(value).to_sql(&Type::NUMERIC, &mut out).unwrap(), IsNull::No));
+        assert!(matches!(
+            Uint(value).to_sql(&Type::NUMERIC, &mut out).unwrap(),
+            IsNull::No
+        ));
         out.to_vec()
     }
 
@@ -103,13 +115,24 @@ mod tests {
 
     #[test]
     fn the_bytes_are_those_of_postgres() {
-        // SELECT numeric_send(10000): one digit, weight 1; zeros at the end are left out by the server.
-        assert_eq!(Uint::from_sql(&Type::NUMERIC, &[0, 1, 0, 1, 0, 0, 0, 0, 0, 1]).unwrap(), Uint(10_000));
+        // SELECT numeric_send(10000): one digit, weight 1; zeros at the end are left out by the
+        // server.
+        assert_eq!(
+            Uint::from_sql(&Type::NUMERIC, &[0, 1, 0, 1, 0, 0, 0, 0, 0, 1]).unwrap(),
+            Uint(10_000)
+        );
         assert_eq!(encoded(0), [0; 8]);
         assert_eq!(encoded(12_345), [0, 2, 0, 1, 0, 0, 0, 0, 0, 1, 9, 41]);
-        for bad in [&[0, 0][..], &[0, 1, 0, 0, 0x40, 0, 0, 0, 0, 1], &[0, 1, 0, 5, 0, 0, 0, 0, 0, 1]] {
+        for bad in [
+            &[0, 0][..],
+            &[0, 1, 0, 0, 0x40, 0, 0, 0, 0, 1],
+            &[0, 1, 0, 5, 0, 0, 0, 0, 0, 1],
+        ] {
             assert!(Uint::from_sql(&Type::NUMERIC, bad).is_err());
         }
-        assert_eq!(Uint::from_sql(&Type::NUMERIC, &encoded(u64::MAX)).unwrap(), Uint(u64::MAX));
+        assert_eq!(
+            Uint::from_sql(&Type::NUMERIC, &encoded(u64::MAX)).unwrap(),
+            Uint(u64::MAX)
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! Converts a change to table columns and back.
 //!
-//! A signature is stored as columns alone, so that SQL users and the verifier see the same. Every other change is also
-//! kept byte for byte, and its columns are checked against those bytes.
+//! A signature is stored as columns alone, so that SQL users and the verifier see the same. Every
+//! other change is also kept byte for byte, and its columns are checked against those bytes.
 
 use consigner_rules::codec;
 use consigner_rules::command::{Floor, HighWatermark, HistoryImport};
@@ -149,7 +149,11 @@ impl Marks {
     /// The values of a restore's floor.
     #[must_use]
     pub const fn of_floor(floor: &Floor) -> Self {
-        Self { slot: Some(floor.slot), source_epoch: Some(floor.source), target_epoch: Some(floor.target) }
+        Self {
+            slot: Some(floor.slot),
+            source_epoch: Some(floor.source),
+            target_epoch: Some(floor.target),
+        }
     }
 }
 
@@ -172,33 +176,74 @@ impl Projection {
     #[must_use]
     pub fn of(change: &Change) -> Self {
         let (events, columns) = match change {
-            Change::Signed { public_key, duty, signing_root, peer } => {
+            Change::Signed {
+                public_key,
+                duty,
+                signing_root,
+                peer,
+            } => {
                 return Self::Signed(asked(public_key, duty, signing_root, peer, None));
             }
-            Change::SignedVia { public_key, duty, signing_root, peer, node } => {
+            Change::SignedVia {
+                public_key,
+                duty,
+                signing_root,
+                peer,
+                node,
+            } => {
                 return Self::Signed(asked(public_key, duty, signing_root, peer, Some(*node)));
             }
-            Change::Refused { public_key, duty, signing_root, peer, violation } => {
-                return refused(change, asked(public_key, duty, signing_root, peer, None), violation);
+            Change::Refused {
+                public_key,
+                duty,
+                signing_root,
+                peer,
+                violation,
+            } => {
+                return refused(
+                    change,
+                    asked(public_key, duty, signing_root, peer, None),
+                    violation,
+                );
             }
-            Change::RefusedVia { public_key, duty, signing_root, peer, violation, node } => {
-                return refused(change, asked(public_key, duty, signing_root, peer, Some(*node)), violation);
+            Change::RefusedVia {
+                public_key,
+                duty,
+                signing_root,
+                peer,
+                violation,
+                node,
+            } => {
+                return refused(
+                    change,
+                    asked(public_key, duty, signing_root, peer, Some(*node)),
+                    violation,
+                );
             }
-            Change::DataKeyAdded(id) => (Events::Key, event("data_key_added").about(hex::encode(id))),
-            Change::DataKeyRemoved(id) => (Events::Key, event("data_key_removed").about(hex::encode(id))),
+            Change::DataKeyAdded(id) => {
+                (Events::Key, event("data_key_added").about(hex::encode(id)))
+            }
+            Change::DataKeyRemoved(id) => (
+                Events::Key,
+                event("data_key_removed").about(hex::encode(id)),
+            ),
             Change::KeysResealed { data_key, keys } => {
                 let about = format!("{keys} keys under {}", hex::encode(data_key));
                 (Events::Key, event("keys_resealed").about(about))
             }
             Change::KeyAdded(key) => (Events::Key, event("key_added").key(*key)),
             Change::KeyRemoved(key) => (Events::Key, event("key_removed").key(*key)),
-            Change::HistoryMerged(history) => {
-                (Events::Key, event("history_merged").key(history.public_key).marks(Marks::of_history(history)))
-            }
+            Change::HistoryMerged(history) => (
+                Events::Key,
+                event("history_merged")
+                    .key(history.public_key)
+                    .marks(Marks::of_history(history)),
+            ),
             Change::HighWatermarkSet(limit) => (Events::Policy, high_watermark(limit.as_ref())),
-            Change::PolicyRenewed(version) => {
-                (Events::Policy, event("policy_renewed").about(format!("version {version}")))
-            }
+            Change::PolicyRenewed(version) => (
+                Events::Policy,
+                event("policy_renewed").about(format!("version {version}")),
+            ),
             Change::TokenAdded { id, name } => (Events::Policy, token("token_added", id, name)),
             Change::TokenRevoked { id, name } => (Events::Policy, token("token_revoked", id, name)),
             Change::ClusterInitialised(identity) => {
@@ -206,42 +251,86 @@ impl Projection {
                 (Events::Cluster, event("cluster_initialised").about(about))
             }
             Change::AuditAnchored(anchor) => {
-                let about = format!("line {}, hash {}", anchor.sequence, hex::encode(anchor.hash));
-                (Events::Cluster, event("audit_anchored").node(anchor.node).about(about))
+                let about = format!(
+                    "line {}, hash {}",
+                    anchor.sequence,
+                    hex::encode(anchor.hash)
+                );
+                (
+                    Events::Cluster,
+                    event("audit_anchored").node(anchor.node).about(about),
+                )
             }
-            Change::RulesRaised(version) => {
-                (Events::Cluster, event("rules_raised").about(format!("version {version}")))
+            Change::RulesRaised(version) => (
+                Events::Cluster,
+                event("rules_raised").about(format!("version {version}")),
+            ),
+            Change::JoinTokenAdded { id, node } => {
+                (Events::Cluster, join_token("join_token_added", id, *node))
             }
-            Change::JoinTokenAdded { id, node } => (Events::Cluster, join_token("join_token_added", id, *node)),
-            Change::JoinTokenRevoked { id, node } => (Events::Cluster, join_token("join_token_revoked", id, *node)),
-            Change::NodeAdmitted { node, name, incarnation: _ } => {
-                (Events::Cluster, event("node_admitted").node(*node).about(name))
+            Change::JoinTokenRevoked { id, node } => {
+                (Events::Cluster, join_token("join_token_revoked", id, *node))
             }
+            Change::NodeAdmitted {
+                node,
+                name,
+                incarnation: _,
+            } => (
+                Events::Cluster,
+                event("node_admitted").node(*node).about(name),
+            ),
             Change::NodeRetired { node } => (Events::Cluster, event("node_retired").node(*node)),
-            Change::Resumed(floor) => (Events::Cluster, event("resumed").marks(Marks::of_floor(floor))),
-            // Floors have always had these two kinds, and the view `low_watermarks` finds them by those.
+            Change::Resumed(floor) => (
+                Events::Cluster,
+                event("resumed").marks(Marks::of_floor(floor)),
+            ),
+            // Floors have always had these two kinds, and the view `low_watermarks` finds them by
+            // those.
             Change::FloorSet { public_key, floor } => {
                 let (events, event) = match public_key {
                     Some(key) => (Events::Key, event("history_merged").key(*key)),
                     None => (Events::Cluster, event("resumed")),
                 };
-                (events, event.about(format!("floor set {}", floor.cause)).marks(Marks::of_floor(&floor.marks)))
+                (
+                    events,
+                    event
+                        .about(format!("floor set {}", floor.cause))
+                        .marks(Marks::of_floor(&floor.marks)),
+                )
             }
             Change::KeyFloorsCorrected { limit, justified } => {
-                let marks = Marks { source_epoch: *justified, ..Marks::of_floor(limit) };
+                let marks = Marks {
+                    source_epoch: *justified,
+                    ..Marks::of_floor(limit)
+                };
                 (Events::Cluster, event("key_floors_corrected").marks(marks))
             }
         };
-        Self::Event(events, EventColumns { content: codec::encode(change), ..columns })
+        Self::Event(
+            events,
+            EventColumns {
+                content: codec::encode(change),
+                ..columns
+            },
+        )
     }
 
     /// The table that it belongs to.
     #[must_use]
     pub const fn table(&self) -> Table {
         match self {
-            Self::Signed(SignedColumns { duty: AgreedDuty::Block { .. }, .. }) => Table::Blocks,
-            Self::Signed(SignedColumns { duty: AgreedDuty::Attestation { .. }, .. }) => Table::Attestations,
-            Self::Signed(SignedColumns { duty: AgreedDuty::VoluntaryExit { .. }, .. }) => Table::Exits,
+            Self::Signed(SignedColumns {
+                duty: AgreedDuty::Block { .. },
+                ..
+            }) => Table::Blocks,
+            Self::Signed(SignedColumns {
+                duty: AgreedDuty::Attestation { .. },
+                ..
+            }) => Table::Attestations,
+            Self::Signed(SignedColumns {
+                duty: AgreedDuty::VoluntaryExit { .. },
+                ..
+            }) => Table::Exits,
             Self::Refused(_) => Table::Refusals,
             Self::Event(Events::Key, _) => Table::KeyEvents,
             Self::Event(Events::Policy, _) => Table::PolicyEvents,
@@ -266,42 +355,102 @@ impl Projection {
             Self::Refused(refused) => &refused.content,
             Self::Event(_, event) => &event.content,
         };
-        let change: Change = codec::decode(content).map_err(|error| ProjectionError::Content(error.to_string()))?;
-        if Self::of(&change) == *self { Ok(change) } else { Err(ProjectionError::Columns) }
+        let change: Change =
+            codec::decode(content).map_err(|error| ProjectionError::Content(error.to_string()))?;
+        if Self::of(&change) == *self {
+            Ok(change)
+        } else {
+            Err(ProjectionError::Columns)
+        }
     }
 }
 
 fn signed_change(signed: &SignedColumns) -> Result<Change, ProjectionError> {
-    let SignedColumns { public_key, duty, signing_root, node, .. } = *signed;
+    let SignedColumns {
+        public_key,
+        duty,
+        signing_root,
+        node,
+        ..
+    } = *signed;
     let peer = unescape(&signed.peer).ok_or(ProjectionError::Text)?;
     Ok(match node {
-        Some(node) => Change::SignedVia { public_key, duty, signing_root, peer, node },
-        None => Change::Signed { public_key, duty, signing_root, peer },
+        Some(node) => Change::SignedVia {
+            public_key,
+            duty,
+            signing_root,
+            peer,
+            node,
+        },
+        None => Change::Signed {
+            public_key,
+            duty,
+            signing_root,
+            peer,
+        },
     })
 }
 
-fn asked(public_key: &PublicKey, duty: &AgreedDuty, root: &Root, peer: &str, node: Option<u64>) -> SignedColumns {
+fn asked(
+    public_key: &PublicKey,
+    duty: &AgreedDuty,
+    root: &Root,
+    peer: &str,
+    node: Option<u64>,
+) -> SignedColumns {
     let peer = escape(peer).into_owned();
-    SignedColumns { public_key: *public_key, duty: *duty, signing_root: *root, peer, node }
+    SignedColumns {
+        public_key: *public_key,
+        duty: *duty,
+        signing_root: *root,
+        peer,
+        node,
+    }
 }
 
 fn refused(change: &Change, asked: SignedColumns, violation: &Violation) -> Projection {
     let none = Marks::default();
     let (kind, marks) = match asked.duty {
-        AgreedDuty::Block { slot } => ("block", Marks { slot: Some(slot), ..none }),
-        AgreedDuty::Attestation { source_epoch, target_epoch } => {
-            ("attestation", Marks { source_epoch: Some(source_epoch), target_epoch: Some(target_epoch), ..none })
-        }
+        AgreedDuty::Block { slot } => (
+            "block",
+            Marks {
+                slot: Some(slot),
+                ..none
+            },
+        ),
+        AgreedDuty::Attestation {
+            source_epoch,
+            target_epoch,
+        } => (
+            "attestation",
+            Marks {
+                source_epoch: Some(source_epoch),
+                target_epoch: Some(target_epoch),
+                ..none
+            },
+        ),
         AgreedDuty::VoluntaryExit { .. } => ("exit", none),
     };
     let content = codec::encode(change);
-    Projection::Refused(RefusedColumns { asked, kind: kind.to_owned(), marks, reason: violation.to_string(), content })
+    Projection::Refused(RefusedColumns {
+        asked,
+        kind: kind.to_owned(),
+        marks,
+        reason: violation.to_string(),
+        content,
+    })
 }
 
 fn high_watermark(limit: Option<&HighWatermark>) -> EventColumns {
     let event = event("high_watermark_set");
-    let Some(HighWatermark { epoch, slot }) = limit.copied() else { return event.about("none") };
-    event.marks(Marks { slot: Some(slot), source_epoch: Some(epoch), target_epoch: Some(epoch) })
+    let Some(HighWatermark { epoch, slot }) = limit.copied() else {
+        return event.about("none");
+    };
+    event.marks(Marks {
+        slot: Some(slot),
+        source_epoch: Some(epoch),
+        target_epoch: Some(epoch),
+    })
 }
 
 fn token(kind: &'static str, id: &[u8; 8], name: &str) -> EventColumns {
@@ -313,20 +462,32 @@ fn join_token(kind: &'static str, id: &[u8; 8], node: u64) -> EventColumns {
 }
 
 fn event(kind: &str) -> EventColumns {
-    EventColumns { kind: kind.to_owned(), ..EventColumns::default() }
+    EventColumns {
+        kind: kind.to_owned(),
+        ..EventColumns::default()
+    }
 }
 
 impl EventColumns {
     fn key(self, public_key: PublicKey) -> Self {
-        Self { public_key: Some(public_key), ..self }
+        Self {
+            public_key: Some(public_key),
+            ..self
+        }
     }
 
     fn node(self, node: u64) -> Self {
-        Self { node: Some(node), ..self }
+        Self {
+            node: Some(node),
+            ..self
+        }
     }
 
     fn about(self, subject: impl AsRef<str>) -> Self {
-        Self { subject: escape(subject.as_ref()).into_owned(), ..self }
+        Self {
+            subject: escape(subject.as_ref()).into_owned(),
+            ..self
+        }
     }
 
     fn marks(self, marks: Marks) -> Self {

@@ -1,6 +1,7 @@
 //! Reads rows and gaps back, in log order and in whole entries.
 //!
-//! Each call is one read-only transaction on one snapshot. Only [`super::verify`] proves that nothing is missing.
+//! Each call is one read-only transaction on one snapshot. Only [`super::verify`] proves that
+//! nothing is missing.
 
 use consigner_rules::archive::ArchiveRow;
 use serde::Serialize;
@@ -34,8 +35,8 @@ pub struct Gap {
 }
 
 impl Archive {
-    /// The first rows of the entries `(after, upto]`, in log order: whole entries with at most `max` rows, but at least
-    /// one entry. Empty only if the range has no rows.
+    /// The first rows of the entries `(after, upto]`, in log order: whole entries with at most
+    /// `max` rows, but at least one entry. Empty only if the range has no rows.
     pub async fn rows_after(
         &mut self,
         cluster: &ArchivedCluster,
@@ -63,7 +64,10 @@ pub(super) fn unsigned(number: i64) -> Result<u64, ArchiveError> {
     u64::try_from(number).map_err(|_| ArchiveError::content("a number is below zero"))
 }
 
-pub(super) async fn gaps(transaction: &Transaction<'_>, cluster: i32) -> Result<Vec<Gap>, ArchiveError> {
+pub(super) async fn gaps(
+    transaction: &Transaction<'_>,
+    cluster: i32,
+) -> Result<Vec<Gap>, ArchiveError> {
     let rows = transaction.query(GAPS, &[(&cluster, Type::INT4)]).await?;
     let gap = |row| {
         Ok(Gap {
@@ -81,7 +85,11 @@ pub(super) async fn gaps(transaction: &Transaction<'_>, cluster: i32) -> Result<
 /// Cluster number, after, upto.
 pub(super) type Range = (i32, i64, i64);
 
-async fn entries(transaction: &Transaction<'_>, range: Range, max: usize) -> Result<Vec<ArchiveRow>, ArchiveError> {
+async fn entries(
+    transaction: &Transaction<'_>,
+    range: Range,
+    max: usize,
+) -> Result<Vec<ArchiveRow>, ArchiveError> {
     let mut found = first(transaction, range, Some(max.saturating_add(1))).await?;
     if let Some(cut) = found.get(max).map(|row| row.index) {
         // The last entry may have more rows than were read.
@@ -103,8 +111,12 @@ async fn first(
     max: Option<usize>,
 ) -> Result<Vec<Stored>, ArchiveError> {
     let most = max.map(|max| i64::try_from(max).unwrap_or(i64::MAX));
-    let values: [Parameter<'_>; 4] =
-        [(&cluster, Type::INT4), (&after, Type::INT8), (&upto, Type::INT8), (&most, Type::INT8)];
+    let values: [Parameter<'_>; 4] = [
+        (&cluster, Type::INT4),
+        (&after, Type::INT8),
+        (&upto, Type::INT8),
+        (&most, Type::INT8),
+    ];
     let mut found = Vec::new();
     for table in Table::ALL {
         let question = format!(

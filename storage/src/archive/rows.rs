@@ -1,6 +1,7 @@
 //! Turns a table row back into the [`ArchiveRow`] that was written.
 //!
-//! The column `content` is never trusted alone: a change is accepted only if every other column agrees with it.
+//! The column `content` is never trusted alone: a change is accepted only if every other column
+//! agrees with it.
 
 use consigner_rules::archive::ArchiveRow;
 use consigner_rules::{AgreedDuty, Change, PublicKey, Root, codec};
@@ -10,7 +11,9 @@ use tokio_postgres::types::FromSql;
 
 use super::ArchiveError;
 use super::numeric::Uint;
-use super::project::{EventColumns, Events, Marks, Projection, ProjectionError, RefusedColumns, SignedColumns, Table};
+use super::project::{
+    EventColumns, Events, Marks, Projection, ProjectionError, RefusedColumns, SignedColumns, Table,
+};
 use super::session::{column, fixed};
 
 /// The columns before the table's own: log index, ordinal, time, and the validator's id and key.
@@ -53,7 +56,13 @@ impl Stored {
         let index = column(row, 0)?;
         let ordinal = column(row, 1)?;
         let proposed_at_ms = column(row, 2)?;
-        Ok(Self { table, index, ordinal, proposed_at_ms, change: change(table, row) })
+        Ok(Self {
+            table,
+            index,
+            ordinal,
+            proposed_at_ms,
+            change: change(table, row),
+        })
     }
 
     pub(super) const fn place(&self) -> (i64, i32) {
@@ -65,19 +74,31 @@ impl Stored {
         let below = |_| RowFault::Unreadable("its place is below zero".to_owned());
         let index = u64::try_from(self.index).map_err(below)?;
         let ordinal = u32::try_from(self.ordinal).map_err(below)?;
-        Ok(ArchiveRow { index, ordinal, proposed_at_ms: self.proposed_at_ms.cast_unsigned(), change: self.change? })
+        Ok(ArchiveRow {
+            index,
+            ordinal,
+            proposed_at_ms: self.proposed_at_ms.cast_unsigned(),
+            change: self.change?,
+        })
     }
 
-    /// The row as it was archived, for callers that do not verify: a defect is an error that names its position.
+    /// The row as it was archived, for callers that do not verify: a defect is an error that names
+    /// its position.
     pub(super) fn checked(self) -> Result<ArchiveRow, ArchiveError> {
-        let place = format!("{}, log index {}, place {}", self.table.name(), self.index, self.ordinal);
-        self.archived()
-            .map_err(|fault| ArchiveError::content(format!("{place}: {fault}; run `consigner archive verify`")))
+        let place = format!(
+            "{}, log index {}, place {}",
+            self.table.name(),
+            self.index,
+            self.ordinal
+        );
+        self.archived().map_err(|fault| {
+            ArchiveError::content(format!("{place}: {fault}; run `consigner archive verify`"))
+        })
     }
 }
 
-/// The query for the rows `t` of this table, without its conditions. The key comes from a subquery, because a join
-/// could lose the index's order.
+/// The query for the rows `t` of this table, without its conditions. The key comes from a subquery,
+/// because a join could lose the index's order.
 pub(super) fn select(table: Table) -> String {
     format!(
         "SELECT t.log_index, t.ordinal, t.proposed_at_ms, t.validator,
@@ -116,12 +137,18 @@ fn change(table: Table, row: &Row) -> Result<Change, RowFault> {
         Table::Attestations => {
             let source_epoch = number(3)?;
             let target_epoch = number(4)?;
-            Projection::Signed(signed(AgreedDuty::Attestation { source_epoch, target_epoch })?)
+            Projection::Signed(signed(AgreedDuty::Attestation {
+                source_epoch,
+                target_epoch,
+            })?)
         }
         Table::Exits => {
             let epoch = number(3)?;
             let validator_index = number(4)?;
-            Projection::Signed(signed(AgreedDuty::VoluntaryExit { epoch, validator_index })?)
+            Projection::Signed(signed(AgreedDuty::VoluntaryExit {
+                epoch,
+                validator_index,
+            })?)
         }
         Table::Refusals => refused(row, public_key)?,
         Table::KeyEvents => event(Events::Key, row, public_key)?,
@@ -140,11 +167,22 @@ fn public_key(row: &Row) -> Result<Option<PublicKey>, RowFault> {
     }
 }
 
-fn asked(row: &Row, public_key: Option<PublicKey>, duty: AgreedDuty) -> Result<SignedColumns, RowFault> {
-    let public_key = public_key.ok_or_else(|| RowFault::Unreadable("it names no validator".to_owned()))?;
+fn asked(
+    row: &Row,
+    public_key: Option<PublicKey>,
+    duty: AgreedDuty,
+) -> Result<SignedColumns, RowFault> {
+    let public_key =
+        public_key.ok_or_else(|| RowFault::Unreadable("it names no validator".to_owned()))?;
     let signing_root = Root(fixed(row, FIRST)?);
     let peer = own(row, 1)?;
-    Ok(SignedColumns { public_key, duty, signing_root, peer, node: node(row)? })
+    Ok(SignedColumns {
+        public_key,
+        duty,
+        signing_root,
+        peer,
+        node: node(row)?,
+    })
 }
 
 fn node(row: &Row) -> Result<Option<u64>, RowFault> {
@@ -153,25 +191,46 @@ fn node(row: &Row) -> Result<Option<u64>, RowFault> {
 
 fn marks(row: &Row) -> Result<Marks, RowFault> {
     let mark = |place| own::<Option<Uint>>(row, place).map(|number| number.map(|number| number.0));
-    Ok(Marks { slot: mark(3)?, source_epoch: mark(4)?, target_epoch: mark(5)? })
+    Ok(Marks {
+        slot: mark(3)?,
+        source_epoch: mark(4)?,
+        target_epoch: mark(5)?,
+    })
 }
 
-/// Only the content has the whole duty (an exit has fields without a column here); everything else must agree with it.
+/// Only the content has the whole duty (an exit has fields without a column here); everything else
+/// must agree with it.
 fn refused(row: &Row, public_key: Option<PublicKey>) -> Result<Projection, RowFault> {
     let content: Vec<u8> = own(row, 6)?;
     let decoded: Result<Change, _> = codec::decode(&content);
     let change = decoded.map_err(|error| ProjectionError::Content(error.to_string()))?;
-    let duty = change.refused().map(|refused| refused.duty).ok_or(ProjectionError::Columns)?;
+    let duty = change
+        .refused()
+        .map(|refused| refused.duty)
+        .ok_or(ProjectionError::Columns)?;
     let asked = asked(row, public_key, duty)?;
     let kind = own(row, 7)?;
     let reason = own(row, 8)?;
-    Ok(Projection::Refused(RefusedColumns { asked, kind, marks: marks(row)?, reason, content }))
+    Ok(Projection::Refused(RefusedColumns {
+        asked,
+        kind,
+        marks: marks(row)?,
+        reason,
+        content,
+    }))
 }
 
 fn event(events: Events, row: &Row, public_key: Option<PublicKey>) -> Result<Projection, RowFault> {
     let kind = own(row, 0)?;
     let subject = own(row, 1)?;
     let content = own(row, 6)?;
-    let columns = EventColumns { kind, public_key, node: node(row)?, subject, marks: marks(row)?, content };
+    let columns = EventColumns {
+        kind,
+        public_key,
+        node: node(row)?,
+        subject,
+        marks: marks(row)?,
+        content,
+    };
     Ok(Projection::Event(events, columns))
 }

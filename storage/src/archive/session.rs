@@ -11,8 +11,9 @@ use tokio_postgres::{Error, IsolationLevel, Row};
 use super::classify::query_error;
 use super::{Archive, ArchiveError};
 
-/// Settings are local to the transaction, because a pooler may give the next one to another server process. The commit
-/// is synchronous, because the cluster's cursor moves as soon as it is reported.
+/// Settings are local to the transaction, because a pooler may give the next one to another server
+/// process. The commit is synchronous, because the cluster's cursor moves as soon as it is
+/// reported.
 const LIMITS: &str = "SELECT set_config('statement_timeout', $1, true), set_config('lock_timeout', $1, true),
     set_config('idle_in_transaction_session_timeout', $1, true),
     set_config('synchronous_commit',
@@ -37,8 +38,12 @@ struct Deadline {
 }
 
 impl Deadline {
-    /// Closes the connection when the time is up: nobody knows what the server is still doing on it.
-    async fn run<T>(&self, statement: impl Future<Output = Result<T, Error>>) -> Result<T, ArchiveError> {
+    /// Closes the connection when the time is up: nobody knows what the server is still doing on
+    /// it.
+    async fn run<T>(
+        &self,
+        statement: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, ArchiveError> {
         let end = self.end.unwrap_or_else(|| Instant::now() + self.limit);
         let Ok(answer) = timeout_at(end, statement).await else {
             self.connection.abort();
@@ -50,29 +55,54 @@ impl Deadline {
 
 impl Archive {
     /// Does not ask for write access, so that an operator's `default_transaction_read_only` holds.
-    pub(super) async fn begin(&mut self, what: &'static str) -> Result<Transaction<'_>, ArchiveError> {
+    pub(super) async fn begin(
+        &mut self,
+        what: &'static str,
+    ) -> Result<Transaction<'_>, ArchiveError> {
         self.start(what, false).await
     }
 
     /// Begins a read-only transaction on one snapshot.
-    pub(super) async fn begin_read(&mut self, what: &'static str) -> Result<Transaction<'_>, ArchiveError> {
+    pub(super) async fn begin_read(
+        &mut self,
+        what: &'static str,
+    ) -> Result<Transaction<'_>, ArchiveError> {
         self.start(what, true).await
     }
 
-    async fn start(&mut self, what: &'static str, read_only: bool) -> Result<Transaction<'_>, ArchiveError> {
+    async fn start(
+        &mut self,
+        what: &'static str,
+        read_only: bool,
+    ) -> Result<Transaction<'_>, ArchiveError> {
         let limit = self.deadline;
         let connection = self.session.abort_handle();
-        let deadline = Deadline { what, limit, end: Some(Instant::now() + limit), connection };
+        let deadline = Deadline {
+            what,
+            limit,
+            end: Some(Instant::now() + limit),
+            connection,
+        };
         let builder = self.session.client.build_transaction();
         let builder = if read_only {
-            builder.isolation_level(IsolationLevel::RepeatableRead).read_only(true)
+            builder
+                .isolation_level(IsolationLevel::RepeatableRead)
+                .read_only(true)
         } else {
             builder.isolation_level(IsolationLevel::ReadCommitted)
         };
-        let transaction = Transaction { inner: deadline.run(builder.start()).await?, deadline };
+        let transaction = Transaction {
+            inner: deadline.run(builder.start()).await?,
+            deadline,
+        };
         // To the server 0 means no limit, and it takes 31 bits at most.
-        let milliseconds = limit.as_millis().clamp(1, i32::MAX.cast_unsigned().into()).to_string();
-        transaction.query(LIMITS, &[(&milliseconds, Type::TEXT)]).await?;
+        let milliseconds = limit
+            .as_millis()
+            .clamp(1, i32::MAX.cast_unsigned().into())
+            .to_string();
+        transaction
+            .query(LIMITS, &[(&milliseconds, Type::TEXT)])
+            .await?;
         Ok(transaction)
     }
 }
@@ -85,8 +115,14 @@ impl Transaction<'_> {
     }
 
     /// Uses an unnamed statement: a pooler in transaction mode supports no others.
-    pub(super) async fn query(&self, sql: &str, parameters: &[Parameter<'_>]) -> Result<Vec<Row>, ArchiveError> {
-        self.deadline.run(self.inner.query_typed(sql, parameters)).await
+    pub(super) async fn query(
+        &self,
+        sql: &str,
+        parameters: &[Parameter<'_>],
+    ) -> Result<Vec<Row>, ArchiveError> {
+        self.deadline
+            .run(self.inner.query_typed(sql, parameters))
+            .await
     }
 
     /// The first column of a statement that always returns one row.
@@ -96,12 +132,22 @@ impl Transaction<'_> {
         parameters: &[Parameter<'_>],
     ) -> Result<T, ArchiveError> {
         let rows = self.query(sql, parameters).await?;
-        column(rows.first().ok_or_else(|| ArchiveError::content("an empty result"))?, 0)
+        column(
+            rows.first()
+                .ok_or_else(|| ArchiveError::content("an empty result"))?,
+            0,
+        )
     }
 
     /// Returns the number of rows changed.
-    pub(super) async fn execute(&self, sql: &str, parameters: &[Parameter<'_>]) -> Result<u64, ArchiveError> {
-        self.deadline.run(self.inner.execute_typed(sql, parameters)).await
+    pub(super) async fn execute(
+        &self,
+        sql: &str,
+        parameters: &[Parameter<'_>],
+    ) -> Result<u64, ArchiveError> {
+        self.deadline
+            .run(self.inner.execute_typed(sql, parameters))
+            .await
     }
 
     /// Runs any number of statements without parameters.
@@ -116,13 +162,20 @@ impl Transaction<'_> {
 
 pub(super) fn column<'a, T: FromSql<'a>>(row: &'a Row, place: usize) -> Result<T, ArchiveError> {
     row.try_get(place).map_err(|error| {
-        let why = error.source().map_or_else(|| error.to_string(), ToString::to_string);
-        ArchiveError::content(format!("{}: {why}", row.columns().get(place).map_or("?", |column| column.name())))
+        let why = error
+            .source()
+            .map_or_else(|| error.to_string(), ToString::to_string);
+        ArchiveError::content(format!(
+            "{}: {why}",
+            row.columns().get(place).map_or("?", |column| column.name())
+        ))
     })
 }
 
 /// A `bytea` column of a fixed length.
 pub(super) fn fixed<const N: usize>(row: &Row, place: usize) -> Result<[u8; N], ArchiveError> {
     let bytes: &[u8] = column(row, place)?;
-    bytes.try_into().map_err(|_| ArchiveError::content(format!("{} bytes where {N} should be", bytes.len())))
+    bytes
+        .try_into()
+        .map_err(|_| ArchiveError::content(format!("{} bytes where {N} should be", bytes.len())))
 }

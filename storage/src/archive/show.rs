@@ -29,7 +29,9 @@ async fn newest(
 ) -> Result<Vec<ArchiveRow>, ArchiveError> {
     let mut found = Vec::new();
     for table in Table::ALL {
-        let Some(conditions) = Conditions::of(table, cluster, question) else { continue };
+        let Some(conditions) = Conditions::of(table, cluster, question) else {
+            continue;
+        };
         let text = conditions.text(table);
         for row in transaction.query(&text, &conditions.parameters()).await? {
             found.push(Stored::of(table, &row)?);
@@ -37,7 +39,11 @@ async fn newest(
     }
     found.sort_by_key(Stored::place);
     let surplus = found.len().saturating_sub(question.max.min(SHOWN_MAX));
-    found.into_iter().skip(surplus).map(Stored::checked).collect()
+    found
+        .into_iter()
+        .skip(surplus)
+        .map(Stored::checked)
+        .collect()
 }
 
 /// The conditions of one table, with their values.
@@ -50,20 +56,32 @@ struct Conditions {
 impl Conditions {
     /// `None` if no row of this table can match.
     fn of(table: Table, cluster: i32, question: &RowFilter) -> Option<Self> {
-        if question.tables.as_ref().is_some_and(|tables| !tables.contains(&table)) {
+        if question
+            .tables
+            .as_ref()
+            .is_some_and(|tables| !tables.contains(&table))
+        {
             return None;
         }
-        let mut own = Self { texts: Vec::new(), values: Vec::new(), max: question.max.min(SHOWN_MAX) };
+        let mut own = Self {
+            texts: Vec::new(),
+            values: Vec::new(),
+            max: question.max.min(SHOWN_MAX),
+        };
         own.add("t.cluster = ?", cluster, Type::INT4);
         if let Some(key) = &question.public_key {
-            let text = "t.validator = (SELECT k.id FROM consigner.validators k WHERE k.public_key = ?)";
+            let text =
+                "t.validator = (SELECT k.id FROM consigner.validators k WHERE k.public_key = ?)";
             own.add(text, key.0.to_vec(), Type::BYTEA);
         }
         if let Some(since) = question.since_ms {
             own.add("t.proposed_at_ms >= ?", index_of(since), Type::INT8);
         }
         if let Some(client) = &question.client {
-            if matches!(table, Table::KeyEvents | Table::PolicyEvents | Table::ClusterEvents) {
+            if matches!(
+                table,
+                Table::KeyEvents | Table::PolicyEvents | Table::ClusterEvents
+            ) {
                 return None;
             }
             own.add("t.peer = ?", escape(client).into_owned(), Type::TEXT);
@@ -87,7 +105,9 @@ impl Conditions {
             Table::KeyEvents | Table::PolicyEvents | Table::ClusterEvents => return None,
         };
         for (name, range) in [(slot, &question.slots), (epoch, &question.epochs)] {
-            let (Some(name), Some(range)) = (name, range) else { continue };
+            let (Some(name), Some(range)) = (name, range) else {
+                continue;
+            };
             let first = self.value(Uint(*range.start()));
             let last = self.value(Uint(*range.end()));
             either.push(format!("{name} BETWEEN {first} AND {last}"));
@@ -106,16 +126,24 @@ impl Conditions {
 
     fn add(&mut self, text: &str, value: impl ToSql + Sync + Send + 'static, kind: Type) {
         self.values.push((Box::new(value), kind));
-        self.texts.push(text.replace('?', &format!("${}", self.values.len())));
+        self.texts
+            .push(text.replace('?', &format!("${}", self.values.len())));
     }
 
     fn text(&self, table: Table) -> String {
         let conditions = self.texts.join(" AND ");
         let order = "ORDER BY t.log_index DESC, t.ordinal DESC";
-        format!("{} WHERE {conditions} {order} LIMIT {}", select(table), self.max)
+        format!(
+            "{} WHERE {conditions} {order} LIMIT {}",
+            select(table),
+            self.max
+        )
     }
 
     fn parameters(&self) -> Vec<Parameter<'_>> {
-        self.values.iter().map(|(value, kind)| (&**value as &(dyn ToSql + Sync), kind.clone())).collect()
+        self.values
+            .iter()
+            .map(|(value, kind)| (&**value as &(dyn ToSql + Sync), kind.clone()))
+            .collect()
     }
 }

@@ -1,7 +1,7 @@
 //! The ids under which the database knows validators.
 //!
-//! They are looked up for each batch and never cached: behind a pooler the server can be replaced by a restored one
-//! that has numbered them differently.
+//! They are looked up for each batch and never cached: behind a pooler the server can be replaced
+//! by a restored one that has numbered them differently.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -14,7 +14,8 @@ use super::session::{Transaction, column, fixed};
 const KNOWN: &str = "SELECT public_key, id FROM consigner.validators WHERE public_key = ANY ($1)";
 
 /// Inserts in key order, so that two clusters that add the same validators cannot deadlock.
-const ADD: &str = "INSERT INTO consigner.validators (public_key) SELECT key FROM unnest($1::bytea[]) AS new (key)
+const ADD: &str =
+    "INSERT INTO consigner.validators (public_key) SELECT key FROM unnest($1::bytea[]) AS new (key)
     ORDER BY key ON CONFLICT (public_key) DO NOTHING";
 
 /// The id of every one of these validators; unknown ones are added.
@@ -26,9 +27,14 @@ pub(super) async fn validator_ids(
     for add in [false, true] {
         let keys: Vec<&[u8]> = missing.iter().map(|key| key.0.as_slice()).collect();
         if add {
-            transaction.query(ADD, &[(&keys, Type::BYTEA_ARRAY)]).await?;
+            transaction
+                .query(ADD, &[(&keys, Type::BYTEA_ARRAY)])
+                .await?;
         }
-        for row in transaction.query(KNOWN, &[(&keys, Type::BYTEA_ARRAY)]).await? {
+        for row in transaction
+            .query(KNOWN, &[(&keys, Type::BYTEA_ARRAY)])
+            .await?
+        {
             ids.insert(PublicKey(fixed(&row, 0)?), column(&row, 1)?);
         }
         missing.retain(|key| !ids.contains_key(*key));

@@ -1,4 +1,5 @@
-//! Verifies a database: streams its batches and the merged rows of all tables through the walk, in bounded memory.
+//! Verifies a database: streams its batches and the merged rows of all tables through the walk, in
+//! bounded memory.
 //!
 //! It reads one snapshot in a read-only transaction, so an exporter may keep writing.
 
@@ -21,34 +22,52 @@ use super::verify_report::{RowLocation, VerifyReport};
 use super::verify_walk::{Batch, Walk};
 use super::{Archive, ArchiveError, ArchivedCluster};
 
-/// Rows of one table that are fetched at one time; seven tables and some hundred bytes per row make a few megabytes.
+/// Rows of one table that are fetched at one time; seven tables and some hundred bytes per row make
+/// a few megabytes.
 const FETCHED: usize = 2_000;
 
 const WHAT: &str = "be verified";
 
-const BATCHES: &str = "SELECT after_index, last_index, rows, rows_after, chain_before, chain_after, gap
+const BATCHES: &str =
+    "SELECT after_index, last_index, rows, rows_after, chain_before, chain_after, gap
     FROM consigner.batches t";
 
-const TOTAL: &str = "SELECT coalesce(sum(rows), 0)::bigint FROM consigner.batches WHERE cluster = $1";
+const TOTAL: &str =
+    "SELECT coalesce(sum(rows), 0)::bigint FROM consigner.batches WHERE cluster = $1";
 
 const BASELINES: &str = "SELECT t.last_index, t.validator,
         (SELECT v.public_key FROM consigner.validators v WHERE v.id = t.validator),
         t.slot, t.source_epoch, t.target_epoch, t.content
     FROM consigner.baselines t";
 
-/// Verifies all rows of a cluster, up to the current end. `confirmed` is the replicated cursor, read before this call so
-/// that the archive cannot be behind it.
+/// Verifies all rows of a cluster, up to the current end. `confirmed` is the replicated cursor,
+/// read before this call so that the archive cannot be behind it.
 ///
-/// Faults are in the report; an error says nothing about the archive. The connection's deadline applies per statement.
+/// Faults are in the report; an error says nothing about the archive. The connection's deadline
+/// applies per statement.
 pub async fn verify(
     archive: &mut Archive,
     cluster: &ArchivedCluster,
     confirmed: Option<ArchiveCursor>,
     mut progress: impl FnMut(u64, u64),
 ) -> Result<VerifyReport, ArchiveError> {
-    let transaction = archive.begin_read(WHAT).await?.with_deadline_per_statement();
-    let total = unsigned(transaction.value(TOTAL, &[(&cluster.id, Type::INT4)]).await?)?;
-    let mut batches = Cursor::open(&transaction, cluster.id, "batches", BATCHES, "last_index, after_index").await?;
+    let transaction = archive
+        .begin_read(WHAT)
+        .await?
+        .with_deadline_per_statement();
+    let total = unsigned(
+        transaction
+            .value(TOTAL, &[(&cluster.id, Type::INT4)])
+            .await?,
+    )?;
+    let mut batches = Cursor::open(
+        &transaction,
+        cluster.id,
+        "batches",
+        BATCHES,
+        "last_index, after_index",
+    )
+    .await?;
     let mut rows = Rows::open(&transaction, cluster.id).await?;
     let mut walk = Walk::new(cluster, confirmed);
     while let Some(batch) = batches.next(batch).await? {
@@ -73,11 +92,22 @@ pub async fn verify(
 
 fn batch(row: &Row) -> Result<Batch, ArchiveError> {
     let number = |place| unsigned(column(row, place)?);
-    let end = ArchiveCursor { index: number(1)?, rows: number(3)?, chain: Root(fixed(row, 5)?) };
-    Ok(Batch { after: number(0)?, rows: number(2)?, chain_before: Root(fixed(row, 4)?), end, is_gap: column(row, 6)? })
+    let end = ArchiveCursor {
+        index: number(1)?,
+        rows: number(3)?,
+        chain: Root(fixed(row, 5)?),
+    };
+    Ok(Batch {
+        after: number(0)?,
+        rows: number(2)?,
+        chain_before: Root(fixed(row, 4)?),
+        end,
+        is_gap: column(row, 6)?,
+    })
 }
 
-/// A server-side cursor, fetched in parts. It ends with the transaction, so it works through a pooler.
+/// A server-side cursor, fetched in parts. It ends with the transaction, so it works through a
+/// pooler.
 struct Cursor<'t> {
     transaction: &'t Transaction<'t>,
     fetch: String,
@@ -95,12 +125,24 @@ impl<'t> Cursor<'t> {
         order: &str,
     ) -> Result<Self, ArchiveError> {
         let query = format!("{query} WHERE t.cluster = {cluster} ORDER BY {order}");
-        transaction.script(&format!("DECLARE consigner_{name} NO SCROLL CURSOR FOR {query}")).await?;
+        transaction
+            .script(&format!(
+                "DECLARE consigner_{name} NO SCROLL CURSOR FOR {query}"
+            ))
+            .await?;
         let fetch = format!("FETCH FORWARD {FETCHED} FROM consigner_{name}");
-        Ok(Self { transaction, fetch, rows: VecDeque::new(), is_exhausted: false })
+        Ok(Self {
+            transaction,
+            fetch,
+            rows: VecDeque::new(),
+            is_exhausted: false,
+        })
     }
 
-    async fn next<T>(&mut self, parse: impl Fn(&Row) -> Result<T, ArchiveError>) -> Result<Option<T>, ArchiveError> {
+    async fn next<T>(
+        &mut self,
+        parse: impl Fn(&Row) -> Result<T, ArchiveError>,
+    ) -> Result<Option<T>, ArchiveError> {
         if self.rows.is_empty() && !self.is_exhausted {
             self.rows = self.transaction.query(&self.fetch, &[]).await?.into();
             self.is_exhausted = self.rows.len() < FETCHED;
@@ -117,7 +159,14 @@ impl<'t> Rows<'t> {
         let mut tables = Vec::new();
         for table in Table::ALL {
             let query = select(table);
-            let cursor = Cursor::open(transaction, cluster, table.name(), &query, "t.log_index, t.ordinal").await?;
+            let cursor = Cursor::open(
+                transaction,
+                cluster,
+                table.name(),
+                &query,
+                "t.log_index, t.ordinal",
+            )
+            .await?;
             tables.push((table, cursor, None));
         }
         Ok(Self(tables))
@@ -130,27 +179,46 @@ impl<'t> Rows<'t> {
                 *next = cursor.next(|row| Stored::of(*table, row)).await?;
             }
         }
-        let candidates = self.0.iter_mut().map(|(_, _, next)| next).filter(|next| next.is_some());
+        let candidates = self
+            .0
+            .iter_mut()
+            .map(|(_, _, next)| next)
+            .filter(|next| next.is_some());
         let first = candidates.min_by_key(|next| next.as_ref().map(Stored::place));
         Ok(first.and_then(|next| next.take_if(|row| row.index <= upto)))
     }
 }
 
-/// Reports each unknown cluster number once: its rows are in no chain, but show in every view. Other known clusters are
-/// verified separately.
+/// Reports each unknown cluster number once: its rows are in no chain, but show in every view.
+/// Other known clusters are verified separately.
 async fn strays(transaction: &Transaction<'_>, walk: &mut Walk<'_>) -> Result<(), ArchiveError> {
     let clusters = all(transaction).await?;
-    let tables = Table::ALL.map(Table::name).into_iter().chain(["batches", "gaps", "baselines"]);
+    let tables = Table::ALL
+        .map(Table::name)
+        .into_iter()
+        .chain(["batches", "gaps", "baselines"]);
     for table in tables {
         // Skips from number to number through the index, without reading the rows in between.
         let next = format!("SELECT min(cluster) FROM consigner.{table} WHERE cluster >= $1");
         let mut from = Some(i32::MIN);
         while let Some(least) = from {
-            let Some(number) = transaction.value::<Option<i32>>(&next, &[(&least, Type::INT4)]).await? else { break };
+            let Some(number) = transaction
+                .value::<Option<i32>>(&next, &[(&least, Type::INT4)])
+                .await?
+            else {
+                break;
+            };
             if !clusters.iter().any(|cluster| cluster.id == number) {
-                let what =
-                    format!("rows lie there under the cluster number {number}, which the table clusters does not have");
-                walk.fault(RowLocation { table: Some(table), ..RowLocation::default() }, what);
+                let what = format!(
+                    "rows lie there under the cluster number {number}, which the table clusters does not have"
+                );
+                walk.fault(
+                    RowLocation {
+                        table: Some(table),
+                        ..RowLocation::default()
+                    },
+                    what,
+                );
             }
             if walk.verifier.more_findings > 0 {
                 return Ok(());
@@ -162,15 +230,45 @@ async fn strays(transaction: &Transaction<'_>, walk: &mut Walk<'_>) -> Result<()
 }
 
 /// Baselines are not in the chain, so they are checked against their own content and the gaps.
-async fn baselines(transaction: &Transaction<'_>, cluster: i32, walk: &mut Walk<'_>) -> Result<(), ArchiveError> {
-    let mut cursor = Cursor::open(transaction, cluster, "baselines", BASELINES, "t.last_index, t.validator").await?;
-    let known: BTreeMap<u64, u64> = walk.report.gaps.iter().map(|gap: &Gap| (gap.upto, gap.after)).collect();
+async fn baselines(
+    transaction: &Transaction<'_>,
+    cluster: i32,
+    walk: &mut Walk<'_>,
+) -> Result<(), ArchiveError> {
+    let mut cursor = Cursor::open(
+        transaction,
+        cluster,
+        "baselines",
+        BASELINES,
+        "t.last_index, t.validator",
+    )
+    .await?;
+    let known: BTreeMap<u64, u64> = walk
+        .report
+        .gaps
+        .iter()
+        .map(|gap: &Gap| (gap.upto, gap.after))
+        .collect();
     while let Some((upto, validator, fault)) = cursor.next(baseline).await? {
-        let after = u64::try_from(upto).ok().and_then(|upto| Some((*known.get(&upto)?, upto)));
-        let fault = if after.is_none() { Some("there is no such gap".to_owned()) } else { fault };
+        let after = u64::try_from(upto)
+            .ok()
+            .and_then(|upto| Some((*known.get(&upto)?, upto)));
+        let fault = if after.is_none() {
+            Some("there is no such gap".to_owned())
+        } else {
+            fault
+        };
         if let Some(why) = fault {
-            let at = RowLocation { table: Some("baselines"), index: Some(upto), ordinal: None, batch: after };
-            walk.fault(at, format!("the baseline of validator number {validator} was altered: {why}"));
+            let at = RowLocation {
+                table: Some("baselines"),
+                index: Some(upto),
+                ordinal: None,
+                batch: after,
+            };
+            walk.fault(
+                at,
+                format!("the baseline of validator number {validator} was altered: {why}"),
+            );
         }
     }
     Ok(())
@@ -182,8 +280,13 @@ fn baseline(row: &Row) -> Result<(i64, i32, Option<String>), ArchiveError> {
     let validator = column(row, 1)?;
     let compared = || -> Result<bool, ArchiveError> {
         let key: Option<&[u8]> = column(row, 2)?;
-        let mark = |place| column::<Option<Uint>>(row, place).map(|number| number.map(|number| number.0));
-        let marks = Marks { slot: mark(3)?, source_epoch: mark(4)?, target_epoch: mark(5)? };
+        let mark =
+            |place| column::<Option<Uint>>(row, place).map(|number| number.map(|number| number.0));
+        let marks = Marks {
+            slot: mark(3)?,
+            source_epoch: mark(4)?,
+            target_epoch: mark(5)?,
+        };
         let content: &[u8] = column(row, 6)?;
         let decoded: Result<HistoryImport, _> = codec::decode(content);
         let history = decoded.map_err(|error| ArchiveError::content(error.to_string()))?;

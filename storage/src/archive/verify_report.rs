@@ -61,7 +61,14 @@ impl fmt::Display for RowLocation {
         parts.extend(self.table.map(ToOwned::to_owned));
         parts.extend(self.index.map(|index| format!("log index {index}")));
         parts.extend(self.ordinal.map(|ordinal| format!("place {ordinal}")));
-        parts.extend(self.batch.map(|(after, upto)| format!("batch ({after}, {upto}]")));
-        if parts.is_empty() { out.write_str("archive") } else { out.write_str(&parts.join(", ")) }
+        parts.extend(
+            self.batch
+                .map(|(after, upto)| format!("batch ({after}, {upto}]")),
+        );
+        if parts.is_empty() {
+            out.write_str("archive")
+        } else {
+            out.write_str(&parts.join(", "))
+        }
     }
 }

@@ -1,5 +1,5 @@
-//! Recomputes the chain from batches and rows in log order. A bad batch does not hide the next: each starts from the
-//! chain that it was written with.
+//! Recomputes the chain from batches and rows in log order. A bad batch does not hide the next:
+//! each starts from the chain that it was written with.
 
 use std::fmt;
 
@@ -26,7 +26,10 @@ pub(super) struct Batch {
 
 impl Batch {
     fn location(&self) -> RowLocation {
-        RowLocation { batch: Some((self.after, self.end.index)), ..RowLocation::default() }
+        RowLocation {
+            batch: Some((self.after, self.end.index)),
+            ..RowLocation::default()
+        }
     }
 }
 
@@ -56,7 +59,10 @@ impl<'a> Walk<'a> {
             faults: Vec::new(),
             more_faults: 0,
         };
-        let witness = expected.map(|cursor| Witness { name: "the cluster", head: cursor.into() });
+        let witness = expected.map(|cursor| Witness {
+            name: "the cluster",
+            head: cursor.into(),
+        });
         let mut walk = Self {
             report,
             cluster,
@@ -73,54 +79,95 @@ impl<'a> Walk<'a> {
     pub(super) fn begin_batch(&mut self, batch: &Batch) {
         let at = batch.location();
         let after = batch.after;
-        let ChainHead { seq, hash: (rows, _) } = self.verifier.head.unwrap_or(self.computed.into());
+        let ChainHead {
+            seq,
+            hash: (rows, _),
+        } = self.verifier.head.unwrap_or(self.computed.into());
         // The count of rows is checked separately, to say what it should be.
-        let before = ArchiveCursor { index: after, rows, chain: batch.chain_before };
+        let before = ArchiveCursor {
+            index: after,
+            rows,
+            chain: batch.chain_before,
+        };
         match self.verifier.follow(&Link::between(before, batch.end)) {
             None => {}
             Some(Break::Skips) => {
-                self.fault(at, format!("no batch has the entries ({seq}, {after}]: a batch was deleted"));
+                self.fault(
+                    at,
+                    format!("no batch has the entries ({seq}, {after}]: a batch was deleted"),
+                );
             }
             Some(Break::Overlaps) => {
                 self.fault(at, format!("it begins at log index {after}, before the end of the batch before it, {seq}"));
             }
-            Some(Break::Forks) => self.fault(at, "its chain does not begin where that of the batch before it ends"),
+            Some(Break::Forks) => self.fault(
+                at,
+                "its chain does not begin where that of the batch before it ends",
+            ),
         }
         let found = rows.saturating_add(batch.rows);
         if after == seq && found != batch.end.rows {
-            self.fault(at, format!("its rows and those before it are {found}, the batch says {}", batch.end.rows));
+            self.fault(
+                at,
+                format!(
+                    "its rows and those before it are {found}, the batch says {}",
+                    batch.end.rows
+                ),
+            );
         }
         self.report.batches += 1;
         self.rows_in_batch = 0;
-        self.computed = ArchiveCursor { rows: batch.end.rows.saturating_sub(batch.rows), ..before };
+        self.computed = ArchiveCursor {
+            rows: batch.end.rows.saturating_sub(batch.rows),
+            ..before
+        };
     }
 
     /// Checks a row that comes before the end of `batch`, or after the last batch.
     pub(super) fn add_row(&mut self, batch: Option<&Batch>, row: Stored) {
         self.report.rows += 1;
-        if let Some((_, count)) = self.report.tables.iter_mut().find(|(name, _)| *name == row.table.name()) {
+        if let Some((_, count)) = self
+            .report
+            .tables
+            .iter_mut()
+            .find(|(name, _)| *name == row.table.name())
+        {
             *count += 1;
         }
         let batch = batch.filter(|batch| row.index > batch.after.cast_signed());
         let within = batch.map(Batch::location).unwrap_or_default();
-        let at =
-            RowLocation { table: Some(row.table.name()), index: Some(row.index), ordinal: Some(row.ordinal), ..within };
+        let at = RowLocation {
+            table: Some(row.table.name()),
+            index: Some(row.index),
+            ordinal: Some(row.ordinal),
+            ..within
+        };
         match batch {
             None => return self.fault(at, "it lies in no batch"),
             Some(batch) if batch.is_gap => return self.fault(at, "it lies in a gap"),
             Some(_) => self.rows_in_batch += 1,
         }
-        let previous = self.previous.replace((row.index, row.ordinal, row.proposed_at_ms));
+        let previous = self
+            .previous
+            .replace((row.index, row.ordinal, row.proposed_at_ms));
         let of_same_entry = previous.filter(|(index, _, _)| *index == row.index);
         if of_same_entry.is_some_and(|(_, ordinal, _)| ordinal == row.ordinal) {
             return self.fault(at, "there is another row in the same place");
         }
         let from = of_same_entry.map_or(0, |(_, ordinal, _)| i64::from(ordinal) + 1);
         if from != i64::from(row.ordinal) {
-            self.fault(at, format!("the rows of this entry from place {from} on, before this one, are missing"));
+            self.fault(
+                at,
+                format!(
+                    "the rows of this entry from place {from} on, before this one, are missing"
+                ),
+            );
         }
         if of_same_entry.is_some_and(|(_, _, time)| time != row.proposed_at_ms) {
-            self.fault(at, "its time is another than that of the row before it, which is of the same entry");
+            self.fault(
+                at,
+                "its time is another than that of the row before it, which is of the same entry",
+            );
         }
         let row = match row.archived() {
             Ok(row) => row,
@@ -141,7 +188,13 @@ impl<'a> Walk<'a> {
         }
         self.computed.pass(batch.end.index);
         if self.rows_in_batch != batch.rows {
-            self.fault(at, format!("it was written with {} rows and has {}", batch.rows, self.rows_in_batch));
+            self.fault(
+                at,
+                format!(
+                    "it was written with {} rows and has {}",
+                    batch.rows, self.rows_in_batch
+                ),
+            );
         }
         let found = self.computed.chain;
         let written = batch.end.chain;
@@ -153,43 +206,74 @@ impl<'a> Walk<'a> {
         self.report.head = Some(batch.end);
     }
 
-    /// After the last row: checks that the end is there, and compares the batches that are gaps with the table `gaps`.
+    /// After the last row: checks that the end is there, and compares the batches that are gaps
+    /// with the table `gaps`.
     pub(super) fn end_chain(&mut self, listed: Vec<Gap>) {
         if let Some(Witness { head, .. }) = self.verifier.witnesses.pop() {
             let end = self.report.head.map_or(0, |end| end.index);
-            let what = format!("the archive ends at log index {end}, but it was confirmed up to {}", head.seq);
+            let what = format!(
+                "the archive ends at log index {end}, but it was confirmed up to {}",
+                head.seq
+            );
             self.fault(RowLocation::default(), format!("{what}: its end was lost"));
         }
         let batches = std::mem::take(&mut self.gaps);
         let ranges: Vec<(u64, u64)> = listed.iter().map(|gap| (gap.after, gap.upto)).collect();
-        let at = |table, gap: &(u64, u64)| RowLocation { table, batch: Some(*gap), ..RowLocation::default() };
+        let at = |table, gap: &(u64, u64)| RowLocation {
+            table,
+            batch: Some(*gap),
+            ..RowLocation::default()
+        };
         for gap in batches.iter().filter(|gap| !ranges.contains(gap)) {
-            self.fault(at(None, gap), "the batch is a gap, and the table gaps does not have it");
+            self.fault(
+                at(None, gap),
+                "the batch is a gap, and the table gaps does not have it",
+            );
         }
         for gap in ranges.iter().filter(|gap| !batches.contains(gap)) {
-            self.fault(at(Some("gaps"), gap), "the table gaps has it, and no batch is a gap there");
+            self.fault(
+                at(Some("gaps"), gap),
+                "the table gaps has it, and no batch is a gap there",
+            );
         }
         self.report.gaps = listed;
     }
 
     pub(super) fn fault(&mut self, location: RowLocation, what: impl fmt::Display) {
-        self.verifier.report(Finding { location, what: what.to_string() });
+        self.verifier.report(Finding {
+            location,
+            what: what.to_string(),
+        });
     }
 
     pub(super) fn into_report(self) -> VerifyReport {
-        VerifyReport { faults: self.verifier.findings, more_faults: self.verifier.more_findings, ..self.report }
+        VerifyReport {
+            faults: self.verifier.findings,
+            more_faults: self.verifier.more_findings,
+            ..self.report
+        }
     }
 
-    /// Checks the table `clusters` against the cluster's first row. An adopted cluster inherits the network's name from
-    /// the first one, so its name is not compared.
+    /// Checks the table `clusters` against the cluster's first row. An adopted cluster inherits the
+    /// network's name from the first one, so its name is not compared.
     fn compare_identity(&mut self, at: RowLocation, identity: &ClusterIdentity) {
         let describe = |cluster: &ClusterId, network: &str, genesis: &Root| {
             format!("cluster {cluster} on {network} with the genesis validators root {genesis}")
         };
-        let ArchivedCluster { cluster_id, network, genesis_validators_root, adopted, .. } = self.cluster;
+        let ArchivedCluster {
+            cluster_id,
+            network,
+            genesis_validators_root,
+            adopted,
+            ..
+        } = self.cluster;
         let listed = describe(cluster_id, network, genesis_validators_root);
         let network = if *adopted { network } else { &identity.network };
-        let began = describe(&identity.cluster_id, network, &identity.genesis_validators_root);
+        let began = describe(
+            &identity.cluster_id,
+            network,
+            &identity.genesis_validators_root,
+        );
         if listed != began {
             self.fault(
                 at,
@@ -201,9 +285,19 @@ impl<'a> Walk<'a> {
     /// Compares with the cluster's cursor, once everything up to it has been `passed`.
     fn compare_expected(&mut self, passed: u64) {
         let ArchiveCursor { rows, chain, .. } = self.computed;
-        if let Some(Witness { name, head: ChainHead { seq, hash } }) = self.verifier.compare(..=passed, (rows, chain)) {
-            let known = format!("at log index {seq} {name} knows {} rows with the chain {}", hash.0, hash.1);
-            self.fault(RowLocation::default(), format!("{known}, the archive has {rows} with {chain}"));
+        if let Some(Witness {
+            name,
+            head: ChainHead { seq, hash },
+        }) = self.verifier.compare(..=passed, (rows, chain))
+        {
+            let known = format!(
+                "at log index {seq} {name} knows {} rows with the chain {}",
+                hash.0, hash.1
+            );
+            self.fault(
+                RowLocation::default(),
+                format!("{known}, the archive has {rows} with {chain}"),
+            );
         }
     }
 }

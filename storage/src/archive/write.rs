@@ -1,7 +1,7 @@
 //! Writes a batch: its rows and the link that joins it to the batch before, in one transaction.
 //!
-//! Two writers, such as a deposed leader and its successor, are harmless: each takes a lock and checks the head, so one
-//! of them finds that it moved.
+//! Two writers, such as a deposed leader and its successor, are harmless: each takes a lock and
+//! checks the head, so one of them finds that it moved.
 
 use std::collections::BTreeSet;
 
@@ -17,11 +17,12 @@ use super::session::{Parameter, Transaction, column};
 use super::validators::validator_ids;
 use super::{Archive, ArchiveError, ArchivedCluster, ErrorKind};
 
-/// The maximum rows of one batch: a transaction of about a second, with some ten megabytes of parameters.
+/// The maximum rows of one batch: a transaction of about a second, with some ten megabytes of
+/// parameters.
 ///
-/// Entries are never split, so a batch ends after the entry that reaches the configured size (at most 50,000). The
-/// worst case is 49,999 rows plus one entry of up to 1,024 commands, which seldom have more than two changes each. A
-/// batch that is refused here would be refused for ever.
+/// Entries are never split, so a batch ends after the entry that reaches the configured size (at
+/// most 50,000). The worst case is 49,999 rows plus one entry of up to 1,024 commands, which seldom
+/// have more than two changes each. A batch that is refused here would be refused for ever.
 pub const BATCH_ROWS_MAX: usize = 60_000;
 
 /// Log indices per partition; `consigner.ensure_partitions` has the same number.
@@ -30,11 +31,11 @@ const PARTITION: u64 = 10_000_000;
 const PARTITIONS: &str = "SELECT consigner.ensure_partitions(i) FROM unnest($1::bigint[]) AS i";
 
 impl Archive {
-    /// Writes the rows of `(before, after]` as `node`, all or nothing; durable once this returns. Returns how many
-    /// were not stored yet.
+    /// Writes the rows of `(before, after]` as `node`, all or nothing; durable once this returns.
+    /// Returns how many were not stored yet.
     ///
-    /// It is safe to repeat after any error. After a timeout or a broken connection, the head shows whether it was
-    /// written.
+    /// It is safe to repeat after any error. After a timeout or a broken connection, the head shows
+    /// whether it was written.
     pub async fn write(
         &mut self,
         cluster: &ArchivedCluster,
@@ -44,16 +45,23 @@ impl Archive {
         node: u64,
     ) -> Result<u64, ArchiveError> {
         check(before, rows, after)?;
-        let append = Append::begin(self.begin("write a batch").await?, cluster, *before, *after).await?;
-        let new =
-            insert_missing(&append.transaction, (cluster.id, append.after_index, append.last_index), rows).await?;
+        let append =
+            Append::begin(self.begin("write a batch").await?, cluster, *before, *after).await?;
+        let new = insert_missing(
+            &append.transaction,
+            (cluster.id, append.after_index, append.last_index),
+            rows,
+        )
+        .await?;
         append.commit(false, node).await?;
         Ok(new)
     }
 
-    /// Compares the stored rows of `(after, upto]` with `rows`, inserts the missing ones, and returns their number.
+    /// Compares the stored rows of `(after, upto]` with `rows`, inserts the missing ones, and
+    /// returns their number.
     ///
-    /// Changes nothing if a row differs, or if the chain does not end at `head`, which must not be before `upto`.
+    /// Changes nothing if a row differs, or if the chain does not end at `head`, which must not be
+    /// before `upto`.
     pub async fn refill(
         &mut self,
         cluster: &ArchivedCluster,
@@ -63,27 +71,63 @@ impl Archive {
     ) -> Result<u64, ArchiveError> {
         let transaction = self.begin("compare rows").await?;
         check_head(&transaction, cluster, head).await?;
-        let new = insert_missing(&transaction, (cluster.id, signed_index(after)?, signed_index(upto)?), rows).await?;
+        let new = insert_missing(
+            &transaction,
+            (cluster.id, signed_index(after)?, signed_index(upto)?),
+            rows,
+        )
+        .await?;
         transaction.commit().await?;
         Ok(new)
     }
 }
 
 /// Makes the range hold exactly these rows, by inserting only. Returns how many were missing.
-async fn insert_missing(transaction: &Transaction<'_>, range: Range, rows: &[ArchiveRow]) -> Result<u64, ArchiveError> {
+async fn insert_missing(
+    transaction: &Transaction<'_>,
+    range: Range,
+    rows: &[ArchiveRow],
+) -> Result<u64, ArchiveError> {
     let (cluster, ..) = range;
-    let projected: Vec<_> = rows.iter().map(|row| (row, Projection::of(&row.change))).collect();
-    let partitions: BTreeSet<u64> = rows.iter().map(|row| row.index / PARTITION * PARTITION).collect();
-    let partitions = partitions.into_iter().map(signed_index).collect::<Result<Vec<_>, _>>()?;
-    transaction.query(PARTITIONS, &[(&partitions, Type::INT8_ARRAY)]).await?;
-    let ids = validator_ids(transaction, projected.iter().filter_map(|(_, row)| row.public_key()).collect()).await?;
+    let projected: Vec<_> = rows
+        .iter()
+        .map(|row| (row, Projection::of(&row.change)))
+        .collect();
+    let partitions: BTreeSet<u64> = rows
+        .iter()
+        .map(|row| row.index / PARTITION * PARTITION)
+        .collect();
+    let partitions = partitions
+        .into_iter()
+        .map(signed_index)
+        .collect::<Result<Vec<_>, _>>()?;
+    transaction
+        .query(PARTITIONS, &[(&partitions, Type::INT8_ARRAY)])
+        .await?;
+    let ids = validator_ids(
+        transaction,
+        projected
+            .iter()
+            .filter_map(|(_, row)| row.public_key())
+            .collect(),
+    )
+    .await?;
     let has_rows = !stored_places(transaction, range, 1).await?.is_empty();
     let mut new = 0;
     for table in Table::ALL {
-        let Some(rows) = TableRows::of(table, &projected, &ids)? else { continue };
+        let Some(rows) = TableRows::of(table, &projected, &ids)? else {
+            continue;
+        };
         let parameters = rows.parameters(&cluster);
-        new += transaction.execute(&rows.insert(has_rows), &parameters).await?;
-        if has_rows && let Some(row) = transaction.query(&rows.differing(), &parameters).await?.first() {
+        new += transaction
+            .execute(&rows.insert(has_rows), &parameters)
+            .await?;
+        if has_rows
+            && let Some(row) = transaction
+                .query(&rows.differing(), &parameters)
+                .await?
+                .first()
+        {
             return Err(conflict(place(row)?));
         }
     }
@@ -94,18 +138,26 @@ async fn insert_missing(transaction: &Transaction<'_>, range: Range, rows: &[Arc
 }
 
 /// The rows must lead from `before` to `after`: a wrong link would stay in the chain for ever.
-fn check(before: &ArchiveCursor, rows: &[ArchiveRow], after: &ArchiveCursor) -> Result<(), ArchiveError> {
+fn check(
+    before: &ArchiveCursor,
+    rows: &[ArchiveRow],
+    after: &ArchiveCursor,
+) -> Result<(), ArchiveError> {
     if rows.len() > BATCH_ROWS_MAX {
         return Err(ArchiveError::bad_batch("it has too many rows"));
     }
     if after.index <= before.index {
-        return Err(ArchiveError::bad_batch("it does not go beyond the cursor before it"));
+        return Err(ArchiveError::bad_batch(
+            "it does not go beyond the cursor before it",
+        ));
     }
     let mut cursor = *before;
     let mut last = (before.index, u32::MAX);
     for row in rows {
         if (row.index, row.ordinal) <= last {
-            return Err(ArchiveError::bad_batch("its rows are not in log order, or begin before it"));
+            return Err(ArchiveError::bad_batch(
+                "its rows are not in log order, or begin before it",
+            ));
         }
         last = (row.index, row.ordinal);
         cursor.add(row);
@@ -114,7 +166,9 @@ fn check(before: &ArchiveCursor, rows: &[ArchiveRow], after: &ArchiveCursor) -> 
     if cursor == *after {
         Ok(())
     } else {
-        Err(ArchiveError::bad_batch("the cursor behind it does not follow from its rows"))
+        Err(ArchiveError::bad_batch(
+            "the cursor behind it does not follow from its rows",
+        ))
     }
 }
 
@@ -126,7 +180,10 @@ pub(super) async fn check_only(
 ) -> Result<(), ArchiveError> {
     let mut own: BTreeSet<(u64, u32)> = rows.iter().map(|row| (row.index, row.ordinal)).collect();
     let stored = stored_places(transaction, range, own.len() + 1).await?;
-    stored.into_iter().find(|place| !own.remove(place)).map_or(Ok(()), |other| Err(conflict(other)))
+    stored
+        .into_iter()
+        .find(|place| !own.remove(place))
+        .map_or(Ok(()), |other| Err(conflict(other)))
 }
 
 /// Log index and ordinal of up to `max` rows in the range.
@@ -142,12 +199,24 @@ async fn stored_places(
         )
     };
     let sql = format!("{} LIMIT {max}", Table::ALL.map(select).join(" UNION ALL "));
-    let range: [Parameter<'_>; 3] = [(&cluster, Type::INT4), (&after, Type::INT8), (&upto, Type::INT8)];
-    transaction.query(&sql, &range).await?.iter().map(place).collect()
+    let range: [Parameter<'_>; 3] = [
+        (&cluster, Type::INT4),
+        (&after, Type::INT8),
+        (&upto, Type::INT8),
+    ];
+    transaction
+        .query(&sql, &range)
+        .await?
+        .iter()
+        .map(place)
+        .collect()
 }
 
 fn place(row: &Row) -> Result<(u64, u32), ArchiveError> {
-    Ok((column::<i64>(row, 0)?.cast_unsigned(), column::<i32>(row, 1)?.cast_unsigned()))
+    Ok((
+        column::<i64>(row, 0)?.cast_unsigned(),
+        column::<i32>(row, 1)?.cast_unsigned(),
+    ))
 }
 
 fn conflict((index, ordinal): (u64, u32)) -> ArchiveError {

@@ -1,4 +1,5 @@
-//! The rules by which lines form a chain, whoever signed them. Verification and recovery at startup both apply them.
+//! The rules by which lines form a chain, whoever signed them. Verification and recovery at startup
+//! both apply them.
 
 use std::collections::BTreeSet;
 
@@ -10,8 +11,7 @@ use crate::records::{Break, Finding, Verifier};
 const NO_CHECKPOINT: &str = "a file begins with a checkpoint; its first line is missing";
 
 /// Anybody could write an unsigned deletion to hide the removal of a file.
-const UNSIGNED_DELETION: &str =
-    "forged: this line says that a file was deleted, and no signed checkpoint stands right behind it";
+const UNSIGNED_DELETION: &str = "forged: this line says that a file was deleted, and no signed checkpoint stands right behind it";
 
 /// The lines so far. The first fault ends the chain, so the verifier's findings are notices.
 pub(super) struct LineChain {
@@ -47,9 +47,20 @@ impl LineChain {
     }
 
     /// Checks the next line by itself.
-    pub(super) fn parse<'a>(&self, raw: &'a RawLine, at: &LineLocation) -> Result<Record<'a>, AuditError> {
-        let parsed = if raw.is_cut { Err("cut off: this line has no end".to_owned()) } else { raw.parse() };
-        parsed.or_else(|what| at.with_seq(self.next_seq().or(raw.claimed_seq())).fault(what))
+    pub(super) fn parse<'a>(
+        &self,
+        raw: &'a RawLine,
+        at: &LineLocation,
+    ) -> Result<Record<'a>, AuditError> {
+        let parsed = if raw.is_cut {
+            Err("cut off: this line has no end".to_owned())
+        } else {
+            raw.parse()
+        };
+        parsed.or_else(|what| {
+            at.with_seq(self.next_seq().or(raw.claimed_seq()))
+                .fault(what)
+        })
     }
 
     /// Adds a line. `following` is the number that the line after it claims.
@@ -63,7 +74,9 @@ impl LineChain {
         self.follow(record, &at, following)?;
         if record.is_checkpoint() {
             let Some(signer) = record.signer() else {
-                let since = self.checkpoint.map_or("the beginning".to_owned(), |seq| format!("line {seq}"));
+                let since = self
+                    .checkpoint
+                    .map_or("the beginning".to_owned(), |seq| format!("line {seq}"));
                 return at.fault(format!(
                     "forged: the signature of this checkpoint does not fit; it, or a line since {since}, was rewritten"
                 ));
@@ -77,24 +90,43 @@ impl LineChain {
             self.unsigned += 1;
         }
         if record.is_checkpoint() && self.next_seq() == at.seq {
-            self.deleted.extend(self.deletion.take().and_then(|(_, upto)| upto));
+            self.deleted
+                .extend(self.deletion.take().and_then(|(_, upto)| upto));
         }
         self.check_deletion_signed()?;
-        self.deletion = record.is_deletion().then(|| (at.clone(), record.fields.upto));
+        self.deletion = record
+            .is_deletion()
+            .then(|| (at.clone(), record.fields.upto));
         self.last = at;
         Ok(())
     }
 
     /// A deletion counts only if the very next line is a checkpoint.
     pub(super) fn check_deletion_signed(&self) -> Result<(), AuditError> {
-        self.deletion.as_ref().map_or(Ok(()), |(at, _)| at.fault(UNSIGNED_DELETION))
+        self.deletion
+            .as_ref()
+            .map_or(Ok(()), |(at, _)| at.fault(UNSIGNED_DELETION))
     }
 
-    fn follow(&mut self, record: &Record<'_>, at: &LineLocation, following: Option<u64>) -> Result<(), AuditError> {
-        let Fields { seq, why, after, ref reason, .. } = record.fields;
+    fn follow(
+        &mut self,
+        record: &Record<'_>,
+        at: &LineLocation,
+        following: Option<u64>,
+    ) -> Result<(), AuditError> {
+        let Fields {
+            seq,
+            why,
+            after,
+            ref reason,
+            ..
+        } = record.fields;
         let expected = self.verifier.head.map_or(seq, |head| head.seq + 1);
         let skips_to_file = at.line == 1 && seq > expected;
-        if why == Some(CheckpointCause::Break) && self.verifier.head.is_some() && (seq == expected || skips_to_file) {
+        if why == Some(CheckpointCause::Break)
+            && self.verifier.head.is_some()
+            && (seq == expected || skips_to_file)
+        {
             return at.fault(format!(
                 "the node found its chain broken when it wrote this line: {reason}; line {expected} was expected here"
             ));
@@ -107,18 +139,25 @@ impl LineChain {
         let has_lines = self.last.seq.is_some();
         match self.verifier.follow(&link) {
             None => Ok(()),
-            Some(Break::Skips) if following == Some(expected) => {
-                at.fault(format!("moved: line {expected} belongs here, and stands behind it"))
+            Some(Break::Skips) if following == Some(expected) => at.fault(format!(
+                "moved: line {expected} belongs here, and stands behind it"
+            )),
+            Some(Break::Skips) => at.fault(format!(
+                "removed: lines {expected} to {} are missing before this line",
+                seq - 1
+            )),
+            Some(Break::Overlaps) => {
+                at.fault(format!("repeated or moved: line {expected} belongs here"))
             }
-            Some(Break::Skips) => {
-                at.fault(format!("removed: lines {expected} to {} are missing before this line", seq - 1))
-            }
-            Some(Break::Overlaps) => at.fault(format!("repeated or moved: line {expected} belongs here")),
-            Some(Break::Forks) if at.line == 1 && has_lines => {
-                at.with_seq(Some(expected)).fault("this line does not follow the last line of the file before it")
-            }
+            Some(Break::Forks) if at.line == 1 && has_lines => at
+                .with_seq(Some(expected))
+                .fault("this line does not follow the last line of the file before it"),
             Some(Break::Forks) => {
-                let before = if has_lines { &self.last } else { &at.with_seq(Some(0)) };
+                let before = if has_lines {
+                    &self.last
+                } else {
+                    &at.with_seq(Some(0))
+                };
                 before.fault("replaced: the next line follows another line than this one")
             }
         }

@@ -56,11 +56,17 @@ impl LineLocation {
     }
 
     pub(super) fn with_seq(&self, seq: Option<u64>) -> Self {
-        Self { seq, ..self.clone() }
+        Self {
+            seq,
+            ..self.clone()
+        }
     }
 
     pub(super) fn finding(&self, what: impl Into<String>) -> Finding<Self> {
-        Finding { location: self.clone(), what: what.into() }
+        Finding {
+            location: self.clone(),
+            what: what.into(),
+        }
     }
 
     pub(super) fn fault<T>(&self, what: impl Into<String>) -> Result<T, AuditError> {

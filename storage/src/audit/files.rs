@@ -16,7 +16,11 @@ pub(super) fn name(number: u64) -> String {
 /// Numbers of the files of lines, ascending.
 pub(super) fn list(dir: Directory<'_>) -> Result<Vec<u64>, FileError> {
     dir.list(|file| {
-        let number = file.strip_prefix("audit-")?.strip_suffix(".jsonl")?.parse().ok()?;
+        let number = file
+            .strip_prefix("audit-")?
+            .strip_suffix(".jsonl")?
+            .parse()
+            .ok()?;
         (name(number) == file).then_some(number)
     })
 }
@@ -37,20 +41,42 @@ pub(super) struct LineReader {
 impl LineReader {
     pub(super) fn open(dir: Directory<'_>, number: u64) -> Result<Self, FileError> {
         let (file, len) = dir.open(&name(number), OpenMode::Read)?;
-        let reader = BufReader::with_capacity(READ_BUFFER_BYTES, FileReader { file, offset: 0, len });
-        Ok(Self { path: dir.path.join(name(number)), reader, len, offset: 0, lines: 0 })
+        let reader = BufReader::with_capacity(
+            READ_BUFFER_BYTES,
+            FileReader {
+                file,
+                offset: 0,
+                len,
+            },
+        );
+        Ok(Self {
+            path: dir.path.join(name(number)),
+            reader,
+            len,
+            offset: 0,
+            lines: 0,
+        })
     }
 
     fn read_line(&mut self) -> io::Result<RawLine> {
         let mut bytes = Vec::new();
-        self.offset += self.reader.by_ref().take(LINE_BYTES_MAX as u64 + 1).read_until(b'\n', &mut bytes)? as u64;
+        self.offset += self
+            .reader
+            .by_ref()
+            .take(LINE_BYTES_MAX as u64 + 1)
+            .read_until(b'\n', &mut bytes)? as u64;
         let has_newline = bytes.pop_if(|last| *last == b'\n').is_some();
         let is_too_long = bytes.len() > LINE_BYTES_MAX;
         if is_too_long {
             self.offset += self.reader.skip_until(b'\n')? as u64;
         }
         self.lines += 1;
-        Ok(RawLine { bytes, number: self.lines, end: self.offset, is_cut: !has_newline && !is_too_long })
+        Ok(RawLine {
+            bytes,
+            number: self.lines,
+            end: self.offset,
+            is_cut: !has_newline && !is_too_long,
+        })
     }
 }
 
@@ -70,7 +96,9 @@ struct FileReader {
 
 impl Read for FileReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let count = usize::try_from(self.len - self.offset).unwrap_or(usize::MAX).min(buffer.len());
+        let count = usize::try_from(self.len - self.offset)
+            .unwrap_or(usize::MAX)
+            .min(buffer.len());
         self.file.read_exact_at(&mut buffer[..count], self.offset)?;
         self.offset += count as u64;
         Ok(count)

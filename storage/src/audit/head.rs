@@ -1,6 +1,7 @@
 //! The head file names the newest checkpoint, so that lines cannot be cut from the end unnoticed.
 //!
-//! It is replaced after the checkpoint is durable: it may be older than the newest checkpoint, never newer.
+//! It is replaced after the checkpoint is durable: it may be older than the newest checkpoint,
+//! never newer.
 
 use serde::{Deserialize, Serialize};
 
@@ -24,7 +25,13 @@ pub(super) struct HeadFile {
 
 impl HeadFile {
     pub(super) fn witness(self) -> Witness {
-        Witness { name: "the head file", head: ChainHead { seq: self.seq, hash: self.hash } }
+        Witness {
+            name: "the head file",
+            head: ChainHead {
+                seq: self.seq,
+                hash: self.hash,
+            },
+        }
     }
 }
 
@@ -38,7 +45,11 @@ struct HeadJson {
     public_key: String,
 }
 
-pub(super) fn write(dir: Directory<'_>, signer: &RecordSigner, head: ChainHead) -> Result<(), FileError> {
+pub(super) fn write(
+    dir: Directory<'_>,
+    signer: &RecordSigner,
+    head: ChainHead,
+) -> Result<(), FileError> {
     let fields = HeadJson {
         format: FORMAT,
         cluster: hex::encode(signer.cluster),
@@ -55,15 +66,22 @@ pub(super) fn write(dir: Directory<'_>, signer: &RecordSigner, head: ChainHead) 
 }
 
 /// Reads the head file, if there is one. The inner error says how it is damaged.
-pub(super) fn read(dir: Directory<'_>) -> Result<Result<Option<HeadFile>, &'static str>, FileError> {
+pub(super) fn read(
+    dir: Directory<'_>,
+) -> Result<Result<Option<HeadFile>, &'static str>, FileError> {
     Ok(dir.read_optional(HEAD)?.as_deref().map(parse).transpose())
 }
 
 fn parse(bytes: &[u8]) -> Result<HeadFile, &'static str> {
-    let text = std::str::from_utf8(bytes).ok().and_then(|text| text.strip_suffix("\"}\n"));
-    let (signed, signature) = text.and_then(|text| text.rsplit_once(SIGNATURE_FIELD)).ok_or("it is not a head file")?;
+    let text = std::str::from_utf8(bytes)
+        .ok()
+        .and_then(|text| text.strip_suffix("\"}\n"));
+    let (signed, signature) = text
+        .and_then(|text| text.rsplit_once(SIGNATURE_FIELD))
+        .ok_or("it is not a head file")?;
     let signature = unhex(signature).ok_or("its signature is not one")?;
-    let fields: HeadJson = serde_json::from_str(&format!("{signed}}}")).map_err(|_| "it is not a head file")?;
+    let fields: HeadJson =
+        serde_json::from_str(&format!("{signed}}}")).map_err(|_| "it is not a head file")?;
     let hash = unhex(&fields.hash).ok_or("its hash is not one")?;
     let public_key = unhex(&fields.public_key).ok_or("its public key is not one")?;
     let cluster = unhex(&fields.cluster).ok_or("its cluster is not one")?;
@@ -73,7 +91,13 @@ fn parse(bytes: &[u8]) -> Result<HeadFile, &'static str> {
     if fields.seq > SEQ_MAX {
         return Err("its number is none that a line can have");
     }
-    Ok(HeadFile { cluster, node: fields.node, seq: fields.seq, hash, public_key })
+    Ok(HeadFile {
+        cluster,
+        node: fields.node,
+        seq: fields.seq,
+        hash,
+        public_key,
+    })
 }
 
 /// Names a log's owner in messages.

@@ -1,4 +1,5 @@
-//! The Ed25519 key that signs a node's checkpoints. It is durable before the first line, and the seed never leaves.
+//! The Ed25519 key that signs a node's checkpoints. It is durable before the first line, and the
+//! seed never leaves.
 
 use std::io;
 
@@ -25,22 +26,30 @@ pub(super) struct AuditKey {
 }
 
 impl AuditKey {
-    /// Reads the key, or generates one and returns the reason. A damaged file is set aside: a bad byte must not stop a
-    /// node.
+    /// Reads the key, or generates one and returns the reason. A damaged file is set aside: a bad
+    /// byte must not stop a node.
     pub(super) fn open(dir: Directory<'_>) -> Result<(Self, Option<String>), FileError> {
         let (key, why_new) = match Self::read(dir) {
             Ok(Some(key)) => (key, None),
             Ok(None) => {
-                let kept = dir.free_name((1..=DAMAGED_MAX).map(|number| format!("{KEY}.damaged-{number}")))?;
+                let kept = dir
+                    .free_name((1..=DAMAGED_MAX).map(|number| format!("{KEY}.damaged-{number}")))?;
                 dir.rename(KEY, &kept)?;
                 let why = "64 lower-case hexadecimal digits expected";
-                tracing::error!(why, kept, "the audit key file is damaged; setting it aside and making a new key");
-                let why = format!("the key file was damaged ({why}) and is kept as {kept}; a new key was made");
+                tracing::error!(
+                    why,
+                    kept,
+                    "the audit key file is damaged; setting it aside and making a new key"
+                );
+                let why = format!(
+                    "the key file was damaged ({why}) and is kept as {kept}; a new key was made"
+                );
                 (Self::generate(dir)?, Some(why))
             }
-            Err(error) if error.source.kind() == io::ErrorKind::NotFound => {
-                (Self::generate(dir)?, Some("the key file was gone; a new key was made".to_owned()))
-            }
+            Err(error) if error.source.kind() == io::ErrorKind::NotFound => (
+                Self::generate(dir)?,
+                Some("the key file was gone; a new key was made".to_owned()),
+            ),
             Err(error) => return Err(error),
         };
         let public = public_text(&key.public);
@@ -53,8 +62,12 @@ impl AuditKey {
     /// Reads the key file; `None` if it is damaged.
     pub(super) fn read(dir: Directory<'_>) -> Result<Option<Self>, FileError> {
         let text = Zeroizing::new(dir.read(KEY)?);
-        let seed = std::str::from_utf8(&text).ok().and_then(|text| unhex::<32>(text.strip_suffix('\n')?));
-        Ok(seed.map(Zeroizing::new).and_then(|seed| Self::from_seed(&seed)))
+        let seed = std::str::from_utf8(&text)
+            .ok()
+            .and_then(|text| unhex::<32>(text.strip_suffix('\n')?));
+        Ok(seed
+            .map(Zeroizing::new)
+            .and_then(|seed| Self::from_seed(&seed)))
     }
 
     fn generate(dir: Directory<'_>) -> Result<Self, FileError> {
@@ -82,8 +95,15 @@ impl AuditKey {
     }
 }
 
-pub(super) fn is_signed(public: &[u8; 32], purpose: &str, text: &str, signature: &[u8; 64]) -> bool {
-    UnparsedPublicKey::new(&ED25519, public).verify(&message(purpose, text), signature).is_ok()
+pub(super) fn is_signed(
+    public: &[u8; 32],
+    purpose: &str,
+    text: &str,
+    signature: &[u8; 64],
+) -> bool {
+    UnparsedPublicKey::new(&ED25519, public)
+        .verify(&message(purpose, text), signature)
+        .is_ok()
 }
 
 /// The purpose comes first, so that a signature for one purpose never passes for another.
@@ -110,6 +130,9 @@ mod tests {
     #[test]
     fn hexadecimal_is_lower_case_and_of_one_length() {
         assert_eq!(unhex::<2>("00ff"), Some([0, 255]));
-        assert_eq!((unhex::<2>("00FF"), unhex::<2>("00f"), unhex::<2>("00ff00")), (None, None, None));
+        assert_eq!(
+            (unhex::<2>("00FF"), unhex::<2>("00f"), unhex::<2>("00ff00")),
+            (None, None, None)
+        );
     }
 }

@@ -1,7 +1,8 @@
 //! The format of a line: `{"seq":7,"prev":"<hash of line 6>",...,"hash":"<hash>"}`.
 //!
-//! `hash` is the SHA-256 of the line's own bytes up to `,"hash":"`, so nothing needs to be canonicalised. A checkpoint
-//! has a signature before its hash, over the bytes up to `,"signature":"`.
+//! `hash` is the SHA-256 of the line's own bytes up to `,"hash":"`, so nothing needs to be
+//! canonicalised. A checkpoint has a signature before its hash, over the bytes up to
+//! `,"signature":"`.
 
 use aws_lc_rs::digest::{SHA256, digest};
 use consigner_rules::AuditEntry;
@@ -29,7 +30,10 @@ const TAIL_BYTES: usize = HASH_FIELD.len() + 64 + 2;
 pub(super) type Hash = [u8; 32];
 
 pub(super) fn hash_of(bytes: &[u8]) -> Hash {
-    digest(&SHA256, bytes).as_ref().try_into().unwrap_or_default()
+    digest(&SHA256, bytes)
+        .as_ref()
+        .try_into()
+        .unwrap_or_default()
 }
 
 /// The content of a line, without its position in the chain.
@@ -52,7 +56,8 @@ pub(super) enum Body {
         count: u64,
         reason: String,
     },
-    /// The end of a file was cut after a crash, before the line `before`; the bytes are in the file `kept`.
+    /// The end of a file was cut after a crash, before the line `before`; the bytes are in the file
+    /// `kept`.
     Torn {
         file: String,
         before: u64,
@@ -60,7 +65,8 @@ pub(super) enum Body {
         kept: String,
         sha256: String,
     },
-    /// Retention deletes a file whose last line is `upto`. Counts only if a checkpoint follows directly.
+    /// Retention deletes a file whose last line is `upto`. Counts only if a checkpoint follows
+    /// directly.
     Deleted {
         file: String,
         upto: u64,
@@ -108,11 +114,13 @@ impl RawLine {
             return Err(damaged("longer than any line"));
         }
         let text = std::str::from_utf8(&self.bytes).unwrap_or_default();
-        let (hashed, hash) = split_hash(text).ok_or_else(|| damaged("it does not end with a hash"))?;
+        let (hashed, hash) =
+            split_hash(text).ok_or_else(|| damaged("it does not end with a hash"))?;
         if hash_of(hashed.as_bytes()) != hash {
             return Err("altered: the bytes of this line do not give its hash".to_owned());
         }
-        let fields: Fields = serde_json::from_str(text).map_err(|error| damaged(&error.to_string()))?;
+        let fields: Fields =
+            serde_json::from_str(text).map_err(|error| damaged(&error.to_string()))?;
         if fields.seq > SEQ_MAX {
             return Err(damaged(&format!("its number is above {SEQ_MAX}")));
         }
@@ -129,7 +137,10 @@ impl RawLine {
 
 fn split_hash(text: &str) -> Option<(&str, Hash)> {
     let (hashed, tail) = text.split_at_checked(text.len().checked_sub(TAIL_BYTES)?)?;
-    Some((hashed, unhex(tail.strip_prefix(HASH_FIELD)?.strip_suffix("\"}")?)?))
+    Some((
+        hashed,
+        unhex(tail.strip_prefix(HASH_FIELD)?.strip_suffix("\"}")?)?,
+    ))
 }
 
 /// A line that matches its own hash.
@@ -173,7 +184,14 @@ impl Record<'_> {
 
     pub(super) fn link(&self) -> Link {
         let seq = self.fields.seq;
-        Link { first: seq, prev: unhex(&self.fields.prev), end: ChainHead { seq, hash: self.hash } }
+        Link {
+            first: seq,
+            prev: unhex(&self.fields.prev),
+            end: ChainHead {
+                seq,
+                hash: self.hash,
+            },
+        }
     }
 
     /// The operator's notice for a line that the log wrote about itself.
@@ -181,18 +199,29 @@ impl Record<'_> {
         let fields = &self.fields;
         let reason = &fields.reason;
         Some(match (fields.kind.as_str(), fields.why) {
-            ("left-out", _) => format!("{} lines were left out: {reason}", fields.count.unwrap_or_default()),
+            ("left-out", _) => format!(
+                "{} lines were left out: {reason}",
+                fields.count.unwrap_or_default()
+            ),
             ("torn", _) => format!(
                 "a crash tore the end of the file; {} bytes were cut and are kept in {}",
                 fields.bytes.unwrap_or_default(),
                 fields.kept.as_deref().unwrap_or_default()
             ),
-            ("deleted", _) => format!("{} was deleted (files-max)", fields.file.as_deref().unwrap_or_default()),
+            ("deleted", _) => format!(
+                "{} was deleted (files-max)",
+                fields.file.as_deref().unwrap_or_default()
+            ),
             ("checkpoint", Some(CheckpointCause::Gap)) => {
-                format!("the disk failed after line {}: {reason}", fields.after.unwrap_or_default())
+                format!(
+                    "the disk failed after line {}: {reason}",
+                    fields.after.unwrap_or_default()
+                )
             }
             ("checkpoint", Some(CheckpointCause::Start)) if !reason.is_empty() => reason.clone(),
-            ("checkpoint", Some(CheckpointCause::Break)) => format!("a new segment begins: {reason}"),
+            ("checkpoint", Some(CheckpointCause::Break)) => {
+                format!("a new segment begins: {reason}")
+            }
             _ => return None,
         })
     }
@@ -202,8 +231,11 @@ impl Record<'_> {
         let public = unhex(self.fields.public_key.as_deref()?)?;
         let signature: [u8; 64] = unhex(self.fields.signature.as_deref()?)?;
         let tail = SIGNATURE_FIELD.len() + 2 * signature.len() + 1 + TAIL_BYTES;
-        let (signed, rest) = self.text.split_at_checked(self.text.len().checked_sub(tail)?)?;
+        let (signed, rest) = self
+            .text
+            .split_at_checked(self.text.len().checked_sub(tail)?)?;
         let is_last_field = rest.starts_with(SIGNATURE_FIELD);
-        (is_last_field && is_signed(&public, CHECKPOINT_PURPOSE, signed, &signature)).then_some(public)
+        (is_last_field && is_signed(&public, CHECKPOINT_PURPOSE, signed, &signature))
+            .then_some(public)
     }
 }

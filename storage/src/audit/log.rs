@@ -29,7 +29,8 @@ pub struct AuditLog {
 }
 
 impl AuditLog {
-    /// Opens or creates the log, and reads its newest file. A broken chain is no error: a new segment records it.
+    /// Opens or creates the log, and reads its newest file. A broken chain is no error: a new
+    /// segment records it.
     pub fn open(disk: Arc<dyn Disk>, options: AuditOptions) -> Result<Self, AuditError> {
         options.check()?;
         let dir = Directory::new(&*disk, &options.dir);
@@ -40,30 +41,53 @@ impl AuditLog {
         let public_key = recovered.key.public;
         let queue = Arc::new(Queue::default());
         let writer = Writer::start(disk.clone(), options.clone(), queue.clone(), recovered)?;
-        let thread = thread::Builder::new().name("audit".to_owned()).spawn(move || writer.run());
-        let writer = Mutex::new(Some(thread.map_err(failed("starting the writer of", &options.dir))?));
-        Ok(Self { disk, options, public_key, queue, writer, _lock: lock })
+        let thread = thread::Builder::new()
+            .name("audit".to_owned())
+            .spawn(move || writer.run());
+        let writer = Mutex::new(Some(
+            thread.map_err(failed("starting the writer of", &options.dir))?,
+        ));
+        Ok(Self {
+            disk,
+            options,
+            public_key,
+            queue,
+            writer,
+            _lock: lock,
+        })
     }
 
-    /// Writes a line soon. Never waits: if the queue is full the line is counted, and the count becomes a line.
+    /// Writes a line soon. Never waits: if the queue is full the line is counted, and the count
+    /// becomes a line.
     pub fn append(&self, entry: AuditEntry) {
         self.queue.append(bounded(entry));
     }
 
     /// Writes a line, and calls `done` when it would survive a power cut.
     pub fn append_durably(&self, entry: AuditEntry, done: Written) {
-        self.queue.submit(Request::Line(Box::new(bounded(entry)), Some(done)));
+        self.queue
+            .submit(Request::Line(Box::new(bounded(entry)), Some(done)));
     }
 
-    /// Starts a new segment numbered above `after`, because the caller knows of lines that are not here.
+    /// Starts a new segment numbered above `after`, because the caller knows of lines that are not
+    /// here.
     pub fn begin_segment(&self, after: u64, reason: String, done: Written) {
-        self.queue.submit(Request::Segment { after, reason, done });
+        self.queue.submit(Request::Segment {
+            after,
+            reason,
+            done,
+        });
     }
 
     /// The newest durable line.
     pub fn head(&self) -> AuditAnchor {
         let head = self.queue.lock().head;
-        AuditAnchor { node: self.options.node_id, sequence: head.seq, hash: head.hash, public_key: self.public_key }
+        AuditAnchor {
+            node: self.options.node_id,
+            sequence: head.seq,
+            hash: head.hash,
+            public_key: self.public_key,
+        }
     }
 
     /// Counters since the log was opened.
@@ -79,7 +103,11 @@ impl AuditLog {
     /// Writes what is queued and a last checkpoint. Later lines are counted as left out.
     pub fn close(&self) {
         self.queue.close();
-        let writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let writer = self
+            .writer
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .take();
         if writer.is_some_and(|writer| writer.join().is_err()) {
             tracing::error!("the writer of the audit log panicked");
         }
@@ -94,7 +122,10 @@ impl Drop for AuditLog {
 
 /// Truncates the texts that callers choose.
 fn bounded(mut entry: AuditEntry) -> AuditEntry {
-    for text in [&mut entry.identity, &mut entry.reason].into_iter().filter(|text| text.len() > FIELD_BYTES_MAX) {
+    for text in [&mut entry.identity, &mut entry.reason]
+        .into_iter()
+        .filter(|text| text.len() > FIELD_BYTES_MAX)
+    {
         text.truncate(text.floor_char_boundary(FIELD_BYTES_MAX));
         text.push('…');
     }

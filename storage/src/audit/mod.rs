@@ -4,8 +4,8 @@
 //! append -> bounded queue -> writer thread -> one write, one fdatasync -> callbacks, head file
 //! open -> lock, key -> scan the newest file -> cut a torn tail, or start a new segment -> checkpoint
 //! ```
-//! `docs/FORMATS.md` has the format. An attacker with the disk and the key on it can rewrite everything except the
-//! anchors, which the cluster keeps.
+//! `docs/FORMATS.md` has the format. An attacker with the disk and the key on it can rewrite
+//! everything except the anchors, which the cluster keeps.
 
 mod chain;
 mod error;

@@ -1,8 +1,10 @@
-//! Recovery at startup: checks the directory's owner, finds the end of the chain, and decides whether it can continue.
+//! Recovery at startup: checks the directory's owner, finds the end of the chain, and decides
+//! whether it can continue.
 //!
-//! Bytes after the head file's checkpoint that do not chain count as torn by a crash: they are cut and kept aside. Only
-//! the cluster's anchor can distinguish them from tampering. Any other damage starts a new segment whose first line
-//! gives the reason. A broken chain never stops a node, or an attacker could stop it with one byte.
+//! Bytes after the head file's checkpoint that do not chain count as torn by a crash: they are cut
+//! and kept aside. Only the cluster's anchor can distinguish them from tampering. Any other damage
+//! starts a new segment whose first line gives the reason. A broken chain never stops a node, or an
+//! attacker could stop it with one byte.
 
 use super::chain::LineChain;
 use super::error::{AuditError, LineLocation};
@@ -27,7 +29,12 @@ pub(super) enum Start {
     /// Nothing was ever written.
     First,
     /// The chain continues in the newest file, first with a note for each torn tail.
-    Continue { file: FileWriter, head: ChainHead, unsigned: u64, torn: Vec<Body> },
+    Continue {
+        file: FileWriter,
+        head: ChainHead,
+        unsigned: u64,
+        torn: Vec<Body>,
+    },
     /// The chain is broken; a new segment starts after line `after`.
     Segment { after: u64, reason: String },
 }
@@ -51,7 +58,10 @@ struct Scan {
 impl Scan {
     fn of(dir: Directory<'_>, number: u64, head_file: Option<HeadFile>) -> Result<Self, FileError> {
         let mut chain = LineChain::new(head_file);
-        let mut scan = Self { number, ..Self::default() };
+        let mut scan = Self {
+            number,
+            ..Self::default()
+        };
         for raw in LineReader::open(dir, number)? {
             let raw = raw?;
             Phase::Audit.step();
@@ -65,13 +75,29 @@ impl Scan {
     }
 
     fn add(&mut self, chain: &mut LineChain, raw: &RawLine) -> Result<(), AuditError> {
-        let at = LineLocation { file: name(self.number).into(), line: raw.number, seq: None };
+        let at = LineLocation {
+            file: name(self.number).into(),
+            line: raw.number,
+            seq: None,
+        };
         let record = chain.parse(raw, &at)?;
         let seq = record.fields.seq;
-        chain.add(&record, LineLocation { seq: Some(seq), ..at }, None)?;
+        chain.add(
+            &record,
+            LineLocation {
+                seq: Some(seq),
+                ..at
+            },
+            None,
+        )?;
         // The head file may name the last line of the file before this one.
-        let before = chain.verifier.compare(seq.saturating_sub(1)..seq, record.link().prev.unwrap_or_default());
-        self.contradicts_head_file |= before.or(chain.verifier.compare(seq..=seq, record.hash)).is_some();
+        let before = chain.verifier.compare(
+            seq.saturating_sub(1)..seq,
+            record.link().prev.unwrap_or_default(),
+        );
+        self.contradicts_head_file |= before
+            .or(chain.verifier.compare(seq..=seq, record.hash))
+            .is_some();
         // A deletion is intact only together with its checkpoint.
         if !record.is_deletion() {
             self.head = chain.verifier.head;
@@ -111,8 +137,14 @@ pub(super) fn recover(dir: Directory<'_>, options: &AuditOptions) -> Result<Reco
     };
     if let Some(reason) = broken {
         let lost = newest.lost + empty.iter().map(|scan| scan.lost).sum::<u64>();
-        let after = last.max(head_file.map_or(0, |head| head.seq)).saturating_add(lost);
-        return Ok(Recovered { key, numbers, start: Start::Segment { after, reason } });
+        let after = last
+            .max(head_file.map_or(0, |head| head.seq))
+            .saturating_add(lost);
+        return Ok(Recovered {
+            key,
+            numbers,
+            start: Start::Segment { after, reason },
+        });
     }
 
     let mut torn = Vec::new();
@@ -123,13 +155,34 @@ pub(super) fn recover(dir: Directory<'_>, options: &AuditOptions) -> Result<Reco
         torn.push(note);
         numbers.pop();
     }
-    let Some(head) = newest.head else { return Ok(Recovered { key, numbers, start: Start::First }) };
-    let file = FileWriter::resume(dir, &name(newest.number), newest.bytes, 2 * BATCH_BYTES as u64, |tail| {
-        let (kept, note) = torn_note(dir, newest.number, last + 1, tail)?;
-        torn.push(note);
-        dir.replace(&kept, tail, GROUP_READABLE)
-    })?;
-    Ok(Recovered { key, numbers, start: Start::Continue { file, head, unsigned: newest.unsigned, torn } })
+    let Some(head) = newest.head else {
+        return Ok(Recovered {
+            key,
+            numbers,
+            start: Start::First,
+        });
+    };
+    let file = FileWriter::resume(
+        dir,
+        &name(newest.number),
+        newest.bytes,
+        2 * BATCH_BYTES as u64,
+        |tail| {
+            let (kept, note) = torn_note(dir, newest.number, last + 1, tail)?;
+            torn.push(note);
+            dir.replace(&kept, tail, GROUP_READABLE)
+        },
+    )?;
+    Ok(Recovered {
+        key,
+        numbers,
+        start: Start::Continue {
+            file,
+            head,
+            unsigned: newest.unsigned,
+            torn,
+        },
+    })
 }
 
 /// Fails if the directory is known to belong to another node. Takes no lock and changes nothing.
@@ -141,43 +194,93 @@ pub fn check_owner(disk: &dyn Disk, options: &AuditOptions) -> Result<(), AuditE
     }
 }
 
-/// A wrong path in a configuration must not break another node's chain. Only a head file that was signed with the key
-/// beside it proves ownership.
-fn check_head_owner(options: &AuditOptions, key: &AuditKey, head: Option<HeadFile>) -> Result<(), AuditError> {
-    let Some(head) = head.filter(|head| head.public_key == key.public) else { return Ok(()) };
+/// A wrong path in a configuration must not break another node's chain. Only a head file that was
+/// signed with the key beside it proves ownership.
+fn check_head_owner(
+    options: &AuditOptions,
+    key: &AuditKey,
+    head: Option<HeadFile>,
+) -> Result<(), AuditError> {
+    let Some(head) = head.filter(|head| head.public_key == key.public) else {
+        return Ok(());
+    };
     let found = head::owner(head.node, &hex::encode(head.cluster));
     let wanted = head::owner(options.node_id, &hex::encode(options.cluster_id));
     if found == wanted {
         return Ok(());
     }
-    Err(AuditError::Foreign(format!("{} holds the lines of {found}, not of {wanted}", options.dir.display())))
+    Err(AuditError::Foreign(format!(
+        "{} holds the lines of {found}, not of {wanted}",
+        options.dir.display()
+    )))
 }
 
-fn why_broken(key: &AuditKey, why_new_key: Option<String>, head: Option<HeadFile>, newest: &Scan) -> Option<String> {
+fn why_broken(
+    key: &AuditKey,
+    why_new_key: Option<String>,
+    head: Option<HeadFile>,
+    newest: &Scan,
+) -> Option<String> {
     let last = newest.head.map(|head| head.seq);
     if why_new_key.is_some() && (head.is_some() || last.is_some()) {
         return why_new_key;
     }
     let signers = [head.map(|head| head.public_key), newest.signer];
-    if signers.into_iter().flatten().any(|signer| signer != key.public) {
+    if signers
+        .into_iter()
+        .flatten()
+        .any(|signer| signer != key.public)
+    {
         return Some("the key file holds another key than the one that signed before".to_owned());
     }
     let Some(HeadFile { seq, .. }) = head else {
         return (last > Some(1)).then(|| "the head file is gone".to_owned());
     };
-    let Some(last) = last else { return Some(format!("the lines are gone: the last checkpoint was line {seq}")) };
+    let Some(last) = last else {
+        return Some(format!(
+            "the lines are gone: the last checkpoint was line {seq}"
+        ));
+    };
     if seq > last {
-        let damage = newest.damage.as_ref().map(|why| format!(" ({why})")).unwrap_or_default();
-        return Some(format!("the lines end at {last}, but the last checkpoint was line {seq}{damage}"));
+        let damage = newest
+            .damage
+            .as_ref()
+            .map(|why| format!(" ({why})"))
+            .unwrap_or_default();
+        return Some(format!(
+            "the lines end at {last}, but the last checkpoint was line {seq}{damage}"
+        ));
     }
-    newest.contradicts_head_file.then(|| format!("line {seq} is not the one that the head file names"))
+    newest
+        .contradicts_head_file
+        .then(|| format!("line {seq} is not the one that the head file names"))
 }
 
 /// The name under which torn bytes are kept, and the line that says so.
-fn torn_note(dir: Directory<'_>, number: u64, before: u64, torn: &[u8]) -> Result<(String, Body), FileError> {
+fn torn_note(
+    dir: Directory<'_>,
+    number: u64,
+    before: u64,
+    torn: &[u8],
+) -> Result<(String, Body), FileError> {
     let file = name(number);
     let kept = dir.free_name(numbered(&format!("{file}.torn-{before}"), ""))?;
     let bytes = torn.len() as u64;
-    tracing::warn!(file, before, bytes, kept, "cutting a torn tail from the audit log");
-    Ok((kept.clone(), Body::Torn { file, before, bytes, kept, sha256: hex::encode(hash_of(torn)) }))
+    tracing::warn!(
+        file,
+        before,
+        bytes,
+        kept,
+        "cutting a torn tail from the audit log"
+    );
+    Ok((
+        kept.clone(),
+        Body::Torn {
+            file,
+            before,
+            bytes,
+            kept,
+            sha256: hex::encode(hash_of(torn)),
+        },
+    ))
 }

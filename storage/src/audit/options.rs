@@ -51,7 +51,10 @@ impl AuditOptions {
     pub(super) fn check(&self) -> Result<(), AuditError> {
         let wrong = |why: String| Err(AuditError::Options(why));
         if self.rotate_bytes < MIN_ROTATE_BYTES {
-            return wrong(format!("files of {} bytes are too small, at least {MIN_ROTATE_BYTES}", self.rotate_bytes));
+            return wrong(format!(
+                "files of {} bytes are too small, at least {MIN_ROTATE_BYTES}",
+                self.rotate_bytes
+            ));
         }
         if self.files_max == 1 {
             return wrong("at least two files must be kept, or all (0)".to_owned());

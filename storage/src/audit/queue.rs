@@ -1,4 +1,5 @@
-//! The queue between callers and the writer thread. Callers never wait, and nobody does I/O under the lock.
+//! The queue between callers and the writer thread. Callers never wait, and nobody does I/O under
+//! the lock.
 
 use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
@@ -10,7 +11,8 @@ use super::error::AuditError;
 use super::options::BATCH_BYTES;
 use crate::records::ChainHead;
 
-/// Beyond this many queued entries (about 10 MiB), those that nobody waits for are dropped and counted.
+/// Beyond this many queued entries (about 10 MiB), those that nobody waits for are dropped and
+/// counted.
 const QUEUE_LINES: usize = 8192;
 
 /// Extra room for entries whose caller waits: a flood of the others must not make an import fail.
@@ -19,7 +21,8 @@ const QUEUE_RESERVE: usize = 1024;
 /// The size of a line without its longest texts.
 const LINE_OVERHEAD_BYTES: usize = 640;
 
-/// Called once with the number of the line when it is durable, or with the reason why it is not. Must not block.
+/// Called once with the number of the line when it is durable, or with the reason why it is not.
+/// Must not block.
 pub type Written = Box<dyn FnOnce(Result<u64, AuditError>) + Send>;
 
 /// Counters since open.
@@ -45,7 +48,11 @@ pub struct AuditStats {
 
 pub(super) enum Request {
     Line(Box<AuditEntry>, Option<Written>),
-    Segment { after: u64, reason: String, done: Written },
+    Segment {
+        after: u64,
+        reason: String,
+        done: Written,
+    },
 }
 
 impl Request {
@@ -102,7 +109,9 @@ impl Queue {
             state.dropped += 1;
             state.stats.left_out += 1;
         } else {
-            state.requests.push_back(Request::Line(Box::new(entry), None));
+            state
+                .requests
+                .push_back(Request::Line(Box::new(entry), None));
         }
         drop(state);
         self.changed.notify_one();
@@ -129,24 +138,38 @@ impl Queue {
     pub(super) fn next(&self, due: Option<Instant>) -> Work {
         let mut state = self.lock();
         loop {
-            if state.failure.is_none() && (!state.requests.is_empty() || state.dropped + state.lost > 0) {
+            if state.failure.is_none()
+                && (!state.requests.is_empty() || state.dropped + state.lost > 0)
+            {
                 return take_batch(&mut state.requests);
             }
             if state.is_closed {
                 return Work::Close;
             }
             state = match due.map(|due| due.saturating_duration_since(Instant::now())) {
-                None => self.changed.wait(state).unwrap_or_else(PoisonError::into_inner),
+                None => self
+                    .changed
+                    .wait(state)
+                    .unwrap_or_else(PoisonError::into_inner),
                 Some(left) if left.is_zero() => return Work::Due,
-                Some(left) => self.changed.wait_timeout(state, left).unwrap_or_else(PoisonError::into_inner).0,
+                Some(left) => {
+                    self.changed
+                        .wait_timeout(state, left)
+                        .unwrap_or_else(PoisonError::into_inner)
+                        .0
+                }
             };
         }
     }
 
-    /// Records a disk failure that lost `lost` entries. Fails requests with a waiting caller; other lines stay queued.
+    /// Records a disk failure that lost `lost` entries. Fails requests with a waiting caller; other
+    /// lines stay queued.
     pub(super) fn fail(&self, error: &AuditError, lost: u64) {
         let mut state = self.lock();
-        let (kept, refused) = state.requests.drain(..).partition(|request| matches!(request, Request::Line(_, None)));
+        let (kept, refused) = state
+            .requests
+            .drain(..)
+            .partition(|request| matches!(request, Request::Line(_, None)));
         state.requests = kept;
         let lost = lost + refused.len() as u64;
         state.lost += lost;
@@ -154,7 +177,9 @@ impl Queue {
         state.stats.write_errors += 1;
         state.failure = Some(error.to_string());
         drop(state);
-        refused.into_iter().for_each(|request| request.refuse(&AuditError::Failing(error.to_string())));
+        refused
+            .into_iter()
+            .for_each(|request| request.refuse(&AuditError::Failing(error.to_string())));
     }
 
     /// Accepts nothing more; the writer finishes what is queued.
@@ -167,12 +192,18 @@ impl Queue {
     pub(super) fn abandon(&self, error: &AuditError) {
         self.close();
         let requests = std::mem::take(&mut self.lock().requests);
-        requests.into_iter().for_each(|request| request.refuse(error));
+        requests
+            .into_iter()
+            .for_each(|request| request.refuse(error));
     }
 
     pub(super) fn stats(&self) -> AuditStats {
         let state = self.lock();
-        AuditStats { queued: state.requests.len() as u64, failing: state.failure.is_some(), ..state.stats }
+        AuditStats {
+            queued: state.requests.len() as u64,
+            failing: state.failure.is_some(),
+            ..state.stats
+        }
     }
 }
 
@@ -186,8 +217,16 @@ fn take_batch(requests: &mut VecDeque<Request>) -> Work {
             bytes += LINE_OVERHEAD_BYTES + entry.identity.len() + entry.reason.len();
         }
         match request {
-            Request::Segment { after, reason, done } if entries.is_empty() => {
-                return Work::Segment { after, reason, done };
+            Request::Segment {
+                after,
+                reason,
+                done,
+            } if entries.is_empty() => {
+                return Work::Segment {
+                    after,
+                    reason,
+                    done,
+                };
             }
             Request::Line(entry, done) if entries.is_empty() || bytes <= BATCH_BYTES => {
                 entries.push(*entry);

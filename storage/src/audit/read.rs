@@ -25,8 +25,8 @@ pub enum Lookup {
     Missing,
 }
 
-/// Passes each line to `take`, parsed and as text, oldest first, until it breaks. Files that end before `since_ms` are
-/// skipped.
+/// Passes each line to `take`, parsed and as text, oldest first, until it breaks. Files that end
+/// before `since_ms` are skipped.
 ///
 /// Returns how many lines were withheld because they are unreadable or do not match their own hash.
 pub fn read_lines<T: DeserializeOwned>(
@@ -35,7 +35,11 @@ pub fn read_lines<T: DeserializeOwned>(
     mut take: impl FnMut(T, &str) -> ControlFlow<()>,
 ) -> Result<u64, AuditError> {
     let dir = Directory::new(&RealDisk, dir);
-    let numbers = if dir.path.is_dir() { files::list(dir)? } else { Vec::new() };
+    let numbers = if dir.path.is_dir() {
+        files::list(dir)?
+    } else {
+        Vec::new()
+    };
     if numbers.is_empty() {
         return Err(AuditError::Nothing(dir.path.to_owned()));
     }
@@ -51,7 +55,10 @@ pub fn read_lines<T: DeserializeOwned>(
     let mut withheld = 0;
     for number in numbers {
         for raw in LineReader::open(dir, *number)? {
-            match raw?.parse().map(|record| (serde_json::from_str(record.text), record.text)) {
+            match raw?
+                .parse()
+                .map(|record| (serde_json::from_str(record.text), record.text))
+            {
                 Ok((Ok(line), text)) => {
                     if take(line, text).is_break() {
                         return Ok(withheld);
@@ -72,13 +79,18 @@ pub(super) fn find(dir: Directory<'_>, sequence: u64) -> Result<Lookup, AuditErr
         for raw in LineReader::open(dir, number)? {
             let raw = raw?;
             if raw.claimed_seq() == Some(sequence) {
-                return Ok(raw.parse().map_or(Lookup::Missing, |record| Lookup::Here(record.hash)));
+                return Ok(raw
+                    .parse()
+                    .map_or(Lookup::Missing, |record| Lookup::Here(record.hash)));
             }
             if raw.number > 1 {
                 continue;
             }
             if raw.claimed_seq() > Some(sequence) {
-                if raw.parse().is_ok_and(|record| record.fields.why == Some(CheckpointCause::Break)) {
+                if raw
+                    .parse()
+                    .is_ok_and(|record| record.fields.why == Some(CheckpointCause::Break))
+                {
                     return Ok(Lookup::Behind);
                 }
                 break;
@@ -86,5 +98,9 @@ pub(super) fn find(dir: Directory<'_>, sequence: u64) -> Result<Lookup, AuditErr
             is_deleted = false;
         }
     }
-    Ok(if is_deleted { Lookup::Behind } else { Lookup::Missing })
+    Ok(if is_deleted {
+        Lookup::Behind
+    } else {
+        Lookup::Missing
+    })
 }

@@ -6,7 +6,9 @@ use consigner_base::time;
 use serde::Serialize;
 
 use super::key::AuditKey;
-use super::line::{Body, CHECKPOINT_PURPOSE, CheckpointCause, FORMAT, HASH_FIELD, SEQ_MAX, hash_of};
+use super::line::{
+    Body, CHECKPOINT_PURPOSE, CheckpointCause, FORMAT, HASH_FIELD, SEQ_MAX, hash_of,
+};
 use crate::records::ChainHead;
 
 /// The node that writes, and its key.
@@ -29,31 +31,61 @@ struct Envelope<'a> {
 
 impl RecordSigner {
     /// The text of `lines` as they follow `head`, and the end of the chain after them.
-    pub(super) fn compose(&self, mut head: ChainHead, lines: &[Body]) -> io::Result<(String, ChainHead)> {
+    pub(super) fn compose(
+        &self,
+        mut head: ChainHead,
+        lines: &[Body],
+    ) -> io::Result<(String, ChainHead)> {
         let mut text = String::new();
         for body in lines {
             if head.seq >= SEQ_MAX {
                 return Err(io::Error::other("the line numbers are used up"));
             }
-            let time_ms = if let Body::Event(entry) = body { entry.time_ms } else { time::now_ms() };
+            let time_ms = if let Body::Event(entry) = body {
+                entry.time_ms
+            } else {
+                time::now_ms()
+            };
             let time = time::format_with_millis(time_ms);
             let seq = head.seq + 1;
-            let envelope = Envelope { seq, prev: hex::encode(head.hash), time_ms, time, node: self.node, body };
+            let envelope = Envelope {
+                seq,
+                prev: hex::encode(head.hash),
+                time_ms,
+                time,
+                node: self.node,
+                body,
+            };
             let mut line = serde_json::to_string(&envelope)?;
             line.pop(); // the closing brace
             if matches!(body, Body::Checkpoint { .. }) {
                 self.key.sign(CHECKPOINT_PURPOSE, &mut line);
             }
-            head = ChainHead { seq, hash: hash_of(line.as_bytes()) };
+            head = ChainHead {
+                seq,
+                hash: hash_of(line.as_bytes()),
+            };
             text.extend([line.as_str(), HASH_FIELD, &hex::encode(head.hash), "\"}\n"]);
         }
         Ok((text, head))
     }
 
     /// `after` is the last line before a gap.
-    pub(super) fn checkpoint(&self, why: CheckpointCause, reason: String, after: Option<u64>) -> Body {
+    pub(super) fn checkpoint(
+        &self,
+        why: CheckpointCause,
+        reason: String,
+        after: Option<u64>,
+    ) -> Body {
         let cluster = hex::encode(self.cluster);
         let public_key = hex::encode(self.key.public);
-        Body::Checkpoint { why, reason, after, format: FORMAT, cluster, public_key }
+        Body::Checkpoint {
+            why,
+            reason,
+            after,
+            format: FORMAT,
+            cluster,
+            public_key,
+        }
     }
 }

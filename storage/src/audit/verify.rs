@@ -1,7 +1,7 @@
 //! Verifies that no line was removed, altered, moved or added; also while the log is being written.
 //!
-//! Without the cluster's anchors it cannot detect a rewrite by someone who holds the node's key. Nothing proves lines
-//! after both the last checkpoint and the last anchor.
+//! Without the cluster's anchors it cannot detect a rewrite by someone who holds the node's key.
+//! Nothing proves lines after both the last checkpoint and the last anchor.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -31,8 +31,16 @@ const GROWTH_PAUSE: Duration = Duration::from_millis(20);
 const GROWTH_CHECKS: u32 = 10;
 
 /// Verifies the log in `dir`, up to its first fault. Progress is in bytes.
-pub fn verify(dir: &Path, expect: &Expect, progress: Progress<'_>) -> Result<VerifyReport, AuditError> {
-    if dir.is_dir() { verify_on(Directory::new(&RealDisk, dir), expect, progress) } else { no_lines(dir, expect, None) }
+pub fn verify(
+    dir: &Path,
+    expect: &Expect,
+    progress: Progress<'_>,
+) -> Result<VerifyReport, AuditError> {
+    if dir.is_dir() {
+        verify_on(Directory::new(&RealDisk, dir), expect, progress)
+    } else {
+        no_lines(dir, expect, None)
+    }
 }
 
 pub(super) fn verify_on(
@@ -41,10 +49,13 @@ pub(super) fn verify_on(
     progress: Progress<'_>,
 ) -> Result<VerifyReport, AuditError> {
     // The head file is read first, because the lines may grow meanwhile.
-    let damaged = |why| LineLocation::of_file(dir.path.join(HEAD), None).fault(format!("damaged: {why}"));
+    let damaged =
+        |why| LineLocation::of_file(dir.path.join(HEAD), None).fault(format!("damaged: {why}"));
     let head_file = head::read(dir)?.or_else(damaged)?;
     let numbers = files::list(dir)?;
-    let Some(&oldest) = numbers.first() else { return no_lines(dir.path, expect, head_file) };
+    let Some(&oldest) = numbers.first() else {
+        return no_lines(dir.path, expect, head_file);
+    };
     let mut log = AuditFiles {
         dir,
         numbers: &numbers,
@@ -59,8 +70,12 @@ pub(super) fn verify_on(
     }
     log.read(oldest, progress)?;
     if log.report.lines == 0 {
-        let Some(from) = expect.from else { return no_lines(dir.path, expect, head_file) };
-        return Err(AuditError::Options(format!("there is no checkpoint at or after line {from}")));
+        let Some(from) = expect.from else {
+            return no_lines(dir.path, expect, head_file);
+        };
+        return Err(AuditError::Options(format!(
+            "there is no checkpoint at or after line {from}"
+        )));
     }
     log.finish_lines(oldest)?;
     log.check_head_file(head_file)?;
@@ -70,10 +85,21 @@ pub(super) fn verify_on(
 }
 
 /// A log without lines is a fault only if an anchor or the head file names some.
-fn no_lines(dir: &Path, expect: &Expect, head: Option<HeadFile>) -> Result<VerifyReport, AuditError> {
+fn no_lines(
+    dir: &Path,
+    expect: &Expect,
+    head: Option<HeadFile>,
+) -> Result<VerifyReport, AuditError> {
     let node = expect.node.or(head.map(|head| head.node));
-    let anchors = expect.anchors.iter().flatten().filter(|anchor| Some(anchor.node) == node);
-    let newest = anchors.max_by_key(|anchor| anchor.sequence).map(witness).or(head.map(HeadFile::witness));
+    let anchors = expect
+        .anchors
+        .iter()
+        .flatten()
+        .filter(|anchor| Some(anchor.node) == node);
+    let newest = anchors
+        .max_by_key(|anchor| anchor.sequence)
+        .map(witness)
+        .or(head.map(HeadFile::witness));
     let newest = newest.ok_or_else(|| AuditError::Nothing(dir.to_owned()))?;
     LineLocation::of_file(dir.to_owned(), Some(1)).fault(cut_off(1, newest))
 }
@@ -94,11 +120,17 @@ struct AuditFiles<'a> {
 
 impl AuditFiles<'_> {
     fn read(&mut self, oldest: u64, progress: Progress<'_>) -> Result<(), AuditError> {
-        let total: u64 = self.numbers.iter().map(|number| self.len(*number)).sum::<Result<_, _>>()?;
+        let total: u64 = self
+            .numbers
+            .iter()
+            .map(|number| self.len(*number))
+            .sum::<Result<_, _>>()?;
         let mut done = 0;
         for (&number, expected) in self.numbers.iter().zip(oldest..) {
             if number != expected {
-                return self.file(&name(expected), self.chain.next_seq()).fault(FILE_GONE);
+                return self
+                    .file(&name(expected), self.chain.next_seq())
+                    .fault(FILE_GONE);
             }
             self.read_file(number, &mut |bytes| progress(done + bytes, total))?;
             done += self.len(number)?;
@@ -126,11 +158,18 @@ impl AuditFiles<'_> {
             at.line = raw.number;
             if last_confirmed.is_some() && self.chain.last.seq == last_confirmed {
                 let count = lines.try_fold(1_u64, |count, line| line.map(|_| count + 1))?;
-                let what = format!("{count} lines were never confirmed: the disk failed while they were written");
+                let what = format!(
+                    "{count} lines were never confirmed: the disk failed while they were written"
+                );
                 self.notice(&at, what);
                 return Ok(());
             }
-            if self.report.lines == 0 && self.expect.from.is_some_and(|from| !is_checkpoint_from(&raw, from)) {
+            if self.report.lines == 0
+                && self
+                    .expect
+                    .from
+                    .is_some_and(|from| !is_checkpoint_from(&raw, from))
+            {
                 continue;
             }
             if raw.is_cut && is_last && self.grows(number, len)? {
@@ -138,7 +177,9 @@ impl AuditFiles<'_> {
                 return Ok(());
             }
             let record = self.chain.parse(&raw, &at)?;
-            let following = lines.peek().and_then(|line| line.as_ref().ok()?.claimed_seq());
+            let following = lines
+                .peek()
+                .and_then(|line| line.as_ref().ok()?.claimed_seq());
             self.add(&record, &at.with_seq(Some(record.fields.seq)), following)?;
             progress(raw.end);
         }
@@ -149,7 +190,12 @@ impl AuditFiles<'_> {
         Ok(())
     }
 
-    fn add(&mut self, record: &Record<'_>, at: &LineLocation, following: Option<u64>) -> Result<(), AuditError> {
+    fn add(
+        &mut self,
+        record: &Record<'_>,
+        at: &LineLocation,
+        following: Option<u64>,
+    ) -> Result<(), AuditError> {
         let seq = record.fields.seq;
         if self.report.lines == 0 {
             self.start(record, at);
@@ -158,7 +204,8 @@ impl AuditFiles<'_> {
         let key = self.expect.public_key.or(self.chain.signer);
         self.chain.add(record, at.clone(), following)?;
         if record.is_checkpoint() {
-            self.check_checkpoint(record, key).or_else(|what| at.fault(what))?;
+            self.check_checkpoint(record, key)
+                .or_else(|what| at.fault(what))?;
         }
         if record.is_deletion() && self.expect.files_max == Some(0) {
             return at.fault(
@@ -183,30 +230,69 @@ impl AuditFiles<'_> {
         self.report.first_seq = record.fields.seq;
         self.report.first_time_ms = record.fields.time_ms;
         self.first = at.clone();
-        let anchors = self.expect.anchors.iter().flatten().filter(|anchor| anchor.node == record.fields.node);
+        let anchors = self
+            .expect
+            .anchors
+            .iter()
+            .flatten()
+            .filter(|anchor| anchor.node == record.fields.node);
         self.anchors = anchors.map(|anchor| (anchor.sequence, anchor)).collect();
-        self.chain.verifier.witnesses.extend(self.anchors.values().copied().map(witness));
+        self.chain
+            .verifier
+            .witnesses
+            .extend(self.anchors.values().copied().map(witness));
         if self.expect.from.is_some() {
-            self.notice(at, format!("verified from here on, as asked: from line {}", record.fields.seq));
+            self.notice(
+                at,
+                format!(
+                    "verified from here on, as asked: from line {}",
+                    record.fields.seq
+                ),
+            );
         }
     }
 
     fn check_writer(&self, record: &Record<'_>) -> Result<(), String> {
-        check_same("node", &record.fields.node, self.expect.node.as_ref(), &self.report.node)?;
-        match record.fields.format.filter(|format| record.is_checkpoint() && *format != FORMAT) {
+        check_same(
+            "node",
+            &record.fields.node,
+            self.expect.node.as_ref(),
+            &self.report.node,
+        )?;
+        match record
+            .fields
+            .format
+            .filter(|format| record.is_checkpoint() && *format != FORMAT)
+        {
             Some(format) => Err(format!("format {format} is not known to this program")),
             None => Ok(()),
         }
     }
 
-    /// Checks whose the last checkpoint is. `key` is the one that must have signed it, if that is known.
-    fn check_checkpoint(&mut self, record: &Record<'_>, key: Option<[u8; 32]>) -> Result<(), String> {
+    /// Checks whose the last checkpoint is. `key` is the one that must have signed it, if that is
+    /// known.
+    fn check_checkpoint(
+        &mut self,
+        record: &Record<'_>,
+        key: Option<[u8; 32]>,
+    ) -> Result<(), String> {
         let signer = self.chain.signer.unwrap_or_default();
-        let anchored = self.anchors.values().map(|anchor| anchor.public_key).collect();
+        let anchored = self
+            .anchors
+            .values()
+            .map(|anchor| anchor.public_key)
+            .collect();
         for allowed in [BTreeSet::from_iter(key), anchored] {
             if !allowed.is_empty() && !allowed.contains(&signer) {
-                let expected = allowed.iter().map(hex::encode).collect::<Vec<_>>().join(" or ");
-                return Err(format!("forged: signed with the key {}, expected {expected}", hex::encode(signer)));
+                let expected = allowed
+                    .iter()
+                    .map(hex::encode)
+                    .collect::<Vec<_>>()
+                    .join(" or ");
+                return Err(format!(
+                    "forged: signed with the key {}, expected {expected}",
+                    hex::encode(signer)
+                ));
             }
         }
         let cluster = record.fields.cluster.clone().unwrap_or_default();
@@ -214,7 +300,12 @@ impl AuditFiles<'_> {
             self.report.cluster.clone_from(&cluster);
         }
         self.report.checkpoints += 1;
-        check_same("cluster", &cluster, self.expect.cluster.map(hex::encode).as_ref(), &self.report.cluster)
+        check_same(
+            "cluster",
+            &cluster,
+            self.expect.cluster.map(hex::encode).as_ref(),
+            &self.report.cluster,
+        )
     }
 
     /// The checks that remain after the last line.
@@ -223,9 +314,13 @@ impl AuditFiles<'_> {
         if oldest != 1 && self.expect.from.is_none() {
             let upto = self.report.first_seq.saturating_sub(1);
             if !self.chain.deleted.contains(&upto) {
-                return self.file(&name(oldest.saturating_sub(1)), Some(upto)).fault(FILE_GONE);
+                return self
+                    .file(&name(oldest.saturating_sub(1)), Some(upto))
+                    .fault(FILE_GONE);
             }
-            let what = format!("the chain begins here: earlier files were deleted (files-max), up to line {upto}");
+            let what = format!(
+                "the chain begins here: earlier files were deleted (files-max), up to line {upto}"
+            );
             self.chain.verifier.report(self.first.finding(what));
         }
         self.report.notices = std::mem::take(&mut self.chain.verifier.findings);
@@ -236,7 +331,11 @@ impl AuditFiles<'_> {
     }
 
     fn check_head_file(&self, head: Option<HeadFile>) -> Result<(), AuditError> {
-        let Some(head) = head else { return self.file(HEAD, Some(self.report.last_seq)).fault("this file is missing") };
+        let Some(head) = head else {
+            return self
+                .file(HEAD, Some(self.report.last_seq))
+                .fault("this file is missing");
+        };
         let at = self.file(HEAD, Some(head.seq));
         if Some(head.public_key) != self.chain.signer {
             return at.fault(self.key_replaced(&hex::encode(head.public_key)));
@@ -244,7 +343,9 @@ impl AuditFiles<'_> {
         let found = head::owner(head.node, &hex::encode(head.cluster));
         let expected = head::owner(self.report.node, &self.report.cluster);
         if found != expected {
-            return at.fault(format!("foreign: this is the log of {found}, not of {expected}"));
+            return at.fault(format!(
+                "foreign: this is the log of {found}, not of {expected}"
+            ));
         }
         self.check_reaches(head.witness())
     }
@@ -255,9 +356,18 @@ impl AuditFiles<'_> {
         let signer = self.chain.signer.unwrap_or_default();
         match AuditKey::read(self.dir) {
             Ok(Some(key)) if key.public == signer => {}
-            Ok(Some(key)) => return self.file(KEY, seq).fault(self.key_replaced(&hex::encode(key.public))),
+            Ok(Some(key)) => {
+                return self
+                    .file(KEY, seq)
+                    .fault(self.key_replaced(&hex::encode(key.public)));
+            }
             Ok(None) => return self.file(KEY, seq).fault("damaged: it holds no key"),
-            Err(error) if matches!(error.source.kind(), ErrorKind::NotFound | ErrorKind::PermissionDenied) => {
+            Err(error)
+                if matches!(
+                    error.source.kind(),
+                    ErrorKind::NotFound | ErrorKind::PermissionDenied
+                ) =>
+            {
                 let what = format!("the key file was not compared: {}", error.source);
                 self.report.notices.push(self.first.finding(what));
             }
@@ -266,40 +376,70 @@ impl AuditFiles<'_> {
         match self.dir.read_optional(PUBLIC_KEY)? {
             Some(found) if found == public_text(&signer) => {}
             Some(found) => {
-                let found: String = String::from_utf8_lossy(&found).trim().chars().take(64).collect();
+                let found: String = String::from_utf8_lossy(&found)
+                    .trim()
+                    .chars()
+                    .take(64)
+                    .collect();
                 return self.file(PUBLIC_KEY, seq).fault(self.key_replaced(&found));
             }
-            None => self.report.notices.push(self.first.finding("key.pub was not compared: it is not here")),
+            None => self.report.notices.push(
+                self.first
+                    .finding("key.pub was not compared: it is not here"),
+            ),
         }
         Ok(())
     }
 
     /// Checks the anchors that no line was compared with.
     fn check_anchors(&mut self) -> Result<(), AuditError> {
-        let Some(all) = &self.expect.anchors else { return Ok(()) };
-        let VerifyReport { node, first_seq, .. } = self.report;
+        let Some(all) = &self.expect.anchors else {
+            return Ok(());
+        };
+        let VerifyReport {
+            node, first_seq, ..
+        } = self.report;
         let nodes: BTreeSet<u64> = all.iter().map(|anchor| anchor.node).collect();
         let whole_log = LineLocation::of_file(self.dir.path.to_owned(), None);
         if nodes.is_empty() {
-            self.report.notices.push(whole_log.finding(format!("the cluster holds no anchor of node {node} yet")));
+            self.report
+                .notices
+                .push(whole_log.finding(format!("the cluster holds no anchor of node {node} yet")));
         } else if !nodes.contains(&node) {
-            let known = nodes.iter().map(|node| format!("node {node}")).collect::<Vec<_>>().join(", ");
+            let known = nodes
+                .iter()
+                .map(|node| format!("node {node}"))
+                .collect::<Vec<_>>()
+                .join(", ");
             return self.first.with_seq(None).fault(format!(
                 "foreign: the cluster remembers logs of {known}, and none of node {node} (a node that began just now \
                  is remembered after its audit.anchor-interval)"
             ));
         }
-        for &anchor in self.chain.verifier.witnesses.iter().filter(|witness| witness.name == CLUSTER) {
+        for &anchor in self
+            .chain
+            .verifier
+            .witnesses
+            .iter()
+            .filter(|witness| witness.name == CLUSTER)
+        {
             self.check_reaches(anchor)?;
             let seq = anchor.head.seq;
             if seq >= first_seq {
                 // No line has this number: it falls between a failed write and the fresh file.
                 return self.chain.last.with_seq(Some(seq)).fault(rewritten(anchor));
             }
-            let what = format!("the cluster knows line {seq}, which is before the first line that is here");
+            let what = format!(
+                "the cluster knows line {seq}, which is before the first line that is here"
+            );
             self.report.notices.push(whole_log.finding(what));
         }
-        self.report.anchor = self.anchors.keys().next_back().copied().filter(|seq| *seq >= first_seq);
+        self.report.anchor = self
+            .anchors
+            .keys()
+            .next_back()
+            .copied()
+            .filter(|seq| *seq >= first_seq);
         Ok(())
     }
 
@@ -309,11 +449,18 @@ impl AuditFiles<'_> {
             return Ok(());
         }
         let last = &self.chain.last;
-        LineLocation { line: last.line + 1, ..last.with_seq(Some(next)) }.fault(cut_off(next, witness))
+        LineLocation {
+            line: last.line + 1,
+            ..last.with_seq(Some(next))
+        }
+        .fault(cut_off(next, witness))
     }
 
     fn key_replaced(&self, found: &str) -> String {
-        format!("replaced: it holds the key {found}; the checkpoints are signed with {}", self.report.public_key)
+        format!(
+            "replaced: it holds the key {found}; the checkpoints are signed with {}",
+            self.report.public_key
+        )
     }
 
     fn file(&self, name: &str, seq: Option<u64>) -> LineLocation {
@@ -328,14 +475,20 @@ impl AuditFiles<'_> {
         Ok(LineReader::open(self.dir, number)?.len)
     }
 
-    /// If a write to this file failed: its last durable line, according to the signed start of the next file.
+    /// If a write to this file failed: its last durable line, according to the signed start of the
+    /// next file.
     fn last_confirmed(&self, number: u64) -> Result<Option<u64>, FileError> {
-        let Some(next) = number.checked_add(1).filter(|next| self.numbers.binary_search(next).is_ok()) else {
+        let Some(next) = number
+            .checked_add(1)
+            .filter(|next| self.numbers.binary_search(next).is_ok())
+        else {
             return Ok(None);
         };
         let first = first_line(self.dir, next)?;
         let record = first.as_ref().and_then(|raw| raw.parse().ok());
-        let gap = record.filter(|record| record.fields.why == Some(CheckpointCause::Gap) && record.signer().is_some());
+        let gap = record.filter(|record| {
+            record.fields.why == Some(CheckpointCause::Gap) && record.signer().is_some()
+        });
         Ok(gap.and_then(|record| record.fields.after))
     }
 
@@ -358,27 +511,45 @@ where
     T: PartialEq + std::fmt::Display,
 {
     if let Some(expected) = expected.filter(|expected| *expected != found) {
-        return Err(format!("foreign: this is the log of {what} {found}, not of {what} {expected}"));
+        return Err(format!(
+            "foreign: this is the log of {what} {found}, not of {what} {expected}"
+        ));
     }
     if found != first {
-        return Err(format!("foreign: this line is of {what} {found}, the lines before it are of {what} {first}"));
+        return Err(format!(
+            "foreign: this line is of {what} {found}, the lines before it are of {what} {first}"
+        ));
     }
     Ok(())
 }
 
 fn is_checkpoint_from(raw: &RawLine, from: u64) -> bool {
     raw.claimed_seq() >= Some(from)
-        && raw.parse().is_ok_and(|record| record.is_checkpoint() && record.fields.seq >= from)
+        && raw
+            .parse()
+            .is_ok_and(|record| record.is_checkpoint() && record.fields.seq >= from)
 }
 
 fn witness(anchor: &AuditAnchor) -> Witness {
-    Witness { name: CLUSTER, head: ChainHead { seq: anchor.sequence, hash: anchor.hash } }
+    Witness {
+        name: CLUSTER,
+        head: ChainHead {
+            seq: anchor.sequence,
+            hash: anchor.hash,
+        },
+    }
 }
 
 fn rewritten(Witness { name, head }: Witness) -> String {
-    format!("rewritten: {name} knows this line with the hash {}", hex::encode(head.hash))
+    format!(
+        "rewritten: {name} knows this line with the hash {}",
+        hex::encode(head.hash)
+    )
 }
 
 fn cut_off(from: u64, Witness { name, head }: Witness) -> String {
-    format!("cut off: lines {from} to {0} are missing at the end; {name} names line {0}", head.seq)
+    format!(
+        "cut off: lines {from} to {0} are missing at the end; {name} names line {0}",
+        head.seq
+    )
 }

@@ -1,7 +1,8 @@
 //! The writer thread: one batch, one write, one fdatasync, then the callbacks.
 //!
-//! After a failed write or fsync the end of the file is unknown, so it is never written or synced again. After a pause
-//! a fresh file starts; its first line says which numbers are unused, the next how many lines were lost.
+//! After a failed write or fsync the end of the file is unknown, so it is never written or synced
+//! again. After a pause a fresh file starts; its first line says which numbers are unused, the next
+//! how many lines were lost.
 
 use std::sync::Arc;
 use std::thread;
@@ -51,7 +52,8 @@ pub(super) struct Writer {
 
 impl Drop for Writer {
     fn drop(&mut self) {
-        let panicked = thread::panicking().then(|| AuditError::Failing("the writer thread panicked".to_owned()));
+        let panicked = thread::panicking()
+            .then(|| AuditError::Failing("the writer thread panicked".to_owned()));
         self.queue.abandon(&panicked.unwrap_or(AuditError::Closed));
     }
 }
@@ -62,12 +64,20 @@ impl Writer {
         disk: Arc<dyn Disk>,
         options: AuditOptions,
         queue: Arc<Queue>,
-        Recovered { key, numbers, start }: Recovered,
+        Recovered {
+            key,
+            numbers,
+            start,
+        }: Recovered,
     ) -> Result<Self, AuditError> {
         let mut writer = Self {
             disk,
             queue,
-            signer: RecordSigner { key, node: options.node_id, cluster: options.cluster_id },
+            signer: RecordSigner {
+                key,
+                node: options.node_id,
+                cluster: options.cluster_id,
+            },
             numbers,
             file: None,
             head: ChainHead::default(),
@@ -80,18 +90,32 @@ impl Writer {
             options,
         };
         match start {
-            Start::First => writer.start_file(writer.head, writer.checkpoint(CheckpointCause::First))?,
+            Start::First => {
+                writer.start_file(writer.head, writer.checkpoint(CheckpointCause::First))?
+            }
             Start::Segment { after, reason } => writer.start_segment(after, reason)?,
-            Start::Continue { file, head, unsigned, mut torn } => {
+            Start::Continue {
+                file,
+                head,
+                unsigned,
+                mut torn,
+            } => {
                 writer.file = Some(file);
                 writer.head = head;
                 writer.queue.lock().stats.torn = torn.len() as u64;
-                torn.push(writer.signer.checkpoint(CheckpointCause::Start, adoption_note(head.seq, unsigned), None));
+                torn.push(writer.signer.checkpoint(
+                    CheckpointCause::Start,
+                    adoption_note(head.seq, unsigned),
+                    None,
+                ));
                 writer.append(&torn)?;
             }
         }
         // Later this failure is tolerated, but a start needs a head file.
-        writer.head_error.take().map_or(Ok(writer), |error| Err(error.into()))
+        writer
+            .head_error
+            .take()
+            .map_or(Ok(writer), |error| Err(error.into()))
     }
 
     /// Works until the log is closed and its queue is empty.
@@ -99,8 +123,14 @@ impl Writer {
         loop {
             match self.queue.next(self.retry_at.or(self.checkpoint_due())) {
                 Work::Lines(entries, waiters) => self.write_batch(entries, waiters),
-                Work::Segment { after, reason, done } => {
-                    let started = self.start_segment(after, reason).inspect_err(|error| self.fail(error, 1, 0));
+                Work::Segment {
+                    after,
+                    reason,
+                    done,
+                } => {
+                    let started = self
+                        .start_segment(after, reason)
+                        .inspect_err(|error| self.fail(error, 1, 0));
                     done(started.map(|()| self.head.seq));
                 }
                 Work::Due if self.retry_at.is_some() => self.retry(),
@@ -141,7 +171,10 @@ impl Writer {
         let mut lines: Vec<Body> = entries.into_iter().map(Body::Event).collect();
         for (count, reason) in [(dropped, "the queue was full"), (lost, "the disk failed")] {
             if count > 0 {
-                lines.push(Body::LeftOut { count, reason: reason.to_owned() });
+                lines.push(Body::LeftOut {
+                    count,
+                    reason: reason.to_owned(),
+                });
             }
         }
         if self.unsigned + lines.len() as u64 >= self.options.checkpoint_lines {
@@ -150,7 +183,10 @@ impl Writer {
         let first = self.head.seq + 1;
         if let Err(error) = self.append(&lines) {
             self.fail(&error, lines.len() as u64, waiters.len() as u64);
-            return waiters.into_iter().flatten().for_each(|done| done(Err(error.clone())));
+            return waiters
+                .into_iter()
+                .flatten()
+                .for_each(|done| done(Err(error.clone())));
         }
         let mut state = self.queue.lock();
         state.dropped -= dropped;
@@ -161,12 +197,18 @@ impl Writer {
                 done(Ok(seq));
             }
         }
-        if self.file.as_ref().is_some_and(|file| file.len >= self.options.rotate_bytes)
+        if self
+            .file
+            .as_ref()
+            .is_some_and(|file| file.len >= self.options.rotate_bytes)
             && let Err(error) = self.rotate()
         {
             self.fail(&error, ROTATION_WRITE_LINES, 0);
         }
-        if self.checkpoint_due().is_some_and(|due| due <= Instant::now()) {
+        if self
+            .checkpoint_due()
+            .is_some_and(|due| due <= Instant::now())
+        {
             self.sign(CheckpointCause::Periodic);
         }
     }
@@ -186,11 +228,17 @@ impl Writer {
         Ok(())
     }
 
-    /// The deletion is durable and signed before the file is removed, so a file missing without one means tampering.
+    /// The deletion is durable and signed before the file is removed, so a file missing without one
+    /// means tampering.
     fn delete_oldest(&mut self) -> Result<(), AuditError> {
-        let [oldest, second, ..] = *self.numbers.as_slice() else { return Ok(()) };
+        let [oldest, second, ..] = *self.numbers.as_slice() else {
+            return Ok(());
+        };
         let next = first_line(self.dir(), second)?.and_then(|raw| raw.claimed_seq());
-        let deletion = Body::Deleted { file: name(oldest), upto: next.unwrap_or_default().saturating_sub(1) };
+        let deletion = Body::Deleted {
+            file: name(oldest),
+            upto: next.unwrap_or_default().saturating_sub(1),
+        };
         self.append(&[deletion, self.checkpoint(CheckpointCause::Deleted)])?;
         self.dir().remove(&name(oldest))?;
         self.dir().sync()?;
@@ -199,21 +247,42 @@ impl Writer {
     }
 
     fn start_segment(&mut self, after: u64, reason: String) -> Result<(), AuditError> {
-        tracing::error!(after, reason, "the chain of the audit log is broken; starting a new segment");
+        tracing::error!(
+            after,
+            reason,
+            "the chain of the audit log is broken; starting a new segment"
+        );
         self.queue.lock().stats.breaks += 1;
-        let before = ChainHead { seq: after.max(self.head.seq + self.skipped), ..ChainHead::default() };
-        self.start_file(before, self.signer.checkpoint(CheckpointCause::Break, reason, None))
+        let before = ChainHead {
+            seq: after.max(self.head.seq + self.skipped),
+            ..ChainHead::default()
+        };
+        self.start_file(
+            before,
+            self.signer.checkpoint(CheckpointCause::Break, reason, None),
+        )
     }
 
     /// Tries a fresh file after a failure.
     fn retry(&mut self) {
         let reason = self.queue.lock().failure.clone().unwrap_or_default();
         let after = self.head.seq;
-        let before = ChainHead { seq: after + self.skipped, ..self.head };
-        if let Err(error) = self.start_file(before, self.signer.checkpoint(CheckpointCause::Gap, reason, Some(after))) {
+        let before = ChainHead {
+            seq: after + self.skipped,
+            ..self.head
+        };
+        if let Err(error) = self.start_file(
+            before,
+            self.signer
+                .checkpoint(CheckpointCause::Gap, reason, Some(after)),
+        ) {
             return self.fail(&error, 0, 0);
         }
-        tracing::warn!(file = name(self.number()), after, "the audit log continues in a fresh file");
+        tracing::warn!(
+            file = name(self.number()),
+            after,
+            "the audit log continues in a fresh file"
+        );
         self.retry_at = None;
         self.backoff.reset();
         self.skipped = 0;
@@ -245,14 +314,19 @@ impl Writer {
 
     fn append(&mut self, lines: &[Body]) -> Result<(), AuditError> {
         let (text, head) = self.compose(self.head, lines)?;
-        let file = self.file.as_mut().ok_or_else(|| AuditError::Failing("no file is open".to_owned()))?;
+        let file = self
+            .file
+            .as_mut()
+            .ok_or_else(|| AuditError::Failing("no file is open".to_owned()))?;
         file.append_durably(text.as_bytes())?;
         self.commit(lines, head);
         Ok(())
     }
 
     fn compose(&self, before: ChainHead, lines: &[Body]) -> Result<(String, ChainHead), FileError> {
-        self.signer.compose(before, lines).map_err(failed("composing a line for", &self.options.dir))
+        self.signer
+            .compose(before, lines)
+            .map_err(failed("composing a line for", &self.options.dir))
     }
 
     /// Accounts for lines that are durable now.
@@ -263,7 +337,11 @@ impl Writer {
         if self.unsigned == 0 {
             self.unsigned_since = Instant::now();
         }
-        self.unsigned = if is_signed { 0 } else { self.unsigned + lines.len() as u64 };
+        self.unsigned = if is_signed {
+            0
+        } else {
+            self.unsigned + lines.len() as u64
+        };
         let mut state = self.queue.lock();
         state.stats.lines += lines.len() as u64;
         state.stats.batches += 1;
@@ -278,11 +356,14 @@ impl Writer {
     }
 }
 
-/// The first checkpoint of a start also signs earlier unsigned lines of unknown origin; this note records that.
+/// The first checkpoint of a start also signs earlier unsigned lines of unknown origin; this note
+/// records that.
 fn adoption_note(last: u64, unsigned: u64) -> String {
     if unsigned == 0 {
         return String::new();
     }
     let first = last.saturating_sub(unsigned - 1);
-    format!("{unsigned} lines that no checkpoint had signed were adopted, from line {first} to line {last}")
+    format!(
+        "{unsigned} lines that no checkpoint had signed were adopted, from line {first} to line {last}"
+    )
 }

@@ -1,11 +1,12 @@
-//! The format of a backup before encryption, and read-only access to the disk of a lost node ([`Survivor`]).
+//! The format of a backup before encryption, and read-only access to the disk of a lost node
+//! ([`Survivor`]).
 //!
 //! ```text
 //! 0..8 magic "CNSGNbks" | 8..12 version u32 | 12..16 bytes of meta u32 | meta
 //! number of records u64 | each record: length u32, key, length u32, value | SHA-256 of everything before
 //! ```
-//! Integers are little-endian. Meta and records are opaque here: `raft` interprets them, and `keys` encrypts the
-//! result.
+//! Integers are little-endian. Meta and records are opaque here: `raft` interprets them, and `keys`
+//! encrypts the result.
 
 mod overlay;
 mod restored;
@@ -51,24 +52,33 @@ pub fn encode(meta: &[u8], records: impl IntoIterator<Item = Record>) -> Vec<u8>
     bytes
 }
 
-/// The inverse of [`encode`]. Checks the version before the checksum, so that a newer format is not reported as damage.
+/// The inverse of [`encode`]. Checks the version before the checksum, so that a newer format is not
+/// reported as damage.
 pub fn decode(bytes: &[u8]) -> Result<Content, Error> {
-    let rest = bytes.strip_prefix(MAGIC).context("the content is not a backup")?;
+    let rest = bytes
+        .strip_prefix(MAGIC)
+        .context("the content is not a backup")?;
     let (version, rest) = rest.split_first_chunk().context(DAMAGED)?;
     let version = u32::from_le_bytes(*version);
     if version != VERSION {
         bail!("the backup has format {version}; this version reads {VERSION}: use a newer version");
     }
-    let (rest, sum) = rest.split_last_chunk::<SHA256_OUTPUT_LEN>().context(DAMAGED)?;
+    let (rest, sum) = rest
+        .split_last_chunk::<SHA256_OUTPUT_LEN>()
+        .context(DAMAGED)?;
     if digest(&SHA256, &bytes[..bytes.len() - sum.len()]).as_ref() != sum {
         bail!("{DAMAGED}");
     }
-    content(rest).context("the backup is malformed although its checksum is right: another program wrote it")
+    content(rest)
+        .context("the backup is malformed although its checksum is right: another program wrote it")
 }
 
 fn content(bytes: &[u8]) -> Option<Content> {
     let (meta, rest) = snapshot_body::field(bytes)?;
     let (count, body) = rest.split_first_chunk()?;
     let records = snapshot_body::decode(body).ok()?;
-    (records.len() as u64 == u64::from_le_bytes(*count)).then(|| Content { meta: meta.to_vec(), records })
+    (records.len() as u64 == u64::from_le_bytes(*count)).then(|| Content {
+        meta: meta.to_vec(),
+        records,
+    })
 }

@@ -1,6 +1,7 @@
 //! A copy-on-write [`Disk`]: opening a log repairs it, and a lost node's files must stay untouched.
 //!
-//! Writes, renames and removals happen in memory only. The lock is the real one, so that a running node is never read.
+//! Writes, renames and removals happen in memory only. The lock is the real one, so that a running
+//! node is never read.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -70,10 +71,20 @@ impl Disk for OverlayDisk {
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
         let inner = self.lock();
-        let below = if inner.dirs.contains(dir) { Vec::new() } else { RealDisk.list(dir)? };
-        let mut names: BTreeSet<String> =
-            below.into_iter().filter(|name| !inner.removed.contains(&dir.join(name))).collect();
-        let above = inner.files.keys().chain(&inner.dirs).filter(|path| path.parent() == Some(dir));
+        let below = if inner.dirs.contains(dir) {
+            Vec::new()
+        } else {
+            RealDisk.list(dir)?
+        };
+        let mut names: BTreeSet<String> = below
+            .into_iter()
+            .filter(|name| !inner.removed.contains(&dir.join(name)))
+            .collect();
+        let above = inner
+            .files
+            .keys()
+            .chain(&inner.dirs)
+            .filter(|path| path.parent() == Some(dir));
         names.extend(above.filter_map(|path| path.file_name()?.to_str().map(str::to_owned)));
         Ok(names.into_iter().collect())
     }
@@ -83,7 +94,11 @@ impl Disk for OverlayDisk {
         if inner.files.contains_key(path) || inner.dirs.contains(path) {
             return Ok(true);
         }
-        if inner.removed.contains(path) { Ok(false) } else { RealDisk.exists(path) }
+        if inner.removed.contains(path) {
+            Ok(false)
+        } else {
+            RealDisk.exists(path)
+        }
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -135,11 +150,16 @@ impl DiskFile for MemoryFile {
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         let mut content = self.content();
         let at = usize::try_from(offset).map_err(io::Error::other)?;
-        let end = at.checked_add(bytes.len()).ok_or(io::ErrorKind::InvalidInput)?;
+        let end = at
+            .checked_add(bytes.len())
+            .ok_or(io::ErrorKind::InvalidInput)?;
         if content.len() < end {
             content.resize(end, 0);
         }
-        content.get_mut(at..end).ok_or(io::ErrorKind::InvalidInput)?.copy_from_slice(bytes);
+        content
+            .get_mut(at..end)
+            .ok_or(io::ErrorKind::InvalidInput)?
+            .copy_from_slice(bytes);
         Ok(())
     }
 
@@ -152,7 +172,8 @@ impl DiskFile for MemoryFile {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.content().resize(usize::try_from(len).map_err(io::Error::other)?, 0);
+        self.content()
+            .resize(usize::try_from(len).map_err(io::Error::other)?, 0);
         Ok(())
     }
 }

@@ -1,4 +1,5 @@
-//! `DIR/restored`: what `cluster restore` knew when it created this directory. `cluster resume` checks it later.
+//! `DIR/restored`: what `cluster restore` knew when it created this directory. `cluster resume`
+//! checks it later.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -14,7 +15,8 @@ use crate::note::Note;
 /// The content of `DIR/restored`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Restored {
-    /// The newest timestamp in any source, in milliseconds since the Unix epoch; 0 if there is none.
+    /// The newest timestamp in any source, in milliseconds since the Unix epoch; 0 if there is
+    /// none.
     pub newest_ms: u64,
     /// The name of that source, for messages.
     pub newest_of: String,

@@ -1,7 +1,7 @@
 //! Read-only access to the log and snapshots of a node of a lost cluster.
 //!
-//! Only the lock file is touched, to detect a running node. The state store is ignored, since snapshot and log can
-//! rebuild it. The end of the log may be uncommitted.
+//! Only the lock file is touched, to detect a running node. The state store is ignored, since
+//! snapshot and log can rebuild it. The end of the log may be uncommitted.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -31,7 +31,10 @@ pub struct Survivor {
 
 impl fmt::Debug for Survivor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Survivor").field("dir", &self.dir).field("identity", &self.identity).finish_non_exhaustive()
+        f.debug_struct("Survivor")
+            .field("dir", &self.dir)
+            .field("identity", &self.identity)
+            .finish_non_exhaustive()
     }
 }
 
@@ -39,17 +42,30 @@ impl Survivor {
     /// Opens the data directory of a stopped node.
     pub fn open(dir: &Path) -> Result<Survivor, Error> {
         let identity = identity_of(dir)?;
-        let Some(lock) = RealDisk.lock(&dir.join(LOCK)).with_context(failed(dir, "locking it"))? else {
+        let Some(lock) = RealDisk
+            .lock(&dir.join(LOCK))
+            .with_context(failed(dir, "locking it"))?
+        else {
             bail!(
                 "{} is in use: stop the node first, for good; a cluster that still runs must not be restored",
                 dir.display()
             );
         };
         let disk: Arc<dyn Disk> = Arc::new(OverlayDisk::default());
-        let options = WalOptions { create: false, ..WalOptions::default() };
-        let wal = Wal::open(Arc::clone(&disk), &dir.join(LOG), options).with_context(failed(dir, "reading the log"))?;
+        let options = WalOptions {
+            create: false,
+            ..WalOptions::default()
+        };
+        let wal = Wal::open(Arc::clone(&disk), &dir.join(LOG), options)
+            .with_context(failed(dir, "reading the log"))?;
         let snapshots = SnapshotStore::open(disk, &dir.join(SNAPSHOTS))?;
-        Ok(Survivor { identity, wal, snapshots, dir: dir.to_path_buf(), _lock: lock })
+        Ok(Survivor {
+            identity,
+            wal,
+            snapshots,
+            dir: dir.to_path_buf(),
+            _lock: lock,
+        })
     }
 
     /// The last modification time of its log or snapshots, in milliseconds since the Unix epoch.
@@ -58,7 +74,11 @@ impl Survivor {
         let mut newest = UNIX_EPOCH;
         for name in [LOG, SNAPSHOTS] {
             for entry in std::fs::read_dir(self.dir.join(name)).with_context(failed())? {
-                newest = newest.max(entry.and_then(|entry| entry.metadata()?.modified()).with_context(failed())?);
+                newest = newest.max(
+                    entry
+                        .and_then(|entry| entry.metadata()?.modified())
+                        .with_context(failed())?,
+                );
             }
         }
         let since = newest.duration_since(UNIX_EPOCH).unwrap_or_default();

@@ -1,4 +1,5 @@
-//! Identifies each start of a node, so that peers can detect a wiped, copied or rolled-back data directory (S5).
+//! Identifies each start of a node, so that peers can detect a wiped, copied or rolled-back data
+//! directory (S5).
 //!
 //! ```text
 //! DIR/incarnation   random, written when the directory is initialised; a different one means that the disk was wiped
@@ -7,8 +8,8 @@
 //! DIR/peers         the latest admitted start of each other node ([`PeerBook`])
 //! DIR/floor-due     records may be lost: every history must be raised to this before anything is signed ([`crate::Note`])
 //! ```
-//! `raft` does the comparing. These files are never repaired: a directory that lost one has lost data, and must not
-//! continue as the same node.
+//! `raft` does the comparing. These files are never repaired: a directory that lost one has lost
+//! data, and must not continue as the same node.
 
 mod peers;
 #[cfg(test)]
@@ -49,12 +50,20 @@ impl Boot {
         format!("{}-{}", self.counter, hex::encode(self.nonce))
     }
 
-    /// Parses the output of [`Boot::incarnation_hex`] and [`Boot::tag`]; `None` unless both have exactly that form.
+    /// Parses the output of [`Boot::incarnation_hex`] and [`Boot::tag`]; `None` unless both have
+    /// exactly that form.
     #[must_use]
     pub fn parse(incarnation: &str, tag: &str) -> Option<Boot> {
         let (counter, nonce) = tag.split_once('-')?;
-        let counter = counter.parse().ok().filter(|parsed: &u64| parsed.to_string() == counter)?;
-        Some(Boot { incarnation: unhex(incarnation)?, counter, nonce: unhex(nonce)? })
+        let counter = counter
+            .parse()
+            .ok()
+            .filter(|parsed: &u64| parsed.to_string() == counter)?;
+        Some(Boot {
+            incarnation: unhex(incarnation)?,
+            counter,
+            nonce: unhex(nonce)?,
+        })
     }
 }
 
@@ -74,30 +83,43 @@ pub(crate) struct BootFiles {
 impl BootFiles {
     pub(crate) fn new(disk: &Arc<dyn Disk>, dir: &Path) -> Self {
         let note = |name| Note::new(Arc::clone(disk), dir, name);
-        Self { incarnation: note(INCARNATION), boot: note(BOOT), peers: note(PEERS) }
+        Self {
+            incarnation: note(INCARNATION),
+            boot: note(BOOT),
+            peers: note(PEERS),
+        }
     }
 
-    /// Gives a directory an incarnation and a start counter of 0. The incarnation is written last, so it implies the
-    /// other two files.
+    /// Gives a directory an incarnation and a start counter of 0. The incarnation is written last,
+    /// so it implies the other two files.
     pub(crate) fn initialize(&self) -> Result<[u8; 16], Error> {
         write(&self.peers, "")?;
         self.write_boot(0, [0; 16])?;
         let incarnation = random()?;
-        write(&self.incarnation, &format!("incarnation {}\n", hex::encode(incarnation)))?;
+        write(
+            &self.incarnation,
+            &format!("incarnation {}\n", hex::encode(incarnation)),
+        )?;
         Ok(incarnation)
     }
 
-    /// The incarnation of an initialised directory. A directory from before incarnations existed gets one now.
+    /// The incarnation of an initialised directory. A directory from before incarnations existed
+    /// gets one now.
     pub(crate) fn incarnation(&self) -> Result<[u8; 16], Error> {
         if !self.incarnation.exists()? {
-            return if self.has_started()? { Err(self.incarnation.missing()) } else { self.initialize() };
+            return if self.has_started()? {
+                Err(self.incarnation.missing())
+            } else {
+                self.initialize()
+            };
         }
         for note in [&self.boot, &self.peers] {
             if !note.exists()? {
                 return Err(note.missing());
             }
         }
-        self.incarnation.require(|body| unhex(body.strip_prefix("incarnation ")?.strip_suffix('\n')?))
+        self.incarnation
+            .require(|body| unhex(body.strip_prefix("incarnation ")?.strip_suffix('\n')?))
     }
 
     /// Whether a start of this directory was ever counted.
@@ -107,10 +129,17 @@ impl BootFiles {
 
     /// Counts one more start, durably.
     pub(crate) fn next(&self, incarnation: [u8; 16]) -> Result<Boot, Error> {
-        let counter = self.counter()?.checked_add(1).context("the start counter is exhausted: replace this node")?;
+        let counter = self
+            .counter()?
+            .checked_add(1)
+            .context("the start counter is exhausted: replace this node")?;
         let nonce = random()?;
         self.write_boot(counter, nonce)?;
-        Ok(Boot { incarnation, counter, nonce })
+        Ok(Boot {
+            incarnation,
+            counter,
+            nonce,
+        })
     }
 
     pub(crate) fn peers(&self) -> Result<PeerBook, Error> {
@@ -126,7 +155,10 @@ impl BootFiles {
     }
 
     fn write_boot(&self, counter: u64, nonce: [u8; 16]) -> Result<(), Error> {
-        write(&self.boot, &format!("counter {counter}\nnonce {}\n", hex::encode(nonce)))
+        write(
+            &self.boot,
+            &format!("counter {counter}\nnonce {}\n", hex::encode(nonce)),
+        )
     }
 }
 

@@ -27,16 +27,19 @@ impl PeerBook {
         &self.boots
     }
 
-    /// Replaces the stored boot of each given node, atomically; durable on return. After an error none counts as
-    /// recorded.
+    /// Replaces the stored boot of each given node, atomically; durable on return. After an error
+    /// none counts as recorded.
     pub fn record(&mut self, boots: impl IntoIterator<Item = (u64, Boot)>) -> std::io::Result<()> {
         let mut next = self.boots.clone();
         next.extend(boots);
         if next == self.boots {
             return Ok(());
         }
-        let line = |(node, boot): (&u64, &Boot)| format!("node {node} {} {}\n", boot.incarnation_hex(), boot.tag());
-        self.note.write(&next.iter().map(line).collect::<String>())?;
+        let line = |(node, boot): (&u64, &Boot)| {
+            format!("node {node} {} {}\n", boot.incarnation_hex(), boot.tag())
+        };
+        self.note
+            .write(&next.iter().map(line).collect::<String>())?;
         self.boots = next;
         Ok(())
     }
@@ -50,5 +53,8 @@ fn parse(line: &str) -> Option<(u64, Boot)> {
     let node = words.next()?.parse().ok()?;
     let incarnation = words.next()?;
     let tag = words.next()?;
-    words.next().is_none().then_some((node, Boot::parse(incarnation, tag)?))
+    words
+        .next()
+        .is_none()
+        .then_some((node, Boot::parse(incarnation, tag)?))
 }

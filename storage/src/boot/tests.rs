@@ -2,7 +2,10 @@ use super::*;
 use crate::{DataDir, NodeIdentity, SimDisk, WalOptions};
 use std::collections::{BTreeMap, HashSet};
 
-const ME: NodeIdentity = NodeIdentity { node_id: 2, cluster_id: [0xC1; 16] };
+const ME: NodeIdentity = NodeIdentity {
+    node_id: 2,
+    cluster_id: [0xC1; 16],
+};
 
 fn data() -> &'static Path {
     Path::new("/var/data")
@@ -13,7 +16,11 @@ fn open(disk: &SimDisk) -> Result<DataDir, Error> {
 }
 
 fn boot(counter: u64, nonce: u8) -> Boot {
-    Boot { incarnation: [7; 16], counter, nonce: [nonce; 16] }
+    Boot {
+        incarnation: [7; 16],
+        counter,
+        nonce: [nonce; 16],
+    }
 }
 
 #[test]
@@ -26,9 +33,23 @@ fn a_directory_keeps_its_incarnation_and_counts_its_starts() {
         drop(dir);
         disk.power_cut();
     }
-    assert!(boots.iter().all(|boot| boot.incarnation == boots[0].incarnation));
-    assert_eq!(boots.iter().map(|boot| boot.counter).collect::<Vec<_>>(), [1, 2, 3, 4]);
-    assert_eq!(boots.iter().map(|boot| boot.nonce).collect::<HashSet<_>>().len(), 4);
+    assert!(
+        boots
+            .iter()
+            .all(|boot| boot.incarnation == boots[0].incarnation)
+    );
+    assert_eq!(
+        boots.iter().map(|boot| boot.counter).collect::<Vec<_>>(),
+        [1, 2, 3, 4]
+    );
+    assert_eq!(
+        boots
+            .iter()
+            .map(|boot| boot.nonce)
+            .collect::<HashSet<_>>()
+            .len(),
+        4
+    );
 }
 
 #[test]
@@ -44,8 +65,14 @@ fn copies_of_one_directory_get_one_counter_and_two_nonces() {
     let disk = SimDisk::new(1);
     open(&disk).unwrap().next_boot().unwrap();
     let copy = disk.fork();
-    let (here, there) = (open(&disk).unwrap().next_boot().unwrap(), open(&copy).unwrap().next_boot().unwrap());
-    assert_eq!((here.incarnation, here.counter), (there.incarnation, there.counter));
+    let (here, there) = (
+        open(&disk).unwrap().next_boot().unwrap(),
+        open(&copy).unwrap().next_boot().unwrap(),
+    );
+    assert_eq!(
+        (here.incarnation, here.counter),
+        (there.incarnation, there.counter)
+    );
     assert_ne!(here.nonce, there.nonce);
 }
 
@@ -58,7 +85,9 @@ fn a_start_that_was_told_is_never_told_again_whenever_the_power_goes() {
         disk.die_after(step);
         let second = open(&disk).and_then(|dir| dir.next_boot());
         disk.power_cut();
-        let third = open(&disk).and_then(|dir| dir.next_boot()).unwrap_or_else(|error| panic!("step {step}: {error}"));
+        let third = open(&disk)
+            .and_then(|dir| dir.next_boot())
+            .unwrap_or_else(|error| panic!("step {step}: {error}"));
         assert_eq!(third.incarnation, first.incarnation, "step {step}");
         assert!(third.counter > first.counter, "step {step}");
         if let Ok(second) = second {
@@ -83,7 +112,9 @@ fn a_directory_from_before_gets_an_incarnation_once_whenever_the_power_goes() {
         disk.die_after(step);
         let adopted = open(&disk).and_then(|dir| dir.next_boot());
         disk.power_cut();
-        let again = open(&disk).and_then(|dir| dir.next_boot()).unwrap_or_else(|error| panic!("step {step}: {error}"));
+        let again = open(&disk)
+            .and_then(|dir| dir.next_boot())
+            .unwrap_or_else(|error| panic!("step {step}: {error}"));
         if let Ok(adopted) = adopted {
             assert_eq!((again.incarnation, again.counter), (adopted.incarnation, 2));
             break;
@@ -100,7 +131,10 @@ fn a_file_that_is_lost_is_no_directory_from_before() {
         open(&disk).unwrap().next_boot().unwrap();
         disk.remove(&data().join(file)).unwrap();
         let refused = open(&disk).unwrap_err().to_string();
-        assert!(refused.contains(&format!("/{file}`")) && refused.contains("missing"), "{refused}");
+        assert!(
+            refused.contains(&format!("/{file}`")) && refused.contains("missing"),
+            "{refused}"
+        );
         assert!(refused.contains("consigner cluster replace"), "{refused}");
     }
 }
@@ -110,7 +144,12 @@ fn a_marker_that_was_removed_makes_no_fresh_directory() {
     let disk = SimDisk::new(4);
     open(&disk).unwrap().next_boot().unwrap();
     disk.remove(&data().join("initialized")).unwrap();
-    assert!(open(&disk).unwrap_err().to_string().contains("holds data but no `initialized` marker"));
+    assert!(
+        open(&disk)
+            .unwrap_err()
+            .to_string()
+            .contains("holds data but no `initialized` marker")
+    );
 }
 
 #[test]
@@ -140,12 +179,20 @@ fn another_format_is_named() {
         let disk = SimDisk::new(6);
         drop(open(&disk).unwrap());
         let change = |bytes: &mut Vec<u8>| {
-            let text = String::from_utf8(bytes.clone()).unwrap().replace("format 1", "format 2");
+            let text = String::from_utf8(bytes.clone())
+                .unwrap()
+                .replace("format 1", "format 2");
             *bytes = text.into_bytes();
         };
         disk.corrupt(&data().join(file), change).unwrap();
-        let refused = open(&disk).and_then(|dir| dir.peers().and(dir.next_boot())).unwrap_err().to_string();
-        assert!(refused.contains("format 2") && refused.contains("reads format 1"), "{refused}");
+        let refused = open(&disk)
+            .and_then(|dir| dir.peers().and(dir.next_boot()))
+            .unwrap_err()
+            .to_string();
+        assert!(
+            refused.contains("format 2") && refused.contains("reads format 1"),
+            "{refused}"
+        );
     }
 }
 
@@ -178,12 +225,23 @@ fn the_book_of_peers_survives_any_crash_whole() {
 #[test]
 fn a_boot_in_headers_is_read_back_exactly_or_not_at_all() {
     let told = boot(12, 0xAB);
-    assert_eq!(Boot::parse(&told.incarnation_hex(), &told.tag()), Some(told));
+    assert_eq!(
+        Boot::parse(&told.incarnation_hex(), &told.tag()),
+        Some(told)
+    );
     let (incarnation, nonce) = (told.incarnation_hex(), "ab".repeat(16));
     for tag in ["", "12", "12-", "-1", "+12-", "012-", "12-xyz", " 12-"] {
-        assert_eq!(Boot::parse(&incarnation, &format!("{tag}{}", &nonce[..nonce.len() - 1])), None, "{tag}");
+        assert_eq!(
+            Boot::parse(&incarnation, &format!("{tag}{}", &nonce[..nonce.len() - 1])),
+            None,
+            "{tag}"
+        );
     }
-    for tag in [format!("+1-{nonce}"), format!("01-{nonce}"), format!("1-{}", nonce.to_uppercase())] {
+    for tag in [
+        format!("+1-{nonce}"),
+        format!("01-{nonce}"),
+        format!("1-{}", nonce.to_uppercase()),
+    ] {
         assert_eq!(Boot::parse(&incarnation, &tag), None, "{tag}");
     }
     assert_eq!(Boot::parse("7", &told.tag()), None);

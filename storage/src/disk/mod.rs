@@ -1,7 +1,7 @@
 //! The file system interface under the log, snapshots and markers.
 //!
-//! [`RealDisk`] is Linux; [`SimDisk`] is in memory, with power cuts and injected errors for testing recovery. sled does
-//! its own file access, and only ever holds a rebuildable copy.
+//! [`RealDisk`] is Linux; [`SimDisk`] is in memory, with power cuts and injected errors for testing
+//! recovery. sled does its own file access, and only ever holds a rebuildable copy.
 
 mod real;
 mod sim;
@@ -27,7 +27,8 @@ pub enum OpenMode {
 
 /// The file system operations that this crate needs.
 ///
-/// No method makes anything durable except [`Disk::sync_dir`] (names) and [`DiskFile::sync_data`] (contents).
+/// No method makes anything durable except [`Disk::sync_dir`] (names) and [`DiskFile::sync_data`]
+/// (contents).
 pub trait Disk: Send + Sync + 'static {
     /// Opens `path` as `mode` says.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn DiskFile>>;
@@ -35,7 +36,8 @@ pub trait Disk: Send + Sync + 'static {
     fn create_dir(&self, path: &Path) -> io::Result<()>;
     /// The sorted names in a directory. Names that are not UTF-8 are skipped: we create none.
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
-    /// Whether `path` exists. An error other than "not found" is reported, never treated as absence.
+    /// Whether `path` exists. An error other than "not found" is reported, never treated as
+    /// absence.
     fn exists(&self, path: &Path) -> io::Result<bool>;
     /// Atomically renames `from` to `to`, replacing an existing file.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
@@ -43,8 +45,8 @@ pub trait Disk: Send + Sync + 'static {
     fn remove(&self, path: &Path) -> io::Result<()>;
     /// Makes the names in `dir` durable (fsync of the directory).
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
-    /// Takes the exclusive lock on the file at `path`, creating it; `None` when another process holds it.
-    /// The lock ends when the returned value is dropped, or with the process.
+    /// Takes the exclusive lock on the file at `path`, creating it; `None` when another process
+    /// holds it. The lock ends when the returned value is dropped, or with the process.
     fn lock(&self, path: &Path) -> io::Result<Option<Box<dyn DiskLock>>>;
 }
 
@@ -78,8 +80,8 @@ pub fn read_file(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Replaces `path` so that a crash leaves either the old file or the whole new one: temporary file, fdatasync, rename,
-/// fsync of the directory.
+/// Replaces `path` so that a crash leaves either the old file or the whole new one: temporary file,
+/// fdatasync, rename, fsync of the directory.
 pub fn write_file_durably(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
     let temporary = path.with_extension(TEMPORARY_EXTENSION);
     let file = disk.open(&temporary, OpenMode::Replace)?;
@@ -114,7 +116,10 @@ pub fn parent(path: &Path) -> io::Result<&Path> {
     match path.parent() {
         Some(parent) if parent.as_os_str().is_empty() => Ok(Path::new(".")),
         Some(parent) => Ok(parent),
-        None => Err(io::Error::new(io::ErrorKind::InvalidInput, "the path has no parent directory")),
+        None => Err(io::Error::new(
+            io::ErrorKind::InvalidInput,
+            "the path has no parent directory",
+        )),
     }
 }
 

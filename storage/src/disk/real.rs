@@ -26,7 +26,12 @@ impl Disk for RealDisk {
             OpenMode::Read => options.read(true),
             OpenMode::ReadWrite => options.read(true).write(true),
             OpenMode::Replace => options.read(true).write(true).create(true).truncate(true),
-            OpenMode::ReplaceWith(bits) => options.read(true).write(true).create(true).truncate(true).mode(bits),
+            OpenMode::ReplaceWith(bits) => options
+                .read(true)
+                .write(true)
+                .create(true)
+                .truncate(true)
+                .mode(bits),
         };
         let file = options.open(path)?;
         if let OpenMode::ReplaceWith(bits) = mode {
@@ -37,7 +42,8 @@ impl Disk for RealDisk {
     }
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
-        // Histories, sealed keys and the audit log are private; the operator can grant access to others.
+        // Histories, sealed keys and the audit log are private; the operator can grant access to
+        // others.
         DirBuilder::new().mode(DIRECTORY_MODE).create(path)
     }
 
@@ -69,7 +75,12 @@ impl Disk for RealDisk {
     }
 
     fn lock(&self, path: &Path) -> io::Result<Option<Box<dyn DiskLock>>> {
-        let file = OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)?;
+        let file = OpenOptions::new()
+            .read(true)
+            .write(true)
+            .create(true)
+            .truncate(false)
+            .open(path)?;
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => Ok(Some(Box::new(RealLock(file)))),
             Err(Errno::WOULDBLOCK) => Ok(None),
@@ -107,7 +118,8 @@ struct RealLock(File);
 impl DiskLock for RealLock {}
 
 impl Drop for RealLock {
-    /// Closing the file is not enough: a forked child holds a copy of the descriptor until it calls `exec`.
+    /// Closing the file is not enough: a forked child holds a copy of the descriptor until it calls
+    /// `exec`.
     fn drop(&mut self) {
         self.0.unlock().ok();
     }

@@ -8,8 +8,8 @@ use thiserror::Error;
 /// An error of the log. After every variant except [`WalError::Misuse`] the node must stop.
 #[derive(Clone, Debug, Error)]
 pub enum WalError {
-    /// A write, fsync, directory fsync, rename or unlink failed. Never retried: after a failed fsync the page cache no
-    /// longer reflects the disk.
+    /// A write, fsync, directory fsync, rename or unlink failed. Never retried: after a failed
+    /// fsync the page cache no longer reflects the disk.
     #[error("log: {action} failed")]
     Io {
         /// The operation that failed, and its file.
@@ -19,7 +19,9 @@ pub enum WalError {
         source: Arc<io::Error>,
     },
     /// Bytes that were durable have changed.
-    #[error("log: corrupt: {0}; restore this node from its peers (replace it), do not delete files by hand")]
+    #[error(
+        "log: corrupt: {0}; restore this node from its peers (replace it), do not delete files by hand"
+    )]
     Corrupt(String),
     /// The log is missing, empty or shortened, although the directory is `initialized`.
     #[error("log: incomplete: {0}")]
@@ -46,6 +48,9 @@ pub enum WalError {
 impl WalError {
     /// For `map_err`: a [`WalError::Io`] that names the operation.
     pub(crate) fn io(action: impl Into<String>) -> impl FnOnce(io::Error) -> WalError {
-        move |source| WalError::Io { action: action.into(), source: Arc::new(source) }
+        move |source| WalError::Io {
+            action: action.into(),
+            source: Arc::new(source),
+        }
     }
 }

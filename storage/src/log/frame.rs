@@ -6,9 +6,10 @@
 //! body:              records, then zeros up to the trailer
 //! trailer, 24 bytes: 0..8 log nonce | 8..16 sequence | 16..20 CRC32 of all before it | 20..24 end magic
 //! ```
-//! A frame is sector-aligned and fills whole sectors, so no write touches a sector with acknowledged bytes. The header
-//! fits in one sector, the last byte is never zero, and the number of all-zero sectors is recorded. These three
-//! properties let [`super::tail`] distinguish an incomplete frame from one that was damaged later.
+//! A frame is sector-aligned and fills whole sectors, so no write touches a sector with
+//! acknowledged bytes. The header fits in one sector, the last byte is never zero, and the number
+//! of all-zero sectors is recorded. These three properties let [`super::tail`] distinguish an
+//! incomplete frame from one that was damaged later.
 
 use bytes::Bytes;
 
@@ -57,7 +58,10 @@ impl Header {
 
 /// The size of a frame with a body of this length.
 pub(crate) const fn extent(body_len: usize) -> usize {
-    FRAME_HEADER.saturating_add(body_len).saturating_add(FRAME_TRAILER).next_multiple_of(SECTOR)
+    FRAME_HEADER
+        .saturating_add(body_len)
+        .saturating_add(FRAME_TRAILER)
+        .next_multiple_of(SECTOR)
 }
 
 /// Encodes a frame; returns its bytes and its CRC, the chain value of the next one.
@@ -82,7 +86,11 @@ pub(crate) fn encode(expected: Expected, records: &[Record]) -> (Vec<u8>, u32) {
     header[16..24].copy_from_slice(&expected.sequence.to_le_bytes());
     header[24..28].copy_from_slice(&expected.chain.to_le_bytes());
     header[28..32].copy_from_slice(&u32::try_from(body_len).unwrap_or(u32::MAX).to_le_bytes());
-    header[32..36].copy_from_slice(&u32::try_from(records.len()).unwrap_or(u32::MAX).to_le_bytes());
+    header[32..36].copy_from_slice(
+        &u32::try_from(records.len())
+            .unwrap_or(u32::MAX)
+            .to_le_bytes(),
+    );
     // The sectors of the header and the trailer are never zero, whatever is written to them below.
     let zeros = zero_sectors(bytes.get(SECTOR..).unwrap_or_default());
     header[36..40].copy_from_slice(&u32::try_from(zeros).unwrap_or(u32::MAX).to_le_bytes());
@@ -99,15 +107,21 @@ pub(crate) fn encode(expected: Expected, records: &[Record]) -> (Vec<u8>, u32) {
     (bytes, crc)
 }
 
-/// Decodes the header at the start of `bytes` if magic and checksum are valid. The caller compares nonce, sequence,
-/// chain and version.
+/// Decodes the header at the start of `bytes` if magic and checksum are valid. The caller compares
+/// nonce, sequence, chain and version.
 pub(crate) fn decode_header(bytes: &[u8]) -> Option<Header> {
     let header = bytes.get(..FRAME_HEADER)?;
-    if header.get(..8) != Some(&FRAME_MAGIC[..]) || u32_at(header, 60) != crc32fast::hash(header.get(..60)?) {
+    if header.get(..8) != Some(&FRAME_MAGIC[..])
+        || u32_at(header, 60) != crc32fast::hash(header.get(..60)?)
+    {
         return None;
     }
     Some(Header {
-        expected: Expected { nonce: u64_at(header, 8), sequence: u64_at(header, 16), chain: u32_at(header, 24) },
+        expected: Expected {
+            nonce: u64_at(header, 8),
+            sequence: u64_at(header, 16),
+            chain: u32_at(header, 24),
+        },
         body_len: usize::try_from(u32_at(header, 28)).ok()?,
         records: u32_at(header, 32),
         zero_sectors: usize::try_from(u32_at(header, 36)).ok()?,
@@ -132,7 +146,10 @@ pub(crate) fn is_trailer(bytes: &[u8], expected: Expected) -> bool {
 }
 
 /// Decodes the records of a checked frame, each with its offset in the frame.
-pub(crate) fn decode_records(header: &Header, frame: &Bytes) -> Result<Vec<(usize, Record)>, BadRecord> {
+pub(crate) fn decode_records(
+    header: &Header,
+    frame: &Bytes,
+) -> Result<Vec<(usize, Record)>, BadRecord> {
     let end = FRAME_HEADER + header.body_len;
     let mut records = Vec::new();
     let mut at = FRAME_HEADER;
@@ -150,11 +167,14 @@ pub(crate) fn decode_records(header: &Header, frame: &Bytes) -> Result<Vec<(usiz
 
 /// How many whole sectors of `bytes` hold nothing but zeros.
 pub(crate) fn zero_sectors(bytes: &[u8]) -> usize {
-    bytes.chunks(SECTOR).filter(|sector| sector.iter().all(|byte| *byte == 0)).count()
+    bytes
+        .chunks(SECTOR)
+        .filter(|sector| sector.iter().all(|byte| *byte == 0))
+        .count()
 }
 
-/// The Hamming distance between `bytes` and the expected header, over the 224 bits known in advance (magic, nonce,
-/// sequence, chain). Random bytes differ in about half.
+/// The Hamming distance between `bytes` and the expected header, over the 224 bits known in advance
+/// (magic, nonce, sequence, chain). Random bytes differ in about half.
 pub(crate) fn header_distance(bytes: &[u8], expected: Expected) -> u32 {
     let known = [
         (u64_at(bytes, 0), u64::from_le_bytes(FRAME_MAGIC)),
@@ -162,5 +182,8 @@ pub(crate) fn header_distance(bytes: &[u8], expected: Expected) -> u32 {
         (u64_at(bytes, 16), expected.sequence),
         (u64::from(u32_at(bytes, 24)), u64::from(expected.chain)),
     ];
-    known.iter().map(|(found, wanted)| (found ^ wanted).count_ones()).sum()
+    known
+        .iter()
+        .map(|(found, wanted)| (found ^ wanted).count_ones())
+        .sum()
 }

@@ -1,7 +1,8 @@
-//! The in-memory index of the log: each entry's position and location, and the payloads of the newest.
+//! The in-memory index of the log: each entry's position and location, and the payloads of the
+//! newest.
 //!
-//! An entry is readable as soon as it is submitted. Its payload stays cached at least until the writer has reported its
-//! location on disk.
+//! An entry is readable as soon as it is submitted. Its payload stays cached at least until the
+//! writer has reported its location on disk.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -45,7 +46,8 @@ pub(crate) struct Index {
     /// Every cached payload has an index at or above this.
     evict_from: u64,
     next_ticket: u64,
-    /// Upper bound on the disk bytes of all entries so far, except truncated ones: see [`footprint`].
+    /// Upper bound on the disk bytes of all entries so far, except truncated ones: see
+    /// [`footprint`].
     end: u64,
     /// The same for the purged entries.
     start: u64,
@@ -53,12 +55,18 @@ pub(crate) struct Index {
 
 impl Index {
     pub(crate) fn new(cache_limit: usize) -> Index {
-        Index { cache_limit, ..Index::default() }
+        Index {
+            cache_limit,
+            ..Index::default()
+        }
     }
 
     /// The newest entry, or the purged position when there is none.
     pub(crate) fn last(&self) -> Option<LogPosition> {
-        self.slots.last_key_value().map(|(_, slot)| slot.position).or(self.purged)
+        self.slots
+            .last_key_value()
+            .map(|(_, slot)| slot.position)
+            .or(self.purged)
     }
 
     pub(crate) fn first(&self) -> Option<LogPosition> {
@@ -74,13 +82,25 @@ impl Index {
     }
 
     /// Adds an entry at the end; returns its ticket.
-    pub(crate) fn push(&mut self, position: LogPosition, payload: Bytes, location: Option<Location>) -> u64 {
+    pub(crate) fn push(
+        &mut self,
+        position: LogPosition,
+        payload: Bytes,
+        location: Option<Location>,
+    ) -> u64 {
         let ticket = self.next_ticket;
         self.next_ticket += 1;
         self.cached += payload.len();
         self.evict_from = self.evict_from.min(position.index);
         self.end = self.end.saturating_add(footprint(payload.len()));
-        let slot = Slot { position, ticket, len: payload.len(), location, payload: Some(payload), end: self.end };
+        let slot = Slot {
+            position,
+            ticket,
+            len: payload.len(),
+            location,
+            payload: Some(payload),
+            end: self.end,
+        };
         self.slots.insert(position.index, slot);
         self.evict();
         ticket
@@ -88,7 +108,11 @@ impl Index {
 
     /// Records an entry's location, unless it was truncated or purged meanwhile.
     pub(crate) fn locate(&mut self, index: u64, ticket: u64, location: Location) {
-        if let Some(slot) = self.slots.get_mut(&index).filter(|slot| slot.ticket == ticket) {
+        if let Some(slot) = self
+            .slots
+            .get_mut(&index)
+            .filter(|slot| slot.ticket == ticket)
+        {
             slot.location = Some(location);
         }
     }
@@ -96,18 +120,24 @@ impl Index {
     /// Drops entries from `from` on.
     pub(crate) fn truncate(&mut self, from: u64) {
         let gone = self.slots.split_off(&from);
-        self.end = self.slots.last_key_value().map_or(self.start, |(_, slot)| slot.end);
+        self.end = self
+            .slots
+            .last_key_value()
+            .map_or(self.start, |(_, slot)| slot.end);
         self.forget(&gone);
     }
 
-    /// Drops entries up to and including `upto`; a position at or below the purged one changes nothing.
+    /// Drops entries up to and including `upto`; a position at or below the purged one changes
+    /// nothing.
     pub(crate) fn purge(&mut self, upto: LogPosition) {
         let kept = match upto.index.checked_add(1) {
             Some(next) => self.slots.split_off(&next),
             None => BTreeMap::new(),
         };
         let gone = std::mem::replace(&mut self.slots, kept);
-        self.start = gone.last_key_value().map_or(self.start, |(_, slot)| slot.end);
+        self.start = gone
+            .last_key_value()
+            .map_or(self.start, |(_, slot)| slot.end);
         self.forget(&gone);
         if self.purged.is_none_or(|purged| purged.index < upto.index) {
             self.purged = Some(upto);
@@ -115,7 +145,11 @@ impl Index {
     }
 
     fn forget(&mut self, gone: &BTreeMap<u64, Slot>) {
-        let bytes: usize = gone.values().filter_map(|slot| slot.payload.as_ref()).map(Bytes::len).sum();
+        let bytes: usize = gone
+            .values()
+            .filter_map(|slot| slot.payload.as_ref())
+            .map(Bytes::len)
+            .sum();
         self.cached = self.cached.saturating_sub(bytes);
     }
 
@@ -128,7 +162,11 @@ impl Index {
             _ => false,
         };
         // `BTreeMap::range` panics on a reversed range; treat it as empty.
-        let range = if empty { (Bound::Included(0), Bound::Excluded(0)) } else { range };
+        let range = if empty {
+            (Bound::Included(0), Bound::Excluded(0))
+        } else {
+            range
+        };
         self.slots.range(range).map(|(_, slot)| slot)
     }
 
@@ -139,13 +177,18 @@ impl Index {
     /// Upper bound on the disk bytes of the entries after `index`, or of all entries for `None`.
     pub(crate) fn bytes_after(&self, index: Option<u64>) -> u64 {
         let upto = index.and_then(|index| self.slots.range(..=index).next_back());
-        self.end.saturating_sub(upto.map_or(self.start, |(_, slot)| slot.end))
+        self.end
+            .saturating_sub(upto.map_or(self.start, |(_, slot)| slot.end))
     }
 
     /// The newest entry that is followed by at least `bytes`; `None` if the log is smaller.
     pub(crate) fn before_last(&self, bytes: u64) -> Option<LogPosition> {
         let reaches = |slot: &&Slot| self.end.saturating_sub(slot.end) >= bytes;
-        self.slots.values().rev().find(reaches).map(|slot| slot.position)
+        self.slots
+            .values()
+            .rev()
+            .find(reaches)
+            .map(|slot| slot.position)
     }
 
     /// Drops the oldest durable payloads until the cache is within its limit.
@@ -165,9 +208,14 @@ impl Index {
     }
 }
 
-/// The disk size of an entry in a frame of its own, in whole sectors. Entries that share a frame take less.
+/// The disk size of an entry in a frame of its own, in whole sectors. Entries that share a frame
+/// take less.
 const fn footprint(payload: usize) -> u64 {
-    frame::extent(RECORD_HEADER.saturating_add(payload).saturating_add(RECORD_TRAILER)) as u64
+    frame::extent(
+        RECORD_HEADER
+            .saturating_add(payload)
+            .saturating_add(RECORD_TRAILER),
+    ) as u64
 }
 
 #[cfg(test)]
@@ -186,7 +234,11 @@ mod tests {
     }
 
     fn position(index: u64) -> LogPosition {
-        LogPosition { term: 1, node: 1, index }
+        LogPosition {
+            term: 1,
+            node: 1,
+            index,
+        }
     }
 
     #[test]
@@ -200,7 +252,11 @@ mod tests {
         assert_eq!(index.bytes_after(None), 2 * SMALL + LARGE);
         index.purge(position(2));
         assert_eq!(index.bytes_after(None), SMALL);
-        assert_eq!(index.bytes_after(Some(2)), SMALL, "what is purged lies behind nothing");
+        assert_eq!(
+            index.bytes_after(Some(2)),
+            SMALL,
+            "what is purged lies behind nothing"
+        );
         index.purge(position(7));
         assert_eq!(index.bytes_after(None), 0);
         index.push(position(8), vec![0; 10].into(), None);

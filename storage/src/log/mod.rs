@@ -1,5 +1,5 @@
-//! The Raft write-ahead log. It stores entries, votes, truncations, purges and the committed position as opaque data,
-//! and calls back once they would survive a power cut.
+//! The Raft write-ahead log. It stores entries, votes, truncations, purges and the committed
+//! position as opaque data, and calls back once they would survive a power cut.
 //!
 //! ```text
 //! append/save_vote/... -> queue (bounded) -> writer thread -> one frame, one fdatasync -> callbacks

@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use super::WalError;
 
-/// Called once, from the writer thread, when a request is durable or has failed. Must not block and must not call
-/// back into the same log's blocking methods.
+/// Called once, from the writer thread, when a request is durable or has failed. Must not block and
+/// must not call back into the same log's blocking methods.
 pub type Done = Box<dyn FnOnce(Result<(), WalError>) + Send>;
 
-/// Called at most once with the reason when the log can no longer be trusted: the node stops its process.
+/// Called at most once with the reason when the log can no longer be trusted: the node stops its
+/// process.
 pub type FatalHook = Arc<dyn Fn(&str) + Send + Sync>;
 
 /// Which indexes an append may carry.
@@ -17,7 +18,8 @@ pub enum IndexRule {
     /// Each entry follows the one before, and the first follows the purged position, as in Raft.
     #[default]
     Consecutive,
-    /// Any rising indexes. openraft's conformance suite writes logs with holes; nothing else may use this.
+    /// Any rising indexes. openraft's conformance suite writes logs with holes; nothing else may
+    /// use this.
     Rising,
 }
 
@@ -28,8 +30,8 @@ pub struct WalOptions {
     pub segment_bytes: u64,
     /// Payload bytes of recent entries kept in memory; older ones are read back from their segment.
     pub cache_bytes: usize,
-    /// Whether an empty directory becomes a new log. `false` beside an `initialized` marker, where a missing log means
-    /// lost data.
+    /// Whether an empty directory becomes a new log. `false` beside an `initialized` marker, where
+    /// a missing log means lost data.
     pub create: bool,
     /// Which indexes an append may carry.
     pub indexes: IndexRule,
@@ -44,32 +46,39 @@ impl Default for WalOptions {
             cache_bytes: DEFAULT_CACHE_BYTES,
             create: true,
             indexes: IndexRule::Consecutive,
-            on_fatal: Arc::new(|reason| tracing::error!(reason, "the log can no longer be trusted")),
+            on_fatal: Arc::new(|reason| {
+                tracing::error!(reason, "the log can no longer be trusted")
+            }),
         }
     }
 }
 
-/// 8 MiB: about 16,000 single-entry frames, and a file that is zero-filled and synced in some ten milliseconds.
+/// 8 MiB: about 16,000 single-entry frames, and a file that is zero-filled and synced in some ten
+/// milliseconds.
 pub const DEFAULT_SEGMENT_BYTES: u64 = 8 * 1024 * 1024;
 
 /// Minimum size of a segment: header, seal, checkpoint and some frames.
 pub const MIN_SEGMENT_BYTES: u64 = 8 * 1024;
 
-/// As much as can be in flight at once: followers that keep up are served from memory, others from the page cache.
+/// As much as can be in flight at once: followers that keep up are served from memory, others from
+/// the page cache.
 pub const DEFAULT_CACHE_BYTES: usize = 2 * 1024 * 1024;
 
-/// Largest payload of one entry or vote. The cluster caps an append at 256 KiB; this leaves room and still bounds
-/// what recovery has to hold.
+/// Largest payload of one entry or vote. The cluster caps an append at 256 KiB; this leaves room
+/// and still bounds what recovery has to hold.
 pub const MAX_PAYLOAD_BYTES: usize = 4 * 1024 * 1024;
 
 /// Maximum payload bytes of one call: a call must fit in one frame, whose length is a `u32`.
 pub const MAX_CALL_BYTES: usize = 256 * 1024 * 1024;
 
-/// Calls waiting for the writer. openraft has at most a few in flight; a full queue makes the caller wait.
+/// Calls waiting for the writer. openraft has at most a few in flight; a full queue makes the
+/// caller wait.
 pub const QUEUE_CALLS: usize = 1024;
 
-/// Payload bytes waiting for the writer before callers wait (a single larger call is let through alone).
+/// Payload bytes waiting for the writer before callers wait (a single larger call is let through
+/// alone).
 pub const QUEUE_BYTES: usize = 64 * 1024 * 1024;
 
-/// The writer stops adding calls to a frame at this size, so that one fsync never waits for an endless write.
+/// The writer stops adding calls to a frame at this size, so that one fsync never waits for an
+/// endless write.
 pub const FRAME_TARGET_BYTES: usize = 4 * 1024 * 1024;

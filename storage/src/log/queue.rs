@@ -1,4 +1,5 @@
-//! The state shared by callers and the writer thread: the index, the bounded queue, and the poison flag.
+//! The state shared by callers and the writer thread: the index, the bounded queue, and the poison
+//! flag.
 //!
 //! One mutex guards all of it, so that queue order equals index order. Nobody does I/O under it.
 
@@ -27,7 +28,10 @@ pub(crate) struct Call {
 
 impl Call {
     fn bytes(&self) -> usize {
-        self.records.iter().map(|(record, _)| record.encoded_len()).sum()
+        self.records
+            .iter()
+            .map(|(record, _)| record.encoded_len())
+            .sum()
     }
 }
 
@@ -71,7 +75,13 @@ impl State {
         committed: Option<LogPosition>,
         files: BTreeMap<u64, Arc<dyn DiskFile>>,
     ) -> State {
-        State { index, vote, committed, files, ..State::default() }
+        State {
+            index,
+            vote,
+            committed,
+            files,
+            ..State::default()
+        }
     }
 
     /// The error every call gets once the log is poisoned or closing.
@@ -89,19 +99,35 @@ impl State {
 }
 
 impl Shared {
-    pub(crate) fn new(disk: Arc<dyn Disk>, dir: PathBuf, options: WalOptions, state: State) -> Shared {
-        Shared { disk, dir, options, state: Mutex::new(state), not_empty: Condvar::new(), not_full: Condvar::new() }
+    pub(crate) fn new(
+        disk: Arc<dyn Disk>,
+        dir: PathBuf,
+        options: WalOptions,
+        state: State,
+    ) -> Shared {
+        Shared {
+            disk,
+            dir,
+            options,
+            state: Mutex::new(state),
+            not_empty: Condvar::new(),
+            not_full: Condvar::new(),
+        }
     }
 
-    /// Locks the state, ignoring mutex poisoning: it guards only memory, and a panic of the writer poisons the log
-    /// anyway.
+    /// Locks the state, ignoring mutex poisoning: it guards only memory, and a panic of the writer
+    /// poisons the log anyway.
     pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits for room, then lets `prepare` change the index and queues what it returns, in one step.
-    /// On an error `done` is called with it.
-    pub(crate) fn submit(&self, done: Done, prepare: impl FnOnce(&mut State) -> Result<Vec<(Record, u64)>, WalError>) {
+    /// Waits for room, then lets `prepare` change the index and queues what it returns, in one
+    /// step. On an error `done` is called with it.
+    pub(crate) fn submit(
+        &self,
+        done: Done,
+        prepare: impl FnOnce(&mut State) -> Result<Vec<(Record, u64)>, WalError>,
+    ) {
         self.enqueue(false, done, prepare);
     }
 
@@ -118,7 +144,10 @@ impl Shared {
     ) {
         let mut state = self.lock();
         while state.full() && state.refusal().is_none() {
-            state = self.not_full.wait(state).unwrap_or_else(PoisonError::into_inner);
+            state = self
+                .not_full
+                .wait(state)
+                .unwrap_or_else(PoisonError::into_inner);
         }
         let prepared = match state.refusal() {
             Some(refusal) => Err(refusal),
@@ -126,7 +155,11 @@ impl Shared {
         };
         match prepared {
             Ok(records) => {
-                let call = Call { records, ends_segment, done };
+                let call = Call {
+                    records,
+                    ends_segment,
+                    done,
+                };
                 state.queued_bytes += call.bytes();
                 state.queue.push_back(call);
                 drop(state);
@@ -143,7 +176,10 @@ impl Shared {
     pub(crate) fn next_batch(&self) -> Option<Batch> {
         let mut state = self.lock();
         while state.queue.is_empty() && state.refusal().is_none() {
-            state = self.not_empty.wait(state).unwrap_or_else(PoisonError::into_inner);
+            state = self
+                .not_empty
+                .wait(state)
+                .unwrap_or_else(PoisonError::into_inner);
         }
         if state.poisoned.is_some() || state.queue.is_empty() {
             return None;
@@ -154,7 +190,10 @@ impl Shared {
             bytes += call.bytes();
             calls.push(call);
             if bytes >= FRAME_TARGET_BYTES
-                || state.queue.front().is_some_and(|next| bytes + next.bytes() > FRAME_TARGET_BYTES)
+                || state
+                    .queue
+                    .front()
+                    .is_some_and(|next| bytes + next.bytes() > FRAME_TARGET_BYTES)
             {
                 break;
             }

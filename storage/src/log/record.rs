@@ -59,7 +59,8 @@ impl Record {
 
     /// Kind, index, term, node.
     fn head(&self) -> (u8, u64, u64, u64) {
-        let at = |kind, position: &LogPosition| (kind, position.index, position.term, position.node);
+        let at =
+            |kind, position: &LogPosition| (kind, position.index, position.term, position.node);
         match self {
             Record::Entry(position, _) => at(KIND_ENTRY, position),
             Record::Vote(_) => (KIND_VOTE, 0, 0, 0),
@@ -72,13 +73,18 @@ impl Record {
         }
     }
 
-    /// Appends the record's bytes. The payload fits a `u32`: callers are held to `MAX_PAYLOAD_BYTES`.
+    /// Appends the record's bytes. The payload fits a `u32`: callers are held to
+    /// `MAX_PAYLOAD_BYTES`.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         let start = out.len();
         let (kind, index, term, node) = self.head();
         let payload = self.payload();
         out.extend_from_slice(&[kind, 0, 0, 0]);
-        out.extend_from_slice(&u32::try_from(payload.len()).unwrap_or(u32::MAX).to_le_bytes());
+        out.extend_from_slice(
+            &u32::try_from(payload.len())
+                .unwrap_or(u32::MAX)
+                .to_le_bytes(),
+        );
         out.extend_from_slice(&index.to_le_bytes());
         out.extend_from_slice(&term.to_le_bytes());
         out.extend_from_slice(&node.to_le_bytes());
@@ -91,14 +97,22 @@ impl Record {
 
     /// Decodes the record at the start of `bytes`; returns it with the bytes it took.
     pub(crate) fn decode(bytes: &Bytes) -> Result<(Record, usize), BadRecord> {
-        let header = bytes.get(..RECORD_HEADER).ok_or(BadRecord("record header cut short"))?;
+        let header = bytes
+            .get(..RECORD_HEADER)
+            .ok_or(BadRecord("record header cut short"))?;
         if u32_at(header, 32) != crc32fast::hash(header.get(..32).unwrap_or_default()) {
             return Err(BadRecord("record header checksum"));
         }
         let len = usize::try_from(u32_at(header, 4)).map_err(|_| BadRecord("record length"))?;
-        let end = RECORD_HEADER.checked_add(len).ok_or(BadRecord("record length"))?;
-        let body = bytes.get(..end).ok_or(BadRecord("record longer than its frame"))?;
-        let crc = bytes.get(end..end + RECORD_TRAILER).ok_or(BadRecord("record longer than its frame"))?;
+        let end = RECORD_HEADER
+            .checked_add(len)
+            .ok_or(BadRecord("record length"))?;
+        let body = bytes
+            .get(..end)
+            .ok_or(BadRecord("record longer than its frame"))?;
+        let crc = bytes
+            .get(end..end + RECORD_TRAILER)
+            .ok_or(BadRecord("record longer than its frame"))?;
         if u32_at(crc, 0) != crc32fast::hash(body) {
             return Err(BadRecord("record checksum"));
         }
@@ -107,7 +121,11 @@ impl Record {
     }
 
     fn from_parts(header: &[u8], payload: Bytes) -> Result<Record, BadRecord> {
-        let position = LogPosition { index: u64_at(header, 8), term: u64_at(header, 16), node: u64_at(header, 24) };
+        let position = LogPosition {
+            index: u64_at(header, 8),
+            term: u64_at(header, 16),
+            node: u64_at(header, 24),
+        };
         let kind = header.first().copied().unwrap_or_default();
         if header.get(1..4) != Some(&[0, 0, 0]) {
             return Err(BadRecord("reserved record bytes are set"));
@@ -131,10 +149,16 @@ impl Record {
 
 /// The little-endian `u32` at `offset`; 0 when out of range (callers check lengths first).
 pub(crate) fn u32_at(bytes: &[u8], offset: usize) -> u32 {
-    bytes.get(offset..).and_then(|rest| rest.first_chunk()).map_or(0, |chunk| u32::from_le_bytes(*chunk))
+    bytes
+        .get(offset..)
+        .and_then(|rest| rest.first_chunk())
+        .map_or(0, |chunk| u32::from_le_bytes(*chunk))
 }
 
 /// The little-endian `u64` at `offset`; 0 when out of range (callers check lengths first).
 pub(crate) fn u64_at(bytes: &[u8], offset: usize) -> u64 {
-    bytes.get(offset..).and_then(|rest| rest.first_chunk()).map_or(0, |chunk| u64::from_le_bytes(*chunk))
+    bytes
+        .get(offset..)
+        .and_then(|rest| rest.first_chunk())
+        .map_or(0, |chunk| u64::from_le_bytes(*chunk))
 }

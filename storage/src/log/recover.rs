@@ -1,4 +1,5 @@
-//! Reads a log back, checking every byte and every invariant, and finds the valid end of the last segment.
+//! Reads a log back, checking every byte and every invariant, and finds the valid end of the last
+//! segment.
 //!
 //! Repairs are left to [`super::repair`], which runs only once the whole log is known to be good.
 
@@ -20,7 +21,8 @@ use super::{WalError, index::Index};
 use crate::disk::{self, Disk, DiskFile, OpenMode, TEMPORARY_EXTENSION};
 use crate::progress::Phase;
 
-/// A file in the log directory from a failed write or fsync until the next start has rewritten the live segments.
+/// A file in the log directory from a failed write or fsync until the next start has rewritten the
+/// live segments.
 pub(super) const SUSPECT_MARK: &str = "suspect";
 
 /// One segment of an open log.
@@ -52,30 +54,61 @@ pub(crate) struct Recovered {
     /// The valid bytes of the last segment, to be written and synced again.
     pub(crate) valid: Bytes,
     pub(crate) torn: Option<Torn>,
-    /// The previous process had a disk failure, so no page of the live segments is known to be on the disk.
+    /// The previous process had a disk failure, so no page of the live segments is known to be on
+    /// the disk.
     pub(crate) suspect: bool,
 }
 
 /// Reads the log in `dir`; creates it when it is empty and `options.create` says so.
-pub(crate) fn recover(disk: &dyn Disk, dir: &Path, options: &WalOptions) -> Result<Recovered, WalError> {
+pub(crate) fn recover(
+    disk: &dyn Disk,
+    dir: &Path,
+    options: &WalOptions,
+) -> Result<Recovered, WalError> {
     let numbers = prepare(disk, dir, options)?;
     Phase::Log.begin(Some(numbers.len() as u64));
-    let suspect = disk.exists(&dir.join(SUSPECT_MARK)).map_err(WalError::io("looking for the suspect mark"))?;
-    let mut scan = Scan { replay: Replay::new(options), next: None, segments: VecDeque::new() };
+    let suspect = disk
+        .exists(&dir.join(SUSPECT_MARK))
+        .map_err(WalError::io("looking for the suspect mark"))?;
+    let mut scan = Scan {
+        replay: Replay::new(options),
+        next: None,
+        segments: VecDeque::new(),
+    };
     let mut end = None;
     for (place, number) in numbers.iter().enumerate() {
-        if place > 0 && numbers.get(place - 1).and_then(|before| before.checked_add(1)) != Some(*number) {
-            return Err(WalError::Incomplete(format!("segment {} is missing", number.saturating_sub(1))));
+        if place > 0
+            && numbers
+                .get(place - 1)
+                .and_then(|before| before.checked_add(1))
+                != Some(*number)
+        {
+            return Err(WalError::Incomplete(format!(
+                "segment {} is missing",
+                number.saturating_sub(1)
+            )));
         }
         end = Some(scan.segment(disk, dir, *number, place + 1 == numbers.len())?);
         Phase::Log.step();
     }
     let (Some(end), Some(next)) = (end, scan.next) else {
-        return Err(WalError::Incomplete(format!("no segment in {}", dir.display())));
+        return Err(WalError::Incomplete(format!(
+            "no segment in {}",
+            dir.display()
+        )));
     };
     let (index, checkpoint) = scan.replay.finish()?;
     let Scan { segments, .. } = scan;
-    Ok(Recovered { index, checkpoint, segments, valid_end: end.at, next, valid: end.valid, torn: end.torn, suspect })
+    Ok(Recovered {
+        index,
+        checkpoint,
+        segments,
+        valid_end: end.at,
+        next,
+        valid: end.valid,
+        torn: end.torn,
+        suspect,
+    })
 }
 
 /// Removes temporary files and lists the segments; creates the first one in a new log.
@@ -83,7 +116,8 @@ fn prepare(disk: &dyn Disk, dir: &Path, options: &WalOptions) -> Result<Vec<u64>
     let fail = |what: &'static str| WalError::io(format!("{what} {}", dir.display()));
     for name in disk.list(dir).map_err(fail("listing"))? {
         if name.ends_with(&format!(".{TEMPORARY_EXTENSION}")) {
-            disk.remove(&dir.join(name)).map_err(fail("removing a temporary file in"))?;
+            disk.remove(&dir.join(name))
+                .map_err(fail("removing a temporary file in"))?;
         }
     }
     let numbers = segment::list(disk, dir).map_err(fail("listing"))?;
@@ -101,13 +135,27 @@ fn prepare(disk: &dyn Disk, dir: &Path, options: &WalOptions) -> Result<Vec<u64>
 }
 
 fn create_first(disk: &dyn Disk, dir: &Path, size: u64) -> Result<(), WalError> {
-    let first = Expected { nonce: new_nonce(), sequence: 1, chain: 0 };
+    let first = Expected {
+        nonce: new_nonce(),
+        sequence: 1,
+        chain: 0,
+    };
     let (checkpoint, _) = frame::encode(first, &Checkpoint::default().records());
-    segment::create(disk, dir, SegmentHead { number: FIRST_SEGMENT, size, first }, &checkpoint)?;
+    segment::create(
+        disk,
+        dir,
+        SegmentHead {
+            number: FIRST_SEGMENT,
+            size,
+            first,
+        },
+        &checkpoint,
+    )?;
     Ok(())
 }
 
-/// A unique number, so that bytes of another log in one of our files never pass for ours. Not a secret.
+/// A unique number, so that bytes of another log in one of our files never pass for ours. Not a
+/// secret.
 fn new_nonce() -> u64 {
     use std::hash::{BuildHasher, RandomState};
     RandomState::new().hash_one(std::process::id()) | 1
@@ -128,31 +176,62 @@ struct Scan {
 }
 
 impl Scan {
-    fn segment(&mut self, disk: &dyn Disk, dir: &Path, number: u64, last: bool) -> Result<End, WalError> {
-        let (file, bytes) = load(disk, dir, number).map_err(WalError::io(format!("reading segment {number}")))?;
+    fn segment(
+        &mut self,
+        disk: &dyn Disk,
+        dir: &Path,
+        number: u64,
+        last: bool,
+    ) -> Result<End, WalError> {
+        let (file, bytes) =
+            load(disk, dir, number).map_err(WalError::io(format!("reading segment {number}")))?;
         let head = SegmentHead::decode(&bytes, number)?;
         self.check_head(&head, &bytes, last)?;
         let mut next = head.first;
-        self.segments.push_back(Segment { number, size: head.size, max_index: None, file });
+        self.segments.push_back(Segment {
+            number,
+            size: head.size,
+            max_index: None,
+            file,
+        });
         let mut at = usize::try_from(FRAMES_START).unwrap_or(usize::MAX);
         let size = usize::try_from(head.size).unwrap_or(usize::MAX);
         while let Some((extent, chain)) = self.frame(&bytes, size, at, next, number)? {
             at += extent;
-            next = Expected { nonce: next.nonce, sequence: next.sequence.saturating_add(1), chain };
+            next = Expected {
+                nonce: next.nonce,
+                sequence: next.sequence.saturating_add(1),
+                chain,
+            };
         }
         self.next = Some(next);
         if at == usize::try_from(FRAMES_START).unwrap_or(usize::MAX) {
-            return Err(WalError::Corrupt(format!("segment {number} has no checkpoint")));
+            return Err(WalError::Corrupt(format!(
+                "segment {number} has no checkpoint"
+            )));
         }
         let torn = match tail::classify(bytes.get(at..).unwrap_or_default(), next) {
             Tail::Clean => None,
-            Tail::Torn { used, why } if last => Some(Torn { bytes: bytes.slice(at..at + used), why }),
+            Tail::Torn { used, why } if last => Some(Torn {
+                bytes: bytes.slice(at..at + used),
+                why,
+            }),
             Tail::Torn { why, .. } => {
-                return Err(WalError::Corrupt(format!("segment {number} at {at}: {why}, and later segments exist")));
+                return Err(WalError::Corrupt(format!(
+                    "segment {number} at {at}: {why}, and later segments exist"
+                )));
             }
-            Tail::Corrupt(why) => return Err(WalError::Corrupt(format!("segment {number} at {at}: {why}"))),
+            Tail::Corrupt(why) => {
+                return Err(WalError::Corrupt(format!(
+                    "segment {number} at {at}: {why}"
+                )));
+            }
         };
-        Ok(End { at: at as u64, valid: bytes.slice(..at), torn })
+        Ok(End {
+            at: at as u64,
+            valid: bytes.slice(..at),
+            torn,
+        })
     }
 
     fn check_head(&self, head: &SegmentHead, bytes: &[u8], last: bool) -> Result<(), WalError> {
@@ -165,10 +244,14 @@ impl Scan {
         let len = bytes.len() as u64;
         if len < head.size || (len > head.size && !last) {
             let size = head.size;
-            return Err(WalError::Incomplete(format!("segment {number} has {len} bytes instead of {size}")));
+            return Err(WalError::Incomplete(format!(
+                "segment {number} has {len} bytes instead of {size}"
+            )));
         }
         if segment::is_sealed(bytes, head)? && last {
-            return Err(WalError::Incomplete(format!("segment {number} has a successor, which is missing")));
+            return Err(WalError::Incomplete(format!(
+                "segment {number} has a successor, which is missing"
+            )));
         }
         Ok(())
     }
@@ -183,23 +266,38 @@ impl Scan {
         number: u64,
     ) -> Result<Option<(usize, u32)>, WalError> {
         let rest = bytes.get(at..size).unwrap_or_default();
-        let Some(header) = frame::decode_header(rest) else { return Ok(None) };
+        let Some(header) = frame::decode_header(rest) else {
+            return Ok(None);
+        };
         if header.version != FORMAT_VERSION {
-            return Err(WalError::Format { found: header.version, supported: FORMAT_VERSION });
+            return Err(WalError::Format {
+                found: header.version,
+                supported: FORMAT_VERSION,
+            });
         }
         if header.expected != next {
             return Ok(None);
         }
-        let Some(chain) = frame::check_body(&header, rest) else { return Ok(None) };
-        let bad = |why: String| WalError::Corrupt(format!("segment {number}, frame {}: {why}", next.sequence));
+        let Some(chain) = frame::check_body(&header, rest) else {
+            return Ok(None);
+        };
+        let bad = |why: String| {
+            WalError::Corrupt(format!("segment {number}, frame {}: {why}", next.sequence))
+        };
         let frame = bytes.slice(at..at + header.extent());
-        let records = frame::decode_records(&header, &frame).map_err(|record| bad(record.0.to_owned()))?;
+        let records =
+            frame::decode_records(&header, &frame).map_err(|record| bad(record.0.to_owned()))?;
         if at as u64 == FRAMES_START {
             let records = records.into_iter().map(|(_, record)| record);
-            self.replay.checkpoint(records, self.segments.len() == 1).map_err(bad)?;
+            self.replay
+                .checkpoint(records, self.segments.len() == 1)
+                .map_err(bad)?;
         } else {
             for (offset, record) in records {
-                let location = Location { segment: number, offset: (at + offset) as u64 };
+                let location = Location {
+                    segment: number,
+                    offset: (at + offset) as u64,
+                };
                 note_indexes(&mut self.segments, &record);
                 self.replay.record(record, location).map_err(bad)?;
             }
@@ -208,8 +306,8 @@ impl Scan {
     }
 }
 
-/// Tracks each segment's highest live index, which tells purging what it can unlink. The record belongs to the last
-/// segment of the list.
+/// Tracks each segment's highest live index, which tells purging what it can unlink. The record
+/// belongs to the last segment of the list.
 pub(crate) fn note_indexes(segments: &mut VecDeque<Segment>, record: &Record) {
     match record {
         Record::Entry(position, _) => {
@@ -219,7 +317,9 @@ pub(crate) fn note_indexes(segments: &mut VecDeque<Segment>, record: &Record) {
         }
         Record::Truncate(from) => {
             for segment in segments.iter_mut() {
-                segment.max_index = segment.max_index.and_then(|max| Some(max.min(from.checked_sub(1)?)));
+                segment.max_index = segment
+                    .max_index
+                    .and_then(|max| Some(max.min(from.checked_sub(1)?)));
             }
         }
         Record::Vote(_) | Record::Purge(_) | Record::Committed(_) | Record::Last(_) => {}
@@ -229,14 +329,17 @@ pub(crate) fn note_indexes(segments: &mut VecDeque<Segment>, record: &Record) {
 fn load(disk: &dyn Disk, dir: &Path, number: u64) -> io::Result<(Arc<dyn DiskFile>, Bytes)> {
     let path = segment::path(dir, number);
     let bytes = disk::read_file(disk, &path)?;
-    Ok((Arc::from(disk.open(&path, OpenMode::ReadWrite)?), Bytes::from(bytes)))
+    Ok((
+        Arc::from(disk.open(&path, OpenMode::ReadWrite)?),
+        Bytes::from(bytes),
+    ))
 }
 
 const FIRST_SEGMENT: u64 = 1;
 const _: () = assert!(FRAMES_START.is_multiple_of(SECTOR as u64));
 
-/// Writes the suspect mark. This may fail on a disk that just failed, which is why every start rewrites the last
-/// segment even without the mark.
+/// Writes the suspect mark. This may fail on a disk that just failed, which is why every start
+/// rewrites the last segment even without the mark.
 pub(crate) fn mark_suspect(disk: &dyn Disk, dir: &Path, reason: &str) {
     if let Err(error) = disk::write_file_durably(disk, &dir.join(SUSPECT_MARK), reason.as_bytes()) {
         tracing::error!(%error, reason, "could not leave the mark that the log's pages are not to be trusted");

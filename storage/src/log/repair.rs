@@ -15,8 +15,8 @@ const TORN_EXTENSION: &str = "torn";
 /// Copies of torn tails to keep; each is at most one frame.
 const TORN_COPIES: usize = 8;
 
-/// Rewrites and syncs the last segment (a crash or a failed fsync may have left its frames in the page cache only),
-/// every live segment if there is a suspect mark, and the directory.
+/// Rewrites and syncs the last segment (a crash or a failed fsync may have left its frames in the
+/// page cache only), every live segment if there is a suspect mark, and the directory.
 pub(crate) fn make_durable(disk: &dyn Disk, dir: &Path, log: &Recovered) -> Result<(), WalError> {
     if let (Some(torn), Some(last)) = (&log.torn, log.segments.back()) {
         report_cut(last, log.valid_end, torn);
@@ -27,32 +27,46 @@ pub(crate) fn make_durable(disk: &dyn Disk, dir: &Path, log: &Recovered) -> Resu
     if let Some(last) = log.segments.back() {
         rewrite_last(last, log).map_err(fail(last.number))?;
     }
-    disk.sync_dir(dir).map_err(WalError::io("syncing the log directory"))?;
+    disk.sync_dir(dir)
+        .map_err(WalError::io("syncing the log directory"))?;
     // A seal implies a successor, so seal only now that the successor and its name are durable.
     for segment in log.segments.iter().take(count.saturating_sub(1)) {
-        let rewritten = if log.suspect { rewrite(disk, dir, segment) } else { Ok(()) };
+        let rewritten = if log.suspect {
+            rewrite(disk, dir, segment)
+        } else {
+            Ok(())
+        };
         // The crash may have come between creating a segment and sealing its predecessor.
-        let sealed = rewritten.and_then(|()| segment::seal(&*segment.file, segment.number, log.next.nonce));
+        let sealed =
+            rewritten.and_then(|()| segment::seal(&*segment.file, segment.number, log.next.nonce));
         sealed.map_err(fail(segment.number))?;
         Phase::Log.step();
     }
     if log.suspect {
-        tracing::warn!(segments = count, "an earlier run met a failing disk: the live log was rewritten");
-        disk.remove(&dir.join(SUSPECT_MARK)).map_err(WalError::io("removing the suspect mark"))?;
-        disk.sync_dir(dir).map_err(WalError::io("syncing the log directory"))?;
+        tracing::warn!(
+            segments = count,
+            "an earlier run met a failing disk: the live log was rewritten"
+        );
+        disk.remove(&dir.join(SUSPECT_MARK))
+            .map_err(WalError::io("removing the suspect mark"))?;
+        disk.sync_dir(dir)
+            .map_err(WalError::io("syncing the log directory"))?;
     }
     Ok(())
 }
 
-/// Rewrites the valid frames and zeroes the torn tail. The sector with its header goes last: if a crash leaves half a
-/// header, nothing follows it, so it reads as a torn write rather than damage.
+/// Rewrites the valid frames and zeroes the torn tail. The sector with its header goes last: if a
+/// crash leaves half a header, nothing follows it, so it reads as a torn write rather than damage.
 fn rewrite_last(segment: &Segment, log: &Recovered) -> io::Result<()> {
     segment.file.write_all_at(&log.valid, 0)?;
     if let Some(torn) = &log.torn {
         let end = log.valid_end + torn.bytes.len() as u64;
-        let inside = usize::try_from(end.min(segment.size) - log.valid_end).map_err(io::Error::other)?;
+        let inside =
+            usize::try_from(end.min(segment.size) - log.valid_end).map_err(io::Error::other)?;
         let first = inside.min(SECTOR);
-        segment.file.write_all_at(&vec![0; inside - first], log.valid_end + first as u64)?;
+        segment
+            .file
+            .write_all_at(&vec![0; inside - first], log.valid_end + first as u64)?;
         segment.file.sync_data()?;
         segment.file.write_all_at(&vec![0; first], log.valid_end)?;
     }
@@ -78,11 +92,12 @@ fn report_cut(segment: &Segment, at: u64, torn: &Torn) {
     );
 }
 
-/// Keeps the cut bytes for inspection. Best effort: they were never acknowledged, and a full disk must not keep the
-/// node down.
+/// Keeps the cut bytes for inspection. Best effort: they were never acknowledged, and a full disk
+/// must not keep the node down.
 fn keep_copy(disk: &dyn Disk, dir: &Path, number: u64, at: u64, torn: &Torn) {
     let path = dir.join(format!("{number:020}-{at:012}.{TORN_EXTENSION}"));
-    let kept = write_copy(disk, &path, &torn.bytes).and_then(|()| keep_newest_copies(disk, dir, TORN_COPIES));
+    let kept = write_copy(disk, &path, &torn.bytes)
+        .and_then(|()| keep_newest_copies(disk, dir, TORN_COPIES));
     if let Err(error) = kept {
         tracing::warn!(%error, path = %path.display(), "could not keep a copy of the cut bytes");
     }
@@ -102,7 +117,13 @@ pub(crate) fn remove_torn_copies(disk: &dyn Disk, dir: &Path) -> io::Result<()> 
 
 fn keep_newest_copies(disk: &dyn Disk, dir: &Path, kept: usize) -> io::Result<()> {
     let names = disk.list(dir)?;
-    let copies: Vec<_> = names.iter().filter(|name| name.ends_with(&format!(".{TORN_EXTENSION}"))).collect();
+    let copies: Vec<_> = names
+        .iter()
+        .filter(|name| name.ends_with(&format!(".{TORN_EXTENSION}")))
+        .collect();
     let excess = copies.len().saturating_sub(kept);
-    copies.iter().take(excess).try_for_each(|name| disk.remove(&dir.join(name)))
+    copies
+        .iter()
+        .take(excess)
+        .try_for_each(|name| disk.remove(&dir.join(name)))
 }

@@ -51,15 +51,26 @@ pub(crate) struct Replay {
 
 impl Replay {
     pub(crate) fn new(options: &WalOptions) -> Replay {
-        Replay { index: Index::new(options.cache_bytes), checkpoint: Checkpoint::default(), rule: options.indexes }
+        Replay {
+            index: Index::new(options.cache_bytes),
+            checkpoint: Checkpoint::default(),
+            rule: options.indexes,
+        }
     }
 
-    /// Applies a segment's checkpoint. The first is the starting point; later ones must match the replayed state.
-    pub(crate) fn checkpoint(&mut self, records: impl Iterator<Item = Record>, first: bool) -> Result<(), String> {
+    /// Applies a segment's checkpoint. The first is the starting point; later ones must match the
+    /// replayed state.
+    pub(crate) fn checkpoint(
+        &mut self,
+        records: impl Iterator<Item = Record>,
+        first: bool,
+    ) -> Result<(), String> {
         let mut found = Checkpoint::default();
         for record in records {
             match record {
-                Record::Vote(_) | Record::Purge(_) | Record::Committed(_) | Record::Last(_) => found.note(&record),
+                Record::Vote(_) | Record::Purge(_) | Record::Committed(_) | Record::Last(_) => {
+                    found.note(&record)
+                }
                 Record::Entry(..) | Record::Truncate(_) => {
                     return Err("an entry or a truncation in a checkpoint".into());
                 }
@@ -69,7 +80,10 @@ impl Replay {
             self.index.set_purged(found.purged);
             self.checkpoint = found;
         } else if found != self.checkpoint {
-            return Err(format!("the checkpoint says {found:?}, the records before it {:?}", self.checkpoint));
+            return Err(format!(
+                "the checkpoint says {found:?}, the records before it {:?}",
+                self.checkpoint
+            ));
         }
         Ok(())
     }
@@ -82,13 +96,24 @@ impl Replay {
                 self.index.push(*position, payload.clone(), Some(location));
             }
             Record::Truncate(from) => {
-                if self.checkpoint.purged.is_some_and(|purged| *from <= purged.index) {
-                    return Err(format!("truncation from {from} below the purged {:?}", self.checkpoint.purged));
+                if self
+                    .checkpoint
+                    .purged
+                    .is_some_and(|purged| *from <= purged.index)
+                {
+                    return Err(format!(
+                        "truncation from {from} below the purged {:?}",
+                        self.checkpoint.purged
+                    ));
                 }
                 self.index.truncate(*from);
             }
             Record::Purge(upto) => {
-                if self.checkpoint.purged.is_some_and(|purged| upto.index <= purged.index) {
+                if self
+                    .checkpoint
+                    .purged
+                    .is_some_and(|purged| upto.index <= purged.index)
+                {
                     return Err(format!("purge up to {} goes back", upto.index));
                 }
                 self.index.purge(*upto);
@@ -103,22 +128,38 @@ impl Replay {
     fn check_entry(&self, position: LogPosition) -> Result<(), String> {
         let last = self.checkpoint.last;
         let follows = match self.rule {
-            IndexRule::Consecutive => last.map_or(Some(0), |last| last.checked_add(1)) == Some(position.index),
-            IndexRule::Rising => self.index.last().is_none_or(|last| last.index < position.index),
+            IndexRule::Consecutive => {
+                last.map_or(Some(0), |last| last.checked_add(1)) == Some(position.index)
+            }
+            IndexRule::Rising => self
+                .index
+                .last()
+                .is_none_or(|last| last.index < position.index),
         };
-        if follows { Ok(()) } else { Err(format!("entry {} cannot follow {last:?}", position.index)) }
+        if follows {
+            Ok(())
+        } else {
+            Err(format!("entry {} cannot follow {last:?}", position.index))
+        }
     }
 
     /// Checks, after the last record, that nothing is missing at the front of the log.
     pub(crate) fn finish(self) -> Result<(Index, Checkpoint), WalError> {
-        let Replay { index, checkpoint, rule } = self;
+        let Replay {
+            index,
+            checkpoint,
+            rule,
+        } = self;
         let missing = |what: String| Err(WalError::Incomplete(what));
         if rule == IndexRule::Consecutive {
             let purged = checkpoint.purged.map(|purged| purged.index);
             let wanted = purged.map_or(Some(0), |purged| purged.checked_add(1));
             match index.first() {
                 Some(first) if Some(first.index) != wanted => {
-                    return missing(format!("the first entry is {}, purged up to {purged:?}", first.index));
+                    return missing(format!(
+                        "the first entry is {}, purged up to {purged:?}",
+                        first.index
+                    ));
                 }
                 None if checkpoint.last != purged => {
                     return missing(format!(

@@ -6,10 +6,10 @@
 //! sector 2  first frame: a checkpoint (vote, purged, committed, last), so that older segments can go
 //! ...       frames, then zeros to the end
 //! ```
-//! A segment is zero-filled, given its header and checkpoint, and synced under a temporary name before it is renamed
-//! durably. So a `.wal` file is never incomplete, and its fdatasync never has to write metadata. The seal reveals a
-//! *missing* last segment: a sealed segment without a successor means a shortened log. Files are never reused, so they
-//! hold no stale frames.
+//! A segment is zero-filled, given its header and checkpoint, and synced under a temporary name
+//! before it is renamed durably. So a `.wal` file is never incomplete, and its fdatasync never has
+//! to write metadata. The seal reveals a *missing* last segment: a sealed segment without a
+//! successor means a shortened log. Files are never reused, so they hold no stale frames.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -50,7 +50,12 @@ pub(crate) fn path(dir: &Path, number: u64) -> PathBuf {
 /// Numbers of the segments in `dir`, ascending.
 pub(crate) fn list(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<u64>> {
     let names = disk.list(dir)?;
-    let numbers = names.iter().filter_map(|name| name.strip_suffix(EXTENSION)?.strip_suffix('.')?.parse().ok());
+    let numbers = names.iter().filter_map(|name| {
+        name.strip_suffix(EXTENSION)?
+            .strip_suffix('.')?
+            .parse()
+            .ok()
+    });
     Ok(numbers.collect())
 }
 
@@ -69,13 +74,18 @@ pub(crate) fn create(
     let name = path(dir, head.number);
     let temporary = name.with_extension(TEMPORARY_EXTENSION);
     let fail = |what: &str| WalError::io(format!("{what} segment {}", name.display()));
-    let file = disk.open(&temporary, OpenMode::Replace).map_err(fail("creating"))?;
+    let file = disk
+        .open(&temporary, OpenMode::Replace)
+        .map_err(fail("creating"))?;
     fill(&*file, head.size).map_err(fail("filling"))?;
-    file.write_all_at(&head.encode(), 0).map_err(fail("writing the header of"))?;
-    file.write_all_at(checkpoint, FRAMES_START).map_err(fail("writing the checkpoint of"))?;
+    file.write_all_at(&head.encode(), 0)
+        .map_err(fail("writing the header of"))?;
+    file.write_all_at(checkpoint, FRAMES_START)
+        .map_err(fail("writing the checkpoint of"))?;
     file.sync_data().map_err(fail("syncing"))?;
     disk.rename(&temporary, &name).map_err(fail("renaming"))?;
-    disk.sync_dir(dir).map_err(fail("syncing the directory of"))?;
+    disk.sync_dir(dir)
+        .map_err(fail("syncing the directory of"))?;
     Ok(Arc::from(file))
 }
 
@@ -83,7 +93,9 @@ fn fill(file: &dyn DiskFile, size: u64) -> io::Result<()> {
     let zeros = vec![0; FILL_BYTES.min(usize::try_from(size).unwrap_or(FILL_BYTES))];
     let mut at = 0;
     while at < size {
-        let left = usize::try_from(size - at).unwrap_or(usize::MAX).min(zeros.len());
+        let left = usize::try_from(size - at)
+            .unwrap_or(usize::MAX)
+            .min(zeros.len());
         file.write_all_at(zeros.get(..left).unwrap_or(&zeros), at)?;
         at += left as u64;
     }
@@ -104,15 +116,20 @@ fn seal_bytes(number: u64, nonce: u64) -> [u8; SECTOR] {
     with_crc(bytes)
 }
 
-/// Whether the segment in `bytes` is sealed. A partly written seal counts: the successor was durable before the write
-/// began.
+/// Whether the segment in `bytes` is sealed. A partly written seal counts: the successor was
+/// durable before the write began.
 pub(crate) fn is_sealed(bytes: &[u8], head: &SegmentHead) -> Result<bool, WalError> {
     let sector = bytes.get(SECTOR..2 * SECTOR).unwrap_or_default();
-    let Some(last) = sector.iter().rposition(|byte| *byte != 0) else { return Ok(false) };
+    let Some(last) = sector.iter().rposition(|byte| *byte != 0) else {
+        return Ok(false);
+    };
     if sector.get(..=last) == seal_bytes(head.number, head.first.nonce).get(..=last) {
         return Ok(true);
     }
-    Err(WalError::Corrupt(format!("the seal of segment {} is damaged", head.number)))
+    Err(WalError::Corrupt(format!(
+        "the seal of segment {} is damaged",
+        head.number
+    )))
 }
 
 fn with_crc(mut bytes: [u8; SECTOR]) -> [u8; SECTOR] {
@@ -138,7 +155,10 @@ impl SegmentHead {
     pub(crate) fn decode(bytes: &[u8], number: u64) -> Result<SegmentHead, WalError> {
         let bad = |why: &str| WalError::Corrupt(format!("segment {number}: {why}"));
         let sector = bytes.get(..SECTOR).ok_or_else(|| {
-            WalError::Incomplete(format!("segment {number} has {} bytes, less than its header", bytes.len()))
+            WalError::Incomplete(format!(
+                "segment {number} has {} bytes, less than its header",
+                bytes.len()
+            ))
         })?;
         if sector.get(..8) != Some(&HEADER_MAGIC[..]) {
             return Err(bad("not a log segment, or its header is damaged"));
@@ -148,10 +168,21 @@ impl SegmentHead {
         }
         let version = u32_at(sector, 8);
         if version != FORMAT_VERSION {
-            return Err(WalError::Format { found: version, supported: FORMAT_VERSION });
+            return Err(WalError::Format {
+                found: version,
+                supported: FORMAT_VERSION,
+            });
         }
-        let first = Expected { nonce: u64_at(sector, 32), sequence: u64_at(sector, 40), chain: u32_at(sector, 48) };
-        let head = SegmentHead { number: u64_at(sector, 16), size: u64_at(sector, 24), first };
+        let first = Expected {
+            nonce: u64_at(sector, 32),
+            sequence: u64_at(sector, 40),
+            chain: u32_at(sector, 48),
+        };
+        let head = SegmentHead {
+            number: u64_at(sector, 16),
+            size: u64_at(sector, 24),
+            first,
+        };
         if head.number != number {
             return Err(bad(&format!("the file is segment {}", head.number)));
         }

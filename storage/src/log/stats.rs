@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
-/// Upper bounds of the fsync latency buckets, microseconds; the last bucket of [`WalStats::fsync_buckets`] is above.
-pub const FSYNC_BUCKETS_US: [u64; 10] = [50, 100, 200, 500, 1_000, 2_000, 5_000, 20_000, 100_000, 1_000_000];
+/// Upper bounds of the fsync latency buckets, microseconds; the last bucket of
+/// [`WalStats::fsync_buckets`] is above.
+pub const FSYNC_BUCKETS_US: [u64; 10] = [
+    50, 100, 200, 500, 1_000, 2_000, 5_000, 20_000, 100_000, 1_000_000,
+];
 
 /// Counters since open.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -30,7 +33,10 @@ impl WalStats {
         self.bytes += bytes;
         self.fsync_total_us += micros;
         self.fsync_max_us = self.fsync_max_us.max(micros);
-        if let Some(count) = self.fsync_buckets.get_mut(FSYNC_BUCKETS_US.partition_point(|bound| *bound < micros)) {
+        if let Some(count) = self
+            .fsync_buckets
+            .get_mut(FSYNC_BUCKETS_US.partition_point(|bound| *bound < micros))
+        {
             *count += 1;
         }
     }

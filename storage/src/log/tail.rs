@@ -1,7 +1,7 @@
 //! Classifies the bytes after the last valid frame as clean, torn by a crash, or corrupt.
 //!
-//! The rules rely on how the log writes: segments are zero-filled and synced beforehand, one frame is in flight at a
-//! time, a frame fills whole sectors, and a disk writes each sector atomically.
+//! The rules rely on how the log writes: segments are zero-filled and synced beforehand, one frame
+//! is in flight at a time, a frame fills whole sectors, and a disk writes each sector atomically.
 //!
 //! | found | verdict |
 //! |---|---|
@@ -13,8 +13,9 @@
 //! | header bad; its first byte and most of it are there, or the frame's trailer is | corrupt (a flipped length, ...) |
 //! | anything else (junk) | torn |
 //!
-//! Limitation: if the *last* acknowledged frame has whole sectors zeroed, or is overwritten entirely, it cannot be
-//! distinguished from a torn write. Peers detect that case: the node comes back with less than it acknowledged.
+//! Limitation: if the *last* acknowledged frame has whole sectors zeroed, or is overwritten
+//! entirely, it cannot be distinguished from a torn write. Peers detect that case: the node comes
+//! back with less than it acknowledged.
 
 use super::frame::{self, Expected, FRAME_HEADER, FRAME_TRAILER, SECTOR};
 
@@ -29,12 +30,15 @@ pub(crate) enum Tail {
     Corrupt(String),
 }
 
-/// Damaged headers differ in a few bits, junk in about 112 of 224 (standard deviation 7.5): far from both.
+/// Damaged headers differ in a few bits, junk in about 112 of 224 (standard deviation 7.5): far
+/// from both.
 const DAMAGED_HEADER_BITS: u32 = 64;
 
 /// Classifies `tail`, which is sector-aligned and does not start with a valid frame.
 pub(crate) fn classify(tail: &[u8], expected: Expected) -> Tail {
-    let Some(last_used) = last_nonzero(tail) else { return Tail::Clean };
+    let Some(last_used) = last_nonzero(tail) else {
+        return Tail::Clean;
+    };
     let used = last_used + 1;
     if let Some((offset, sequence)) = later_frame(tail, expected) {
         return Tail::Corrupt(format!(
@@ -51,14 +55,20 @@ pub(crate) fn classify(tail: &[u8], expected: Expected) -> Tail {
     }
     match frame::decode_header(tail) {
         Some(header) => with_header(tail, used, &header, expected),
-        // A leading zero means an interrupted cut: the correct first byte has three bits set, too many for one bit
-        // flip.
-        None if tail.first() != Some(&0) && frame::header_distance(tail, expected) < DAMAGED_HEADER_BITS => {
-            Tail::Corrupt(format!("the header of frame {} is damaged", expected.sequence))
+        // A leading zero means an interrupted cut: the correct first byte has three bits set, too
+        // many for one bit flip.
+        None if tail.first() != Some(&0)
+            && frame::header_distance(tail, expected) < DAMAGED_HEADER_BITS =>
+        {
+            Tail::Corrupt(format!(
+                "the header of frame {} is damaged",
+                expected.sequence
+            ))
         }
-        None if has_trailer(tail, expected) => {
-            Tail::Corrupt(format!("frame {} was wholly written and its header is damaged", expected.sequence))
-        }
+        None if has_trailer(tail, expected) => Tail::Corrupt(format!(
+            "frame {} was wholly written and its header is damaged",
+            expected.sequence
+        )),
         None => torn("bytes that are no frame"),
     }
 }
@@ -73,26 +83,38 @@ fn with_header(tail: &[u8], used: usize, header: &frame::Header, expected: Expec
     }
     let extent = header.extent();
     let Some(bytes) = tail.get(..extent) else {
-        return Tail::Corrupt(format!("frame {sequence} claims {extent} bytes, more than its segment has"));
+        return Tail::Corrupt(format!(
+            "frame {sequence} claims {extent} bytes, more than its segment has"
+        ));
     };
     if used > extent {
         return Tail::Corrupt(format!("bytes behind the broken frame {sequence}"));
     }
     if bytes.last() == Some(&0) {
-        return Tail::Torn { used, why: "the frame's end was never written" };
+        return Tail::Torn {
+            used,
+            why: "the frame's end was never written",
+        };
     }
     if frame::zero_sectors(bytes) > header.zero_sectors {
-        return Tail::Torn { used, why: "sectors of the frame were never written" };
+        return Tail::Torn {
+            used,
+            why: "sectors of the frame were never written",
+        };
     }
-    Tail::Corrupt(format!("frame {sequence} was wholly written and its checksum is wrong"))
+    Tail::Corrupt(format!(
+        "frame {sequence} was wholly written and its checksum is wrong"
+    ))
 }
 
 /// A header of this log on a later sector: offset and sequence.
 fn later_frame(tail: &[u8], expected: Expected) -> Option<(usize, u64)> {
-    (1..tail.len() / SECTOR).map(|sector| sector * SECTOR).find_map(|offset| {
-        let header = frame::decode_header(tail.get(offset..)?)?;
-        (header.expected.nonce == expected.nonce).then_some((offset, header.expected.sequence))
-    })
+    (1..tail.len() / SECTOR)
+        .map(|sector| sector * SECTOR)
+        .find_map(|offset| {
+            let header = frame::decode_header(tail.get(offset..)?)?;
+            (header.expected.nonce == expected.nonce).then_some((offset, header.expected.sequence))
+        })
 }
 
 /// Whether some sector ends with the trailer of the expected frame.

@@ -12,7 +12,9 @@ use std::thread::{self, JoinHandle};
 use bytes::Bytes;
 
 use super::index::Location;
-use super::options::{Done, IndexRule, MAX_CALL_BYTES, MAX_PAYLOAD_BYTES, MIN_SEGMENT_BYTES, WalOptions};
+use super::options::{
+    Done, IndexRule, MAX_CALL_BYTES, MAX_PAYLOAD_BYTES, MIN_SEGMENT_BYTES, WalOptions,
+};
 use super::queue::{Shared, State};
 use super::record::{LogPosition, RECORD_HEADER, RECORD_TRAILER, Record};
 use super::stats::WalStats;
@@ -28,22 +30,38 @@ pub struct Wal {
 
 impl fmt::Debug for Wal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Wal").field("dir", &self.shared.dir).finish_non_exhaustive()
+        f.debug_struct("Wal")
+            .field("dir", &self.shared.dir)
+            .finish_non_exhaustive()
     }
 }
 
 impl Wal {
-    /// Opens the log in the existing `dir`: checks every byte, cuts a torn tail, and makes the rest durable. After an
-    /// error the node must not start.
+    /// Opens the log in the existing `dir`: checks every byte, cuts a torn tail, and makes the rest
+    /// durable. After an error the node must not start.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path, mut options: WalOptions) -> Result<Wal, WalError> {
-        options.segment_bytes = options.segment_bytes.max(MIN_SEGMENT_BYTES).next_multiple_of(MIN_SEGMENT_BYTES);
+        options.segment_bytes = options
+            .segment_bytes
+            .max(MIN_SEGMENT_BYTES)
+            .next_multiple_of(MIN_SEGMENT_BYTES);
         let recovered = recover::recover(&*disk, dir, &options)?;
-        // After a crash, recovery may have read data that is only in the page cache. It must be on the disk before it
-        // is served, or the next power cut would undo what this process has acknowledged.
+        // After a crash, recovery may have read data that is only in the page cache. It must be on
+        // the disk before it is served, or the next power cut would undo what this process has
+        // acknowledged.
         repair::make_durable(&*disk, dir, &recovered)?;
-        let files: BTreeMap<u64, Arc<dyn DiskFile>> =
-            recovered.segments.iter().map(|segment| (segment.number, Arc::clone(&segment.file))).collect();
-        let recover::Recovered { index, checkpoint, segments, valid_end, next, .. } = recovered;
+        let files: BTreeMap<u64, Arc<dyn DiskFile>> = recovered
+            .segments
+            .iter()
+            .map(|segment| (segment.number, Arc::clone(&segment.file)))
+            .collect();
+        let recover::Recovered {
+            index,
+            checkpoint,
+            segments,
+            valid_end,
+            next,
+            ..
+        } = recovered;
         let state = State::new(index, checkpoint.vote.clone(), checkpoint.committed, files);
         let shared = Arc::new(Shared::new(disk, dir.to_path_buf(), options, state));
         let writer = Writer::new(Arc::clone(&shared), segments, valid_end, next, checkpoint);
@@ -51,11 +69,15 @@ impl Wal {
             .name("log-writer".into())
             .spawn(move || writer.run())
             .map_err(WalError::io("starting the writer thread"))?;
-        Ok(Wal { shared, writer: Some(thread) })
+        Ok(Wal {
+            shared,
+            writer: Some(thread),
+        })
     }
 
-    /// Appends entries; they can be read as soon as this returns and are durable once `done` is called with `Ok`.
-    /// Entries at or below the purged position are skipped. Waits while the queue is full.
+    /// Appends entries; they can be read as soon as this returns and are durable once `done` is
+    /// called with `Ok`. Entries at or below the purged position are skipped. Waits while the queue
+    /// is full.
     pub fn append(&self, entries: Vec<(LogPosition, Bytes)>, done: Done) {
         let rule = self.shared.options.indexes;
         self.shared.submit(done, |state| {
@@ -73,8 +95,8 @@ impl Wal {
         });
     }
 
-    /// Replaces the vote; durable once `done` is called with `Ok`. An equal vote is written again: only then is it
-    /// known to be on the disk.
+    /// Replaces the vote; durable once `done` is called with `Ok`. An equal vote is written again:
+    /// only then is it known to be on the disk.
     pub fn save_vote(&self, vote: Bytes, done: Done) {
         self.shared.submit(done, |state| {
             check_payload(&vote)?;
@@ -83,11 +105,18 @@ impl Wal {
         });
     }
 
-    /// Drops entries from `index` on; durable once `done` is called with `Ok`. Nothing to drop is no error.
+    /// Drops entries from `index` on; durable once `done` is called with `Ok`. Nothing to drop is
+    /// no error.
     pub fn truncate_from(&self, index: u64, done: Done) {
         self.shared.submit(done, |state| {
-            if state.index.purged().is_some_and(|purged| index <= purged.index) {
-                return Err(WalError::Misuse(format!("truncation from {index}, which is purged")));
+            if state
+                .index
+                .purged()
+                .is_some_and(|purged| index <= purged.index)
+            {
+                return Err(WalError::Misuse(format!(
+                    "truncation from {index}, which is purged"
+                )));
             }
             if state.index.last().is_none_or(|last| last.index < index) {
                 return Ok(Vec::new());
@@ -97,11 +126,16 @@ impl Wal {
         });
     }
 
-    /// Drops entries up to and including `upto`; durable once `done` is called with `Ok`, and only then are segment
-    /// files unlinked. The caller must first make a state or snapshot that covers `upto` durable.
+    /// Drops entries up to and including `upto`; durable once `done` is called with `Ok`, and only
+    /// then are segment files unlinked. The caller must first make a state or snapshot that covers
+    /// `upto` durable.
     pub fn purge(&self, upto: LogPosition, done: Done) {
         self.shared.submit(done, |state| {
-            if state.index.purged().is_some_and(|purged| upto.index <= purged.index) {
+            if state
+                .index
+                .purged()
+                .is_some_and(|purged| upto.index <= purged.index)
+            {
                 return Ok(Vec::new());
             }
             state.index.purge(upto);
@@ -109,14 +143,14 @@ impl Wal {
         });
     }
 
-    /// Continues in a new segment and removes the copies of torn tails. A purge only unlinks whole segments, so this is
-    /// what lets it take every earlier entry off the disk.
+    /// Continues in a new segment and removes the copies of torn tails. A purge only unlinks whole
+    /// segments, so this is what lets it take every earlier entry off the disk.
     pub fn end_segment(&self, done: Done) {
         self.shared.submit_segment_end(done);
     }
 
-    /// Saves the committed position with the next frame, without an fsync of its own. A crash may leave an older value,
-    /// which only means that more entries are applied again.
+    /// Saves the committed position with the next frame, without an fsync of its own. A crash may
+    /// leave an older value, which only means that more entries are applied again.
     pub fn save_committed(&self, position: Option<LogPosition>) {
         let mut state = self.shared.lock();
         if state.committed != position {
@@ -155,18 +189,21 @@ impl Wal {
         self.shared.lock().index.len()
     }
 
-    /// Upper bound on the disk bytes of the entries after `index` (all for `None`), assuming one frame each.
+    /// Upper bound on the disk bytes of the entries after `index` (all for `None`), assuming one
+    /// frame each.
     pub fn bytes_after(&self, index: Option<u64>) -> u64 {
         self.shared.lock().index.bytes_after(index)
     }
 
-    /// The newest entry that is followed by at least `bytes`, counted as in [`Wal::bytes_after`]: the purge point that
-    /// retains that much. Scans the retained entries, so do not call it per request.
+    /// The newest entry that is followed by at least `bytes`, counted as in [`Wal::bytes_after`]:
+    /// the purge point that retains that much. Scans the retained entries, so do not call it per
+    /// request.
     pub fn before_last(&self, bytes: u64) -> Option<LogPosition> {
         self.shared.lock().index.before_last(bytes)
     }
 
-    /// Segment files that are open. Each has [`WalOptions::segment_bytes`], more for a frame that would not fit.
+    /// Segment files that are open. Each has [`WalOptions::segment_bytes`], more for a frame that
+    /// would not fit.
     pub fn segments(&self) -> usize {
         self.shared.lock().files.len()
     }
@@ -189,13 +226,24 @@ impl Wal {
         self.shared.lock().stats
     }
 
-    /// The existing entries of `range`, oldest first: as many as fit `max_bytes` of payload, but at least one. A failed
-    /// read poisons the log.
-    pub fn read(&self, range: impl RangeBounds<u64>, max_bytes: usize) -> Result<Vec<(LogPosition, Bytes)>, WalError> {
-        let found = self.collect((range.start_bound().cloned(), range.end_bound().cloned()), max_bytes)?;
+    /// The existing entries of `range`, oldest first: as many as fit `max_bytes` of payload, but at
+    /// least one. A failed read poisons the log.
+    pub fn read(
+        &self,
+        range: impl RangeBounds<u64>,
+        max_bytes: usize,
+    ) -> Result<Vec<(LogPosition, Bytes)>, WalError> {
+        let found = self.collect(
+            (range.start_bound().cloned(), range.end_bound().cloned()),
+            max_bytes,
+        )?;
         let load = |(position, payload): (LogPosition, Payload)| match payload {
             Payload::Cached(bytes) => Ok((position, bytes)),
-            Payload::Stored { file, location, len } => Ok((position, read_entry(&*file, location, len, position)?)),
+            Payload::Stored {
+                file,
+                location,
+                len,
+            } => Ok((position, read_entry(&*file, location, len, position)?)),
         };
         let entries: Result<Vec<_>, WalError> = found.into_iter().map(load).collect();
         entries.inspect_err(|error| self.shared.poison(error))
@@ -217,10 +265,16 @@ impl Wal {
             if bytes > max_bytes && !found.is_empty() {
                 break;
             }
-            let file = slot.location.and_then(|location| state.files.get(&location.segment).cloned());
+            let file = slot
+                .location
+                .and_then(|location| state.files.get(&location.segment).cloned());
             let payload = match (&slot.payload, slot.location, file) {
                 (Some(payload), _, _) => Payload::Cached(payload.clone()),
-                (None, Some(location), Some(file)) => Payload::Stored { file, location, len: slot.len },
+                (None, Some(location), Some(file)) => Payload::Stored {
+                    file,
+                    location,
+                    len: slot.len,
+                },
                 (None, _, _) => {
                     return Err(WalError::Corrupt(format!(
                         "entry {} is neither cached nor in a segment",
@@ -238,7 +292,10 @@ impl Drop for Wal {
     fn drop(&mut self) {
         self.shared.close();
         // A callback may hold the last reference; a thread cannot wait for itself.
-        if let Some(writer) = self.writer.take().filter(|writer| writer.thread().id() != thread::current().id())
+        if let Some(writer) = self
+            .writer
+            .take()
+            .filter(|writer| writer.thread().id() != thread::current().id())
             && writer.join().is_err()
         {
             tracing::error!("the log's writer thread panicked");
@@ -249,16 +306,29 @@ impl Drop for Wal {
 /// Where the index says a payload is. A stored one is read after the lock is released.
 enum Payload {
     Cached(Bytes),
-    Stored { file: Arc<dyn DiskFile>, location: Location, len: usize },
+    Stored {
+        file: Arc<dyn DiskFile>,
+        location: Location,
+        len: usize,
+    },
 }
 
-fn read_entry(file: &dyn DiskFile, at: Location, len: usize, wanted: LogPosition) -> Result<Bytes, WalError> {
+fn read_entry(
+    file: &dyn DiskFile,
+    at: Location,
+    len: usize,
+    wanted: LogPosition,
+) -> Result<Bytes, WalError> {
     let mut bytes = vec![0; RECORD_HEADER + len + RECORD_TRAILER];
     let what = || format!("reading entry {} from segment {}", wanted.index, at.segment);
-    file.read_exact_at(&mut bytes, at.offset).map_err(|error| WalError::io(what())(error))?;
+    file.read_exact_at(&mut bytes, at.offset)
+        .map_err(|error| WalError::io(what())(error))?;
     match Record::decode(&Bytes::from(bytes)) {
         Ok((Record::Entry(position, payload), _)) if position == wanted => Ok(payload),
-        Ok(_) => Err(WalError::Corrupt(format!("{}: another record stands there", what()))),
+        Ok(_) => Err(WalError::Corrupt(format!(
+            "{}: another record stands there",
+            what()
+        ))),
         Err(bad) => Err(WalError::Corrupt(format!("{}: {}", what(), bad.0))),
     }
 }
@@ -273,19 +343,27 @@ fn check_append(
         check_payload(payload)?;
         bytes = bytes.saturating_add(payload.len());
         if !rule.allows(last, *position) {
-            return Err(WalError::Misuse(format!("entry {} cannot follow {last:?}", position.index)));
+            return Err(WalError::Misuse(format!(
+                "entry {} cannot follow {last:?}",
+                position.index
+            )));
         }
         last = Some(*position);
     }
     if bytes > MAX_CALL_BYTES {
-        return Err(WalError::Misuse(format!("{bytes} bytes in one append, more than {MAX_CALL_BYTES}")));
+        return Err(WalError::Misuse(format!(
+            "{bytes} bytes in one append, more than {MAX_CALL_BYTES}"
+        )));
     }
     Ok(())
 }
 
 fn check_payload(payload: &Bytes) -> Result<(), WalError> {
     if payload.len() > MAX_PAYLOAD_BYTES {
-        return Err(WalError::Misuse(format!("a record of {} bytes, more than {MAX_PAYLOAD_BYTES}", payload.len())));
+        return Err(WalError::Misuse(format!(
+            "a record of {} bytes, more than {MAX_PAYLOAD_BYTES}",
+            payload.len()
+        )));
     }
     Ok(())
 }

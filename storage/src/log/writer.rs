@@ -1,6 +1,7 @@
 //! The writer thread: one batch, one frame, one fdatasync, then the callbacks.
 //!
-//! The first failed write, fsync, rename or unlink poisons the log and ends the thread; nothing is retried.
+//! The first failed write, fsync, rename or unlink poisons the log and ends the thread; nothing is
+//! retried.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -33,7 +34,8 @@ struct PanicGuard(Arc<Shared>);
 impl Drop for PanicGuard {
     fn drop(&mut self) {
         if thread::panicking() {
-            self.0.poison(&WalError::Poisoned("the writer thread panicked".into()));
+            self.0
+                .poison(&WalError::Poisoned("the writer thread panicked".into()));
         }
     }
 }
@@ -46,7 +48,13 @@ impl Writer {
         next: Expected,
         durable: Checkpoint,
     ) -> Writer {
-        Writer { shared, segments, at, next, durable }
+        Writer {
+            shared,
+            segments,
+            at,
+            next,
+            durable,
+        }
     }
 
     /// Works until the log is closed and its queue empty, or poisoned.
@@ -55,7 +63,10 @@ impl Writer {
         while let Some(batch) = self.shared.next_batch() {
             let Batch { calls, committed } = batch;
             let ends_segment = calls.iter().any(|call| call.ends_segment);
-            let (records, answers): (Vec<_>, Vec<_>) = calls.into_iter().map(|call| (call.records, call.done)).unzip();
+            let (records, answers): (Vec<_>, Vec<_>) = calls
+                .into_iter()
+                .map(|call| (call.records, call.done))
+                .unzip();
             let records: Vec<_> = records.into_iter().flatten().collect();
             let mut result = self.write(records, committed.map(Record::Committed));
             if ends_segment {
@@ -73,7 +84,11 @@ impl Writer {
         }
     }
 
-    fn write(&mut self, numbered: Vec<(Record, u64)>, committed: Option<Record>) -> Result<(), WalError> {
+    fn write(
+        &mut self,
+        numbered: Vec<(Record, u64)>,
+        committed: Option<Record>,
+    ) -> Result<(), WalError> {
         if numbered.is_empty() {
             // Nothing to make durable, so the committed position waits for the next frame too.
             self.shared.lock().committed_unwritten |= committed.is_some();
@@ -89,7 +104,10 @@ impl Writer {
             note_indexes(&mut self.segments, record);
             self.durable.note(record);
         }
-        if records.iter().any(|record| matches!(record, Record::Purge(_))) {
+        if records
+            .iter()
+            .any(|record| matches!(record, Record::Purge(_)))
+        {
             self.unlink_purged()?;
         }
         Ok(())
@@ -99,21 +117,40 @@ impl Writer {
     fn write_frame(&mut self, records: &[Record]) -> Result<(), WalError> {
         let (bytes, chain) = frame::encode(self.next, records);
         let active = self.active()?;
-        let what =
-            |action: &str| WalError::io(format!("{action} frame {} in segment {}", self.next.sequence, active.number));
-        active.file.write_all_at(&bytes, self.at).map_err(what("writing"))?;
+        let what = |action: &str| {
+            WalError::io(format!(
+                "{action} frame {} in segment {}",
+                self.next.sequence, active.number
+            ))
+        };
+        active
+            .file
+            .write_all_at(&bytes, self.at)
+            .map_err(what("writing"))?;
         let begun = Instant::now();
         active.file.sync_data().map_err(what("syncing"))?;
         let took = begun.elapsed();
-        let entries = records.iter().filter(|record| matches!(record, Record::Entry(..))).count();
-        self.shared.lock().stats.add_frame(entries as u64, bytes.len() as u64, took);
+        let entries = records
+            .iter()
+            .filter(|record| matches!(record, Record::Entry(..)))
+            .count();
+        self.shared
+            .lock()
+            .stats
+            .add_frame(entries as u64, bytes.len() as u64, took);
         self.at += bytes.len() as u64;
-        self.next = Expected { sequence: self.next.sequence + 1, chain, ..self.next };
+        self.next = Expected {
+            sequence: self.next.sequence + 1,
+            chain,
+            ..self.next
+        };
         Ok(())
     }
 
     fn active(&self) -> Result<&Segment, WalError> {
-        self.segments.back().ok_or_else(|| WalError::Incomplete("the log has no segment to write to".into()))
+        self.segments
+            .back()
+            .ok_or_else(|| WalError::Incomplete("the log has no segment to write to".into()))
     }
 
     /// Starts a new segment when the frame does not fit; returns where the frame goes.
@@ -142,34 +179,55 @@ impl Writer {
         let number = old_number + 1;
         let (checkpoint, chain) = frame::encode(self.next, &self.durable.records());
         let frames = FRAMES_START + checkpoint.len() as u64;
-        let size = self.shared.options.segment_bytes.max(frames.saturating_add(extent));
-        let head = SegmentHead { number, size, first: self.next };
+        let size = self
+            .shared
+            .options
+            .segment_bytes
+            .max(frames.saturating_add(extent));
+        let head = SegmentHead {
+            number,
+            size,
+            first: self.next,
+        };
         let file = segment::create(&*self.shared.disk, &self.shared.dir, head, &checkpoint)?;
         segment::seal(&*old, old_number, self.next.nonce)
             .map_err(WalError::io(format!("sealing segment {old_number}")))?;
         self.shared.lock().files.insert(number, Arc::clone(&file));
-        self.segments.push_back(Segment { number, size, max_index: None, file });
+        self.segments.push_back(Segment {
+            number,
+            size,
+            max_index: None,
+            file,
+        });
         self.at = frames;
-        self.next = Expected { sequence: self.next.sequence + 1, chain, ..self.next };
+        self.next = Expected {
+            sequence: self.next.sequence + 1,
+            chain,
+            ..self.next
+        };
         Ok(())
     }
 
     /// Records the entries' locations in the index, so that their payloads can be evicted.
     fn locate(&self, records: &[Record], tickets: &[u64], start: u64) {
-        let Some(segment) = self.segments.back().map(|segment| segment.number) else { return };
+        let Some(segment) = self.segments.back().map(|segment| segment.number) else {
+            return;
+        };
         let mut offset = start + FRAME_HEADER as u64;
         let mut state = self.shared.lock();
         for (place, record) in records.iter().enumerate() {
             if let (Record::Entry(position, _), Some(ticket)) = (record, tickets.get(place)) {
-                state.index.locate(position.index, *ticket, Location { segment, offset });
+                state
+                    .index
+                    .locate(position.index, *ticket, Location { segment, offset });
             }
             offset += record.encoded_len() as u64;
         }
         state.index.evict();
     }
 
-    /// Unlinks leading segments without a live entry, now that the purge record is durable. Each unlink is made durable
-    /// before the next, so that a crash leaves no gap in the numbers.
+    /// Unlinks leading segments without a live entry, now that the purge record is durable. Each
+    /// unlink is made durable before the next, so that a crash leaves no gap in the numbers.
     fn unlink_purged(&mut self) -> Result<(), WalError> {
         let purged = self.durable.purged.map(|purged| purged.index);
         while self.segments.len() > 1
@@ -180,7 +238,10 @@ impl Writer {
             let path = segment::path(&self.shared.dir, front.number);
             let fail = || WalError::io(format!("removing segment {number}"));
             self.shared.disk.remove(&path).map_err(fail())?;
-            self.shared.disk.sync_dir(&self.shared.dir).map_err(fail())?;
+            self.shared
+                .disk
+                .sync_dir(&self.shared.dir)
+                .map_err(fail())?;
             self.segments.pop_front();
             self.shared.lock().files.remove(&number);
         }

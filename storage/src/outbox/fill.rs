@@ -1,6 +1,7 @@
 //! Fills holes with rows from another node, one durable segment per hole.
 //!
-//! Where both nodes have a row it must be the same; otherwise none of the other node's rows are used.
+//! Where both nodes have a row it must be the same; otherwise none of the other node's rows are
+//! used.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,12 +10,12 @@ use super::{Outbox, OutboxError, check_order, since};
 use crate::segments::{Page, Row, SegmentError};
 
 impl Outbox {
-    /// Fills holes from `rows`, another node's complete rows of `(after, upto]`. Rows that are not missing here are
-    /// only compared, and rows that were purged are ignored.
+    /// Fills holes from `rows`, another node's complete rows of `(after, upto]`. Rows that are not
+    /// missing here are only compared, and rows that were purged are ignored.
     ///
     /// # Errors
-    /// [`SegmentError::Conflict`] with the log index of a row that differs, or that only one side has; or a disk
-    /// failure. Some holes may have been filled by then, each of them completely.
+    /// [`SegmentError::Conflict`] with the log index of a row that differs, or that only one side
+    /// has; or a disk failure. Some holes may have been filled by then, each of them completely.
     pub fn fill(&self, after: u64, upto: u64, rows: Vec<Row>) -> Result<(), OutboxError> {
         check_order(&rows, after, upto)?;
         let _moving = self.start_moving();
@@ -33,7 +34,12 @@ impl Outbox {
         self.remove_duplicates()
     }
 
-    fn fill_gap(&self, after: u64, upto: u64, rows: &BTreeMap<u64, Vec<u8>>) -> Result<(), OutboxError> {
+    fn fill_gap(
+        &self,
+        after: u64,
+        upto: u64,
+        rows: &BTreeMap<u64, Vec<u8>>,
+    ) -> Result<(), OutboxError> {
         let mut writer = self.begin_segment(after)?;
         for (index, row) in rows.range(after + 1..=upto) {
             if let Err(error) = writer.add(*index, row) {
@@ -46,12 +52,15 @@ impl Outbox {
         Ok(())
     }
 
-    /// Compares another node's complete rows of `(after, upto]` with what this node has of them, even within a hole.
+    /// Compares another node's complete rows of `(after, upto]` with what this node has of them,
+    /// even within a hole.
     ///
     /// # Errors
-    /// [`SegmentError::Conflict`] unless each of our rows is among theirs, and they have no more where we are complete.
+    /// [`SegmentError::Conflict`] unless each of our rows is among theirs, and they have no more
+    /// where we are complete.
     pub fn compare(&self, after: u64, upto: u64, theirs: &[Row]) -> Result<(), OutboxError> {
-        let theirs: BTreeMap<u64, &Vec<u8>> = theirs.iter().map(|(index, row)| (*index, row)).collect();
+        let theirs: BTreeMap<u64, &Vec<u8>> =
+            theirs.iter().map(|(index, row)| (*index, row)).collect();
         let catalog = self.catalog();
         let mut after = after.max(catalog.floor());
         while after < upto {
@@ -59,7 +68,10 @@ impl Outbox {
             self.gather(&catalog, &mut page)?;
             let end = page.bound();
             let ours: BTreeMap<u64, Vec<u8>> = page.finish()?.into_iter().collect();
-            let other = ours.iter().find(|(index, row)| theirs.get(index) != Some(row)).map(|(index, _)| *index);
+            let other = ours
+                .iter()
+                .find(|(index, row)| theirs.get(index) != Some(row))
+                .map(|(index, _)| *index);
             let coverage = self.coverage(&catalog)?;
             let mut unknown = theirs.range(after + 1..=end).map(|(index, _)| *index);
             let more = unknown.find(|index| !ours.contains_key(index) && coverage.covers(*index));

@@ -1,11 +1,13 @@
-//! The outbox: one row per applied entry that changed something; new rows in the state store, older ones in segments.
+//! The outbox: one row per applied entry that changed something; new rows in the state store, older
+//! ones in segments.
 //!
 //! ```text
 //! apply -> rows in sled -> (spill) -> segments -> (purge: the archive has them | retention) -> gone
 //!                              ^-- (fill) rows of other nodes, where a snapshot stood for entries
 //! ```
-//! A row leaves the store only after a segment that holds it is durable and was read back. It leaves the node only by
-//! [`Outbox::purge`] or [`Outbox::retain`]. Damage becomes a reported hole and never stops signing.
+//! A row leaves the store only after a segment that holds it is durable and was read back. It
+//! leaves the node only by [`Outbox::purge`] or [`Outbox::retain`]. Damage becomes a reported hole
+//! and never stops signing.
 
 mod error;
 mod fill;
@@ -53,8 +55,8 @@ pub struct Outbox {
     cluster_id: ClusterId,
     /// Held for the whole of any operation that moves or removes rows.
     moving: Mutex<()>,
-    /// The segments in the directory. Write-locked only while rows change place, so that a reader finds each row in the
-    /// store or in a segment.
+    /// The segments in the directory. Write-locked only while rows change place, so that a reader
+    /// finds each row in the store or in a segment.
     catalog: RwLock<Catalog>,
     /// Rows in the store whose checksum is wrong.
     damaged: Mutex<BTreeSet<u64>>,
@@ -64,14 +66,21 @@ pub struct Outbox {
 
 impl fmt::Debug for Outbox {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Outbox").field("dir", &self.dir).finish_non_exhaustive()
+        f.debug_struct("Outbox")
+            .field("dir", &self.dir)
+            .finish_non_exhaustive()
     }
 }
 
 impl Outbox {
-    /// Opens the segments in `dir` (`archive` in the data directory; created if missing) beside the rows of `store`.
-    /// Damaged files, and those of another cluster, are listed in [`Outbox::faults`] and left untouched.
-    pub fn open(store: Arc<StateStore>, dir: &Path, cluster_id: ClusterId) -> Result<Self, OutboxError> {
+    /// Opens the segments in `dir` (`archive` in the data directory; created if missing) beside the
+    /// rows of `store`. Damaged files, and those of another cluster, are listed in
+    /// [`Outbox::faults`] and left untouched.
+    pub fn open(
+        store: Arc<StateStore>,
+        dir: &Path,
+        cluster_id: ClusterId,
+    ) -> Result<Self, OutboxError> {
         Self::open_on(Arc::new(RealDisk), store, dir, cluster_id)
     }
 
@@ -82,9 +91,13 @@ impl Outbox {
         cluster_id: ClusterId,
     ) -> Result<Self, OutboxError> {
         let files = Directory::new(&*disk, dir);
-        // A killed process may have left a segment's name unsynced, and rows leave the store because that segment
-        // exists.
-        files.create().and_then(|()| files.remove_temporary()).and_then(|()| files.sync()).map_err(SegmentError::Io)?;
+        // A killed process may have left a segment's name unsynced, and rows leave the store
+        // because that segment exists.
+        files
+            .create()
+            .and_then(|()| files.remove_temporary())
+            .and_then(|()| files.sync())
+            .map_err(SegmentError::Io)?;
         let catalog = RwLock::new(Catalog::read(&*disk, dir, &cluster_id)?);
         let damaged = Mutex::default();
         let conflicts = Mutex::default();
@@ -102,22 +115,22 @@ impl Outbox {
 
     /// Up to `max` rows after log index `after`, in log order; empty only if there are no more.
     ///
-    /// Holes are skipped. Call [`Outbox::covered_after`] *after* reading to learn how far the rows are complete:
-    /// reading may find damage.
+    /// Holes are skipped. Call [`Outbox::covered_after`] *after* reading to learn how far the rows
+    /// are complete: reading may find damage.
     pub fn read_after(&self, after: u64, max: usize) -> Result<Vec<Row>, OutboxError> {
         let mut page = Page::new(after, u64::MAX, max.max(1));
         self.gather(&self.catalog(), &mut page)?;
         Ok(page.finish()?)
     }
 
-    /// The log index after which no row is missing here; `u64::MAX` while that is not known. Spilling does not raise
-    /// it; snapshots, purges, retention and damage do.
+    /// The log index after which no row is missing here; `u64::MAX` while that is not known.
+    /// Spilling does not raise it; snapshots, purges, retention and damage do.
     pub fn since(&self) -> Result<u64, OutboxError> {
         Ok(since(&self.coverage(&self.catalog())?))
     }
 
-    /// The entries whose rows are missing here, `(after, upto]`, oldest first: between what was removed on purpose and
-    /// [`Outbox::since`].
+    /// The entries whose rows are missing here, `(after, upto]`, oldest first: between what was
+    /// removed on purpose and [`Outbox::since`].
     pub fn holes(&self) -> Result<Vec<(u64, u64)>, OutboxError> {
         let catalog = self.catalog();
         let coverage = self.coverage(&catalog)?;
@@ -128,16 +141,20 @@ impl Outbox {
         }
     }
 
-    /// The first range `(since, upto]` after `after` in which no row is missing; `None` if nothing is known yet.
+    /// The first range `(since, upto]` after `after` in which no row is missing; `None` if nothing
+    /// is known yet.
     pub fn covered_after(&self, after: u64) -> Result<Option<(u64, u64)>, OutboxError> {
         let coverage = self.coverage(&self.catalog())?;
         Ok(coverage.within(after, u64::MAX).as_slice().first().copied())
     }
 
-    /// This node's own chain over the rows that it has removed; the rows that it still has continue it.
+    /// This node's own chain over the rows that it has removed; the rows that it still has continue
+    /// it.
     #[must_use]
     pub fn base(&self) -> ArchiveCursor {
-        self.catalog().base.unwrap_or_else(|| ArchiveCursor::begin(&self.cluster_id))
+        self.catalog()
+            .base
+            .unwrap_or_else(|| ArchiveCursor::begin(&self.cluster_id))
     }
 
     /// Damaged files and parts of files, and rows that are damaged or contradict a segment.
@@ -152,8 +169,16 @@ impl Outbox {
             upto: *index,
             why: why.to_owned(),
         };
-        faults.extend(lock(&self.damaged).iter().map(|index| row(index, "its row is damaged")));
-        faults.extend(lock(&self.conflicts).iter().map(|index| row(index, "its row is not that of a segment")));
+        faults.extend(
+            lock(&self.damaged)
+                .iter()
+                .map(|index| row(index, "its row is damaged")),
+        );
+        faults.extend(
+            lock(&self.conflicts)
+                .iter()
+                .map(|index| row(index, "its row is not that of a segment")),
+        );
         // Rows that the archive has confirmed, or that retention removed, are no loss any more.
         faults.retain(|fault| fault.upto == 0 || fault.upto > floor);
         faults
@@ -162,14 +187,20 @@ impl Outbox {
     /// Entries with a row here; one that is being moved may count twice.
     #[must_use]
     pub fn rows(&self) -> u64 {
-        let segments: u64 = self.catalog().segments.iter().map(|segment| segment.info.entries).sum();
+        let segments: u64 = self
+            .catalog()
+            .segments
+            .iter()
+            .map(|segment| segment.info.entries)
+            .sum();
         segments.saturating_add(self.store.outbox_len())
     }
 
     /// The size of all rows: uncompressed in the store, compressed in segments.
     #[must_use]
     pub fn bytes(&self) -> u64 {
-        self.segment_bytes().saturating_add(self.store.outbox_bytes())
+        self.segment_bytes()
+            .saturating_add(self.store.outbox_bytes())
     }
 
     /// The size of the rows after log index `after`. A segment that spans it counts in full.
@@ -180,13 +211,24 @@ impl Outbox {
             size.bytes = self.store.outbox_bytes();
         } else {
             let mut from = after;
-            while let rows @ [.., (last, _)] = self.store.outbox_scan(from, u64::MAX, COUNTED)?.as_slice() {
+            while let rows @ [.., (last, _)] =
+                self.store.outbox_scan(from, u64::MAX, COUNTED)?.as_slice()
+            {
                 size.rows += rows.len() as u64;
-                size.bytes += rows.iter().filter_map(|(_, row)| row.as_ref()).map(|row| row.len() as u64).sum::<u64>();
+                size.bytes += rows
+                    .iter()
+                    .filter_map(|(_, row)| row.as_ref())
+                    .map(|row| row.len() as u64)
+                    .sum::<u64>();
                 from = *last;
             }
         }
-        for segment in self.catalog().segments.iter().filter(|segment| segment.info.upto > after) {
+        for segment in self
+            .catalog()
+            .segments
+            .iter()
+            .filter(|segment| segment.info.upto > after)
+        {
             size.rows += segment.info.entries;
             size.bytes += segment.info.bytes;
             size.segments += 1;
@@ -197,7 +239,11 @@ impl Outbox {
     /// The size of all segments.
     #[must_use]
     pub fn segment_bytes(&self) -> u64 {
-        self.catalog().segments.iter().map(|segment| segment.info.bytes).sum()
+        self.catalog()
+            .segments
+            .iter()
+            .map(|segment| segment.info.bytes)
+            .sum()
     }
 
     /// The number of usable segments.
@@ -206,11 +252,15 @@ impl Outbox {
         self.catalog().segments.len() as u64
     }
 
-    /// Log index and proposal time (Unix milliseconds) of the oldest row after `after` that was not purged.
+    /// Log index and proposal time (Unix milliseconds) of the oldest row after `after` that was not
+    /// purged.
     pub fn oldest_after(&self, after: u64) -> Result<Option<(u64, u64)>, OutboxError> {
         let catalog = self.catalog();
         let floor = catalog.floor().max(after);
-        if let Some(first) = catalog.segments.iter().find(|segment| segment.info.upto > floor)
+        if let Some(first) = catalog
+            .segments
+            .iter()
+            .find(|segment| segment.info.upto > floor)
             && first.info.after >= floor
             && first.info.entries > 0
         {
@@ -219,7 +269,9 @@ impl Outbox {
         let mut page = Page::new(floor, u64::MAX, 1);
         self.gather(&catalog, &mut page)?;
         let row = page.finish()?.pop();
-        Ok(row.map(|(index, row)| decode_row(index, &row).map(|(ms, _)| (index, ms))).transpose()?)
+        Ok(row
+            .map(|(index, row)| decode_row(index, &row).map(|(ms, _)| (index, ms)))
+            .transpose()?)
     }
 
     /// The ranges that are complete here, over store and segments.
@@ -242,7 +294,10 @@ impl Outbox {
         let rows = self.store.outbox_scan(after, upto, max)?;
         for (index, _) in rows.iter().filter(|(_, row)| row.is_none()) {
             if lock(&self.damaged).insert(*index) {
-                tracing::error!(index, "a row of the outbox is damaged in the state store and counts as missing");
+                tracing::error!(
+                    index,
+                    "a row of the outbox is damaged in the state store and counts as missing"
+                );
             }
         }
         Ok(rows)
@@ -253,10 +308,12 @@ impl Outbox {
         page.read(&*self.disk, &catalog.segments)?;
         let mut after = page.after();
         loop {
-            // One row more than fits closes the page. A scan that stops early is continued, or later rows from segments
-            // would be taken for the next ones.
+            // One row more than fits closes the page. A scan that stops early is continued, or
+            // later rows from segments would be taken for the next ones.
             let rows = self.scan(after, page.bound(), page.max().saturating_add(1))?;
-            let Some((last, _)) = rows.last() else { return Ok(()) };
+            let Some((last, _)) = rows.last() else {
+                return Ok(());
+            };
             after = *last;
             for (index, row) in rows {
                 if let Some(row) = row {
@@ -281,7 +338,11 @@ impl Outbox {
 
 /// Where the open-ended range begins.
 fn since(coverage: &Ranges) -> u64 {
-    coverage.as_slice().last().filter(|(_, upto)| *upto == u64::MAX).map_or(u64::MAX, |(after, _)| *after)
+    coverage
+        .as_slice()
+        .last()
+        .filter(|(_, upto)| *upto == u64::MAX)
+        .map_or(u64::MAX, |(after, _)| *after)
 }
 
 /// Checks that the indexes rise strictly within `(after, upto]`.
@@ -289,7 +350,11 @@ fn check_order(rows: &[Row], after: u64, upto: u64) -> Result<(), SegmentError> 
     let mut before = after;
     for &(index, _) in rows {
         if index <= before || index > upto {
-            return Err(SegmentError::Misplaced { index, after: before, upto });
+            return Err(SegmentError::Misplaced {
+                index,
+                after: before,
+                upto,
+            });
         }
         before = index;
     }

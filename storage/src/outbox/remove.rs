@@ -1,7 +1,7 @@
 //! Permanently removes rows that the archive has confirmed, or that exceed retention.
 //!
-//! The end of the removed range (the base) is made durable before a segment is deleted, so that the range is never
-//! taken for a hole and the chain can continue. Damaged files are never removed.
+//! The end of the removed range (the base) is made durable before a segment is deleted, so that the
+//! range is never taken for a hole and the chain can continue. Damaged files are never removed.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -23,18 +23,24 @@ pub struct Retention {
 }
 
 impl Outbox {
-    /// Removes the rows up to `cursor`, which the archive has confirmed, and the segments that end at or before it. A
-    /// segment that spans it stays whole. Returns the number of segments removed.
+    /// Removes the rows up to `cursor`, which the archive has confirmed, and the segments that end
+    /// at or before it. A segment that spans it stays whole. Returns the number of segments
+    /// removed.
     pub fn purge(&self, cursor: &ArchiveCursor) -> Result<usize, OutboxError> {
         let _moving = self.start_moving();
         let old: Vec<_> = {
             let mut catalog = self.catalog_mut();
             if catalog.base.is_none_or(|base| base.index < cursor.index) {
-                // Without segments the base file adds nothing to the cursor in the state, so it is not written every
-                // second.
+                // Without segments the base file adds nothing to the cursor in the state, so it is
+                // not written every second.
                 (catalog.base, catalog.is_base_durable) = (Some(*cursor), false);
             }
-            catalog.segments.iter().filter(|segment| segment.info.upto <= cursor.index).cloned().collect()
+            catalog
+                .segments
+                .iter()
+                .filter(|segment| segment.info.upto <= cursor.index)
+                .cloned()
+                .collect()
         };
         // Both run even if one fails: on a full disk each makes room.
         let purged = self.store.outbox_purge(cursor.index);
@@ -45,27 +51,45 @@ impl Outbox {
         removed
     }
 
-    /// Removes the oldest segments that exceed the age or size limit. Rows in the store and the newest segment stay.
+    /// Removes the oldest segments that exceed the age or size limit. Rows in the store and the
+    /// newest segment stay.
     ///
-    /// Age counts from the newest row or from `now_ms` (Unix milliseconds), whichever is earlier: a clock that jumps
-    /// ahead must not empty the archive.
+    /// Age counts from the newest row or from `now_ms` (Unix milliseconds), whichever is earlier: a
+    /// clock that jumps ahead must not empty the archive.
     pub fn retain(&self, retention: Retention, now_ms: u64) -> Result<usize, OutboxError> {
         self.retain_upto(u64::MAX, retention, now_ms)
     }
 
     /// As [`Outbox::retain`], but only segments that end at or before log index `upto` may go.
-    pub fn retain_upto(&self, upto: u64, retention: Retention, now_ms: u64) -> Result<usize, OutboxError> {
+    pub fn retain_upto(
+        &self,
+        upto: u64,
+        retention: Retention,
+        now_ms: u64,
+    ) -> Result<usize, OutboxError> {
         let _moving = self.start_moving();
-        // No purge follows at the next start, so what an earlier one removed would look like a hole.
+        // No purge follows at the next start, so what an earlier one removed would look like a
+        // hole.
         self.save_base()?;
         let mut segments = self.catalog().segments.clone();
         if self.store.outbox_len() == 0 {
             segments.pop();
         }
-        segments.truncate(segments.iter().take_while(|segment| segment.info.upto <= upto).count());
-        let old = self.too_much(&segments, retention.bytes).max(self.too_old(&segments, retention.age, now_ms)?);
+        segments.truncate(
+            segments
+                .iter()
+                .take_while(|segment| segment.info.upto <= upto)
+                .count(),
+        );
+        let old = self.too_much(&segments, retention.bytes).max(self.too_old(
+            &segments,
+            retention.age,
+            now_ms,
+        )?);
         segments.truncate(old);
-        let Some(last) = segments.last() else { return Ok(0) };
+        let Some(last) = segments.last() else {
+            return Ok(0);
+        };
         let mut end = last.info.end;
         // If the segment's end is damaged, its chain stops short.
         end.skip(last.info.upto);
@@ -101,12 +125,20 @@ impl Outbox {
     }
 
     /// How many of the oldest segments are older than `age`.
-    fn too_old(&self, segments: &[Arc<Segment>], age: Option<Duration>, now_ms: u64) -> Result<usize, OutboxError> {
+    fn too_old(
+        &self,
+        segments: &[Arc<Segment>],
+        age: Option<Duration>,
+        now_ms: u64,
+    ) -> Result<usize, OutboxError> {
         let Some(age) = age else { return Ok(0) };
         let age = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
         let now_ms = now_ms.min(self.newest_ms()?.unwrap_or(now_ms));
-        let Some(oldest_kept) = now_ms.checked_sub(age) else { return Ok(0) };
-        // A row counts as no newer than the rows after it, so one wrong clock cannot keep a segment for ever.
+        let Some(oldest_kept) = now_ms.checked_sub(age) else {
+            return Ok(0);
+        };
+        // A row counts as no newer than the rows after it, so one wrong clock cannot keep a segment
+        // for ever.
         let mut newest = u64::MAX;
         let mut count = 0;
         for (place, segment) in segments.iter().enumerate().rev() {
@@ -123,11 +155,16 @@ impl Outbox {
         if let Some((index, row)) = self.store.outbox_last()? {
             return Ok(decode_row(index, &row).map(|(ms, _)| Some(ms))?);
         }
-        Ok(self.catalog().segments.last().map(|segment| segment.info.newest_ms))
+        Ok(self
+            .catalog()
+            .segments
+            .last()
+            .map(|segment| segment.info.newest_ms))
     }
 
-    /// Writes the new base, then removes these segments. If the replicated state has the cursor too (`is_in_state`) and
-    /// the disk is full, the base is written after the removal instead. A segment that cannot be removed stays.
+    /// Writes the new base, then removes these segments. If the replicated state has the cursor too
+    /// (`is_in_state`) and the disk is full, the base is written after the removal instead. A
+    /// segment that cannot be removed stays.
     fn remove_segments(
         &self,
         old: &[Arc<Segment>],
@@ -137,7 +174,10 @@ impl Outbox {
         if old.is_empty() {
             return Ok(0);
         }
-        let is_news = self.catalog().base.is_none_or(|base| base.index <= cursor.index);
+        let is_news = self
+            .catalog()
+            .base
+            .is_none_or(|base| base.index <= cursor.index);
         let mut is_durable = true;
         if is_news {
             match write_base(&*self.disk, &self.dir, &self.cluster_id, &cursor) {
@@ -150,7 +190,9 @@ impl Outbox {
             if is_news {
                 (catalog.base, catalog.is_base_durable) = (Some(cursor), is_durable);
             }
-            catalog.segments.retain(|kept| !old.iter().any(|gone| Arc::ptr_eq(kept, gone)));
+            catalog
+                .segments
+                .retain(|kept| !old.iter().any(|gone| Arc::ptr_eq(kept, gone)));
         }
         // Readers do not wait for the disk.
         let removed = self.unlink(old);
@@ -167,7 +209,8 @@ impl Outbox {
         removed
     }
 
-    /// Deletes the files of segments that left the catalog. A segment whose file stays returns to the catalog.
+    /// Deletes the files of segments that left the catalog. A segment whose file stays returns to
+    /// the catalog.
     fn unlink(&self, old: &[Arc<Segment>]) -> Result<usize, OutboxError> {
         let mut failed = None;
         for segment in old {
@@ -175,7 +218,10 @@ impl Outbox {
                 && source.kind() != ErrorKind::NotFound
             {
                 self.adopt(Arc::clone(segment));
-                failed.get_or_insert(SegmentError::Io(records::failed("removing", segment.path())(source)));
+                failed.get_or_insert(SegmentError::Io(records::failed(
+                    "removing",
+                    segment.path(),
+                )(source)));
             }
         }
         // A file that reappears after a crash is harmless: it is removed again.

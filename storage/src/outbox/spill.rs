@@ -1,7 +1,7 @@
 //! Moves old rows out of the store into a segment.
 //!
-//! The rows leave the store only after the segment is durable under its name and was read back. A crash in between
-//! leaves them in both places; the next spill compares them and finishes the move.
+//! The rows leave the store only after the segment is durable under its name and was read back. A
+//! crash in between leaves them in both places; the next spill compares them and finishes the move.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,7 +9,8 @@ use std::sync::Arc;
 use super::{Outbox, OutboxError, lock, since};
 use crate::segments::{Page, Ranges, Segment, SegmentError, SegmentWriter};
 
-/// The store's size above which its oldest rows move to a segment, leaving half of it. Zeros spill everything.
+/// The store's size above which its oldest rows move to a segment, leaving half of it. Zeros spill
+/// everything.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SpillLimits {
     /// The number of rows.
@@ -19,8 +20,8 @@ pub struct SpillLimits {
 }
 
 impl Outbox {
-    /// Moves the store's oldest rows into one segment if it holds more than `limits`, but none after log index `upto`.
-    /// Returns the number of rows moved.
+    /// Moves the store's oldest rows into one segment if it holds more than `limits`, but none
+    /// after log index `upto`. Returns the number of rows moved.
     pub fn spill(&self, limits: SpillLimits, upto: u64) -> Result<u64, OutboxError> {
         let _moving = self.start_moving();
         self.remove_duplicates()?;
@@ -42,14 +43,16 @@ impl Outbox {
             if let Some(segment) = self.write_run(after, end, is_island, goal)? {
                 let info = segment.info.clone();
                 self.adopt(Arc::new(segment));
-                self.store.outbox_take_spilled(info.after, info.upto, &BTreeSet::new())?;
+                self.store
+                    .outbox_take_spilled(info.after, info.upto, &BTreeSet::new())?;
                 return Ok(info.entries);
             }
         }
         Ok(0)
     }
 
-    /// Writes at least `goal` out of `(after, end]` into a segment; `None` if the range has no rows.
+    /// Writes at least `goal` out of `(after, end]` into a segment; `None` if the range has no
+    /// rows.
     fn write_run(
         &self,
         after: u64,
@@ -68,7 +71,8 @@ impl Outbox {
         let mut is_drained = false;
         'run: while !is_drained {
             for (index, row) in rows {
-                // A damaged row ends the segment: its entry is a hole, and the rest goes into another segment.
+                // A damaged row ends the segment: its entry is a hole, and the rest goes into
+                // another segment.
                 let Some(row) = row else { break 'run };
                 if let Err(error) = writer.add(index, &row) {
                     writer.give_up();
@@ -77,7 +81,10 @@ impl Outbox {
                 upto = index;
                 count += 1;
                 bytes += row.len() as u64;
-                if (count >= goal.rows && bytes >= goal.bytes) || count >= SEGMENT_ROWS || bytes >= SEGMENT_BYTES {
+                if (count >= goal.rows && bytes >= goal.bytes)
+                    || count >= SEGMENT_ROWS
+                    || bytes >= SEGMENT_BYTES
+                {
                     break 'run;
                 }
             }
@@ -104,7 +111,11 @@ impl Outbox {
     }
 
     /// Makes a segment durable and reads it back, every block.
-    pub(super) fn finish_segment(&self, writer: SegmentWriter<'_>, upto: u64) -> Result<Segment, SegmentError> {
+    pub(super) fn finish_segment(
+        &self,
+        writer: SegmentWriter<'_>,
+        upto: u64,
+    ) -> Result<Segment, SegmentError> {
         let name = writer.finish(upto)?;
         let checked = self.read_back(&name);
         if checked.is_err() {
@@ -124,8 +135,9 @@ impl Outbox {
         fault.map_or(Ok(segment), |fault| Err(SegmentError::Fault(fault)))
     }
 
-    /// Removes from the store the rows that a segment holds identically. Duplicates arise from a crash between the two
-    /// steps of a spill, and from rebuilding the store by applying old entries again.
+    /// Removes from the store the rows that a segment holds identically. Duplicates arise from a
+    /// crash between the two steps of a spill, and from rebuilding the store by applying old
+    /// entries again.
     pub(super) fn remove_duplicates(&self) -> Result<(), OutboxError> {
         let covered = self.catalog().coverage();
         for &(after, upto) in covered.as_slice() {
@@ -138,9 +150,16 @@ impl Outbox {
     }
 
     /// Handles one page of duplicates; `None` when there are no more.
-    fn remove_duplicates_after(&self, after: u64, upto: u64, covered: &Ranges) -> Result<Option<u64>, OutboxError> {
+    fn remove_duplicates_after(
+        &self,
+        after: u64,
+        upto: u64,
+        covered: &Ranges,
+    ) -> Result<Option<u64>, OutboxError> {
         let rows = self.scan(after, upto, SCANNED)?;
-        let Some(last) = rows.last().map(|(index, _)| *index) else { return Ok(None) };
+        let Some(last) = rows.last().map(|(index, _)| *index) else {
+            return Ok(None);
+        };
         let mut page = Page::new(after, last, usize::MAX);
         page.read(&*self.disk, &self.catalog().segments)?;
         let end = page.bound();
@@ -158,7 +177,10 @@ impl Outbox {
         }
         let mut kept = BTreeSet::new();
         for (index, row) in rows.into_iter().take_while(|(index, _)| *index <= end) {
-            let in_segment = held.binary_search_by_key(&index, |(held, _)| *held).ok().and_then(|at| held.get(at));
+            let in_segment = held
+                .binary_search_by_key(&index, |(held, _)| *held)
+                .ok()
+                .and_then(|at| held.get(at));
             let is_same = match (&row, in_segment) {
                 (Some(row), Some((_, held))) => row == held,
                 // Damaged in the store, and intact in the segment.
@@ -177,15 +199,18 @@ impl Outbox {
 
     fn note_conflict(&self, index: u64) {
         if lock(&self.conflicts).insert(index) {
-            tracing::error!(index, "the outbox has two different rows of one log index; both are kept");
+            tracing::error!(
+                index,
+                "the outbox has two different rows of one log index; both are kept"
+            );
         }
     }
 }
 
 /// Rows read from the store at once.
 const SCANNED: usize = 4096;
-/// A segment is removed as a whole, so its size bounds how coarse purge and retention are. It is also read back before
-/// its rows leave the store.
+/// A segment is removed as a whole, so its size bounds how coarse purge and retention are. It is
+/// also read back before its rows leave the store.
 const SEGMENT_ROWS: u64 = 500_000;
 /// Bytes before compression, for the same reason.
 const SEGMENT_BYTES: u64 = 64 * 1024 * 1024;

@@ -1,7 +1,7 @@
 //! Tries the servers of a URL in turn and within one deadline, and races the addresses of each.
 //!
-//! The driver would do so itself, but it limits only the TCP connect: a frozen server accepts that, and then uses up
-//! the time of all the others.
+//! The driver would do so itself, but it limits only the TCP connect: a frozen server accepts that,
+//! and then uses up the time of all the others.
 
 use std::error::Error as _;
 use std::io::{self, ErrorKind};
@@ -19,37 +19,50 @@ use super::{ConnectFault, Session};
 
 const DEFAULT_PORT: u16 = 5432;
 
-/// The first session that `open` gets, or the most informative fault. Each server gets an equal part of the time that
-/// is left, and no address more than the URL's `connect_timeout`.
+/// The first session that `open` gets, or the most informative fault. Each server gets an equal
+/// part of the time that is left, and no address more than the URL's `connect_timeout`.
 pub(super) async fn first_that_answers<F: Future<Output = Result<Session, ConnectFault>>>(
     config: &Config,
     deadline: Duration,
     open: impl Fn(Config) -> F,
 ) -> Result<Session, ConnectFault> {
-    let limit = config.get_connect_timeout().map_or(deadline, |limit| deadline.min(*limit));
+    let limit = config
+        .get_connect_timeout()
+        .map_or(deadline, |limit| deadline.min(*limit));
     let hosts = config.get_hosts();
     let ports = config.get_ports();
     let mut time_left = deadline;
     let mut faults = Vec::new();
 
     for (place, host) in hosts.iter().enumerate() {
-        let port = ports.get(place).or(ports.first()).copied().unwrap_or(DEFAULT_PORT);
+        let port = ports
+            .get(place)
+            .or(ports.first())
+            .copied()
+            .unwrap_or(DEFAULT_PORT);
         let given = config.get_hostaddrs().get(place).copied();
         let name = match (host, given) {
-            (Host::Tcp(name), None) if name.parse::<IpAddr>().is_err() => Some(format!("{name}:{port}")),
+            (Host::Tcp(name), None) if name.parse::<IpAddr>().is_err() => {
+                Some(format!("{name}:{port}"))
+            }
             (Host::Tcp(_) | Host::Unix(_), _) => None,
         };
         if let Some(name) = &name
             && let Err(error) = dial::prepare(name).await
         {
-            faults.push(ConnectFault::Lookup(format!("{name}: {error}; check the URL and the name servers")));
+            faults.push(ConnectFault::Lookup(format!(
+                "{name}: {error}; check the URL and the name servers"
+            )));
             continue;
         }
 
         let began = Instant::now();
         let end = began + time_left / u32::try_from(hosts.len() - place).unwrap_or(u32::MAX);
         let attempt = |address| {
-            let opened = timeout_at(end.min(Instant::now() + limit), open(narrowed(config, host, port, address)));
+            let opened = timeout_at(
+                end.min(Instant::now() + limit),
+                open(narrowed(config, host, port, address)),
+            );
             async move { opened.await.unwrap_or(Err(ConnectFault::Silent(limit))) }
         };
         let opened = match name {
@@ -63,7 +76,10 @@ pub(super) async fn first_that_answers<F: Future<Output = Result<Session, Connec
         }
         time_left = time_left.saturating_sub(began.elapsed());
     }
-    Err(faults.into_iter().max_by_key(weight).unwrap_or(ConnectFault::Silent(deadline)))
+    Err(faults
+        .into_iter()
+        .max_by_key(weight)
+        .unwrap_or(ConnectFault::Silent(deadline)))
 }
 
 /// The first session that an address of `HOST:PORT` gives, or the faults of all.
@@ -73,7 +89,10 @@ async fn race<F: Future<Output = Result<Session, ConnectFault>>>(
 ) -> Result<Session, Vec<ConnectFault>> {
     let faults = Mutex::new(Vec::new());
     let note = |fault| {
-        faults.lock().unwrap_or_else(PoisonError::into_inner).push(fault);
+        faults
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .push(fault);
         io::Error::from(ErrorKind::Other)
     };
 
@@ -81,14 +100,17 @@ async fn race<F: Future<Output = Result<Session, ConnectFault>>>(
     opened.map_err(|_| faults.into_inner().unwrap_or_else(PoisonError::into_inner))
 }
 
-/// The URL's settings for one address. Built from scratch, because the driver cannot remove hosts from a configuration.
+/// The URL's settings for one address. Built from scratch, because the driver cannot remove hosts
+/// from a configuration.
 fn narrowed(all: &Config, host: &Host, port: u16, address: Option<IpAddr>) -> Config {
     let mut one = Config::new();
     match host {
         Host::Tcp(name) => one.host(name),
         Host::Unix(path) => one.host_path(path),
     };
-    one.port(port).user(all.get_user().unwrap_or_default()).dbname(all.get_dbname().unwrap_or_default());
+    one.port(port)
+        .user(all.get_user().unwrap_or_default())
+        .dbname(all.get_dbname().unwrap_or_default());
     one.target_session_attrs(all.get_target_session_attrs());
     one.keepalives(all.get_keepalives());
     if let Some(address) = address {
@@ -107,9 +129,15 @@ fn narrowed(all: &Config, host: &Host, port: u16, address: Option<IpAddr>) -> Co
 fn weight(fault: &ConnectFault) -> u8 {
     match fault {
         ConnectFault::Connect(error) => {
-            let io = error.source().and_then(|source| source.downcast_ref::<io::Error>());
+            let io = error
+                .source()
+                .and_then(|source| source.downcast_ref::<io::Error>());
             // TLS reports its refusals as invalid data.
-            if io.is_some_and(|io| io.kind() != ErrorKind::InvalidData) { 0 } else { 3 }
+            if io.is_some_and(|io| io.kind() != ErrorKind::InvalidData) {
+                0
+            } else {
+                3
+            }
         }
         ConnectFault::Lookup(_) => 0,
         ConnectFault::Silent(_) => 1,

@@ -1,7 +1,8 @@
-//! Connects to Postgres: over verified TLS, or in the clear if the operator asked for that explicitly.
+//! Connects to Postgres: over verified TLS, or in the clear if the operator asked for that
+//! explicitly.
 //!
-//! There is no mode with TLS but without checking the certificate: it would look safe and not be. Files are read
-//! on every connect, so a renewed certificate needs no restart.
+//! There is no mode with TLS but without checking the certificate: it would look safe and not be.
+//! Files are read on every connect, so a renewed certificate needs no restart.
 
 mod hosts;
 mod secrets;
@@ -25,7 +26,8 @@ use zeroize::Zeroizing;
 use crate::database::{ChannelBinding, PasswordSource, ServerProof};
 use verifier::Verify;
 
-/// A server that vanished silently is noticed after about a minute, not after the system's default of two hours.
+/// A server that vanished silently is noticed after about a minute, not after the system's default
+/// of two hours.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const KEEPALIVE_RETRIES: u32 = 3;
@@ -101,7 +103,9 @@ pub(crate) async fn connect(target: &Target<'_>) -> Result<Session, ConnectFault
     let server = target.server.clone();
     // The file system may hang, and the async threads must stay free for signing.
     let read = tokio::task::spawn_blocking(move || credentials(&source, &server, mode));
-    let (password, tls) = read.await.map_err(|_| ConnectFault::Password("reading it failed".to_owned()))??;
+    let (password, tls) = read
+        .await
+        .map_err(|_| ConnectFault::Password("reading it failed".to_owned()))??;
     let open = |address| open(address, target, password.as_ref(), tls.clone());
     hosts::first_that_answers(&config, target.deadline, open).await
 }
@@ -114,23 +118,29 @@ async fn open(
     tls: Option<MakeRustlsConnect>,
 ) -> Result<Session, ConnectFault> {
     config.application_name(target.application);
-    config.keepalives_idle(KEEPALIVE_IDLE).keepalives_interval(KEEPALIVE_INTERVAL);
+    config
+        .keepalives_idle(KEEPALIVE_IDLE)
+        .keepalives_interval(KEEPALIVE_INTERVAL);
     config.keepalives_retries(KEEPALIVE_RETRIES);
     if let Some(password) = password {
         config.password(password.as_bytes());
     }
     match tls {
         Some(tls) => {
-            config.ssl_mode(SslMode::Require).channel_binding(match target.channel_binding {
-                ChannelBinding::Require => DriverBinding::Require,
-                ChannelBinding::Prefer => DriverBinding::Prefer,
-            });
+            config
+                .ssl_mode(SslMode::Require)
+                .channel_binding(match target.channel_binding {
+                    ChannelBinding::Require => DriverBinding::Require,
+                    ChannelBinding::Prefer => DriverBinding::Prefer,
+                });
             let (client, connection) = config.connect(tls).await.map_err(refused)?;
             Ok(driven(client, connection))
         }
         None => {
             // Without TLS there is no channel to bind to.
-            config.ssl_mode(SslMode::Disable).channel_binding(DriverBinding::Disable);
+            config
+                .ssl_mode(SslMode::Disable)
+                .channel_binding(DriverBinding::Disable);
             let (client, connection) = config.connect(NoTls).await.map_err(refused)?;
             Ok(driven(client, connection))
         }
@@ -139,14 +149,22 @@ async fn open(
 
 /// Only the driver's error text distinguishes a read-only server from an unreachable one.
 fn refused(error: tokio_postgres::Error) -> ConnectFault {
-    let is_read_only = error.source().is_some_and(|source| source.to_string() == "database does not allow writes");
-    if is_read_only { ConnectFault::ReadOnly(error) } else { ConnectFault::Connect(error) }
+    let is_read_only = error
+        .source()
+        .is_some_and(|source| source.to_string() == "database does not allow writes");
+    if is_read_only {
+        ConnectFault::ReadOnly(error)
+    } else {
+        ConnectFault::Connect(error)
+    }
 }
 
 /// Why the server's certificate was refused, if that is the cause of this error.
 pub(crate) fn certificate_problem(error: &tokio_postgres::Error) -> Option<&'static str> {
     let io = error.source()?.downcast_ref::<std::io::Error>()?;
-    let rustls::Error::InvalidCertificate(fault) = io.get_ref()?.downcast_ref()? else { return None };
+    let rustls::Error::InvalidCertificate(fault) = io.get_ref()?.downcast_ref()? else {
+        return None;
+    };
     Some(verifier::explain(fault))
 }
 
@@ -157,12 +175,22 @@ fn credentials(
     mode: Verify,
 ) -> Result<(Option<Zeroizing<String>>, Option<MakeRustlsConnect>), ConnectFault> {
     let password = secrets::password(password).map_err(ConnectFault::Password)?;
-    let ServerProof::Tls { ca, identity } = server else { return Ok((password, None)) };
+    let ServerProof::Tls { ca, identity } = server else {
+        return Ok((password, None));
+    };
     if let Some((_, key)) = identity {
-        secrets::open_private(key).map_err(|problem| ConnectFault::File { path: key.clone(), problem })?;
+        secrets::open_private(key).map_err(|problem| ConnectFault::File {
+            path: key.clone(),
+            problem,
+        })?;
     }
-    let identity = identity.as_ref().map(|(cert, key)| (cert.as_path(), key.as_path()));
-    Ok((password, Some(MakeRustlsConnect::new(tls::config(ca, identity, mode)?))))
+    let identity = identity
+        .as_ref()
+        .map(|(cert, key)| (cert.as_path(), key.as_path()));
+    Ok((
+        password,
+        Some(MakeRustlsConnect::new(tls::config(ca, identity, mode)?)),
+    ))
 }
 
 fn driven<S, T>(client: Client, connection: Connection<S, T>) -> Session

@@ -12,8 +12,8 @@ use crate::database::PasswordSource;
 /// The longest password that is read, in bytes; stops a path that points at a device.
 const PASSWORD_BYTES_MAX: u64 = 4096;
 
-/// Forbidden mode bits: any access by others, and writing by the group. The group may read, because that is how
-/// orchestrators hand secrets to a non-root process.
+/// Forbidden mode bits: any access by others, and writing by the group. The group may read, because
+/// that is how orchestrators hand secrets to a non-root process.
 const LOOSE: u32 = 0o027;
 
 /// The password, or why it cannot be used. Blocking.
@@ -21,12 +21,15 @@ pub(super) fn password(source: &PasswordSource) -> Result<Option<Zeroizing<Strin
     let text = match source {
         PasswordSource::None => return Ok(None),
         PasswordSource::File(path) => {
-            let read = |file| text::read_open(&file, PASSWORD_BYTES_MAX).map_err(|why| why.to_string());
-            open_private(path).and_then(read).map_err(|why| format!("{}: {why}", path.display()))?
+            let read =
+                |file| text::read_open(&file, PASSWORD_BYTES_MAX).map_err(|why| why.to_string());
+            open_private(path)
+                .and_then(read)
+                .map_err(|why| format!("{}: {why}", path.display()))?
         }
-        PasswordSource::Env(name) => {
-            Zeroizing::new(std::env::var(name).map_err(|_| format!("no variable {name} with a text"))?)
-        }
+        PasswordSource::Env(name) => Zeroizing::new(
+            std::env::var(name).map_err(|_| format!("no variable {name} with a text"))?,
+        ),
     };
     let password = text.lines().next().unwrap_or_default();
     if password.is_empty() {
@@ -37,9 +40,13 @@ pub(super) fn password(source: &PasswordSource) -> Result<Option<Zeroizing<Strin
 
 /// Opens a file, unless others can access it.
 pub(super) fn open_private(path: &Path) -> Result<File, String> {
-    // Without NONBLOCK, opening a pipe would wait for a writer for ever; for files it changes nothing.
+    // Without NONBLOCK, opening a pipe would wait for a writer for ever; for files it changes
+    // nothing.
     let no_wait = rustix::fs::OFlags::NONBLOCK.bits().cast_signed();
-    let opened = OpenOptions::new().read(true).custom_flags(no_wait).open(path);
+    let opened = OpenOptions::new()
+        .read(true)
+        .custom_flags(no_wait)
+        .open(path);
     let file = opened.map_err(|error| error.to_string())?;
     let metadata = file.metadata().map_err(|error| error.to_string())?;
     if !metadata.is_file() {
@@ -47,7 +54,9 @@ pub(super) fn open_private(path: &Path) -> Result<File, String> {
     }
     let mode = metadata.permissions().mode() & 0o777;
     if mode & LOOSE != 0 {
-        return Err(format!("it has mode {mode:03o}; only its owner (and readers of its group) may have access"));
+        return Err(format!(
+            "it has mode {mode:03o}; only its owner (and readers of its group) may have access"
+        ));
     }
     Ok(file)
 }

@@ -12,30 +12,66 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use super::ConnectFault;
 use super::verifier::{Verifier, Verify};
 
-pub(super) fn config(ca: &Path, identity: Option<(&Path, &Path)>, mode: Verify) -> Result<ClientConfig, ConnectFault> {
-    let bad = |path: &Path, problem: String| ConnectFault::File { path: path.to_owned(), problem };
-    let verifier = Verifier::new(read(ca, pem::certificates_in)?, mode).map_err(|error| bad(ca, error.to_string()))?;
+pub(super) fn config(
+    ca: &Path,
+    identity: Option<(&Path, &Path)>,
+    mode: Verify,
+) -> Result<ClientConfig, ConnectFault> {
+    let bad = |path: &Path, problem: String| ConnectFault::File {
+        path: path.to_owned(),
+        problem,
+    };
+    let verifier = Verifier::new(read(ca, pem::certificates_in)?, mode)
+        .map_err(|error| bad(ca, error.to_string()))?;
     let builder = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])
         .map_err(|error| bad(ca, error.to_string()))?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier));
-    let Some((cert, key)) = identity else { return Ok(builder.with_no_client_auth()) };
+    let Some((cert, key)) = identity else {
+        return Ok(builder.with_no_client_auth());
+    };
 
     let chain = read(cert, pem::certificates_in)?;
-    let private = builder.crypto_provider().key_provider.load_private_key(read(key, pem::private_key_in)?);
-    let private =
-        private.map_err(|_| bad(key, "this kind of key cannot be used; make one with RSA 2048 or P-256".into()))?;
+    let private = builder
+        .crypto_provider()
+        .key_provider
+        .load_private_key(read(key, pem::private_key_in)?);
+    let private = private.map_err(|_| {
+        bad(
+            key,
+            "this kind of key cannot be used; make one with RSA 2048 or P-256".into(),
+        )
+    })?;
 
-    // rustls's own comparison would refuse a certificate of version 1, which is for the server to judge.
-    if chain.first().and_then(|leaf| PublicKey::of(leaf)).map(|public| public.info) != private.public_key() {
-        return Err(bad(cert, format!("its first certificate is not for the key {}; name a pair", key.display())));
+    // rustls's own comparison would refuse a certificate of version 1, which is for the server to
+    // judge.
+    if chain
+        .first()
+        .and_then(|leaf| PublicKey::of(leaf))
+        .map(|public| public.info)
+        != private.public_key()
+    {
+        return Err(bad(
+            cert,
+            format!(
+                "its first certificate is not for the key {}; name a pair",
+                key.display()
+            ),
+        ));
     }
-    Ok(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, private)))))
+    Ok(
+        builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(CertifiedKey::new(
+            chain, private,
+        )))),
+    )
 }
 
 fn read<T>(path: &Path, parse: fn(&Path, &[u8]) -> Result<T, PemError>) -> Result<T, ConnectFault> {
-    let bad = |problem: String| ConnectFault::File { path: path.to_owned(), problem };
+    let bad = |problem: String| ConnectFault::File {
+        path: path.to_owned(),
+        problem,
+    };
     let bytes = file::read(path, pem::FILE_BYTES_MAX).map_err(|error| bad(error.to_string()))?;
     // The fault has the path already.
     parse(Path::new("the file"), &bytes).map_err(|error| bad(error.to_string()))
@@ -49,14 +85,28 @@ mod tests {
     fn one_file_of_joined_parts_is_ca_certificate_and_key() {
         let made = rcgen::generate_simple_self_signed(["db".to_owned()]).unwrap();
         let file = tempfile::NamedTempFile::new().unwrap();
-        let text = format!("\u{feff}{}\u{feff}{}", made.cert.pem().trim_end(), made.signing_key.serialize_pem());
+        let text = format!(
+            "\u{feff}{}\u{feff}{}",
+            made.cert.pem().trim_end(),
+            made.signing_key.serialize_pem()
+        );
         std::fs::write(&file, text).unwrap();
         assert!(config(file.path(), Some((file.path(), file.path())), Verify::Full).is_ok());
 
         let other_key = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(&other_key, rcgen::KeyPair::generate().unwrap().serialize_pem()).unwrap();
-        let mixed = config(file.path(), Some((file.path(), other_key.path())), Verify::Full);
-        assert!(matches!(mixed, Err(ConnectFault::File { problem, .. }) if problem.contains("name a pair")));
+        std::fs::write(
+            &other_key,
+            rcgen::KeyPair::generate().unwrap().serialize_pem(),
+        )
+        .unwrap();
+        let mixed = config(
+            file.path(),
+            Some((file.path(), other_key.path())),
+            Verify::Full,
+        );
+        assert!(
+            matches!(mixed, Err(ConnectFault::File { problem, .. }) if problem.contains("name a pair"))
+        );
     }
 
     #[test]

@@ -9,9 +9,16 @@ use super::ConnectFault;
 use super::verifier::Verify;
 use crate::database::ServerProof;
 
-/// Parameters of libpq that the driver refuses or gets wrong, and without which the same server is reached as safely.
-const IGNORED: [&str; 6] =
-    ["client_encoding", "fallback_application_name", "keepalives_count", "sslcompression", "sslnegotiation", "sslsni"];
+/// Parameters of libpq that the driver refuses or gets wrong, and without which the same server is
+/// reached as safely.
+const IGNORED: [&str; 6] = [
+    "client_encoding",
+    "fallback_application_name",
+    "keepalives_count",
+    "sslcompression",
+    "sslnegotiation",
+    "sslsni",
+];
 
 pub(super) fn config(url: &str, server: &ServerProof) -> Result<(Config, Verify), ConnectFault> {
     let refuse = |why: &str| Err(ConnectFault::Url(why.to_owned()));
@@ -29,7 +36,8 @@ pub(super) fn config(url: &str, server: &ServerProof) -> Result<(Config, Verify)
         Some(_) => return refuse("its sslmode asks for less than verify-ca; leave it out"),
     };
 
-    // The parser's own error could repeat a part of the URL, in which somebody may have put a password.
+    // The parser's own error could repeat a part of the URL, in which somebody may have put a
+    // password.
     let Ok(config) = Config::from_str(&url) else {
         return refuse(
             "it is not understood as postgres://USER@HOST:PORT/DATABASE; of the parameters behind a \"?\", \
@@ -42,25 +50,34 @@ pub(super) fn config(url: &str, server: &ServerProof) -> Result<(Config, Verify)
              into a file and change it",
         );
     }
-    if config.get_user().is_none() || config.get_dbname().is_none() || config.get_hosts().is_empty() {
+    if config.get_user().is_none() || config.get_dbname().is_none() || config.get_hosts().is_empty()
+    {
         return refuse("it must name user, host and database");
     }
     let hosts = config.get_hosts().len();
     let ports = config.get_ports().len();
     let addresses = config.get_hostaddrs().len();
     if (ports > 1 && ports != hosts) || (addresses > 0 && addresses != hosts) {
-        return refuse("it must name as many ports, and as many of hostaddr, as hosts: HOST:PORT,HOST:PORT");
+        return refuse(
+            "it must name as many ports, and as many of hostaddr, as hosts: HOST:PORT,HOST:PORT",
+        );
     }
-    let local = config.get_hosts().iter().any(|host| matches!(host, Host::Unix(_)));
+    let local = config
+        .get_hosts()
+        .iter()
+        .any(|host| matches!(host, Host::Unix(_)));
     if local && *server != ServerProof::None {
         return refuse("TLS cannot be spoken over a local socket; name a host");
     }
     Ok((config, mode))
 }
 
-/// Translates libpq's parameters for the driver, and splits off `sslmode`, whose strict values it does not know.
+/// Translates libpq's parameters for the driver, and splits off `sslmode`, whose strict values it
+/// does not know.
 fn for_driver(url: &str) -> (String, Option<&str>) {
-    let Some((base, query)) = url.split_once('?') else { return (url.to_owned(), None) };
+    let Some((base, query)) = url.split_once('?') else {
+        return (url.to_owned(), None);
+    };
 
     let mut sslmode = None;
     let mut kept = Vec::new();
@@ -86,32 +103,64 @@ mod tests {
 
     #[test]
     fn a_url_names_user_host_and_database_and_asks_for_nothing_weak() {
-        let strict = ServerProof::Tls { ca: "ca.pem".into(), identity: None };
+        let strict = ServerProof::Tls {
+            ca: "ca.pem".into(),
+            identity: None,
+        };
         let good = "postgres://signer@db.example:5433/web3signer";
         for (query, expected) in [
             ("", Verify::Full),
             ("?sslmode=verify-full", Verify::Full),
             ("?sslmode=require&sslnegotiation=direct", Verify::Full),
-            ("?gssencmode=disable&sslmode=verify-ca&target_session_attrs=primary", Verify::Ca),
+            (
+                "?gssencmode=disable&sslmode=verify-ca&target_session_attrs=primary",
+                Verify::Ca,
+            ),
         ] {
             let url = format!("{good}{query}");
-            let Ok((config, mode)) = config(&url, &strict) else { panic!("{url}") };
+            let Ok((config, mode)) = config(&url, &strict) else {
+                panic!("{url}")
+            };
             assert_eq!(mode, expected, "{url}");
-            assert_eq!((config.get_user(), config.get_dbname()), (Some("signer"), Some("web3signer")), "{url}");
+            assert_eq!(
+                (config.get_user(), config.get_dbname()),
+                (Some("signer"), Some("web3signer")),
+                "{url}"
+            );
         }
         for (url, named) in [
             ("jdbc:postgresql://db/web3signer", "JDBC"),
             ("postgres://signer:hunter2@db/web3signer", "password"),
             ("postgres://db/web3signer", "user, host and database"),
-            ("postgres://signer@one,two/web3signer?hostaddr=10.0.0.1", "as many"),
+            (
+                "postgres://signer@one,two/web3signer?hostaddr=10.0.0.1",
+                "as many",
+            ),
             ("postgres://signer@db/web3signer?sslmode=disable", "sslmode"),
             ("postgres://signer@db/web3signer?sslmode=prefer", "sslmode"),
-            ("postgres://signer@db/web3signer?sslrootcert=/x", "settings of their own"),
-            ("postgres://signer@%2Frun%2Fpostgresql/web3signer", "local socket"),
+            (
+                "postgres://signer@db/web3signer?sslrootcert=/x",
+                "settings of their own",
+            ),
+            (
+                "postgres://signer@%2Frun%2Fpostgresql/web3signer",
+                "local socket",
+            ),
         ] {
-            let Err(ConnectFault::Url(text)) = config(url, &strict) else { panic!("{url}") };
-            assert!(text.contains(named) && !text.contains("hunter2"), "{url}: {text}");
+            let Err(ConnectFault::Url(text)) = config(url, &strict) else {
+                panic!("{url}")
+            };
+            assert!(
+                text.contains(named) && !text.contains("hunter2"),
+                "{url}: {text}"
+            );
         }
-        assert!(config("postgres://signer@%2Frun%2Fpostgresql/web3signer", &ServerProof::None).is_ok());
+        assert!(
+            config(
+                "postgres://signer@%2Frun%2Fpostgresql/web3signer",
+                &ServerProof::None
+            )
+            .is_ok()
+        );
     }
 }

@@ -1,7 +1,8 @@
 //! Judges a server's certificate as libpq does.
 //!
-//! The recipes in Postgres's manual make certificates that the rules of the web refuse: self-signed ones that are marked
-//! as a CA, ones of version 1, and ones that have the host only as their common name.
+//! The recipes in Postgres's manual make certificates that the rules of the web refuse: self-signed
+//! ones that are marked as a CA, ones of version 1, and ones that have the host only as their
+//! common name.
 
 use std::net::IpAddr;
 
@@ -35,14 +36,22 @@ pub(super) struct Verifier {
 impl Verifier {
     pub(super) fn new(trusted: Vec<CertificateDer<'static>>, mode: Verify) -> Result<Self, Error> {
         let mut roots = RootCertStore::empty();
-        trusted.iter().try_for_each(|certificate| roots.add(certificate.clone()))?;
+        trusted
+            .iter()
+            .try_for_each(|certificate| roots.add(certificate.clone()))?;
 
-        let algorithms = rustls::crypto::aws_lc_rs::default_provider().signature_verification_algorithms;
-        Ok(Self { trusted, roots, mode, algorithms })
+        let algorithms =
+            rustls::crypto::aws_lc_rs::default_provider().signature_verification_algorithms;
+        Ok(Self {
+            trusted,
+            roots,
+            mode,
+            algorithms,
+        })
     }
 
-    /// Follows a chain that rustls does not accept. It never leads through a CA with name constraints, which only rustls
-    /// can evaluate.
+    /// Follows a chain that rustls does not accept. It never leads through a CA with name
+    /// constraints, which only rustls can evaluate.
     fn check_plain_chain(
         &self,
         leaf: &CertificateDer<'_>,
@@ -56,12 +65,16 @@ impl Verifier {
         }
 
         for cas_below in 0..=INTERMEDIATES_MAX {
-            let is_issuer = |issuer: &&CertificateDer<'_>| self.has_issued(issuer, &certificate, cas_below, now);
+            let is_issuer = |issuer: &&CertificateDer<'_>| {
+                self.has_issued(issuer, &certificate, cas_below, now)
+            };
             if self.trusted.iter().any(|trusted| is_issuer(&trusted)) {
                 return Ok(());
             }
 
-            let Some(issuer) = intermediates.iter().take(INTERMEDIATES_MAX).find(is_issuer) else { break };
+            let Some(issuer) = intermediates.iter().take(INTERMEDIATES_MAX).find(is_issuer) else {
+                break;
+            };
             certificate = parse(issuer)?;
             if !certificate.is_ca() {
                 break;
@@ -70,8 +83,16 @@ impl Verifier {
         Err(CertificateError::UnknownIssuer)
     }
 
-    fn has_issued(&self, issuer: &[u8], certificate: &X509Certificate<'_>, cas_below: usize, now: UnixTime) -> bool {
-        let Some((key, issuer)) = PublicKey::of(issuer).zip(parse(issuer).ok()) else { return false };
+    fn has_issued(
+        &self,
+        issuer: &[u8],
+        certificate: &X509Certificate<'_>,
+        cas_below: usize,
+        now: UnixTime,
+    ) -> bool {
+        let Some((key, issuer)) = PublicKey::of(issuer).zip(parse(issuer).ok()) else {
+            return false;
+        };
 
         issuer.subject().as_raw() == certificate.issuer().as_raw()
             && may_issue(&issuer, cas_below)
@@ -93,18 +114,29 @@ pub(super) fn explain(fault: &CertificateError) -> &'static str {
              the CA issues certificates for this database only",
         ),
         (CertificateError::Expired, "its certificate has expired"),
-        (CertificateError::NotValidYet, "its certificate is not valid yet (or the clock of this machine is wrong)"),
+        (
+            CertificateError::NotValidYet,
+            "its certificate is not valid yet (or the clock of this machine is wrong)",
+        ),
         (
             CertificateError::UnknownIssuer,
             "its certificate is of no CA that is given for it, is valid and may issue it; name the server's CA",
         ),
-        (CertificateError::InvalidPurpose, "its certificate is not for servers; issue it with the usage serverAuth"),
+        (
+            CertificateError::InvalidPurpose,
+            "its certificate is not for servers; issue it with the usage serverAuth",
+        ),
     ];
-    texts.into_iter().find(|(known, _)| known == fault).map_or("its certificate is not acceptable", |(_, text)| text)
+    texts
+        .into_iter()
+        .find(|(known, _)| known == fault)
+        .map_or("its certificate is not acceptable", |(_, text)| text)
 }
 
 fn parse(der: &[u8]) -> Result<X509Certificate<'_>, CertificateError> {
-    X509Certificate::from_der(der).map(|(_, parsed)| parsed).map_err(|_| CertificateError::BadEncoding)
+    X509Certificate::from_der(der)
+        .map(|(_, parsed)| parsed)
+        .map_err(|_| CertificateError::BadEncoding)
 }
 
 /// Checks the dates, the purpose, and that no critical extension goes unheeded.
@@ -118,35 +150,56 @@ fn check_usable(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), 
     if now > certificate.validity().not_after.timestamp() {
         return Err(CertificateError::Expired);
     }
-    if !certificate.extended_key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.server_auth)) {
+    if !certificate
+        .extended_key_usage()
+        .is_ok_and(|usage| usage.is_none_or(|usage| usage.value.server_auth))
+    {
         return Err(CertificateError::InvalidPurpose);
     }
 
-    let is_understood = certificate.extensions().iter().filter(|extension| extension.critical).all(|extension| {
-        matches!(
-            extension.parsed_extension(),
-            BasicConstraints(_) | ExtendedKeyUsage(_) | KeyUsage(_) | SubjectAlternativeName(_)
-        )
-    });
-    if is_understood { Ok(()) } else { Err(CertificateError::UnhandledCriticalExtension) }
+    let is_understood = certificate
+        .extensions()
+        .iter()
+        .filter(|extension| extension.critical)
+        .all(|extension| {
+            matches!(
+                extension.parsed_extension(),
+                BasicConstraints(_) | ExtendedKeyUsage(_) | KeyUsage(_) | SubjectAlternativeName(_)
+            )
+        });
+    if is_understood {
+        Ok(())
+    } else {
+        Err(CertificateError::UnhandledCriticalExtension)
+    }
 }
 
 /// Whether none of its extensions forbids it. A root of version 1 has none.
 fn may_issue(issuer: &X509Certificate<'_>, cas_below: usize) -> bool {
-    let Ok(basic) = issuer.basic_constraints() else { return false };
+    let Ok(basic) = issuer.basic_constraints() else {
+        return false;
+    };
     let allows_depth = |limit: Option<u32>| limit.is_none_or(|limit| cas_below <= limit as usize);
 
     basic.is_none_or(|basic| basic.value.ca && allows_depth(basic.value.path_len_constraint))
-        && issuer.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()))
+        && issuer
+            .key_usage()
+            .is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()))
         && matches!(issuer.name_constraints(), Ok(None))
 }
 
-/// The common name counts unless there is an alternative name of the host's kind, DNS name or address.
+/// The common name counts unless there is an alternative name of the host's kind, DNS name or
+/// address.
 fn is_for(certificate: &X509Certificate<'_>, host: &str) -> bool {
-    let Ok(alternatives) = certificate.subject_alternative_name() else { return false };
+    let Ok(alternatives) = certificate.subject_alternative_name() else {
+        return false;
+    };
     let mut names = Vec::new();
     let mut addresses = Vec::new();
-    for alternative in alternatives.iter().flat_map(|extension| &extension.value.general_names) {
+    for alternative in alternatives
+        .iter()
+        .flat_map(|extension| &extension.value.general_names)
+    {
         if let GeneralName::DNSName(name) = alternative {
             names.push(*name);
         } else if let GeneralName::IPAddress(octets) = alternative {
@@ -158,12 +211,25 @@ fn is_for(certificate: &X509Certificate<'_>, host: &str) -> bool {
         IpAddr::V4(address) => address.octets().to_vec(),
         IpAddr::V6(address) => address.octets().to_vec(),
     });
-    let has_own_kind = if address.is_some() { !addresses.is_empty() } else { !names.is_empty() };
+    let has_own_kind = if address.is_some() {
+        !addresses.is_empty()
+    } else {
+        !names.is_empty()
+    };
     if !has_own_kind {
-        names.extend(certificate.subject().iter_common_name().next().and_then(|name| name.as_str().ok()));
+        names.extend(
+            certificate
+                .subject()
+                .iter_common_name()
+                .next()
+                .and_then(|name| name.as_str().ok()),
+        );
     }
 
-    let domain = host.split_once('.').filter(|_| address.is_none()).map(|(_, domain)| domain);
+    let domain = host
+        .split_once('.')
+        .filter(|_| address.is_none())
+        .map(|(_, domain)| domain);
     let matches = |name: &str| match name.strip_prefix("*.") {
         Some(wildcard) => domain.is_some_and(|domain| domain.eq_ignore_ascii_case(wildcard)),
         None => name.eq_ignore_ascii_case(host),
@@ -181,8 +247,18 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let by_web_rules = ParsedCertificate::try_from(leaf).and_then(|leaf| {
-            verify_server_cert_signed_by_trust_anchor(&leaf, &self.roots, intermediates, now, self.algorithms.all)?;
-            if self.mode == Verify::Full { verify_server_name(&leaf, host) } else { Ok(()) }
+            verify_server_cert_signed_by_trust_anchor(
+                &leaf,
+                &self.roots,
+                intermediates,
+                now,
+                self.algorithms.all,
+            )?;
+            if self.mode == Verify::Full {
+                verify_server_name(&leaf, host)
+            } else {
+                Ok(())
+            }
         });
 
         if by_web_rules.is_err() {
@@ -201,9 +277,18 @@ impl ServerCertVerifier for Verifier {
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         let key = PublicKey::of(certificate).ok_or(CertificateError::BadEncoding)?;
-        let scheme = self.algorithms.mapping.iter().find(|(scheme, _)| *scheme == signed.scheme);
-        let is_valid = scheme.is_some_and(|(_, algorithms)| key.has_signed(message, signed.signature(), algorithms));
-        if is_valid { Ok(HandshakeSignatureValid::assertion()) } else { Err(CertificateError::BadSignature.into()) }
+        let scheme = self
+            .algorithms
+            .mapping
+            .iter()
+            .find(|(scheme, _)| *scheme == signed.scheme);
+        let is_valid = scheme
+            .is_some_and(|(_, algorithms)| key.has_signed(message, signed.signature(), algorithms));
+        if is_valid {
+            Ok(HandshakeSignatureValid::assertion())
+        } else {
+            Err(CertificateError::BadSignature.into())
+        }
     }
 
     fn verify_tls13_signature(

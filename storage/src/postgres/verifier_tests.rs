@@ -1,10 +1,13 @@
 //! Certificates that only libpq's rules accept, and those that they refuse too.
 
 use rcgen::{
-    BasicConstraints, CertificateParams, CertifiedIssuer, CustomExtension, DnType, ExtendedKeyUsagePurpose,
-    GeneralSubtree, IsCa, KeyPair, KeyUsagePurpose, NameConstraints, date_time_ymd,
+    BasicConstraints, CertificateParams, CertifiedIssuer, CustomExtension, DnType,
+    ExtendedKeyUsagePurpose, GeneralSubtree, IsCa, KeyPair, KeyUsagePurpose, NameConstraints,
+    date_time_ymd,
 };
-use rustls::CertificateError::{Expired, InvalidPurpose, NotValidForName, UnhandledCriticalExtension, UnknownIssuer};
+use rustls::CertificateError::{
+    Expired, InvalidPurpose, NotValidForName, UnhandledCriticalExtension, UnknownIssuer,
+};
 use rustls::client::danger::ServerCertVerifier as _;
 use rustls::pki_types::{CertificateDer, UnixTime};
 
@@ -14,7 +17,11 @@ type Certificate = CertifiedIssuer<'static, KeyPair>;
 type Change = fn(&mut CertificateParams);
 
 /// As `openssl req -x509` makes it: marked as a CA, and without alternative names.
-fn issue(name: &str, issuer: Option<&Certificate>, change: impl FnOnce(&mut CertificateParams)) -> Certificate {
+fn issue(
+    name: &str,
+    issuer: Option<&Certificate>,
+    change: impl FnOnce(&mut CertificateParams),
+) -> Certificate {
     let mut params = CertificateParams::default();
     params.distinguished_name.push(DnType::CommonName, name);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -27,10 +34,26 @@ fn issue(name: &str, issuer: Option<&Certificate>, change: impl FnOnce(&mut Cert
     }
 }
 
-fn refusal(root: &Certificate, chain: &[&Certificate], host: &str, mode: Verify) -> Option<rustls::Error> {
-    let chain: Vec<CertificateDer<'_>> = chain.iter().map(|certificate| certificate.der().clone()).collect();
+fn refusal(
+    root: &Certificate,
+    chain: &[&Certificate],
+    host: &str,
+    mode: Verify,
+) -> Option<rustls::Error> {
+    let chain: Vec<CertificateDer<'_>> = chain
+        .iter()
+        .map(|certificate| certificate.der().clone())
+        .collect();
     let verifier = Verifier::new(vec![root.der().clone()], mode).unwrap();
-    verifier.verify_server_cert(&chain[0], &chain[1..], &host.try_into().unwrap(), &[], UnixTime::now()).err()
+    verifier
+        .verify_server_cert(
+            &chain[0],
+            &chain[1..],
+            &host.try_into().unwrap(),
+            &[],
+            UnixTime::now(),
+        )
+        .err()
 }
 
 #[test]
@@ -46,11 +69,17 @@ fn the_common_name_counts_without_an_alternative_name_of_the_hosts_kind() {
         ("10.0.0.1", Some("10.0.0.2"), "10.0.0.1", false),
         ("project:instance", None, "10.0.0.1", false),
     ] {
-        let names = CertificateParams::new(Vec::from_iter(alternative.map(str::to_owned))).unwrap().subject_alt_names;
+        let names = CertificateParams::new(Vec::from_iter(alternative.map(str::to_owned)))
+            .unwrap()
+            .subject_alt_names;
         let server = issue(common_name, None, |params| params.subject_alt_names = names);
 
         let expected = (!is_accepted).then(|| NotValidForName.into());
-        assert_eq!(refusal(&server, &[&server], host, Verify::Full), expected, "{common_name} for {host}");
+        assert_eq!(
+            refusal(&server, &[&server], host, Verify::Full),
+            expected,
+            "{common_name} for {host}"
+        );
         assert_eq!(refusal(&server, &[&server], host, Verify::Ca), None);
     }
 }
@@ -60,18 +89,31 @@ fn every_link_of_a_chain_is_checked() {
     let root = issue("root", None, |_| ());
     let judge = |root: &Certificate, of_ca: Change, of_server: Change| {
         let ca = issue("ca", Some(root), of_ca);
-        refusal(root, &[&issue("db", Some(&ca), of_server), &ca], "db", Verify::Full)
+        refusal(
+            root,
+            &[&issue("db", Some(&ca), of_server), &ca],
+            "db",
+            Verify::Full,
+        )
     };
     assert_eq!(judge(&root, |_| (), |_| ()), None);
 
     let unknown_extension: Change = |params| {
-        params.custom_extensions.push(CustomExtension::from_oid_content(&[1, 2, 3], vec![5, 0]));
+        params
+            .custom_extensions
+            .push(CustomExtension::from_oid_content(&[1, 2, 3], vec![5, 0]));
         params.custom_extensions[0].set_criticality(true);
     };
     for (change, fault) in [
         (unknown_extension, UnhandledCriticalExtension),
-        (|params| params.not_after = date_time_ymd(2020, 1, 1), Expired),
-        (|params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth], InvalidPurpose),
+        (
+            |params| params.not_after = date_time_ymd(2020, 1, 1),
+            Expired,
+        ),
+        (
+            |params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth],
+            InvalidPurpose,
+        ),
     ] {
         assert_eq!(judge(&root, |_| (), change), Some(fault.into()));
         assert_eq!(judge(&root, change, |_| ()), Some(UnknownIssuer.into()));
@@ -79,7 +121,10 @@ fn every_link_of_a_chain_is_checked() {
 
     let constrained: Change = |params| {
         let permitted_subtrees = vec![GeneralSubtree::DnsName("example".to_owned())];
-        params.name_constraints = Some(NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
+        params.name_constraints = Some(NameConstraints {
+            permitted_subtrees,
+            excluded_subtrees: Vec::new(),
+        });
     };
     for change in [
         constrained,
@@ -87,13 +132,24 @@ fn every_link_of_a_chain_is_checked() {
         |params| params.is_ca = IsCa::ExplicitNoCa,
         |params| params.key_usages = vec![KeyUsagePurpose::DigitalSignature],
     ] {
-        assert_eq!(judge(&root, change, |params| params.is_ca = IsCa::NoCa), Some(UnknownIssuer.into()));
+        assert_eq!(
+            judge(&root, change, |params| params.is_ca = IsCa::NoCa),
+            Some(UnknownIssuer.into())
+        );
     }
 
-    let without_intermediates = issue("root", None, |params| params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0)));
-    assert_eq!(judge(&without_intermediates, |_| (), |_| ()), Some(UnknownIssuer.into()));
+    let without_intermediates = issue("root", None, |params| {
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0))
+    });
+    assert_eq!(
+        judge(&without_intermediates, |_| (), |_| ()),
+        Some(UnknownIssuer.into())
+    );
 
     let namesake = issue("root", None, |_| ());
     let server = issue("db", Some(&namesake), |_| ());
-    assert_eq!(refusal(&root, &[&server, &namesake], "db", Verify::Ca), Some(UnknownIssuer.into()));
+    assert_eq!(
+        refusal(&root, &[&server, &namesake], "db", Verify::Ca),
+        Some(UnknownIssuer.into())
+    );
 }

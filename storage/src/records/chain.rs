@@ -1,4 +1,5 @@
-//! A hash chain and its verifier, whether the records are audit lines, segments, or batches in a database.
+//! A hash chain and its verifier, whether the records are audit lines, segments, or batches in a
+//! database.
 
 use std::cmp::Ordering;
 use std::ops::RangeBounds;
@@ -19,7 +20,10 @@ pub(crate) struct ChainHead<H = [u8; 32]> {
 /// An archive's hash includes its count of rows.
 impl From<ArchiveCursor> for ChainHead<(u64, Root)> {
     fn from(cursor: ArchiveCursor) -> Self {
-        Self { seq: cursor.index, hash: (cursor.rows, cursor.chain) }
+        Self {
+            seq: cursor.index,
+            hash: (cursor.rows, cursor.chain),
+        }
     }
 }
 
@@ -35,7 +39,11 @@ pub(crate) struct Link<H = [u8; 32]> {
 impl Link<(u64, Root)> {
     /// The link of a segment or a batch.
     pub(crate) fn between(before: ArchiveCursor, end: ArchiveCursor) -> Self {
-        Self { first: before.index.saturating_add(1), prev: Some((before.rows, before.chain)), end: end.into() }
+        Self {
+            first: before.index.saturating_add(1),
+            prev: Some((before.rows, before.chain)),
+            end: end.into(),
+        }
     }
 }
 
@@ -70,11 +78,20 @@ pub(crate) struct Verifier<F, H = [u8; 32]> {
 }
 
 impl<F, H: Copy + PartialEq> Verifier<F, H> {
-    pub(crate) fn new(head: Option<ChainHead<H>>, witnesses: impl IntoIterator<Item = Witness<H>>) -> Self {
-        Self { head, witnesses: witnesses.into_iter().collect(), findings: Vec::new(), more_findings: 0 }
+    pub(crate) fn new(
+        head: Option<ChainHead<H>>,
+        witnesses: impl IntoIterator<Item = Witness<H>>,
+    ) -> Self {
+        Self {
+            head,
+            witnesses: witnesses.into_iter().collect(),
+            findings: Vec::new(),
+            more_findings: 0,
+        }
     }
 
-    /// Moves to the end of `link` even if it breaks the chain, so that one bad record does not hide the next.
+    /// Moves to the end of `link` even if it breaks the chain, so that one bad record does not hide
+    /// the next.
     pub(crate) fn follow(&mut self, link: &Link<H>) -> Option<Break> {
         let head = self.head.replace(link.end)?;
         match link.first.cmp(&head.seq.saturating_add(1)) {
@@ -85,8 +102,14 @@ impl<F, H: Copy + PartialEq> Verifier<F, H> {
     }
 
     /// Compares the witnesses of `positions` with `hash`, and returns the first that disagrees.
-    pub(crate) fn compare(&mut self, positions: impl RangeBounds<u64>, hash: H) -> Option<Witness<H>> {
-        let mut due = self.witnesses.extract_if(.., |witness| positions.contains(&witness.head.seq));
+    pub(crate) fn compare(
+        &mut self,
+        positions: impl RangeBounds<u64>,
+        hash: H,
+    ) -> Option<Witness<H>> {
+        let mut due = self
+            .witnesses
+            .extract_if(.., |witness| positions.contains(&witness.head.seq));
         due.find(|witness| witness.head.hash != hash)
     }
 

@@ -17,12 +17,22 @@ pub struct FileError {
 
 /// For `map_err`: names the operation and its file.
 pub(crate) fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> FileError {
-    move |source| FileError { action, path: path.to_owned(), source: Arc::new(source) }
+    move |source| FileError {
+        action,
+        path: path.to_owned(),
+        source: Arc::new(source),
+    }
 }
 
 /// `stem` + `suffix`, then `stem-2` + `suffix`, and so on.
 pub(crate) fn numbered(stem: &str, suffix: &str) -> impl Iterator<Item = String> {
-    (1_u64..).map(move |n| if n == 1 { format!("{stem}{suffix}") } else { format!("{stem}-{n}{suffix}") })
+    (1_u64..).map(move |n| {
+        if n == 1 {
+            format!("{stem}{suffix}")
+        } else {
+            format!("{stem}-{n}{suffix}")
+        }
+    })
 }
 
 /// The directory of a record log.
@@ -49,29 +59,46 @@ impl<'a> Directory<'a> {
     }
 
     pub(crate) fn create(self) -> Result<(), FileError> {
-        disk::create_dir_durably(self.disk, self.path).map_err(failed("creating the directory", self.path))
+        disk::create_dir_durably(self.disk, self.path)
+            .map_err(failed("creating the directory", self.path))
     }
 
     /// What `parse` makes of the names that it accepts, ascending.
-    pub(crate) fn list<T: Ord>(self, parse: impl Fn(String) -> Option<T>) -> Result<Vec<T>, FileError> {
-        let names = self.disk.list(self.path).map_err(failed("listing", self.path))?;
+    pub(crate) fn list<T: Ord>(
+        self,
+        parse: impl Fn(String) -> Option<T>,
+    ) -> Result<Vec<T>, FileError> {
+        let names = self
+            .disk
+            .list(self.path)
+            .map_err(failed("listing", self.path))?;
         let mut files: Vec<T> = names.into_iter().filter_map(parse).collect();
         files.sort_unstable();
         Ok(files)
     }
 
-    /// The first of `names` that is not taken. Damaged files are evidence, so none is ever overwritten.
-    pub(crate) fn free_name(self, names: impl Iterator<Item = String>) -> Result<String, FileError> {
+    /// The first of `names` that is not taken. Damaged files are evidence, so none is ever
+    /// overwritten.
+    pub(crate) fn free_name(
+        self,
+        names: impl Iterator<Item = String>,
+    ) -> Result<String, FileError> {
         for name in names {
             if !self.run("looking for", &name, |path| self.disk.exists(path))? {
                 return Ok(name);
             }
         }
-        Err(failed("finding a free name in", self.path)(io::ErrorKind::AlreadyExists.into()))
+        Err(failed("finding a free name in", self.path)(
+            io::ErrorKind::AlreadyExists.into(),
+        ))
     }
 
     /// Opens a file, and returns its length too.
-    pub(crate) fn open(self, name: &str, mode: OpenMode) -> Result<(Box<dyn DiskFile>, u64), FileError> {
+    pub(crate) fn open(
+        self,
+        name: &str,
+        mode: OpenMode,
+    ) -> Result<(Box<dyn DiskFile>, u64), FileError> {
         let file = self.run("opening", name, |path| self.disk.open(path, mode))?;
         let len = self.run("measuring", name, |_| file.len())?;
         Ok((file, len))
@@ -83,7 +110,9 @@ impl<'a> Directory<'a> {
 
     /// `None` if there is no such file.
     pub(crate) fn read_optional(self, name: &str) -> Result<Option<Vec<u8>>, FileError> {
-        self.run("looking for", name, |path| self.disk.exists(path))?.then(|| self.read(name)).transpose()
+        self.run("looking for", name, |path| self.disk.exists(path))?
+            .then(|| self.read(name))
+            .transpose()
     }
 
     /// Replaces a file atomically and durably.
@@ -95,7 +124,9 @@ impl<'a> Directory<'a> {
 
     /// Renames a file durably.
     pub(crate) fn rename(self, from: &str, to: &str) -> Result<(), FileError> {
-        self.run("naming", to, |path| self.disk.rename(&self.path.join(from), path))?;
+        self.run("naming", to, |path| {
+            self.disk.rename(&self.path.join(from), path)
+        })?;
         self.sync()
     }
 
@@ -106,17 +137,26 @@ impl<'a> Directory<'a> {
 
     /// Removes the temporary files of interrupted writes.
     pub(crate) fn remove_temporary(self) -> Result<(), FileError> {
-        let is_temporary = |name: &String| Path::new(name).extension().is_some_and(|end| end == TEMPORARY_EXTENSION);
-        self.list(|name| Some(name).filter(is_temporary))?.iter().try_for_each(|name| self.remove(name))
+        let is_temporary = |name: &String| {
+            Path::new(name)
+                .extension()
+                .is_some_and(|end| end == TEMPORARY_EXTENSION)
+        };
+        self.list(|name| Some(name).filter(is_temporary))?
+            .iter()
+            .try_for_each(|name| self.remove(name))
     }
 
     /// Makes the names durable.
     pub(crate) fn sync(self) -> Result<(), FileError> {
-        self.disk.sync_dir(self.path).map_err(failed("syncing", self.path))
+        self.disk
+            .sync_dir(self.path)
+            .map_err(failed("syncing", self.path))
     }
 }
 
-/// Appends to one file. After an error the end of the file is unknown, so the writer must not be used again.
+/// Appends to one file. After an error the end of the file is unknown, so the writer must not be
+/// used again.
 pub(crate) struct FileWriter {
     file: Box<dyn DiskFile>,
     pub(crate) path: PathBuf,
@@ -125,15 +165,25 @@ pub(crate) struct FileWriter {
 
 impl FileWriter {
     /// Starts an empty file.
-    pub(crate) fn create(dir: Directory<'_>, name: &str, mode: OpenMode) -> Result<Self, FileError> {
+    pub(crate) fn create(
+        dir: Directory<'_>,
+        name: &str,
+        mode: OpenMode,
+    ) -> Result<Self, FileError> {
         let file = dir.run("creating", name, |path| dir.disk.open(path, mode))?;
-        Ok(Self { file, path: dir.path.join(name), len: 0 })
+        Ok(Self {
+            file,
+            path: dir.path.join(name),
+            len: 0,
+        })
     }
 
-    /// Continues a file after its first `len` bytes. Whatever follows is passed to `keep`, and then cut.
+    /// Continues a file after its first `len` bytes. Whatever follows is passed to `keep`, and then
+    /// cut.
     ///
-    /// After a failed fsync the kernel marks pages clean that never reached the disk. The last `unsure` bytes are
-    /// written again, so that they are durable before anything is chained to them.
+    /// After a failed fsync the kernel marks pages clean that never reached the disk. The last
+    /// `unsure` bytes are written again, so that they are durable before anything is chained to
+    /// them.
     pub(crate) fn resume(
         dir: Directory<'_>,
         name: &str,
@@ -142,10 +192,17 @@ impl FileWriter {
         keep: impl FnOnce(&[u8]) -> Result<(), FileError>,
     ) -> Result<Self, FileError> {
         let (file, end) = dir.open(name, OpenMode::ReadWrite)?;
-        let mut writer = Self { file, path: dir.path.join(name), len: len.saturating_sub(unsure) };
+        let mut writer = Self {
+            file,
+            path: dir.path.join(name),
+            len: len.saturating_sub(unsure),
+        };
         if len < end {
             keep(&writer.read(len, end)?)?;
-            writer.file.set_len(len).map_err(failed("cutting", &writer.path))?;
+            writer
+                .file
+                .set_len(len)
+                .map_err(failed("cutting", &writer.path))?;
         }
         let tail = writer.read(writer.len, len)?;
         writer.append_durably(&tail)?;
@@ -153,7 +210,9 @@ impl FileWriter {
     }
 
     pub(crate) fn append(&mut self, bytes: &[u8]) -> Result<(), FileError> {
-        self.file.write_all_at(bytes, self.len).map_err(failed("writing", &self.path))?;
+        self.file
+            .write_all_at(bytes, self.len)
+            .map_err(failed("writing", &self.path))?;
         self.len += bytes.len() as u64;
         Ok(())
     }
@@ -165,9 +224,13 @@ impl FileWriter {
     }
 
     fn read(&self, from: u64, to: u64) -> Result<Vec<u8>, FileError> {
-        let len = usize::try_from(to - from).map_err(io::Error::other).map_err(failed("reading", &self.path))?;
+        let len = usize::try_from(to - from)
+            .map_err(io::Error::other)
+            .map_err(failed("reading", &self.path))?;
         let mut bytes = vec![0; len];
-        self.file.read_exact_at(&mut bytes, from).map_err(failed("reading", &self.path))?;
+        self.file
+            .read_exact_at(&mut bytes, from)
+            .map_err(failed("reading", &self.path))?;
         Ok(bytes)
     }
 }

@@ -33,13 +33,27 @@ pub(crate) fn write_base(
         &cursor.rows.to_le_bytes(),
         cursor.chain.as_bytes(),
     ];
-    Ok(Directory::new(disk, dir).replace(NAME, &seal(MAGIC, &body.concat(), LEN), OpenMode::Replace)?)
+    Ok(Directory::new(disk, dir).replace(
+        NAME,
+        &seal(MAGIC, &body.concat(), LEN),
+        OpenMode::Replace,
+    )?)
 }
 
-pub(super) fn read_base(dir: Directory<'_>, cluster_id: &ClusterId) -> Result<Option<ArchiveCursor>, SegmentFault> {
-    let fault = |why| SegmentFault { name: NAME.to_owned(), after: 0, upto: 0, why };
+pub(super) fn read_base(
+    dir: Directory<'_>,
+    cluster_id: &ClusterId,
+) -> Result<Option<ArchiveCursor>, SegmentFault> {
+    let fault = |why| SegmentFault {
+        name: NAME.to_owned(),
+        after: 0,
+        upto: 0,
+        why,
+    };
     let read = dir.read_optional(NAME);
-    let Some(bytes) = read.map_err(|error| fault(format!("it cannot be read: {}", error.source)))? else {
+    let Some(bytes) =
+        read.map_err(|error| fault(format!("it cannot be read: {}", error.source)))?
+    else {
         return Ok(None);
     };
     check_seal(&bytes, LEN, MAGIC, "content").map_err(fault)?;

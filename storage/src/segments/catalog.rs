@@ -29,15 +29,23 @@ pub(crate) struct Catalog {
 }
 
 impl Catalog {
-    pub(crate) fn read(disk: &dyn Disk, dir: &Path, cluster_id: &ClusterId) -> Result<Self, SegmentError> {
+    pub(crate) fn read(
+        disk: &dyn Disk,
+        dir: &Path,
+        cluster_id: &ClusterId,
+    ) -> Result<Self, SegmentError> {
         let mut catalog = Self::default();
-        for name in &Directory::new(disk, dir).list(|name| name.ends_with(SUFFIX).then_some(name))? {
+        for name in
+            &Directory::new(disk, dir).list(|name| name.ends_with(SUFFIX).then_some(name))?
+        {
             Phase::Outbox.step();
             match Segment::open(disk, dir, name, cluster_id) {
                 Ok(segment) => catalog.segments.push(Arc::new(segment)),
                 Err(SegmentError::Fault(fault)) => catalog.faults.push(fault),
                 Err(error) if error.is_not_found() => {}
-                Err(error) => catalog.faults.push(whole_file_fault(name, one_line(&error))),
+                Err(error) => catalog
+                    .faults
+                    .push(whole_file_fault(name, one_line(&error))),
             }
         }
         match read_base(Directory::new(disk, dir), cluster_id) {
@@ -53,7 +61,8 @@ impl Catalog {
     }
 
     pub(crate) fn sort(&mut self) {
-        self.segments.sort_by_key(|segment| (segment.info.after, segment.info.upto));
+        self.segments
+            .sort_by_key(|segment| (segment.info.after, segment.info.upto));
     }
 
     /// The entries that can be read.
@@ -72,14 +81,23 @@ impl Catalog {
 
     /// The chain that rows after `after` continue; it ends at `after`, or before a gap.
     pub(crate) fn mark_before(&self, after: u64, cluster_id: &ClusterId) -> ArchiveCursor {
-        let ends = self.segments.iter().map(|segment| segment.info.end).chain(self.base);
-        let newest = ends.filter(|mark| mark.index <= after).max_by_key(|mark| mark.index);
+        let ends = self
+            .segments
+            .iter()
+            .map(|segment| segment.info.end)
+            .chain(self.base);
+        let newest = ends
+            .filter(|mark| mark.index <= after)
+            .max_by_key(|mark| mark.index);
         newest.unwrap_or_else(|| ArchiveCursor::begin(cluster_id))
     }
 
     /// All faults, those found while reading included.
     pub(crate) fn all_faults(&self) -> Vec<SegmentFault> {
-        let read = self.segments.iter().flat_map(|segment| segment.faults().clone());
+        let read = self
+            .segments
+            .iter()
+            .flat_map(|segment| segment.faults().clone());
         self.faults.iter().cloned().chain(read).collect()
     }
 }

@@ -66,10 +66,18 @@ pub struct SegmentFault {
 
 impl fmt::Display for SegmentFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { name, after, upto, why } = self;
+        let Self {
+            name,
+            after,
+            upto,
+            why,
+        } = self;
         write!(f, "{name} is not used: {why}")?;
         if upto > after {
-            write!(f, " (entries after log index {after}, up to and with {upto})")?;
+            write!(
+                f,
+                " (entries after log index {after}, up to and with {upto})"
+            )?;
         }
         Ok(())
     }

@@ -27,8 +27,8 @@ pub(super) const HEADER: usize = 128;
 pub(super) const BLOCK_HEADER: usize = 40;
 pub(super) const DIRECTORY_ENTRY: usize = 32;
 pub(super) const FOOTER: usize = 192;
-/// A block ends at this size: large enough that the keys of some hundred validators repeat in it, small enough that
-/// reading one row takes only milliseconds.
+/// A block ends at this size: large enough that the keys of some hundred validators repeat in it,
+/// small enough that reading one row takes only milliseconds.
 pub(super) const BLOCK_PLAIN: usize = 1024 * 1024;
 /// Far above the changes of one entry, which its command bounds (256 KiB).
 pub(super) const ROW_BYTES_MAX: usize = 8 * 1024 * 1024;
@@ -43,7 +43,8 @@ const HEADER_MAGIC: &[u8; 8] = b"CNSGNarc";
 const FOOTER_MAGIC: &[u8; 8] = b"CNSGNare";
 const BLOCK_MAGIC: &[u8; 4] = b"Sblk";
 
-/// A row of the outbox: the log index of its entry, and `codec::encode(&(proposed_at_ms, changes))`.
+/// A row of the outbox: the log index of its entry, and
+/// `codec::encode(&(proposed_at_ms, changes))`.
 pub type Row = (u64, Vec<u8>);
 
 #[derive(Debug, Clone, Copy)]
@@ -59,7 +60,9 @@ impl Header {
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut body = vec![0; 4];
         body.put_slice(self.cluster_id.as_bytes());
-        [self.before.index, self.gap_from, self.before.rows].into_iter().for_each(|word| body.put_u64_le(word));
+        [self.before.index, self.gap_from, self.before.rows]
+            .into_iter()
+            .for_each(|word| body.put_u64_le(word));
         body.put_slice(self.before.chain.as_bytes());
         seal(HEADER_MAGIC, &body, HEADER)
     }
@@ -88,11 +91,24 @@ impl Footer {
     pub(super) fn encode(&self, first: u64, last: u64) -> Vec<u8> {
         let info = &self.info;
         let mut body = self.blocks.to_le_bytes().to_vec();
-        for word in [self.directory_offset, info.after, info.upto, info.entries, info.end.rows] {
+        for word in [
+            self.directory_offset,
+            info.after,
+            info.upto,
+            info.entries,
+            info.end.rows,
+        ] {
             body.put_u64_le(word);
         }
         body.put_slice(info.end.chain.as_bytes());
-        for word in [info.oldest_ms, info.newest_ms, info.plain_bytes, first, last, info.bytes] {
+        for word in [
+            info.oldest_ms,
+            info.newest_ms,
+            info.plain_bytes,
+            first,
+            last,
+            info.bytes,
+        ] {
             body.put_u64_le(word);
         }
         body.put_slice(&self.sha256);
@@ -118,7 +134,13 @@ impl Footer {
             ..SegmentInfo::empty(name, header.before)
         };
         let sha256 = array_at(bytes, 136);
-        Ok(Self { info, blocks, directory_offset: u64_at(bytes, 16), directory_crc: u32_at(bytes, 168), sha256 })
+        Ok(Self {
+            info,
+            blocks,
+            directory_offset: u64_at(bytes, 16),
+            directory_crc: u32_at(bytes, 168),
+            sha256,
+        })
     }
 }
 
@@ -138,13 +160,27 @@ pub(super) struct DirectoryEntry {
 
 impl DirectoryEntry {
     pub(super) fn encode(&self) -> Vec<u8> {
-        let Extent { first, last, entries } = self.extent;
-        [self.offset, first, last, entries.into()].into_iter().flat_map(u64::to_le_bytes).collect()
+        let Extent {
+            first,
+            last,
+            entries,
+        } = self.extent;
+        [self.offset, first, last, entries.into()]
+            .into_iter()
+            .flat_map(u64::to_le_bytes)
+            .collect()
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Self {
-        let extent = Extent { first: u64_at(bytes, 8), last: u64_at(bytes, 16), entries: u32_at(bytes, 24) };
-        Self { offset: u64_at(bytes, 0), extent }
+        let extent = Extent {
+            first: u64_at(bytes, 8),
+            last: u64_at(bytes, 16),
+            entries: u32_at(bytes, 24),
+        };
+        Self {
+            offset: u64_at(bytes, 0),
+            extent,
+        }
     }
 }
 
@@ -179,23 +215,45 @@ impl BlockHeader {
         if plain > BLOCK_PLAIN_MAX || compressed > BLOCK_COMPRESSED_MAX {
             return Err(format!("it says it holds {plain} bytes in {compressed}"));
         }
-        let extent = Extent { first: u64_at(bytes, 16), last: u64_at(bytes, 24), entries: u32_at(bytes, 12) };
-        Ok(Self { compressed, plain, extent, number: u32_at(bytes, 32) as usize })
+        let extent = Extent {
+            first: u64_at(bytes, 16),
+            last: u64_at(bytes, 24),
+            entries: u32_at(bytes, 12),
+        };
+        Ok(Self {
+            compressed,
+            plain,
+            extent,
+            number: u32_at(bytes, 32) as usize,
+        })
     }
 
     /// Checks the block's header, given as `bytes`, and its content, and returns the rows.
-    pub(super) fn open(&self, header: &Header, bytes: &[u8], content: &[u8]) -> Result<Vec<Row>, String> {
+    pub(super) fn open(
+        &self,
+        header: &Header,
+        bytes: &[u8],
+        content: &[u8],
+    ) -> Result<Vec<Row>, String> {
         if u32_at(bytes, 36) != block_crc(header, bytes, content) {
             return Err("its checksum does not match".into());
         }
-        let plain = zstd::bulk::decompress(content, self.plain).map_err(|error| format!("zstd: {error}"))?;
+        let plain = zstd::bulk::decompress(content, self.plain)
+            .map_err(|error| format!("zstd: {error}"))?;
         if plain.len() != self.plain {
-            return Err(format!("it holds {} bytes, not {}", plain.len(), self.plain));
+            return Err(format!(
+                "it holds {} bytes, not {}",
+                plain.len(),
+                self.plain
+            ));
         }
         let rows = split_rows(&plain)?;
         let ends = rows.first().zip(rows.last());
-        if ends.map(|(first, last)| Extent { first: first.0, last: last.0, entries: to_u32(rows.len()) })
-            != Some(self.extent)
+        if ends.map(|(first, last)| Extent {
+            first: first.0,
+            last: last.0,
+            entries: to_u32(rows.len()),
+        }) != Some(self.extent)
         {
             return Err("its entries are not those of its header".into());
         }
@@ -212,8 +270,12 @@ pub(super) fn append_row(plain: &mut Vec<u8>, index: u64, row: &[u8]) {
 fn split_rows(mut plain: &[u8]) -> Result<Vec<Row>, String> {
     let mut rows: Vec<Row> = Vec::new();
     while !plain.is_empty() {
-        let (head, rest) = plain.split_at_checked(ENTRY_HEADER).ok_or("an entry is cut off")?;
-        let (row, rest) = rest.split_at_checked(u32_at(head, 8) as usize).ok_or("a row is cut off")?;
+        let (head, rest) = plain
+            .split_at_checked(ENTRY_HEADER)
+            .ok_or("an entry is cut off")?;
+        let (row, rest) = rest
+            .split_at_checked(u32_at(head, 8) as usize)
+            .ok_or("a row is cut off")?;
         let index = u64_at(head, 0);
         if rows.last().is_some_and(|(before, _)| *before >= index) {
             return Err("its entries are not in log order".into());
@@ -243,7 +305,12 @@ pub(super) fn seal(magic: &[u8; 8], body: &[u8], len: usize) -> Vec<u8> {
 }
 
 /// Checks the version last, so that damage is not reported as a newer version.
-pub(super) fn check_seal(bytes: &[u8], len: usize, magic: &[u8; 8], what: &str) -> Result<(), String> {
+pub(super) fn check_seal(
+    bytes: &[u8],
+    len: usize,
+    magic: &[u8; 8],
+    what: &str,
+) -> Result<(), String> {
     if bytes.len() != len {
         return Err(format!("its {what} is cut off"));
     }
@@ -255,7 +322,9 @@ pub(super) fn check_seal(bytes: &[u8], len: usize, magic: &[u8; 8], what: &str) 
     }
     match u32_at(bytes, 8) {
         VERSION => Ok(()),
-        found => Err(format!("it is of format {found}; this binary reads {VERSION}")),
+        found => Err(format!(
+            "it is of format {found}; this binary reads {VERSION}"
+        )),
     }
 }
 
@@ -265,11 +334,19 @@ pub(super) fn to_u32(count: usize) -> u32 {
 
 /// The chain's hash follows the count of rows.
 pub(super) fn cursor_at(bytes: &[u8], index: usize, rows: usize) -> ArchiveCursor {
-    ArchiveCursor { index: u64_at(bytes, index), rows: u64_at(bytes, rows), chain: Root(array_at(bytes, rows + 8)) }
+    ArchiveCursor {
+        index: u64_at(bytes, index),
+        rows: u64_at(bytes, rows),
+        chain: Root(array_at(bytes, rows + 8)),
+    }
 }
 
 pub(super) fn array_at<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
-    bytes.get(at..).and_then(|rest| rest.first_chunk()).copied().unwrap_or([0; N])
+    bytes
+        .get(at..)
+        .and_then(|rest| rest.first_chunk())
+        .copied()
+        .unwrap_or([0; N])
 }
 
 fn u64_at(bytes: &[u8], at: usize) -> u64 {

@@ -1,4 +1,5 @@
-//! The summary of a segment. Writing, recovery and verification all compute it from the rows in the same way.
+//! The summary of a segment. Writing, recovery and verification all compute it from the rows in the
+//! same way.
 
 use consigner_rules::archive::{ArchiveCursor, archive_rows};
 use consigner_rules::{Change, codec};
@@ -51,7 +52,11 @@ impl SegmentInfo {
         let (proposed_at_ms, changes) = decode_row(index, row)?;
         archive_rows(index, proposed_at_ms, changes).for_each(|row| self.end.add(&row));
         self.end.pass(index);
-        self.oldest_ms = if self.entries == 0 { proposed_at_ms } else { self.oldest_ms.min(proposed_at_ms) };
+        self.oldest_ms = if self.entries == 0 {
+            proposed_at_ms
+        } else {
+            self.oldest_ms.min(proposed_at_ms)
+        };
         self.newest_ms = self.newest_ms.max(proposed_at_ms);
         self.entries += 1;
         self.plain_bytes += (ENTRY_HEADER + row.len()) as u64;

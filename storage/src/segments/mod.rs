@@ -1,7 +1,9 @@
-//! Segments: compressed, checksummed and chained files of outbox rows; the archive of a node without a database.
+//! Segments: compressed, checksummed and chained files of outbox rows; the archive of a node
+//! without a database.
 //!
-//! A segment is written whole, made durable, named, and never changed. One that is damaged or belongs to another cluster
-//! is reported and kept, and its rows count as missing. `docs/FORMATS.md` has the format.
+//! A segment is written whole, made durable, named, and never changed. One that is damaged or
+//! belongs to another cluster is reported and kept, and its rows count as missing.
+//! `docs/FORMATS.md` has the format.
 
 mod base;
 mod catalog;

@@ -1,4 +1,5 @@
-//! Merges rows from sources that may overlap into a bounded page. The page ends where two sources disagree.
+//! Merges rows from sources that may overlap into a bounded page. The page ends where two sources
+//! disagree.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +23,14 @@ pub(crate) struct Page {
 impl Page {
     /// A page of at most `max` rows of the entries `(after, upto]`.
     pub(crate) fn new(after: u64, upto: u64, max: usize) -> Self {
-        Self { after, rows: BTreeMap::new(), bytes: 0, max, bound: upto, conflict: None }
+        Self {
+            after,
+            rows: BTreeMap::new(),
+            bytes: 0,
+            max,
+            bound: upto,
+            conflict: None,
+        }
     }
 
     /// The page starts after this index.
@@ -56,7 +64,9 @@ impl Page {
         self.bytes += row.len();
         self.rows.insert(index, row);
         while self.rows.len() > self.max || (self.bytes > PAGE_BYTES_MAX && self.rows.len() > 1) {
-            let Some((last, row)) = self.rows.pop_last() else { return };
+            let Some((last, row)) = self.rows.pop_last() else {
+                return;
+            };
             self.bytes -= row.len();
             self.bound = last - 1;
         }
@@ -69,7 +79,11 @@ impl Page {
     }
 
     /// Adds the rows of segments, which must be in log order.
-    pub(crate) fn read(&mut self, disk: &dyn Disk, segments: &[Arc<Segment>]) -> Result<(), SegmentError> {
+    pub(crate) fn read(
+        &mut self,
+        disk: &dyn Disk,
+        segments: &[Arc<Segment>],
+    ) -> Result<(), SegmentError> {
         let after = self.after;
         for segment in segments.iter().filter(|segment| segment.info.upto > after) {
             if segment.info.after >= self.bound {
@@ -91,7 +105,9 @@ impl Page {
     /// The rows, in log order. Fails if the sources disagree about the very first.
     pub(crate) fn finish(self) -> Result<Vec<Row>, SegmentError> {
         match self.conflict {
-            Some(index) if self.rows.is_empty() && self.bound == index - 1 => Err(SegmentError::Conflict(index)),
+            Some(index) if self.rows.is_empty() && self.bound == index - 1 => {
+                Err(SegmentError::Conflict(index))
+            }
             Some(_) | None => Ok(self.rows.into_iter().collect()),
         }
     }

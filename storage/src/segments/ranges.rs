@@ -1,4 +1,5 @@
-//! Sets of log indexes. Coverage is kept apart from rows, because an entry without a change leaves no row.
+//! Sets of log indexes. Coverage is kept apart from rows, because an entry without a change leaves
+//! no row.
 
 /// Log indexes, as ranges `(after, upto]` that neither touch nor overlap, in order.
 #[derive(Debug, Clone, PartialEq, Eq, Default, serde::Serialize)]
@@ -48,7 +49,10 @@ impl Ranges {
         if upto <= after {
             return;
         }
-        let parts = self.0.iter().flat_map(|&(start, end)| [(start, end.min(after)), (start.max(upto), end)]);
+        let parts = self
+            .0
+            .iter()
+            .flat_map(|&(start, end)| [(start, end.min(after)), (start.max(upto), end)]);
         self.0 = parts.filter(|(start, end)| end > start).collect();
     }
 
@@ -62,13 +66,18 @@ impl Ranges {
     /// The end of the contiguous range after `after`; `None` if the next index is not covered.
     #[must_use]
     pub fn reach(&self, after: u64) -> Option<u64> {
-        self.0.iter().find(|&&(start, end)| start <= after && after < end).map(|&(_, end)| end)
+        self.0
+            .iter()
+            .find(|&&(start, end)| start <= after && after < end)
+            .map(|&(_, end)| end)
     }
 
     /// Whether log index `index` is covered.
     #[must_use]
     pub fn covers(&self, index: u64) -> bool {
-        index.checked_sub(1).is_some_and(|before| self.reach(before).is_some())
+        index
+            .checked_sub(1)
+            .is_some_and(|before| self.reach(before).is_some())
     }
 
     /// The parts of `(after, upto]` that are not covered.
@@ -83,7 +92,10 @@ impl Ranges {
     /// The intersection with `(after, upto]`.
     #[must_use]
     pub fn within(&self, after: u64, upto: u64) -> Ranges {
-        let cut = self.0.iter().map(|&(start, end)| (start.max(after), end.min(upto)));
+        let cut = self
+            .0
+            .iter()
+            .map(|&(start, end)| (start.max(after), end.min(upto)));
         Ranges(cut.filter(|(start, end)| end > start).collect())
     }
 }

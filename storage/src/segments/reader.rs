@@ -1,4 +1,5 @@
-//! Reads the rows of a directory of segments in log order, each once. Writes nothing, so it works beside a running node.
+//! Reads the rows of a directory of segments in log order, each once. Writes nothing, so it works
+//! beside a running node.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,7 +18,8 @@ const PAGE_ROWS: usize = 4096;
 /// Attempts at one page while segments disappear; a node removes a few a day.
 const ATTEMPTS: usize = 100;
 
-/// The rows of the segments in a directory. Damaged parts are skipped: check [`Self::faults`] at the end.
+/// The rows of the segments in a directory. Damaged parts are skipped: check [`Self::faults`] at
+/// the end.
 pub struct SegmentReader {
     disk: Arc<dyn Disk>,
     dir: PathBuf,
@@ -36,7 +38,11 @@ impl SegmentReader {
         Self::open_on(Arc::new(RealDisk), dir, cluster_id)
     }
 
-    pub(super) fn open_on(disk: Arc<dyn Disk>, dir: &Path, cluster_id: &ClusterId) -> Result<Self, SegmentError> {
+    pub(super) fn open_on(
+        disk: Arc<dyn Disk>,
+        dir: &Path,
+        cluster_id: &ClusterId,
+    ) -> Result<Self, SegmentError> {
         let catalog = Catalog::read(&*disk, dir, cluster_id)?;
         let page = Vec::new().into_iter();
         Ok(Self {
@@ -52,23 +58,38 @@ impl SegmentReader {
 
     /// How many entries with a row the segments hold.
     pub fn entries(&self) -> u64 {
-        self.catalog.segments.iter().map(|segment| segment.info.entries).sum()
+        self.catalog
+            .segments
+            .iter()
+            .map(|segment| segment.info.entries)
+            .sum()
     }
 
     /// The damage found so far.
     pub fn faults(&self) -> Vec<SegmentFault> {
-        let newer = self.catalog.all_faults().into_iter().filter(|fault| !self.earlier_faults.contains(fault));
+        let newer = self
+            .catalog
+            .all_faults()
+            .into_iter()
+            .filter(|fault| !self.earlier_faults.contains(fault));
         self.earlier_faults.iter().cloned().chain(newer).collect()
     }
 
     /// The log index at which the last segment ends; 0 without any.
     pub fn end(&self) -> u64 {
-        self.catalog.segments.iter().map(|segment| segment.info.upto).max().unwrap_or(0)
+        self.catalog
+            .segments
+            .iter()
+            .map(|segment| segment.info.upto)
+            .max()
+            .unwrap_or(0)
     }
 
     /// The entries that are missing between the base and the end of the last segment.
     pub fn holes(&self) -> Ranges {
-        self.catalog.coverage().gaps(self.catalog.floor(), self.end())
+        self.catalog
+            .coverage()
+            .gaps(self.catalog.floor(), self.end())
     }
 
     fn read_page(&mut self, after: u64) -> Result<Vec<Row>, SegmentError> {

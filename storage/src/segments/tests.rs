@@ -30,7 +30,10 @@ fn write(sim: &SimDisk, cursor: ArchiveCursor, after: u64, upto: u64) -> Archive
         writer.add(index, &row(index)).unwrap();
     }
     let name = writer.finish(upto).unwrap();
-    Segment::open(sim, Path::new(DIR), &name, &CLUSTER_ID).unwrap().info.end
+    Segment::open(sim, Path::new(DIR), &name, &CLUSTER_ID)
+        .unwrap()
+        .info
+        .end
 }
 
 fn reader(sim: &SimDisk) -> SegmentReader {
@@ -45,14 +48,26 @@ fn rows_are_read_from_outside_and_damage_is_reported() {
         cursor = write(&sim, cursor, after, upto);
     }
     let rows: Vec<Row> = reader(&sim).map(Result::unwrap).collect();
-    assert_eq!(rows.iter().map(|(index, _)| *index).collect::<Vec<_>>(), (1..=20).chain(26..=30).collect::<Vec<_>>());
+    assert_eq!(
+        rows.iter().map(|(index, _)| *index).collect::<Vec<_>>(),
+        (1..=20).chain(26..=30).collect::<Vec<_>>()
+    );
     assert!(rows.iter().all(|(index, found)| *found == row(*index)));
     assert_eq!(reader(&sim).holes().as_slice(), [(20, 25)]);
     assert_eq!(reader(&sim).entries(), 25);
     let mut seen = Vec::new();
-    let report = verify_on(&sim, Path::new(DIR), &CLUSTER_ID, &mut |done, total| seen.push((done, total))).unwrap();
-    assert_eq!((report.mark, report.holes.as_slice(), report.damaged.len()), (cursor, &[(20, 25)][..], 0));
-    assert!(seen.last().is_some_and(|(done, total)| done <= total && *done > 0));
+    let report = verify_on(&sim, Path::new(DIR), &CLUSTER_ID, &mut |done, total| {
+        seen.push((done, total))
+    })
+    .unwrap();
+    assert_eq!(
+        (report.mark, report.holes.as_slice(), report.damaged.len()),
+        (cursor, &[(20, 25)][..], 0)
+    );
+    assert!(
+        seen.last()
+            .is_some_and(|(done, total)| done <= total && *done > 0)
+    );
 
     let path = Path::new(DIR).join("00000000000000000010-00000000000000000020.seg");
     sim.corrupt(&path, |bytes| bytes[200] ^= 1).unwrap();
@@ -73,9 +88,18 @@ fn files_that_contradict_each_other_are_named() {
     writer.add(8, &row(80)).unwrap();
     writer.finish(12).unwrap();
     let report = verify_on(&sim, Path::new(DIR), &CLUSTER_ID, &mut |_, _| {}).unwrap();
-    assert!(report.damaged.iter().any(|fault| fault.why.contains("log index 8")), "{report:?}");
+    assert!(
+        report
+            .damaged
+            .iter()
+            .any(|fault| fault.why.contains("log index 8")),
+        "{report:?}"
+    );
     let error = reader(&sim).find_map(Result::err);
-    assert!(matches!(error, Some(SegmentError::Conflict(8))), "{error:?}");
+    assert!(
+        matches!(error, Some(SegmentError::Conflict(8))),
+        "{error:?}"
+    );
 }
 
 /// A segment of another chain under the right name.
@@ -83,10 +107,19 @@ fn files_that_contradict_each_other_are_named() {
 fn a_file_that_does_not_continue_the_one_before_is_named() {
     let sim = sim();
     write(&sim, ArchiveCursor::begin(&CLUSTER_ID), 0, 10);
-    let other = ArchiveCursor { index: 10, ..ArchiveCursor::begin(&CLUSTER_ID) };
+    let other = ArchiveCursor {
+        index: 10,
+        ..ArchiveCursor::begin(&CLUSTER_ID)
+    };
     write(&sim, other, 10, 20);
     let report = verify_on(&sim, Path::new(DIR), &CLUSTER_ID, &mut |_, _| {}).unwrap();
-    assert!(report.damaged.iter().any(|fault| fault.why.contains("does not continue")), "{report:?}");
+    assert!(
+        report
+            .damaged
+            .iter()
+            .any(|fault| fault.why.contains("does not continue")),
+        "{report:?}"
+    );
 }
 
 #[test]
@@ -97,23 +130,40 @@ fn a_segment_that_goes_away_while_it_is_read_is_passed_over() {
         cursor = write(&sim, cursor, after, upto);
     }
     let reader = reader(&sim);
-    sim.remove(&Path::new(DIR).join("00000000000000000000-00000000000000000010.seg")).unwrap();
+    sim.remove(&Path::new(DIR).join("00000000000000000000-00000000000000000010.seg"))
+        .unwrap();
     let rows: Vec<u64> = reader.map(|row| row.unwrap().0).collect();
     assert_eq!(rows, (11..=30).collect::<Vec<_>>());
 }
 
 #[test]
 fn a_bomb_is_not_unpacked() {
-    let header = Header { cluster_id: CLUSTER_ID, before: ArchiveCursor::begin(&CLUSTER_ID), gap_from: 0 };
+    let header = Header {
+        cluster_id: CLUSTER_ID,
+        before: ArchiveCursor::begin(&CLUSTER_ID),
+        gap_from: 0,
+    };
     let content = zstd::bulk::compress(&vec![0; 64 * 1024 * 1024], 3).unwrap();
-    let extent = Extent { first: 1, last: 1, entries: 1 };
-    let block = |plain| BlockHeader { compressed: content.len(), plain, extent, number: 0 };
+    let extent = Extent {
+        first: 1,
+        last: 1,
+        entries: 1,
+    };
+    let block = |plain| BlockHeader {
+        compressed: content.len(),
+        plain,
+        extent,
+        number: 0,
+    };
     let honest = block(64 * 1024 * 1024).encode(&header, &content);
     let refused = BlockHeader::decode(&honest).unwrap_err();
     assert!(refused.contains("67108864"), "{refused}");
     let lying = block(BLOCK_PLAIN_MAX).encode(&header, &content);
     assert_eq!(lying.len(), BLOCK_HEADER);
-    let refused = BlockHeader::decode(&lying).unwrap().open(&header, &lying, &content).unwrap_err();
+    let refused = BlockHeader::decode(&lying)
+        .unwrap()
+        .open(&header, &lying, &content)
+        .unwrap_err();
     assert!(refused.contains("zstd"), "{refused}");
 }
 
@@ -133,7 +183,10 @@ fn no_changed_byte_goes_unnoticed() {
         let report = verify_on(&sim, Path::new(DIR), &CLUSTER_ID, &mut |_, _| {}).unwrap();
         assert!(!report.damaged.is_empty(), "byte {at} of {}", good.len());
         let rows = reader(&sim).filter_map(Result::ok);
-        assert!({ rows }.all(|(index, found)| found == row(index)), "byte {at}");
+        assert!(
+            { rows }.all(|(index, found)| found == row(index)),
+            "byte {at}"
+        );
     }
 }
 
@@ -144,13 +197,22 @@ fn format_1_is_pinned() {
     let pinned = hex::decode(PINNED.concat()).unwrap();
     // The current writer produces the same bytes, except for differences between zstd versions.
     let again = sim();
-    let cursor = ArchiveCursor { index: 5, rows: 4, ..ArchiveCursor::begin(&CLUSTER_ID) };
+    let cursor = ArchiveCursor {
+        index: 5,
+        rows: 4,
+        ..ArchiveCursor::begin(&CLUSTER_ID)
+    };
     let mut writer = SegmentWriter::begin(&again, Path::new(DIR), CLUSTER_ID, cursor, 5).unwrap();
     writer.add(7, &row(7)).unwrap();
     writer.add(8, &row(8)).unwrap();
     writer.finish(9).unwrap();
     let written = disk::read_file(&again, &path).unwrap();
-    let ends = |bytes: &[u8]| (bytes[..128].to_vec(), bytes[bytes.len() - 192..][24..128].to_vec());
+    let ends = |bytes: &[u8]| {
+        (
+            bytes[..128].to_vec(),
+            bytes[bytes.len() - 192..][24..128].to_vec(),
+        )
+    };
     assert_eq!(
         ends(&written),
         ends(&pinned),
@@ -163,7 +225,15 @@ fn format_1_is_pinned() {
     let rows: Vec<Row> = reader(&sim).map(Result::unwrap).collect();
     assert_eq!(rows, [(7, row(7)), (8, row(8))]);
     let report = verify_on(&sim, Path::new(DIR), &CLUSTER_ID, &mut |_, _| {}).unwrap();
-    assert_eq!((report.damaged.len(), report.holes.as_slice(), report.mark.index), (0, &[(0, 5)][..], 9), "{report:?}");
+    assert_eq!(
+        (
+            report.damaged.len(),
+            report.holes.as_slice(),
+            report.mark.index
+        ),
+        (0, &[(0, 5)][..], 9),
+        "{report:?}"
+    );
 }
 
 const PINNED: [&str; 10] = [

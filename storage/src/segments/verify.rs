@@ -1,4 +1,5 @@
-//! Verifies every byte and row of a directory of segments, in bounded memory and beside a running node.
+//! Verifies every byte and row of a directory of segments, in bounded memory and beside a running
+//! node.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -69,7 +70,8 @@ impl SegmentsReport {
     }
 }
 
-/// Verifies `dir`; progress is in bytes. Damage is in the report, and only a failing file system is an error.
+/// Verifies `dir`; progress is in bytes. Damage is in the report, and only a failing file system is
+/// an error.
 pub fn verify_segments(
     dir: &Path,
     cluster_id: &ClusterId,
@@ -88,7 +90,9 @@ pub(crate) fn verify_on(
     let infos = || catalog.segments.iter().map(|segment| &segment.info);
     // If the base lies inside the first segment, the chain starts with that segment.
     let first = infos().next().map(|info| info.before);
-    let base = catalog.base.filter(|base| first.is_none_or(|first| base.index <= first.index));
+    let base = catalog
+        .base
+        .filter(|base| first.is_none_or(|first| base.index <= first.index));
     let report = SegmentsReport {
         segments: catalog.segments.len() as u64,
         bytes: infos().map(|info| info.bytes).sum(),
@@ -100,11 +104,19 @@ pub(crate) fn verify_on(
         floor: catalog.floor(),
         base: catalog.base,
         holes: Ranges::default(),
-        mark: base.or(first).unwrap_or_else(|| ArchiveCursor::begin(cluster_id)),
+        mark: base
+            .or(first)
+            .unwrap_or_else(|| ArchiveCursor::begin(cluster_id)),
         damaged: Vec::new(),
         more_faults: 0,
     };
-    let mut walk = Walk { disk, progress, hashed: 0, verifier: Verifier::new(None, []), report };
+    let mut walk = Walk {
+        disk,
+        progress,
+        hashed: 0,
+        verifier: Verifier::new(None, []),
+        report,
+    };
     let mut previous = None;
     for segment in &catalog.segments {
         match walk.check_segment(segment, previous.replace(segment)) {
@@ -115,7 +127,10 @@ pub(crate) fn verify_on(
     let mut report = walk.report;
     report.damaged = [catalog.all_faults(), walk.verifier.findings].concat();
     report.more_faults = walk.verifier.more_findings;
-    let end = infos().map(|info| info.upto).chain(report.damaged.iter().map(|fault| fault.upto)).max();
+    let end = infos()
+        .map(|info| info.upto)
+        .chain(report.damaged.iter().map(|fault| fault.upto))
+        .max();
     report.holes = catalog.coverage().gaps(report.floor, end.unwrap_or(0));
     Ok(report)
 }
@@ -129,7 +144,11 @@ struct Walk<'a> {
 }
 
 impl Walk<'_> {
-    fn check_segment(&mut self, segment: &Arc<Segment>, previous: Option<&Arc<Segment>>) -> Result<(), SegmentError> {
+    fn check_segment(
+        &mut self,
+        segment: &Arc<Segment>,
+        previous: Option<&Arc<Segment>>,
+    ) -> Result<(), SegmentError> {
         let info = &segment.info;
         let link = self.verifier.follow(&Link::between(info.before, info.end));
         let file = segment.file(self.disk)?;
@@ -137,8 +156,8 @@ impl Walk<'_> {
         if segment.sha256.is_some_and(|sha256| sha256 != found) {
             self.fault(segment, "its SHA-256 is not that of its footer");
         }
-        // Holes and overlaps are judged by coverage. A gap before this segment may have been filled since, by a file that
-        // ends with another chain.
+        // Holes and overlaps are judged by coverage. A gap before this segment may have been filled
+        // since, by a file that ends with another chain.
         if link == Some(Break::Forks) && segment.header.gap_from == info.after {
             self.fault(segment, "it does not continue the chain of the one before");
         }
@@ -161,7 +180,13 @@ impl Walk<'_> {
         Ok(())
     }
 
-    fn add_row(&mut self, segment: &Segment, index: u64, row: &[u8], own_chain: &mut ArchiveCursor) {
+    fn add_row(
+        &mut self,
+        segment: &Segment,
+        index: u64,
+        row: &[u8],
+        own_chain: &mut ArchiveCursor,
+    ) {
         let rows: Vec<_> = match decode_row(index, row) {
             Ok((proposed_at_ms, changes)) => archive_rows(index, proposed_at_ms, changes).collect(),
             Err(error) => return self.fault(segment, &error.to_string()),
@@ -171,7 +196,11 @@ impl Walk<'_> {
             return;
         }
         // The base also covers gaps that were filled before it.
-        if let Some(base) = self.report.base.filter(|base| (self.report.mark.index..index).contains(&base.index)) {
+        if let Some(base) = self
+            .report
+            .base
+            .filter(|base| (self.report.mark.index..index).contains(&base.index))
+        {
             self.report.mark = base;
         }
         self.skip_damaged(segment, index - 1);
@@ -186,13 +215,22 @@ impl Walk<'_> {
 
     /// Unreadable blocks up to `upto` enter the chain as a gap.
     fn skip_damaged(&mut self, segment: &Segment, upto: u64) {
-        if let Some(&(_, end)) = segment.coverage().gaps(self.report.mark.index, upto).as_slice().last() {
+        if let Some(&(_, end)) = segment
+            .coverage()
+            .gaps(self.report.mark.index, upto)
+            .as_slice()
+            .last()
+        {
             self.report.mark.skip(end);
         }
     }
 
     /// Where two segments hold the same entries, they must hold the same rows.
-    fn compare_overlap(&mut self, previous: &Arc<Segment>, segment: &Arc<Segment>) -> Result<(), SegmentError> {
+    fn compare_overlap(
+        &mut self,
+        previous: &Arc<Segment>,
+        segment: &Arc<Segment>,
+    ) -> Result<(), SegmentError> {
         let mut after = segment.info.after;
         let upto = previous.info.upto.min(segment.info.upto);
         while after < upto {
@@ -200,7 +238,13 @@ impl Walk<'_> {
             page.read(self.disk, &[previous.clone(), segment.clone()])?;
             after = page.bound();
             if let Err(SegmentError::Conflict(index)) = page.finish() {
-                self.fault(segment, &format!("its row of log index {index} is not that of {}", previous.info.name));
+                self.fault(
+                    segment,
+                    &format!(
+                        "its row of log index {index} is not that of {}",
+                        previous.info.name
+                    ),
+                );
                 break;
             }
         }
@@ -211,7 +255,9 @@ impl Walk<'_> {
         let mut hash = Context::new(&SHA256);
         let end = segment.info.bytes.saturating_sub(FOOTER as u64);
         for at in (0..end).step_by(HASHED_BYTES) {
-            let len = usize::try_from(end - at).unwrap_or(usize::MAX).min(HASHED_BYTES);
+            let len = usize::try_from(end - at)
+                .unwrap_or(usize::MAX)
+                .min(HASHED_BYTES);
             match read(file, at, len) {
                 Ok(bytes) => hash.update(&bytes),
                 Err(error) => {
@@ -228,8 +274,20 @@ impl Walk<'_> {
 
     fn fault(&mut self, segment: &Segment, why: &str) {
         let info = &segment.info;
-        if self.verifier.findings.iter().filter(|known| known.name == info.name).count() < FAULTS_PER_FILE {
-            let fault = SegmentFault { name: info.name.clone(), after: info.after, upto: info.upto, why: why.into() };
+        if self
+            .verifier
+            .findings
+            .iter()
+            .filter(|known| known.name == info.name)
+            .count()
+            < FAULTS_PER_FILE
+        {
+            let fault = SegmentFault {
+                name: info.name.clone(),
+                after: info.after,
+                upto: info.upto,
+                why: why.into(),
+            };
             self.verifier.report(fault);
         }
     }

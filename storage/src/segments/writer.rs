@@ -1,4 +1,5 @@
-//! Writes one segment: temporary file, fdatasync, rename, fsync of the directory. Only then may its rows leave the store.
+//! Writes one segment: temporary file, fdatasync, rename, fsync of the directory. Only then may its
+//! rows leave the store.
 
 use std::path::Path;
 
@@ -8,7 +9,8 @@ use consigner_rules::primitives::ClusterId;
 
 use super::error::SegmentError;
 use super::format::{
-    BLOCK_PLAIN, BlockHeader, DirectoryEntry, Extent, FOOTER, Footer, Header, ROW_BYTES_MAX, append_row, to_u32,
+    BLOCK_PLAIN, BlockHeader, DirectoryEntry, Extent, FOOTER, Footer, Header, ROW_BYTES_MAX,
+    append_row, to_u32,
 };
 use super::info::{SUFFIX, SegmentInfo, name_stem};
 use crate::disk::{Disk, OpenMode, TEMPORARY_EXTENSION};
@@ -32,7 +34,8 @@ pub(crate) struct SegmentWriter<'a> {
 }
 
 impl<'a> SegmentWriter<'a> {
-    /// Starts a segment after `after` that continues the chain `cursor`. Entries in between become a gap in the chain.
+    /// Starts a segment after `after` that continues the chain `cursor`. Entries in between become
+    /// a gap in the chain.
     pub(crate) fn begin(
         disk: &'a dyn Disk,
         dir: &'a Path,
@@ -40,7 +43,11 @@ impl<'a> SegmentWriter<'a> {
         cursor: ArchiveCursor,
         after: u64,
     ) -> Result<Self, SegmentError> {
-        let mut header = Header { cluster_id, before: cursor, gap_from: cursor.index };
+        let mut header = Header {
+            cluster_id,
+            before: cursor,
+            gap_from: cursor.index,
+        };
         header.before.skip(after);
         let temporary = format!("{after:020}.{TEMPORARY_EXTENSION}");
         let dir = Directory::new(disk, dir);
@@ -62,7 +69,11 @@ impl<'a> SegmentWriter<'a> {
     /// Adds the row of a later entry.
     pub(crate) fn add(&mut self, index: u64, row: &[u8]) -> Result<(), SegmentError> {
         if index <= self.info.end.index {
-            return Err(SegmentError::Misplaced { index, after: self.info.end.index, upto: u64::MAX });
+            return Err(SegmentError::Misplaced {
+                index,
+                after: self.info.end.index,
+                upto: u64::MAX,
+            });
         }
         if row.len() > ROW_BYTES_MAX {
             return Err(SegmentError::TooLong(index));
@@ -74,12 +85,18 @@ impl<'a> SegmentWriter<'a> {
         self.extent.last = index;
         self.extent.entries += 1;
         append_row(&mut self.plain, index, row);
-        if self.plain.len() >= BLOCK_PLAIN { self.end_block() } else { Ok(()) }
+        if self.plain.len() >= BLOCK_PLAIN {
+            self.end_block()
+        } else {
+            Ok(())
+        }
     }
 
     /// Ends the segment at `upto` and returns its name. Content and name are durable.
     pub(crate) fn finish(mut self, upto: u64) -> Result<String, SegmentError> {
-        self.write_footer(upto).and_then(|()| self.publish(upto)).inspect_err(|_| self.give_up())
+        self.write_footer(upto)
+            .and_then(|()| self.publish(upto))
+            .inspect_err(|_| self.give_up())
     }
 
     /// Removes the temporary file; if that fails, the next start does it.
@@ -91,14 +108,28 @@ impl<'a> SegmentWriter<'a> {
         self.end_block()?;
         self.info.end.pass(upto);
         let directory_offset = self.file.len;
-        let directory: Vec<u8> = self.directory.iter().flat_map(DirectoryEntry::encode).collect();
+        let directory: Vec<u8> = self
+            .directory
+            .iter()
+            .flat_map(DirectoryEntry::encode)
+            .collect();
         self.write(&directory)?;
         let footer = Footer {
-            info: SegmentInfo { upto: self.info.end.index, bytes: self.file.len + FOOTER as u64, ..self.info.clone() },
+            info: SegmentInfo {
+                upto: self.info.end.index,
+                bytes: self.file.len + FOOTER as u64,
+                ..self.info.clone()
+            },
             blocks: to_u32(self.directory.len()),
             directory_offset,
             directory_crc: crc32fast::hash(&directory),
-            sha256: self.hash.clone().finish().as_ref().try_into().unwrap_or_default(),
+            sha256: self
+                .hash
+                .clone()
+                .finish()
+                .as_ref()
+                .try_into()
+                .unwrap_or_default(),
         };
         let first = self.directory.first().map_or(0, |entry| entry.extent.first);
         let last = self.directory.last().map_or(0, |entry| entry.extent.last);
@@ -106,7 +137,9 @@ impl<'a> SegmentWriter<'a> {
     }
 
     fn publish(&self, upto: u64) -> Result<String, SegmentError> {
-        let name = self.dir.free_name(numbered(&name_stem(self.info.after, upto), SUFFIX))?;
+        let name = self
+            .dir
+            .free_name(numbered(&name_stem(self.info.after, upto), SUFFIX))?;
         if let Err(error) = self.dir.rename(&self.temporary, &name) {
             // The name may not survive a power cut, so nothing may rely on it.
             let _removed = self.dir.remove(&name);
@@ -123,8 +156,16 @@ impl<'a> SegmentWriter<'a> {
         let extent = std::mem::take(&mut self.extent);
         let content = zstd::bulk::compress(&plain, COMPRESSION_LEVEL);
         let content = content.map_err(failed("compressing for", &self.file.path))?;
-        let block = BlockHeader { compressed: content.len(), plain: plain.len(), extent, number: self.directory.len() };
-        self.directory.push(DirectoryEntry { offset: self.file.len, extent });
+        let block = BlockHeader {
+            compressed: content.len(),
+            plain: plain.len(),
+            extent,
+            number: self.directory.len(),
+        };
+        self.directory.push(DirectoryEntry {
+            offset: self.file.len,
+            extent,
+        });
         self.write(&block.encode(&self.header, &content))?;
         self.write(&content)
     }

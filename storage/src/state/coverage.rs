@@ -1,24 +1,27 @@
 //! The log ranges for which this store has every outbox row.
 //!
-//! They are stored beside the rows, because an entry that changed nothing has no row, so a hole cannot be seen. The
-//! newest range is open-ended; a snapshot leaves the older ones behind as islands. In doubt a range shrinks.
+//! They are stored beside the rows, because an entry that changed nothing has no row, so a hole
+//! cannot be seen. The newest range is open-ended; a snapshot leaves the older ones behind as
+//! islands. In doubt a range shrinks.
 
 use super::{StateError, StateStore, failed, keys};
 use crate::segments::Ranges;
 
 impl StateStore {
-    /// The log index after which no row is missing in this store; `None` until [`StateStore::outbox_begins`].
+    /// The log index after which no row is missing in this store; `None` until
+    /// [`StateStore::outbox_begins`].
     pub fn outbox_since(&self) -> Result<Option<u64>, StateError> {
         self.with_db(since)
     }
 
-    /// The entries whose rows are all in this store. The newest range has no end (`u64::MAX`), once it is known.
+    /// The entries whose rows are all in this store. The newest range has no end (`u64::MAX`), once
+    /// it is known.
     pub fn outbox_coverage(&self) -> Result<Ranges, StateError> {
         self.with_db(coverage)
     }
 
-    /// Records that every entry after `applied` gets its rows, unless the coverage is already known, as in a store that
-    /// was carried over whole.
+    /// Records that every entry after `applied` gets its rows, unless the coverage is already
+    /// known, as in a store that was carried over whole.
     pub fn outbox_begins(&self, applied: u64) -> Result<(), StateError> {
         let db = self.lock_rows()?;
         if self.outbox_since()?.is_none() {
@@ -29,7 +32,8 @@ impl StateStore {
         Ok(())
     }
 
-    /// Records durably that the entries `(applied, upto]` have no rows here, because a snapshot replaces them.
+    /// Records durably that the entries `(applied, upto]` have no rows here, because a snapshot
+    /// replaces them.
     pub fn outbox_misses(&self, applied: u64, upto: u64) -> Result<(), StateError> {
         let db = self.lock_rows()?;
         let mut coverage = self.outbox_coverage()?;
@@ -39,7 +43,8 @@ impl StateStore {
         coverage.add(upto.max(applied), u64::MAX);
         write(&db, &coverage)?;
         drop(db);
-        // Durable before the snapshot: a crash in between must not leave the snapshot with the older coverage.
+        // Durable before the snapshot: a crash in between must not leave the snapshot with the
+        // older coverage.
         self.flush_durable()
     }
 }
@@ -55,14 +60,20 @@ pub(super) fn write(db: &sled::Db, coverage: &Ranges) -> Result<(), StateError> 
 fn dropped_islands(coverage: &Ranges) -> u64 {
     let ranges = coverage.as_slice();
     let excess = ranges.len().saturating_sub(ISLANDS_MAX);
-    excess.checked_sub(1).and_then(|last| ranges.get(last)).map_or(0, |&(_, upto)| upto)
+    excess
+        .checked_sub(1)
+        .and_then(|last| ranges.get(last))
+        .map_or(0, |&(_, upto)| upto)
 }
 
-/// The coverage of several merged stores: all islands, and only the latest open-ended range, since an earlier one was
-/// valid only while its store was being written.
+/// The coverage of several merged stores: all islands, and only the latest open-ended range, since
+/// an earlier one was valid only while its store was being written.
 pub(super) fn joined(stores: &[Ranges]) -> Ranges {
     let all = || stores.iter().flat_map(|store| store.as_slice());
-    let since = all().filter(|(_, upto)| *upto == u64::MAX).map(|(after, _)| *after).max();
+    let since = all()
+        .filter(|(_, upto)| *upto == u64::MAX)
+        .map(|(after, _)| *after)
+        .max();
     let mut joined = Ranges::default();
     for &(after, upto) in all().filter(|(_, upto)| *upto < u64::MAX) {
         joined.add(after, upto);
@@ -91,22 +102,31 @@ pub(super) fn coverage(db: &sled::Db) -> Result<Ranges, StateError> {
 /// Reads the start of the open-ended range.
 pub(super) fn since(db: &sled::Db) -> Result<Option<u64>, StateError> {
     let noted = db.get(keys::SINCE).map_err(failed("reading"))?;
-    Ok(noted.and_then(|noted| noted.as_ref().try_into().ok()).map(u64::from_be_bytes))
+    Ok(noted
+        .and_then(|noted| noted.as_ref().try_into().ok())
+        .map(u64::from_be_bytes))
 }
 
 /// Stores the coverage. An older binary reads only the open-ended range, and so claims less.
 pub(super) fn put(batch: &mut sled::Batch, coverage: &Ranges) {
-    let (open, islands): (Vec<_>, Vec<_>) = coverage.as_slice().iter().partition(|&&(_, upto)| upto == u64::MAX);
+    let (open, islands): (Vec<_>, Vec<_>) = coverage
+        .as_slice()
+        .iter()
+        .partition(|&&(_, upto)| upto == u64::MAX);
     match open.first() {
         Some((since, _)) => batch.insert(keys::SINCE, &since.to_be_bytes()),
         None => batch.remove(keys::SINCE),
     }
-    let islands: Vec<u8> =
-        islands.iter().flat_map(|(after, upto)| [after.to_be_bytes(), upto.to_be_bytes()]).flatten().collect();
+    let islands: Vec<u8> = islands
+        .iter()
+        .flat_map(|(after, upto)| [after.to_be_bytes(), upto.to_be_bytes()])
+        .flatten()
+        .collect();
     batch.insert(keys::ISLANDS, islands);
 }
 
-/// Each installed snapshot adds an island, which disappears when its rows are purged or the gap is filled.
+/// Each installed snapshot adds an island, which disappears when its rows are purged or the gap is
+/// filled.
 const ISLANDS_MAX: usize = 1024;
 
 #[cfg(test)]
@@ -121,16 +141,28 @@ mod tests {
         assert_eq!(store.outbox_since().unwrap(), None);
         store.outbox_begins(0).unwrap();
         store.outbox_begins(9).unwrap();
-        assert_eq!(store.outbox_since().unwrap(), Some(0), "known better already");
+        assert_eq!(
+            store.outbox_since().unwrap(),
+            Some(0),
+            "known better already"
+        );
         store.outbox_put(1, b"row").unwrap();
         store.outbox_put(2, b"row").unwrap();
         store.outbox_purge(1).unwrap();
         assert_eq!(store.outbox_since().unwrap(), Some(1));
         store.outbox_misses(2, 40).unwrap();
         assert_eq!(store.outbox_since().unwrap(), Some(40));
-        assert_eq!(store.outbox_coverage().unwrap().as_slice(), [(1, 2), (40, u64::MAX)], "row 2 is an island");
+        assert_eq!(
+            store.outbox_coverage().unwrap().as_slice(),
+            [(1, 2), (40, u64::MAX)],
+            "row 2 is an island"
+        );
         store.outbox_misses(40, 30).unwrap();
-        assert_eq!(store.outbox_since().unwrap(), Some(40), "it is never lowered");
+        assert_eq!(
+            store.outbox_since().unwrap(),
+            Some(40),
+            "it is never lowered"
+        );
         store.close().unwrap();
         let (store, opened) = StateStore::open(dir.path()).unwrap();
         assert!(matches!(opened, Opened::Clean(_)));
@@ -146,14 +178,28 @@ mod tests {
         store.flush_durable().unwrap();
         drop(store);
         let (store, opened) = StateStore::open(dir.path()).unwrap();
-        assert!(matches!(opened, Opened::Rebuild { outbox_rows: 1, .. }), "{opened:?}");
-        assert_eq!(store.outbox_since().unwrap(), Some(3), "every row was carried over");
+        assert!(
+            matches!(opened, Opened::Rebuild { outbox_rows: 1, .. }),
+            "{opened:?}"
+        );
+        assert_eq!(
+            store.outbox_since().unwrap(),
+            Some(3),
+            "every row was carried over"
+        );
         (5..=6).for_each(|index| store.outbox_put(index, b"row").unwrap());
         store.damage_row(5);
         store.flush_durable().unwrap();
         drop(store);
         let (store, opened) = StateStore::open(dir.path()).unwrap();
-        assert!(matches!(opened, Opened::Rebuild { outbox_rows: 2, .. }), "{opened:?}");
-        assert_eq!(store.outbox_coverage().unwrap().as_slice(), [(3, 4), (5, u64::MAX)], "row 5 was left behind");
+        assert!(
+            matches!(opened, Opened::Rebuild { outbox_rows: 2, .. }),
+            "{opened:?}"
+        );
+        assert_eq!(
+            store.outbox_coverage().unwrap().as_slice(),
+            [(3, 4), (5, u64::MAX)],
+            "row 5 was left behind"
+        );
     }
 }

@@ -1,7 +1,8 @@
 //! Takes the records of earlier stops off the disk while the node runs.
 //!
-//! sled leaves removed values in its files for an unknown time, so the outbox moves into a new database. The old one is
-//! set aside for rescue first: after a crash at any step, the next start copies the rows from there.
+//! sled leaves removed values in its files for an unknown time, so the outbox moves into a new
+//! database. The old one is set aside for rescue first: after a crash at any step, the next start
+//! copies the rows from there.
 
 use std::sync::PoisonError;
 
@@ -10,12 +11,16 @@ use super::{StateError, StateStore, failed, keys, sync_tree};
 use crate::disk::{Disk as _, RealDisk};
 
 impl StateStore {
-    /// Replaces the database by one that holds only the outbox, and removes all that were set aside. A running node
-    /// needs no records: a clean stop writes them anew, and any other start rebuilds them.
+    /// Replaces the database by one that holds only the outbox, and removes all that were set
+    /// aside. A running node needs no records: a clean stop writes them anew, and any other start
+    /// rebuilds them.
     ///
     /// Other calls wait meanwhile. After an error the node must stop.
     pub fn erase_records(&self) -> Result<(), StateError> {
-        let _rows_lock = self.rows_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _rows_lock = self
+            .rows_lock
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         let mut current = self.db.write().unwrap_or_else(PoisonError::into_inner);
         let old = current.take().ok_or_else(StateError::closed)?;
         let path = open::sled_dir(&self.dir);
@@ -23,9 +28,12 @@ impl StateStore {
         let outbox = read_outbox(&old)?;
         old.flush().map_err(failed("flushing"))?;
         drop(old);
-        // sled finds its files by path, so a thread that is still at work would write into the new database.
+        // sled finds its files by path, so a thread that is still at work would write into the new
+        // database.
         if !open::wait_until_released(&path) {
-            return Err(StateError("the database stayed locked after it was closed".to_owned()));
+            return Err(StateError(
+                "the database stayed locked after it was closed".to_owned(),
+            ));
         }
         sync_tree(&path).map_err(failed("syncing"))?;
         open::set_aside(&self.dir, RESCUE).map_err(failed("setting the database aside"))?;
@@ -36,7 +44,9 @@ impl StateStore {
         }
         new.flush().map_err(failed("flushing"))?;
         sync_tree(&path).map_err(failed("syncing"))?;
-        RealDisk.sync_dir(&self.dir).map_err(failed("syncing the directory"))?;
+        RealDisk
+            .sync_dir(&self.dir)
+            .map_err(failed("syncing the directory"))?;
 
         open::rescued(&self.dir, 0).map_err(failed("removing the old databases"))?;
         *current = Some(new);
@@ -44,10 +54,15 @@ impl StateStore {
     }
 }
 
-/// The rows and their coverage, as stored. They fit in memory, since rows behind a snapshot move to segment files. The
-/// coverage comes last, so that a copy that is cut short claims no row that it lacks.
+/// The rows and their coverage, as stored. They fit in memory, since rows behind a snapshot move to
+/// segment files. The coverage comes last, so that a copy that is cut short claims no row that it
+/// lacks.
 fn read_outbox(db: &sled::Db) -> Result<Vec<(sled::IVec, sled::IVec)>, StateError> {
     let rows = db.scan_prefix([keys::OUTBOX]);
-    let coverage = db.scan_prefix(keys::ISLANDS).chain(db.scan_prefix(keys::SINCE));
-    rows.chain(coverage).collect::<Result<_, _>>().map_err(failed("reading the outbox"))
+    let coverage = db
+        .scan_prefix(keys::ISLANDS)
+        .chain(db.scan_prefix(keys::SINCE));
+    rows.chain(coverage)
+        .collect::<Result<_, _>>()
+        .map_err(failed("reading the outbox"))
 }

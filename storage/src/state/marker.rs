@@ -1,5 +1,5 @@
-//! The clean-stop marker `clean`, which holds the store's digest. It is removed durably before the first write of a
-//! run.
+//! The clean-stop marker `clean`, which holds the store's digest. It is removed durably before the
+//! first write of a run.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -25,8 +25,12 @@ pub(super) fn read(dir: &Path) -> io::Result<Option<[u8; 32]>> {
         return Ok(None);
     }
     let bytes = disk::read_file(&RealDisk, &path(dir))?;
-    let Some((content, crc)) = bytes.split_last_chunk::<4>() else { return Ok(None) };
-    let digest = content.strip_prefix(&MAGIC).filter(|_| u32::from_le_bytes(*crc) == crc32fast::hash(content));
+    let Some((content, crc)) = bytes.split_last_chunk::<4>() else {
+        return Ok(None);
+    };
+    let digest = content
+        .strip_prefix(&MAGIC)
+        .filter(|_| u32::from_le_bytes(*crc) == crc32fast::hash(content));
     Ok(digest.and_then(|digest| digest.try_into().ok()))
 }
 

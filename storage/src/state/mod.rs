@@ -1,19 +1,20 @@
 //! The outbox, and the state of the last clean stop, in sled.
 //!
-//! A running node writes outbox rows only: the log has every entry, and the records are read only after a clean stop, so
-//! they are written then ([`StateStore::replace_all`]). Opening yields either exactly the content of the last clean
-//! stop, or an empty store that must be rebuilt.
+//! A running node writes outbox rows only: the log has every entry, and the records are read only
+//! after a clean stop, so they are written then ([`StateStore::replace_all`]). Opening yields
+//! either exactly the content of the last clean stop, or an empty store that must be rebuilt.
 //!
 //! ```text
 //! DIR/sled/  the database      DIR/clean  marker of a clean stop      DIR/aside-N/  an untrusted database
 //! DIR/rescue-N/  the same, while its outbox rows are copied
 //! ```
-//! Every unclean stop forces a rebuild: sled's `flush` is not an fsync, and after a power cut sled may silently open at
-//! an older record, which would lower a watermark (S3). Decisions use the verified state in memory, never this store.
-//! Records, meta and digest are opaque; the caller recomputes the digest over [`Loaded::records`].
+//! Every unclean stop forces a rebuild: sled's `flush` is not an fsync, and after a power cut sled
+//! may silently open at an older record, which would lower a watermark (S3). Decisions use the
+//! verified state in memory, never this store. Records, meta and digest are opaque; the caller
+//! recomputes the digest over [`Loaded::records`].
 //!
-//! Outbox rows are stored by log index and carried over into the rebuilt store. Rows that wait long move to segment
-//! files ([`crate::outbox`]).
+//! Outbox rows are stored by log index and carried over into the rebuilt store. Rows that wait long
+//! move to segment files ([`crate::outbox`]).
 
 mod coverage;
 mod erase;
@@ -50,15 +51,17 @@ pub struct Loaded {
 impl fmt::Debug for Loaded {
     /// Records may hold sealed keys: counts only.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Loaded").field("records", &self.records.len()).finish_non_exhaustive()
+        f.debug_struct("Loaded")
+            .field("records", &self.records.len())
+            .finish_non_exhaustive()
     }
 }
 
 /// The result of [`StateStore::open`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Opened {
-    /// The store as it was at the last clean stop (or new and empty). The caller compares the digest with the records
-    /// and calls [`StateStore::set_aside`] when they differ.
+    /// The store as it was at the last clean stop (or new and empty). The caller compares the
+    /// digest with the records and calls [`StateStore::set_aside`] when they differ.
     Clean(Loaded),
     /// The store is empty: rebuild it from snapshot and log.
     Rebuild {
@@ -83,7 +86,8 @@ impl StateError {
 /// The open store. One writer (the state machine); the archive reads the outbox beside it.
 pub struct StateStore {
     dir: PathBuf,
-    /// Locked for writing while [`StateStore::erase_records`] replaces it; `None` if that has failed.
+    /// Locked for writing while [`StateStore::erase_records`] replaces it; `None` if that has
+    /// failed.
     db: RwLock<Option<sled::Db>>,
     outbox_rows: AtomicU64,
     outbox_bytes: AtomicU64,
@@ -109,27 +113,34 @@ impl Deref for LockedDb<'_> {
 
 impl fmt::Debug for StateStore {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("StateStore").field("dir", &self.dir).finish_non_exhaustive()
+        f.debug_struct("StateStore")
+            .field("dir", &self.dir)
+            .finish_non_exhaustive()
     }
 }
 
 impl StateStore {
-    /// Opens or creates the store in `dir`. A store that fails to open, panics, cannot be read in full, or was not
-    /// closed cleanly is set aside (the last two are kept) and replaced by an empty one.
+    /// Opens or creates the store in `dir`. A store that fails to open, panics, cannot be read in
+    /// full, or was not closed cleanly is set aside (the last two are kept) and replaced by an
+    /// empty one.
     pub fn open(dir: &Path) -> Result<(StateStore, Opened), StateError> {
         open::open(dir)
     }
 
-    /// Replaces all records and keeps the outbox rows. It is not atomic, but a crash midway is an unclean stop.
+    /// Replaces all records and keeps the outbox rows. It is not atomic, but a crash midway is an
+    /// unclean stop.
     pub fn replace_all(
         &self,
         records: impl IntoIterator<Item = (Vec<u8>, Vec<u8>)>,
         meta: Vec<u8>,
         digest: [u8; 32],
     ) -> Result<(), StateError> {
-        // The store has most records from the last stop, and reading them costs a tenth of writing them.
-        let mut changes: BTreeMap<_, _> =
-            records.into_iter().map(|(key, value)| (keys::record(&key), Some(value))).collect();
+        // The store has most records from the last stop, and reading them costs a tenth of writing
+        // them.
+        let mut changes: BTreeMap<_, _> = records
+            .into_iter()
+            .map(|(key, value)| (keys::record(&key), Some(value)))
+            .collect();
         let db = self.lock_rows()?;
         for found in db.scan_prefix([keys::RECORD]) {
             let (key, old) = found.map_err(failed("reading"))?;
@@ -148,7 +159,8 @@ impl StateStore {
             .map_err(failed("writing"))?;
             self.limit_queue(bytes)?;
         }
-        // Last and together, so that a database that lost its end does not match the clean-stop marker.
+        // Last and together, so that a database that lost its end does not match the clean-stop
+        // marker.
         let mut batch = sled::Batch::default();
         batch.insert(keys::META, meta);
         batch.insert(keys::DIGEST, &digest);
@@ -156,20 +168,32 @@ impl StateStore {
     }
 
     /// Runs `work` on the database, which is not replaced meanwhile. Calls must not be nested.
-    fn with_db<T>(&self, work: impl FnOnce(&sled::Db) -> Result<T, StateError>) -> Result<T, StateError> {
+    fn with_db<T>(
+        &self,
+        work: impl FnOnce(&sled::Db) -> Result<T, StateError>,
+    ) -> Result<T, StateError> {
         let db = self.db.read().unwrap_or_else(PoisonError::into_inner);
         work(db.as_ref().ok_or_else(StateError::closed)?)
     }
 
-    /// Also keeps scans and batches apart: sled 0.34 can hang when one thread iterates while another writes a batch
-    /// (its issues 1301 and 1412).
+    /// Also keeps scans and batches apart: sled 0.34 can hang when one thread iterates while
+    /// another writes a batch (its issues 1301 and 1412).
     fn lock_rows(&self) -> Result<LockedDb<'_>, StateError> {
-        let rows_lock = self.rows_lock.lock().unwrap_or_else(PoisonError::into_inner);
-        self.with_db(|db| Ok(LockedDb { db: db.clone(), _rows_lock: rows_lock }))
+        let rows_lock = self
+            .rows_lock
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
+        self.with_db(|db| {
+            Ok(LockedDb {
+                db: db.clone(),
+                _rows_lock: rows_lock,
+            })
+        })
     }
 
-    /// Counts a write, and waits for the disk once [`QUEUED_BYTES_MAX`] are queued. sled itself queues without limit,
-    /// so a writer that outruns the disk, as a replay does, would fill the memory.
+    /// Counts a write, and waits for the disk once [`QUEUED_BYTES_MAX`] are queued. sled itself
+    /// queues without limit, so a writer that outruns the disk, as a replay does, would fill the
+    /// memory.
     fn limit_queue(&self, bytes: usize) -> Result<(), StateError> {
         if self.queued.fetch_add(bytes, Ordering::Relaxed) + bytes >= QUEUED_BYTES_MAX {
             self.flush()?;
@@ -182,14 +206,16 @@ impl StateStore {
         self.with_db(|db| db.flush().map(drop).map_err(failed("flushing")))
     }
 
-    /// Makes everything written so far durable: sled's flush, then our own fsyncs, because sled's flush only starts
-    /// the write-back (`sync_file_range`). Called before a snapshot or a log purge.
+    /// Makes everything written so far durable: sled's flush, then our own fsyncs, because sled's
+    /// flush only starts the write-back (`sync_file_range`). Called before a snapshot or a log
+    /// purge.
     pub fn flush_durable(&self) -> Result<(), StateError> {
         self.flush()?;
         self.with_db(|_| sync_tree(&open::sled_dir(&self.dir)).map_err(failed("syncing")))
     }
 
-    /// Makes everything durable and writes the clean-stop marker. After an error the next open rebuilds.
+    /// Makes everything durable and writes the clean-stop marker. After an error the next open
+    /// rebuilds.
     pub fn close(self) -> Result<(), StateError> {
         self.flush_durable()?;
         let digest = self.with_db(open::digest)?;
@@ -208,7 +234,8 @@ impl StateStore {
     }
 }
 
-/// fdatasync of every file below `dir`, then fsync of the directories (sled keeps large values as files of their own).
+/// fdatasync of every file below `dir`, then fsync of the directories (sled keeps large values as
+/// files of their own).
 fn sync_tree(dir: &Path) -> io::Result<()> {
     for name in RealDisk.list(dir)? {
         let path = dir.join(name);

@@ -1,7 +1,7 @@
 //! Opens the store, or sets it aside and starts over.
 //!
-//! sled is opened and read in full under `catch_unwind`: on files torn by a crash it panics more often than it returns
-//! an error.
+//! sled is opened and read in full under `catch_unwind`: on files torn by a crash it panics more
+//! often than it returns an error.
 
 use std::any::Any;
 use std::fs::File;
@@ -22,22 +22,37 @@ pub(super) fn sled_dir(dir: &Path) -> PathBuf {
 
 pub(super) fn open(dir: &Path) -> Result<(StateStore, Opened), StateError> {
     disk::create_dir_durably(&RealDisk, dir).map_err(failed("creating the directory"))?;
-    let found = RealDisk.exists(&sled_dir(dir)).map_err(failed("looking for the database"))?;
+    let found = RealDisk
+        .exists(&sled_dir(dir))
+        .map_err(failed("looking for the database"))?;
     let clean = marker::read(dir).map_err(failed("reading the clean-stop marker"))?;
-    // Removed durably before the first write, so that a crash from here on counts as an unclean stop.
+    // Removed durably before the first write, so that a crash from here on counts as an unclean
+    // stop.
     marker::remove(dir).map_err(failed("removing the clean-stop marker"))?;
     match (found, clean) {
-        (false, None) if numbers(dir, RESCUE).map_err(failed("listing the directory"))?.is_empty() => {
+        (false, None)
+            if numbers(dir, RESCUE)
+                .map_err(failed("listing the directory"))?
+                .is_empty() =>
+        {
             Ok((fresh(dir)?, Opened::Clean(Loaded::default())))
         }
         (false, None) => start_over(dir, "an earlier rebuild was cut off".into(), true),
-        (false, Some(_)) => start_over(dir, "the database is gone although the last stop was clean".into(), false),
+        (false, Some(_)) => start_over(
+            dir,
+            "the database is gone although the last stop was clean".into(),
+            false,
+        ),
         (true, None) => start_over(dir, "the last stop was not clean".into(), true),
         (true, Some(digest)) => match load(dir) {
             Ok((store, loaded)) if loaded.digest == digest => Ok((store, Opened::Clean(loaded))),
             Ok((store, _)) => {
                 drop(store);
-                start_over(dir, "the database is not at the state of the last clean stop".into(), true)
+                start_over(
+                    dir,
+                    "the database is not at the state of the last clean stop".into(),
+                    true,
+                )
             }
             Err(StateError(reason)) => start_over(dir, reason, false),
         },
@@ -55,24 +70,36 @@ fn load(dir: &Path) -> Result<(StateStore, Loaded), StateError> {
 
 /// Runs `work` on sled's files, turning a panic into an error.
 fn supervised<T>(work: impl FnOnce() -> Result<T, StateError>) -> Result<T, StateError> {
-    panic::catch_unwind(AssertUnwindSafe(work))
-        .unwrap_or_else(|panic| Err(StateError(format!("sled panicked: {}", panic_text(&*panic)))))
+    panic::catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
+        Err(StateError(format!(
+            "sled panicked: {}",
+            panic_text(&*panic)
+        )))
+    })
 }
 
 fn panic_text(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<&str>().copied();
-    text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("without a message")
+    text.or_else(|| panic.downcast_ref::<String>().map(String::as_str))
+        .unwrap_or("without a message")
 }
 
 fn open_sled(path: &Path) -> Result<sled::Db, StateError> {
     // If the lock stays, opening says so.
     wait_until_released(path);
-    sled::Config::new().path(path).cache_capacity(CACHE_BYTES).open().map_err(failed("opening"))
+    sled::Config::new()
+        .path(path)
+        .cache_capacity(CACHE_BYTES)
+        .open()
+        .map_err(failed("opening"))
 }
 
-/// sled's threads keep its file locked for a moment after the database is dropped. Returns whether they let go in time.
+/// sled's threads keep its file locked for a moment after the database is dropped. Returns whether
+/// they let go in time.
 pub(super) fn wait_until_released(path: &Path) -> bool {
-    let Ok(file) = File::open(path.join("db")) else { return true };
+    let Ok(file) = File::open(path.join("db")) else {
+        return true;
+    };
     let (released, wait) = mpsc::channel();
     // Locking has no deadline of its own.
     std::thread::spawn(move || released.send(file.lock().and_then(|()| file.unlock())).ok());
@@ -82,9 +109,13 @@ pub(super) fn wait_until_released(path: &Path) -> bool {
 fn read_all(db: &sled::Db) -> Result<Loaded, StateError> {
     let get = |key: &[u8]| db.get(key).map_err(failed("reading"));
     if get(keys::FORMAT)?.is_none_or(|version| version.as_ref() != keys::VERSION.to_le_bytes()) {
-        return Err(StateError("the format version is missing or unknown".to_owned()));
+        return Err(StateError(
+            "the format version is missing or unknown".to_owned(),
+        ));
     }
-    let meta = get(keys::META)?.map(|meta| meta.to_vec()).unwrap_or_default();
+    let meta = get(keys::META)?
+        .map(|meta| meta.to_vec())
+        .unwrap_or_default();
     let digest = digest(db)?;
     let mut records = Vec::new();
     for item in db.scan_prefix([keys::RECORD]) {
@@ -92,12 +123,18 @@ fn read_all(db: &sled::Db) -> Result<Loaded, StateError> {
         records.push((key.get(1..).unwrap_or_default().to_vec(), value.to_vec()));
         Phase::StateStore.step();
     }
-    Ok(Loaded { records, meta, digest })
+    Ok(Loaded {
+        records,
+        meta,
+        digest,
+    })
 }
 
 pub(super) fn digest(db: &sled::Db) -> Result<[u8; 32], StateError> {
     let stored = db.get(keys::DIGEST).map_err(failed("reading"))?;
-    Ok(stored.and_then(|digest| digest.as_ref().try_into().ok()).unwrap_or_default())
+    Ok(stored
+        .and_then(|digest| digest.as_ref().try_into().ok())
+        .unwrap_or_default())
 }
 
 fn store(dir: &Path, db: sled::Db) -> Result<StateStore, StateError> {
@@ -106,7 +143,14 @@ fn store(dir: &Path, db: sled::Db) -> Result<StateStore, StateError> {
     let outbox_bytes = AtomicU64::new(bytes);
     let queued = AtomicUsize::new(0);
     let db = RwLock::new(Some(db));
-    Ok(StateStore { dir: dir.to_path_buf(), db, outbox_rows, outbox_bytes, queued, rows_lock: Mutex::default() })
+    Ok(StateStore {
+        dir: dir.to_path_buf(),
+        db,
+        outbox_rows,
+        outbox_bytes,
+        queued,
+        rows_lock: Mutex::default(),
+    })
 }
 
 /// Creates an empty store.
@@ -116,17 +160,25 @@ fn fresh(dir: &Path) -> Result<StateStore, StateError> {
 
 pub(super) fn create_db(dir: &Path) -> Result<sled::Db, StateError> {
     let db = open_sled(&sled_dir(dir))?;
-    db.insert(keys::FORMAT, &keys::VERSION.to_le_bytes()).map_err(failed("writing"))?;
+    db.insert(keys::FORMAT, &keys::VERSION.to_le_bytes())
+        .map_err(failed("writing"))?;
     Ok(db)
 }
 
-/// Moves the old store aside and starts with an empty one; with `salvage`, copies the outbox if it can be read.
+/// Moves the old store aside and starts with an empty one; with `salvage`, copies the outbox if it
+/// can be read.
 ///
-/// Outbox rows of purged log entries exist nowhere else on this node. So the old store keeps its `rescue-` name until
-/// its rows are durable in the new one, and after a kill the next start copies them again.
-pub(super) fn start_over(dir: &Path, reason: String, salvage: bool) -> Result<(StateStore, Opened), StateError> {
+/// Outbox rows of purged log entries exist nowhere else on this node. So the old store keeps its
+/// `rescue-` name until its rows are durable in the new one, and after a kill the next start copies
+/// them again.
+pub(super) fn start_over(
+    dir: &Path,
+    reason: String,
+    salvage: bool,
+) -> Result<(StateStore, Opened), StateError> {
     tracing::warn!(reason, dir = %dir.display(), "the state store is set aside and rebuilt from snapshot and log");
-    set_aside(dir, if salvage { RESCUE } else { ASIDE }).map_err(failed("setting the database aside"))?;
+    set_aside(dir, if salvage { RESCUE } else { ASIDE })
+        .map_err(failed("setting the database aside"))?;
     let store = fresh(dir)?;
     let mut outbox_rows = 0;
     let mut whole = true;
@@ -141,7 +193,10 @@ pub(super) fn start_over(dir: &Path, reason: String, salvage: bool) -> Result<(S
             }
             Err(StateError(reason)) => {
                 whole = false;
-                tracing::error!(reason, "the outbox of an old state store could not be read in full");
+                tracing::error!(
+                    reason,
+                    "the outbox of an old state store could not be read in full"
+                );
             }
         }
     }
@@ -149,14 +204,25 @@ pub(super) fn start_over(dir: &Path, reason: String, salvage: bool) -> Result<(S
         store.with_db(|db| coverage::write(db, &coverage::joined(&known)))?;
     }
     store.flush_durable()?;
-    RealDisk.sync_dir(dir).map_err(failed("syncing the directory"))?;
+    RealDisk
+        .sync_dir(dir)
+        .map_err(failed("syncing the directory"))?;
     rescued(dir, ASIDES_KEPT).map_err(failed("renaming what was set aside"))?;
-    Ok((store, Opened::Rebuild { reason, outbox_rows }))
+    Ok((
+        store,
+        Opened::Rebuild {
+            reason,
+            outbox_rows,
+        },
+    ))
 }
 
 pub(super) fn set_aside(dir: &Path, name: &str) -> io::Result<()> {
     if RealDisk.exists(&sled_dir(dir))? {
-        let last = numbers(dir, ASIDE)?.into_iter().chain(numbers(dir, RESCUE)?).max();
+        let last = numbers(dir, ASIDE)?
+            .into_iter()
+            .chain(numbers(dir, RESCUE)?)
+            .max();
         let number = last.map_or(1, |last| last.saturating_add(1));
         RealDisk.rename(&sled_dir(dir), &numbered(dir, name, number))?;
         RealDisk.sync_dir(dir)?;
@@ -167,7 +233,10 @@ pub(super) fn set_aside(dir: &Path, name: &str) -> io::Result<()> {
 /// Renames rescued stores, which are now only evidence, and removes all but the newest `kept`.
 pub(super) fn rescued(dir: &Path, kept: usize) -> io::Result<()> {
     for number in numbers(dir, RESCUE)? {
-        RealDisk.rename(&numbered(dir, RESCUE, number), &numbered(dir, ASIDE, number))?;
+        RealDisk.rename(
+            &numbered(dir, RESCUE, number),
+            &numbered(dir, ASIDE, number),
+        )?;
     }
     // A half-removed store must not come back from a crash as one that is still to be rescued.
     RealDisk.sync_dir(dir)?;
@@ -180,8 +249,11 @@ pub(super) fn rescued(dir: &Path, kept: usize) -> io::Result<()> {
 }
 
 fn numbers(dir: &Path, name: &str) -> io::Result<Vec<u64>> {
-    let mut numbers: Vec<u64> =
-        RealDisk.list(dir)?.iter().filter_map(|entry| entry.strip_prefix(name)?.parse().ok()).collect();
+    let mut numbers: Vec<u64> = RealDisk
+        .list(dir)?
+        .iter()
+        .filter_map(|entry| entry.strip_prefix(name)?.parse().ok())
+        .collect();
     numbers.sort_unstable();
     Ok(numbers)
 }
@@ -190,8 +262,8 @@ fn numbered(dir: &Path, name: &str, number: u64) -> PathBuf {
     dir.join(format!("{name}{number}"))
 }
 
-/// sled's default is 1 GiB. The state is in our own memory and outbox rows are read once, so a larger cache would only
-/// grow the process.
+/// sled's default is 1 GiB. The state is in our own memory and outbox rows are read once, so a
+/// larger cache would only grow the process.
 const CACHE_BYTES: u64 = 16 * 1024 * 1024;
 /// Long enough for a last write to a slow disk.
 const RELEASE_DEADLINE: Duration = Duration::from_secs(5);

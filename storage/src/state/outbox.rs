@@ -15,15 +15,20 @@ impl StateStore {
         for item in db.range(keys::row(from)..=keys::row(u64::MAX)).take(max) {
             let (key, value) = item.map_err(failed("reading the outbox"))?;
             let index = keys::row_index(&key).unwrap_or_default();
-            let row =
-                keys::decode_row(index, &value).ok_or_else(|| StateError(format!("outbox row {index} is damaged")))?;
+            let row = keys::decode_row(index, &value)
+                .ok_or_else(|| StateError(format!("outbox row {index} is damaged")))?;
             rows.push((index, row.to_vec()));
         }
         Ok(rows)
     }
 
     /// Up to `max` rows of the entries `(after, upto]`, in log order; `None` for a damaged row.
-    pub fn outbox_scan(&self, after: u64, upto: u64, max: usize) -> Result<Vec<FoundRow>, StateError> {
+    pub fn outbox_scan(
+        &self,
+        after: u64,
+        upto: u64,
+        max: usize,
+    ) -> Result<Vec<FoundRow>, StateError> {
         let mut rows = Vec::new();
         if after >= upto {
             return Ok(rows);
@@ -57,7 +62,9 @@ impl StateStore {
     pub fn outbox_last(&self) -> Result<Option<(u64, Vec<u8>)>, StateError> {
         let db = self.lock_rows()?;
         let last = db.range(keys::row(0)..=keys::row(u64::MAX)).next_back();
-        let Some((key, value)) = last.transpose().map_err(failed("reading the outbox"))? else { return Ok(None) };
+        let Some((key, value)) = last.transpose().map_err(failed("reading the outbox"))? else {
+            return Ok(None);
+        };
         let index = keys::row_index(&key).unwrap_or_default();
         Ok(keys::decode_row(index, &value).map(|row| (index, row.to_vec())))
     }
@@ -67,9 +74,14 @@ impl StateStore {
         self.remove_rows(0, upto, &BTreeSet::new())
     }
 
-    /// Removes the rows of the entries `(after, upto]`, except `kept`, once a segment holds them durably. The coverage
-    /// shrinks with the first batch.
-    pub fn outbox_take_spilled(&self, after: u64, upto: u64, kept: &BTreeSet<u64>) -> Result<(), StateError> {
+    /// Removes the rows of the entries `(after, upto]`, except `kept`, once a segment holds them
+    /// durably. The coverage shrinks with the first batch.
+    pub fn outbox_take_spilled(
+        &self,
+        after: u64,
+        upto: u64,
+        kept: &BTreeSet<u64>,
+    ) -> Result<(), StateError> {
         self.remove_rows(after, upto, kept)
     }
 
@@ -82,7 +94,10 @@ impl StateStore {
             let mut rows = 0;
             let mut bytes = 0;
             let mut last = None;
-            for item in db.range(keys::row(from + 1)..=keys::row(upto)).take(PURGE_ROWS) {
+            for item in db
+                .range(keys::row(from + 1)..=keys::row(upto))
+                .take(PURGE_ROWS)
+            {
                 let (key, value) = item.map_err(failed("reading the outbox"))?;
                 last = keys::row_index(&key);
                 if last.is_some_and(|index| kept.contains(&index)) {
@@ -101,7 +116,8 @@ impl StateStore {
                 }
                 coverage::put(&mut batch, &coverage);
             }
-            db.apply_batch(batch).map_err(failed("purging the outbox"))?;
+            db.apply_batch(batch)
+                .map_err(failed("purging the outbox"))?;
             self.outbox_rows.fetch_sub(rows, Ordering::Relaxed);
             self.outbox_bytes.fetch_sub(bytes, Ordering::Relaxed);
             let Some(last) = last else { return Ok(()) };
@@ -120,17 +136,22 @@ impl StateStore {
         self.outbox_bytes.load(Ordering::Relaxed)
     }
 
-    /// Writes the row of an entry, which may exist already: a rebuild writes the same rows again. It is durable with the
-    /// next [`StateStore::flush_durable`]. After an error the store is lost and the node must stop.
+    /// Writes the row of an entry, which may exist already: a rebuild writes the same rows again.
+    /// It is durable with the next [`StateStore::flush_durable`]. After an error the store is lost
+    /// and the node must stop.
     pub fn outbox_put(&self, index: u64, row: &[u8]) -> Result<(), StateError> {
         let value = keys::encode_row(index, row);
         let bytes = value.len();
         // The row must not be spilled between the write and the count.
         let db = self.lock_rows()?;
-        let replaced = db.insert(keys::row(index), value).map_err(failed("writing"))?;
+        let replaced = db
+            .insert(keys::row(index), value)
+            .map_err(failed("writing"))?;
         self.outbox_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         match replaced {
-            Some(replaced) => self.outbox_bytes.fetch_sub(replaced.len() as u64, Ordering::Relaxed),
+            Some(replaced) => self
+                .outbox_bytes
+                .fetch_sub(replaced.len() as u64, Ordering::Relaxed),
             None => self.outbox_rows.fetch_add(1, Ordering::Relaxed),
         };
         drop(db);
@@ -164,7 +185,8 @@ pub(super) struct Copied {
     pub(super) coverage: Ranges,
 }
 
-/// Copies the intact rows of an old store into a new one. Damaged rows are removed from the coverage.
+/// Copies the intact rows of an old store into a new one. Damaged rows are removed from the
+/// coverage.
 pub(super) fn copy(old: &sled::Db, new: &StateStore) -> Result<Copied, StateError> {
     let mut rows = 0;
     let mut whole = true;
@@ -174,7 +196,9 @@ pub(super) fn copy(old: &sled::Db, new: &StateStore) -> Result<Copied, StateErro
         Phase::StateStore.step();
         let Some(index) = keys::row_index(&key) else {
             whole = false;
-            tracing::error!("a key of the old state store's outbox is damaged: whose row it was is not known");
+            tracing::error!(
+                "a key of the old state store's outbox is damaged: whose row it was is not known"
+            );
             continue;
         };
         match keys::decode_row(index, &value) {
@@ -184,18 +208,27 @@ pub(super) fn copy(old: &sled::Db, new: &StateStore) -> Result<Copied, StateErro
             }
             None => {
                 coverage.remove(index.saturating_sub(1), index);
-                tracing::error!(index, "an outbox row of the old state store is damaged and left behind");
+                tracing::error!(
+                    index,
+                    "an outbox row of the old state store is damaged and left behind"
+                );
             }
         }
     }
-    Ok(Copied { rows, whole, coverage })
+    Ok(Copied {
+        rows,
+        whole,
+        coverage,
+    })
 }
 
-/// Rows that may wait in sled's queue, however small: each may make sled write its whole leaf again.
+/// Rows that may wait in sled's queue, however small: each may make sled write its whole leaf
+/// again.
 const QUEUED_ROWS_MAX: usize = 512;
 /// Rows that are read while the state machine waits: well below a millisecond.
 const SCAN_ROWS: usize = 512;
-/// Rows per batch when purging: bounds what sled holds at once, and how long the state machine waits.
+/// Rows per batch when purging: bounds what sled holds at once, and how long the state machine
+/// waits.
 const PURGE_ROWS: usize = 1024;
 /// Bytes read at once: a row may be a quarter of a megabyte.
 const SCAN_BYTES_MAX: usize = 16 * 1024 * 1024;
@@ -204,7 +237,10 @@ const SCAN_BYTES_MAX: usize = 16 * 1024 * 1024;
 impl StateStore {
     /// Corrupts a row.
     pub(crate) fn damage_row(&self, index: u64) {
-        assert!(self.lock_rows().is_ok_and(|db| db.insert(keys::row(index), b"damaged".as_slice()).is_ok()));
+        assert!(
+            self.lock_rows()
+                .is_ok_and(|db| db.insert(keys::row(index), b"damaged".as_slice()).is_ok())
+        );
     }
 }
 
@@ -217,7 +253,11 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (mut store, _) = StateStore::open(dir.path()).unwrap();
         // Without its timer sled writes only when it is told to, or when a buffer is full.
-        let db = sled::Config::new().path(dir.path().join("idle")).flush_every_ms(None).open().unwrap();
+        let db = sled::Config::new()
+            .path(dir.path().join("idle"))
+            .flush_every_ms(None)
+            .open()
+            .unwrap();
         store.db = Some(db.clone()).into();
         let mut index = 0;
         let mut queued_after = |rows: usize| {
@@ -229,6 +269,9 @@ mod tests {
         };
         let after_more = queued_after(QUEUED_ROWS_MAX + 20);
         let after_fewer = queued_after(QUEUED_ROWS_MAX / 2);
-        assert!(after_more < after_fewer, "{after_more} bytes, against {after_fewer} of half as many rows");
+        assert!(
+            after_more < after_fewer,
+            "{after_more} bytes, against {after_fewer} of half as many rows"
+        );
     }
 }

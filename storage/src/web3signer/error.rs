@@ -13,29 +13,42 @@ pub struct Web3SignerError {
 }
 
 impl Web3SignerError {
-    /// Whether the same call may succeed a moment later: after a timeout, a failover, or a lock that was held.
+    /// Whether the same call may succeed a moment later: after a timeout, a failover, or a lock
+    /// that was held.
     #[must_use]
     pub const fn may_pass(&self) -> bool {
         self.may_pass
     }
 
     pub(super) fn permanent(message: impl Into<String>) -> Self {
-        Self { message: message.into(), may_pass: false }
+        Self {
+            message: message.into(),
+            may_pass: false,
+        }
     }
 
     pub(super) fn transient(message: impl Into<String>) -> Self {
-        Self { message: message.into(), may_pass: true }
+        Self {
+            message: message.into(),
+            may_pass: true,
+        }
     }
 
     pub(super) fn deadline(limit: Duration) -> Self {
-        Self::transient(format!("the database did not answer everything within {} s", limit.as_secs()))
+        Self::transient(format!(
+            "the database did not answer everything within {} s",
+            limit.as_secs()
+        ))
     }
 
     pub(super) fn driver(message: &str, cause: &tokio_postgres::Error) -> Self {
         // SQLSTATE classes: connection, rollback, resources, object in use, operator intervention.
         let class = cause.code().and_then(|state| state.code().get(..2));
         let may_pass = class.is_none_or(|class| ["08", "40", "53", "55", "57"].contains(&class));
-        Self { message: format!("{message}: {}", one_line(cause)), may_pass }
+        Self {
+            message: format!("{message}: {}", one_line(cause)),
+            may_pass,
+        }
     }
 }
 

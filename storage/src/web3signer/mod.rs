@@ -1,7 +1,9 @@
-//! Web3Signer's slashing-protection database (Postgres, schema version 12), for migrating from it and back to it.
+//! Web3Signer's slashing-protection database (Postgres, schema version 12), for migrating from it
+//! and back to it.
 //!
-//! [`read()`] takes one snapshot and reduces each validator's history, low watermarks included, to its maxima. Only
-//! [`moves`] writes to it. Other schema versions are refused, because they give the same tables other meanings.
+//! [`read()`] takes one snapshot and reduces each validator's history, low watermarks included, to
+//! its maxima. Only [`moves`] writes to it. Other schema versions are refused, because they give
+//! the same tables other meanings.
 
 mod error;
 pub mod moves;
@@ -26,7 +28,8 @@ const CONNECT_DEADLINE: Duration = Duration::from_secs(30);
 
 /// Where the database is and how it is reached.
 pub struct Web3SignerDb {
-    /// `postgres://USER@HOST:PORT/DATABASE`, without a password, which would show in the process list.
+    /// `postgres://USER@HOST:PORT/DATABASE`, without a password, which would show in the process
+    /// list.
     pub url: String,
     /// The password, if the server asks for one.
     pub password: PasswordSource,
@@ -68,10 +71,13 @@ pub struct SignerValidator {
     pub history: Option<HistoryImport>,
 }
 
-/// Reads everything. Rows that are not understood are no error, but listed in [`SignerRecords::unreadable`].
+/// Reads everything. Rows that are not understood are no error, but listed in
+/// [`SignerRecords::unreadable`].
 pub async fn read(db: &Web3SignerDb) -> Result<SignerRecords, Web3SignerError> {
     let reading = async { read::all(&mut connect(db).await?.client, db.deadline).await };
-    tokio::time::timeout(db.deadline, reading).await.map_err(|_| Web3SignerError::deadline(db.deadline))?
+    tokio::time::timeout(db.deadline, reading)
+        .await
+        .map_err(|_| Web3SignerError::deadline(db.deadline))?
 }
 
 async fn connect(db: &Web3SignerDb) -> Result<Session, Web3SignerError> {
@@ -84,15 +90,27 @@ async fn connect(db: &Web3SignerDb) -> Result<Session, Web3SignerError> {
         deadline: db.deadline.min(CONNECT_DEADLINE),
         writable: false,
     };
-    postgres::connect(&target).await.map_err(|fault| match fault {
-        ConnectFault::Url(why) => Web3SignerError::permanent(format!("the database URL is not usable: {why}")),
-        ConnectFault::File { path, problem } => Web3SignerError::permanent(format!("{}: {problem}", path.display())),
-        ConnectFault::Password(why) => Web3SignerError::permanent(format!("the password cannot be used: {why}")),
-        ConnectFault::Connect(cause) | ConnectFault::ReadOnly(cause) => {
-            let why = postgres::certificate_problem(&cause).map(|why| format!(": {why}")).unwrap_or_default();
-            Web3SignerError::driver(&format!("cannot connect to the database{why}"), &cause)
-        }
-        ConnectFault::Lookup(why) => Web3SignerError::transient(format!("cannot connect to the database: {why}")),
-        ConnectFault::Silent(limit) => Web3SignerError::deadline(limit),
-    })
+    postgres::connect(&target)
+        .await
+        .map_err(|fault| match fault {
+            ConnectFault::Url(why) => {
+                Web3SignerError::permanent(format!("the database URL is not usable: {why}"))
+            }
+            ConnectFault::File { path, problem } => {
+                Web3SignerError::permanent(format!("{}: {problem}", path.display()))
+            }
+            ConnectFault::Password(why) => {
+                Web3SignerError::permanent(format!("the password cannot be used: {why}"))
+            }
+            ConnectFault::Connect(cause) | ConnectFault::ReadOnly(cause) => {
+                let why = postgres::certificate_problem(&cause)
+                    .map(|why| format!(": {why}"))
+                    .unwrap_or_default();
+                Web3SignerError::driver(&format!("cannot connect to the database{why}"), &cause)
+            }
+            ConnectFault::Lookup(why) => {
+                Web3SignerError::transient(format!("cannot connect to the database: {why}"))
+            }
+            ConnectFault::Silent(limit) => Web3SignerError::deadline(limit),
+        })
 }

@@ -1,8 +1,8 @@
 //! Moves validators between Web3Signer and a cluster, one database transaction per step.
 //!
-//! Web3Signer signs in a transaction that takes the validator's advisory locks and then reads `enabled`. Taking the
-//! same locks therefore shows everything signed so far, and a change of `enabled` holds for every later signature. An
-//! unfinished move has a row in `consigner_moves`.
+//! Web3Signer signs in a transaction that takes the validator's advisory locks and then reads
+//! `enabled`. Taking the same locks therefore shows everything signed so far, and a change of
+//! `enabled` holds for every later signature. An unfinished move has a row in `consigner_moves`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,12 +25,14 @@ SET LOCAL statement_timeout = '20s';
 SET LOCAL idle_in_transaction_session_timeout = '20s';
 SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') IN ('off', 'local')";
 
-/// `cluster`: the cluster that the validator moves to or from. `off_since`: since when it may be without a signer; null
-/// once the cluster has it. `asked_at`: when the cluster was last asked to import it.
+/// `cluster`: the cluster that the validator moves to or from. `off_since`: since when it may be
+/// without a signer; null once the cluster has it. `asked_at`: when the cluster was last asked to
+/// import it.
 const CREATE: &str = "CREATE TABLE consigner_moves (validator_id integer PRIMARY KEY, cluster text NOT NULL, \
                       off_since timestamptz, asked_at timestamptz)";
 
-/// The statements that would give the role the rights it lacks. A move must not fail halfway for lack of a right.
+/// The statements that would give the role the rights it lacks. A move must not fail halfway for
+/// lack of a right.
 const MISSING_GRANTS: &str = "
 SELECT quote_ident(current_user), string_agg(statement, '; ' ORDER BY position) FROM (
     SELECT 1 AS position, $2::text AS statement
@@ -52,10 +54,9 @@ SELECT quote_ident(current_user), string_agg(statement, '; ' ORDER BY position) 
     WHERE $1 AND NOT has_sequence_privilege(sequence, 'USAGE')
 ) AS lacking HAVING count(*) > 0";
 
-/// Seconds for which a request to import the validator may still reach the cluster. A node works on one for ten minutes
-/// at most.
-const ARRIVES: &str =
-    "greatest(0, coalesce(extract(epoch FROM asked_at + interval '10 minutes' - clock_timestamp()), 0))::float8";
+/// Seconds for which a request to import the validator may still reach the cluster. A node works on
+/// one for ten minutes at most.
+const ARRIVES: &str = "greatest(0, coalesce(extract(epoch FROM asked_at + interval '10 minutes' - clock_timestamp()), 0))::float8";
 
 /// Seconds since the validator was taken from its signer; null once the cluster has it.
 const OFF_FOR: &str = "extract(epoch FROM clock_timestamp() - off_since)::float8";
@@ -76,7 +77,8 @@ INSERT INTO consigner_moves (validator_id, cluster, off_since)
 SELECT id, $2, clock_timestamp() FROM validators WHERE id = ANY($1)
 ON CONFLICT (validator_id) DO UPDATE SET cluster = excluded.cluster, off_since = excluded.off_since";
 
-/// Web3Signer refuses anything below a low watermark, but at the watermark only if a signed row exists there.
+/// Web3Signer refuses anything below a low watermark, but at the watermark only if a signed row
+/// exists there.
 const RAISE: &str = "
 WITH signed AS (
     SELECT v.id, given.slot::numeric AS slot, given.block, given.source::numeric AS source,
@@ -113,7 +115,8 @@ pub struct Move {
 pub struct Finished {
     /// For how long each was without a signer.
     pub without_signer: BTreeMap<PublicKey, Duration>,
-    /// Validators that Web3Signer signs for again: somebody enabled them meanwhile, or the database lost the change.
+    /// Validators that Web3Signer signs for again: somebody enabled them meanwhile, or the database
+    /// lost the change.
     pub doubled: Vec<PublicKey>,
 }
 
@@ -138,7 +141,10 @@ pub enum Way {
 }
 
 /// The recorded moves. Fails if the role lacks a right that moving this way needs.
-pub async fn known(db: &Web3SignerDb, way: Way) -> Result<BTreeMap<PublicKey, Move>, Web3SignerError> {
+pub async fn known(
+    db: &Web3SignerDb,
+    way: Way,
+) -> Result<BTreeMap<PublicKey, Move>, Web3SignerError> {
     step(db, async |transaction: &Transaction<'_>| {
         if read::value(transaction, "the session's mode", "SELECT current_setting('transaction_read_only')::bool").await? {
             return Err(Web3SignerError::permanent(
@@ -172,37 +178,60 @@ pub async fn known(db: &Web3SignerDb, way: Way) -> Result<BTreeMap<PublicKey, Mo
 /// Switches validators off, and reads what they have signed until then.
 ///
 /// Validators with an unfinished earlier move are returned again, so the call can be repeated.
-pub async fn switch_off(db: &Web3SignerDb, cluster: &str, keys: &[PublicKey]) -> Result<SwitchedOff, Web3SignerError> {
+pub async fn switch_off(
+    db: &Web3SignerDb,
+    cluster: &str,
+    keys: &[PublicKey],
+) -> Result<SwitchedOff, Web3SignerError> {
     step(db, async |transaction: &Transaction<'_>| {
         ensure_table(transaction).await?;
         let ids = lock(transaction, keys).await?;
-        transaction.execute(SWITCH_OFF, &[&ids, &cluster]).await.map_err(failed("switching validators off"))?;
+        transaction
+            .execute(SWITCH_OFF, &[&ids, &cluster])
+            .await
+            .map_err(failed("switching validators off"))?;
         let sql = format!(
             "SELECT validator_id, {ARRIVES} > 0 FROM consigner_moves
              WHERE validator_id = ANY($1) AND cluster = $2 AND off_since IS NOT NULL"
         );
-        let rows = transaction.query(sql.as_str(), &[&ids, &cluster]).await.map_err(reading("the moves"))?;
+        let rows = transaction
+            .query(sql.as_str(), &[&ids, &cluster])
+            .await
+            .map_err(reading("the moves"))?;
         let moving = column::<i32>(&rows, 0)?;
         let import_arrives = column::<bool>(&rows, 1)?.contains(&true);
         // The locks are held: every signature is committed, and no new one is made.
         let (root, _) = read::metadata(transaction).await?;
         let (found, unreadable) = read::validators(transaction, Some(&moving)).await?;
         if let Some(why) = unreadable.into_iter().next() {
-            return Err(Web3SignerError::permanent(format!("{why}: nothing was changed")));
+            return Err(Web3SignerError::permanent(format!(
+                "{why}: nothing was changed"
+            )));
         }
         let validators = found.iter().map(|validator| validator.public_key).collect();
-        let histories: Vec<HistoryImport> = found.into_iter().filter_map(|validator| validator.history).collect();
+        let histories: Vec<HistoryImport> = found
+            .into_iter()
+            .filter_map(|validator| validator.history)
+            .collect();
         if root.is_none() && !histories.is_empty() {
             return Err(Web3SignerError::permanent(read::NO_ROOT));
         }
-        Ok(SwitchedOff { validators, histories, import_arrives })
+        Ok(SwitchedOff {
+            validators,
+            histories,
+            import_arrives,
+        })
     })
     .await
 }
 
-/// Notes that the cluster is about to be asked to take validators. Only those returned may be sent to it: the
-/// others were switched on again meanwhile.
-pub async fn ask(db: &Web3SignerDb, cluster: &str, keys: &[PublicKey]) -> Result<Vec<PublicKey>, Web3SignerError> {
+/// Notes that the cluster is about to be asked to take validators. Only those returned may be sent
+/// to it: the others were switched on again meanwhile.
+pub async fn ask(
+    db: &Web3SignerDb,
+    cluster: &str,
+    keys: &[PublicKey],
+) -> Result<Vec<PublicKey>, Web3SignerError> {
     step(db, async |transaction: &Transaction<'_>| {
         let rows = transaction
             .query(ASK, &[&key_bytes(keys), &cluster])
@@ -216,30 +245,46 @@ pub async fn ask(db: &Web3SignerDb, cluster: &str, keys: &[PublicKey]) -> Result
 /// Ends the moves of validators that the cluster has imported.
 ///
 /// `import_arrives`: an unanswered request may still import them, and a move back must wait for it.
-pub async fn finish(db: &Web3SignerDb, keys: &[PublicKey], import_arrives: bool) -> Result<Finished, Web3SignerError> {
+pub async fn finish(
+    db: &Web3SignerDb,
+    keys: &[PublicKey],
+    import_arrives: bool,
+) -> Result<Finished, Web3SignerError> {
     step(db, async |transaction: &Transaction<'_>| {
         let ids = ids(transaction, keys).await?;
         let sql = format!(
             "SELECT public_key, {OFF_FOR} FROM consigner_moves JOIN validators ON id = validator_id
              WHERE id = ANY($1) AND off_since IS NOT NULL"
         );
-        let rows = transaction.query(sql.as_str(), &[&ids]).await.map_err(reading("the moves"))?;
+        let rows = transaction
+            .query(sql.as_str(), &[&ids])
+            .await
+            .map_err(reading("the moves"))?;
         let end = if import_arrives {
             "UPDATE consigner_moves SET off_since = NULL WHERE validator_id = ANY($1)"
         } else {
             "DELETE FROM consigner_moves WHERE validator_id = ANY($1)"
         };
-        transaction.execute(end, &[&ids]).await.map_err(failed("ending the moves"))?;
+        transaction
+            .execute(end, &[&ids])
+            .await
+            .map_err(failed("ending the moves"))?;
         let enabled = "SELECT public_key FROM validators WHERE id = ANY($1) AND enabled";
-        let enabled = transaction.query(enabled, &[&ids]).await.map_err(reading("the validators"))?;
+        let enabled = transaction
+            .query(enabled, &[&ids])
+            .await
+            .map_err(reading("the validators"))?;
         let doubled = enabled.iter().map(public_key).collect::<Result<_, _>>()?;
-        Ok(Finished { without_signer: downtimes(&rows)?, doubled })
+        Ok(Finished {
+            without_signer: downtimes(&rows)?,
+            doubled,
+        })
     })
     .await
 }
 
-/// Records that validators are about to leave the cluster, and lets Web3Signer sign only above what they have signed so
-/// far. This shows whether the database accepts them before they leave.
+/// Records that validators are about to leave the cluster, and lets Web3Signer sign only above what
+/// they have signed so far. This shows whether the database accepts them before they leave.
 pub async fn leave(
     db: &Web3SignerDb,
     cluster: &str,
@@ -260,8 +305,8 @@ pub async fn leave(
     .await
 }
 
-/// Lets Web3Signer sign, above `signed`, for validators that have left the cluster. Returns how long each was without a
-/// signer, where known.
+/// Lets Web3Signer sign, above `signed`, for validators that have left the cluster. Returns how
+/// long each was without a signer, where known.
 pub async fn switch_on(
     db: &Web3SignerDb,
     keys: &[PublicKey],
@@ -275,13 +320,20 @@ pub async fn switch_on(
             "DELETE FROM consigner_moves USING validators WHERE id = validator_id AND id = ANY($1)
              RETURNING public_key, {OFF_FOR}, {ARRIVES} > 0"
         );
-        let rows = transaction.query(end.as_str(), &[&ids]).await.map_err(failed("ending the moves"))?;
+        let rows = transaction
+            .query(end.as_str(), &[&ids])
+            .await
+            .map_err(failed("ending the moves"))?;
         if column::<bool>(&rows, 2)?.contains(&true) {
-            let message = "a take-over of these validators is under way: repeat this when it has ended";
+            let message =
+                "a take-over of these validators is under way: repeat this when it has ended";
             return Err(Web3SignerError::permanent(message));
         }
         let switch_on = "UPDATE validators SET enabled = true WHERE id = ANY($1)";
-        transaction.execute(switch_on, &[&ids]).await.map_err(failed("switching validators on"))?;
+        transaction
+            .execute(switch_on, &[&ids])
+            .await
+            .map_err(failed("switching validators on"))?;
         downtimes(&rows)
     })
     .await
@@ -307,44 +359,85 @@ async fn step<T>(
     let step = async {
         let mut session = connect(db).await?;
         // Each statement sees what was committed before it, also after waiting for a lock.
-        let begun = session.client.build_transaction().isolation_level(IsolationLevel::ReadCommitted).start().await;
+        let begun = session
+            .client
+            .build_transaction()
+            .isolation_level(IsolationLevel::ReadCommitted)
+            .start()
+            .await;
         let transaction = begun.map_err(reading("a transaction"))?;
-        transaction.batch_execute(LIMITS).await.map_err(reading("the limits of a transaction"))?;
+        transaction
+            .batch_execute(LIMITS)
+            .await
+            .map_err(reading("the limits of a transaction"))?;
         read::check_server(&transaction).await?;
         let done = work(&transaction).await?;
-        transaction.commit().await.map_err(failed("the commit")).map(|()| done)
+        transaction
+            .commit()
+            .await
+            .map_err(failed("the commit"))
+            .map(|()| done)
     };
-    tokio::time::timeout(limit, step).await.map_err(|_| Web3SignerError::deadline(limit))?
+    tokio::time::timeout(limit, step)
+        .await
+        .map_err(|_| Web3SignerError::deadline(limit))?
 }
 
 async fn has_table(transaction: &Transaction<'_>) -> Result<bool, Web3SignerError> {
-    read::value(transaction, "the table of moves", "SELECT to_regclass('consigner_moves') IS NOT NULL").await
+    read::value(
+        transaction,
+        "the table of moves",
+        "SELECT to_regclass('consigner_moves') IS NOT NULL",
+    )
+    .await
 }
 
 async fn ensure_table(transaction: &Transaction<'_>) -> Result<(), Web3SignerError> {
     if has_table(transaction).await? {
         return Ok(());
     }
-    transaction.batch_execute(CREATE).await.map_err(failed("making the table of moves"))
+    transaction
+        .batch_execute(CREATE)
+        .await
+        .map_err(failed("making the table of moves"))
 }
 
-async fn ids(transaction: &Transaction<'_>, keys: &[PublicKey]) -> Result<Vec<i32>, Web3SignerError> {
+async fn ids(
+    transaction: &Transaction<'_>,
+    keys: &[PublicKey],
+) -> Result<Vec<i32>, Web3SignerError> {
     let sql = "SELECT id FROM validators WHERE public_key = ANY($1) ORDER BY id";
-    column(&transaction.query(sql, &[&key_bytes(keys)]).await.map_err(reading("the validators"))?, 0)
+    column(
+        &transaction
+            .query(sql, &[&key_bytes(keys)])
+            .await
+            .map_err(reading("the validators"))?,
+        0,
+    )
 }
 
 /// Locks validators as Web3Signer does: in the order of their ids, blocks before attestations.
-async fn lock(transaction: &Transaction<'_>, keys: &[PublicKey]) -> Result<Vec<i32>, Web3SignerError> {
+async fn lock(
+    transaction: &Transaction<'_>,
+    keys: &[PublicKey],
+) -> Result<Vec<i32>, Web3SignerError> {
     let ids = ids(transaction, keys).await?;
     let locks = "SELECT pg_advisory_xact_lock(0, id), pg_advisory_xact_lock(1, id) FROM unnest($1::int4[]) AS id";
-    transaction.execute(locks, &[&ids]).await.map_err(failed("waiting for Web3Signer's locks"))?;
+    transaction
+        .execute(locks, &[&ids])
+        .await
+        .map_err(failed("waiting for Web3Signer's locks"))?;
     Ok(ids)
 }
 
 /// Fails for another chain. A database that has never signed gets its chain here.
 async fn same_chain(transaction: &Transaction<'_>, root: &Root) -> Result<(), Web3SignerError> {
-    let learn = "INSERT INTO metadata (id, genesis_validators_root) VALUES (1, $1) ON CONFLICT DO NOTHING";
-    transaction.execute(learn, &[&root.0.as_slice()]).await.map_err(failed("noting the chain"))?;
+    let learn =
+        "INSERT INTO metadata (id, genesis_validators_root) VALUES (1, $1) ON CONFLICT DO NOTHING";
+    transaction
+        .execute(learn, &[&root.0.as_slice()])
+        .await
+        .map_err(failed("noting the chain"))?;
     match read::metadata(transaction).await? {
         (Some(found), _) if found == *root => Ok(()),
         _ => Err(Web3SignerError::permanent(
@@ -354,26 +447,58 @@ async fn same_chain(transaction: &Transaction<'_>, root: &Root) -> Result<(), We
 }
 
 /// Lets Web3Signer sign only above these histories.
-async fn raise(transaction: &Transaction<'_>, histories: &[HistoryImport]) -> Result<(), Web3SignerError> {
+async fn raise(
+    transaction: &Transaction<'_>,
+    histories: &[HistoryImport],
+) -> Result<(), Web3SignerError> {
     let keys: Vec<PublicKey> = histories.iter().map(|history| history.public_key).collect();
     let blocks = || histories.iter().map(|history| history.block);
     let votes = || histories.iter().map(|history| history.attestation);
-    let slots: Vec<Option<String>> = blocks().map(|block| Some(block?.slot.to_string())).collect();
-    let block_roots: Vec<Option<Vec<u8>>> = blocks().map(|block| Some(block?.signing_root?.0.to_vec())).collect();
-    let sources: Vec<Option<String>> = votes().map(|vote| Some(vote?.max_source_epoch.to_string())).collect();
-    let targets: Vec<Option<String>> = votes().map(|vote| Some(vote?.max_target_epoch.to_string())).collect();
-    let vote_roots: Vec<Option<Vec<u8>>> = votes().map(|vote| Some(vote?.at_max_target?.1.0.to_vec())).collect();
-    let raised =
-        transaction.execute(RAISE, &[&key_bytes(&keys), &slots, &block_roots, &sources, &targets, &vote_roots]).await;
-    raised.map_err(failed("raising the low watermarks")).map(drop)
+    let slots: Vec<Option<String>> = blocks()
+        .map(|block| Some(block?.slot.to_string()))
+        .collect();
+    let block_roots: Vec<Option<Vec<u8>>> = blocks()
+        .map(|block| Some(block?.signing_root?.0.to_vec()))
+        .collect();
+    let sources: Vec<Option<String>> = votes()
+        .map(|vote| Some(vote?.max_source_epoch.to_string()))
+        .collect();
+    let targets: Vec<Option<String>> = votes()
+        .map(|vote| Some(vote?.max_target_epoch.to_string()))
+        .collect();
+    let vote_roots: Vec<Option<Vec<u8>>> = votes()
+        .map(|vote| Some(vote?.at_max_target?.1.0.to_vec()))
+        .collect();
+    let raised = transaction
+        .execute(
+            RAISE,
+            &[
+                &key_bytes(&keys),
+                &slots,
+                &block_roots,
+                &sources,
+                &targets,
+                &vote_roots,
+            ],
+        )
+        .await;
+    raised
+        .map_err(failed("raising the low watermarks"))
+        .map(drop)
 }
 
 fn key_bytes(keys: &[PublicKey]) -> Vec<&[u8]> {
     keys.iter().map(|key| key.0.as_slice()).collect()
 }
 
-fn column<T: tokio_postgres::types::FromSqlOwned>(rows: &[Row], index: usize) -> Result<Vec<T>, Web3SignerError> {
-    rows.iter().map(|row| row.try_get(index)).collect::<Result<_, _>>().map_err(reading("the moves"))
+fn column<T: tokio_postgres::types::FromSqlOwned>(
+    rows: &[Row],
+    index: usize,
+) -> Result<Vec<T>, Web3SignerError> {
+    rows.iter()
+        .map(|row| row.try_get(index))
+        .collect::<Result<_, _>>()
+        .map_err(reading("the moves"))
 }
 
 /// Reads the first column.
@@ -381,20 +506,29 @@ fn public_key(row: &Row) -> Result<PublicKey, Web3SignerError> {
     let key: &[u8] = row.try_get(0).map_err(reading("a public key"))?;
     let bytes = <[u8; 48]>::try_from(key);
     bytes.map(PublicKey).map_err(|_| {
-        Web3SignerError::permanent(format!("a public key has {} bytes, not 48: nothing was changed", key.len()))
+        Web3SignerError::permanent(format!(
+            "a public key has {} bytes, not 48: nothing was changed",
+            key.len()
+        ))
     })
 }
 
 /// Reads rows of a public key and [`OFF_FOR`].
 fn downtimes(rows: &[Row]) -> Result<BTreeMap<PublicKey, Duration>, Web3SignerError> {
-    rows.iter().map(|row| Ok((public_key(row)?, seconds(row, 1)?))).collect()
+    rows.iter()
+        .map(|row| Ok((public_key(row)?, seconds(row, 1)?)))
+        .collect()
 }
 
 fn read_move(row: &Row) -> Result<Move, Web3SignerError> {
     let off_for: Option<f64> = row.try_get(1).map_err(reading("the moves"))?;
     let off_for = off_for.map(|seconds| Duration::try_from_secs_f64(seconds).unwrap_or_default());
     let cluster = row.try_get(3).map_err(reading("the moves"))?;
-    Ok(Move { cluster, off_for, import_arrives_for: seconds(row, 2)? })
+    Ok(Move {
+        cluster,
+        off_for,
+        import_arrives_for: seconds(row, 2)?,
+    })
 }
 
 fn seconds(row: &Row, index: usize) -> Result<Duration, Web3SignerError> {

@@ -1,8 +1,8 @@
-//! The slashing check that Web3Signer makes for an attestation, for `consigner bench` to compare with. It guards
-//! nothing.
+//! The slashing check that Web3Signer makes for an attestation, for `consigner bench` to compare
+//! with. It guards nothing.
 //!
-//! Columns, indexes and the order of statements are those of schema version 12: a lock, seven reads, an insert and the
-//! commit, each a round trip.
+//! Columns, indexes and the order of statements are those of schema version 12: a lock, seven
+//! reads, an insert and the commit, each a round trip.
 
 use std::ops::Range;
 
@@ -14,7 +14,8 @@ use super::error::{failed, reading};
 use super::{Web3SignerDb, Web3SignerError, connect};
 use crate::postgres::Session;
 
-/// Keys and indexes come after the rows, which is faster. Web3Signer has two indexes on the same columns too.
+/// Keys and indexes come after the rows, which is faster. Web3Signer has two indexes on the same
+/// columns too.
 const INDEXES: &str = "
     ALTER TABLE validators ADD PRIMARY KEY (id);
     ALTER TABLE low_watermarks ADD UNIQUE (validator_id), ADD FOREIGN KEY (validator_id) REFERENCES validators;
@@ -24,8 +25,7 @@ const INDEXES: &str = "
     CREATE INDEX ON signed_attestations (validator_id, target_epoch)";
 
 /// The columns that every search of the history returns.
-const HISTORY: &str =
-    "SELECT validator_id, source_epoch, target_epoch, signing_root FROM signed_attestations WHERE validator_id = $1";
+const HISTORY: &str = "SELECT validator_id, source_epoch, target_epoch, signing_root FROM signed_attestations WHERE validator_id = $1";
 
 /// An attestation to be checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,8 +57,13 @@ pub enum Verdict {
     Surrounds,
 }
 
-/// Creates the tables in an empty database, with a vote of each validator for each of the target epochs.
-pub async fn create(db: &Web3SignerDb, validators: i32, targets: &Range<i64>) -> Result<(), Web3SignerError> {
+/// Creates the tables in an empty database, with a vote of each validator for each of the target
+/// epochs.
+pub async fn create(
+    db: &Web3SignerDb,
+    validators: i32,
+    targets: &Range<i64>,
+) -> Result<(), Web3SignerError> {
     let Range { start, end } = targets;
     // Epoch by epoch, as a signer writes them: the votes of one validator lie on different pages.
     let rows = format!(
@@ -76,10 +81,20 @@ pub async fn create(db: &Web3SignerDb, validators: i32, targets: &Range<i64>) ->
              FROM generate_series({start}::bigint, {end} - 1) epoch, validators ORDER BY epoch, id"
     );
     let session = connect(db).await?;
-    // A synchronous standby can only be copied from these rows. Autovacuum and the checkpoint that so many rows
-    // would cause are done here, outside of the measurement.
-    for step in ["SET synchronous_commit = local", &rows, INDEXES, "VACUUM ANALYZE", "CHECKPOINT"] {
-        session.client.batch_execute(step).await.map_err(failed("creating the history"))?;
+    // A synchronous standby can only be copied from these rows. Autovacuum and the checkpoint that
+    // so many rows would cause are done here, outside of the measurement.
+    for step in [
+        "SET synchronous_commit = local",
+        &rows,
+        INDEXES,
+        "VACUUM ANALYZE",
+        "CHECKPOINT",
+    ] {
+        session
+            .client
+            .batch_execute(step)
+            .await
+            .map_err(failed("creating the history"))?;
     }
     Ok(())
 }
@@ -87,7 +102,13 @@ pub async fn create(db: &Web3SignerDb, validators: i32, targets: &Range<i64>) ->
 /// Whether commits wait for a standby.
 pub async fn has_synchronous_standby(db: &Web3SignerDb) -> Result<bool, Web3SignerError> {
     let session = connect(db).await?;
-    let standbys = session.client.query("SELECT FROM pg_stat_replication WHERE sync_state = 'sync'", &[]).await;
+    let standbys = session
+        .client
+        .query(
+            "SELECT FROM pg_stat_replication WHERE sync_state = 'sync'",
+            &[],
+        )
+        .await;
     Ok(!standbys.map_err(reading("the standbys"))?.is_empty())
 }
 
@@ -101,16 +122,26 @@ impl Protection {
     /// Connects to a database that [`create`] has filled.
     pub async fn connect(db: &Web3SignerDb) -> Result<Self, Web3SignerError> {
         let session = connect(db).await?;
-        let statements = Statements::prepare(&session.client).await.map_err(failed("preparing the statements"))?;
-        Ok(Self { session, statements })
+        let statements = Statements::prepare(&session.client)
+            .await
+            .map_err(failed("preparing the statements"))?;
+        Ok(Self {
+            session,
+            statements,
+        })
     }
 
-    /// Checks and records an attestation in one transaction. After an error the connection is of no more use.
+    /// Checks and records an attestation in one transaction. After an error the connection is of no
+    /// more use.
     pub async fn attest(&mut self, vote: &Attestation) -> Result<Verdict, Web3SignerError> {
         let client = &self.session.client;
         let transaction = async {
             // JDBC sends BEGIN along with the first statement.
-            try_join(client.batch_execute("BEGIN"), client.execute(&self.statements.lock, &[&vote.validator])).await?;
+            try_join(
+                client.batch_execute("BEGIN"),
+                client.execute(&self.statements.lock, &[&vote.validator]),
+            )
+            .await?;
             let verdict = self.judge(vote).await?;
             client.batch_execute("COMMIT").await.map(|()| verdict)
         };
@@ -118,7 +149,12 @@ impl Protection {
     }
 
     async fn judge(&self, vote: &Attestation) -> Result<Verdict, Error> {
-        let Attestation { validator, source, target, root } = vote;
+        let Attestation {
+            validator,
+            source,
+            target,
+            root,
+        } = vote;
         let root = &root.as_slice();
         let client = &self.session.client;
         let statements = &self.statements;
@@ -128,8 +164,13 @@ impl Protection {
         if !row.try_get::<_, bool>(0)? {
             return Ok(Verdict::Disabled);
         }
-        let high: Option<i64> = client.query_one(&statements.high_watermark, &[]).await?.try_get(0)?;
-        let low = client.query_one(&statements.low_watermark, &[validator]).await?;
+        let high: Option<i64> = client
+            .query_one(&statements.high_watermark, &[])
+            .await?
+            .try_get(0)?;
+        let low = client
+            .query_one(&statements.low_watermark, &[validator])
+            .await?;
         let is_low = *source < low.try_get(0)? || *target < low.try_get(1)?;
         if source > target || is_low || high.is_some_and(|high| *target >= high) {
             return Ok(Verdict::OutOfRange);
@@ -146,7 +187,9 @@ impl Protection {
                 return Ok(verdict);
             }
         }
-        client.execute(&statements.insert, &[validator, source, target, root]).await?;
+        client
+            .execute(&statements.insert, &[validator, source, target, root])
+            .await?;
         Ok(Verdict::Allowed)
     }
 }
@@ -166,7 +209,8 @@ struct Statements {
 impl Statements {
     async fn prepare(client: &Client) -> Result<Self, Error> {
         let prepare = async |text: &str| client.prepare(text).await;
-        let search = async |condition: &str| client.prepare(&format!("{HISTORY} AND {condition}")).await;
+        let search =
+            async |condition: &str| client.prepare(&format!("{HISTORY} AND {condition}")).await;
         let newest = "ORDER BY target_epoch DESC LIMIT 1";
         let low = "SELECT source_epoch::bigint, target_epoch::bigint FROM low_watermarks WHERE validator_id = $1";
         let insert = "INSERT INTO signed_attestations (validator_id, source_epoch, target_epoch, signing_root)
@@ -174,11 +218,21 @@ impl Statements {
         Ok(Self {
             lock: prepare("SELECT pg_advisory_xact_lock(1, $1)").await?,
             enabled: prepare("SELECT enabled FROM validators WHERE id = $1").await?,
-            high_watermark: prepare("SELECT high_watermark_epoch::bigint FROM metadata WHERE id = 1").await?,
+            high_watermark: prepare(
+                "SELECT high_watermark_epoch::bigint FROM metadata WHERE id = 1",
+            )
+            .await?,
             low_watermark: prepare(low).await?,
-            other_root: search("target_epoch = $2::bigint AND signing_root IS DISTINCT FROM $3").await?,
-            wider: search(&format!("source_epoch < $2::bigint AND target_epoch > $3::bigint {newest}")).await?,
-            narrower: search(&format!("source_epoch > $2::bigint AND target_epoch < $3::bigint {newest}")).await?,
+            other_root: search("target_epoch = $2::bigint AND signing_root IS DISTINCT FROM $3")
+                .await?,
+            wider: search(&format!(
+                "source_epoch < $2::bigint AND target_epoch > $3::bigint {newest}"
+            ))
+            .await?,
+            narrower: search(&format!(
+                "source_epoch > $2::bigint AND target_epoch < $3::bigint {newest}"
+            ))
+            .await?,
             same_root: search("target_epoch = $2::bigint AND signing_root = $3").await?,
             insert: prepare(insert).await?,
         })

@@ -11,8 +11,9 @@ use tokio_postgres::{Client, IsolationLevel, Row, Transaction};
 use super::error::reading;
 use super::{SCHEMA_VERSION, SignerRecords, SignerValidator, Web3SignerError};
 
-/// One row per validator, for the given ids or for all. Numbers come as text, because NUMERIC(20) fits no 64-bit type.
-/// Each join to the newest rows finds at most one: (validator, slot) and (validator, target) are unique in this schema.
+/// One row per validator, for the given ids or for all. Numbers come as text, because NUMERIC(20)
+/// fits no 64-bit type. Each join to the newest rows finds at most one: (validator, slot) and
+/// (validator, target) are unique in this schema.
 const VALIDATORS: &str = "
 SELECT v.id, v.public_key, v.enabled,
        coalesce(b.records, 0), b.slot::text, newest_block.signing_root,
@@ -32,31 +33,39 @@ LEFT JOIN low_watermarks low ON low.validator_id = v.id
 WHERE $1::int4[] IS NULL OR v.id = ANY($1)
 ORDER BY v.public_key";
 
-const METADATA: &str =
-    "SELECT genesis_validators_root, high_watermark_epoch::text, high_watermark_slot::text FROM metadata WHERE id = 1";
+const METADATA: &str = "SELECT genesis_validators_root, high_watermark_epoch::text, high_watermark_slot::text FROM metadata WHERE id = 1";
 
-pub(super) const NO_ROOT: &str =
-    "the database has records but no genesis validators root: nobody can say for which chain they are";
+pub(super) const NO_ROOT: &str = "the database has records but no genesis validators root: nobody can say for which chain they are";
 
-const NOT_WEB3SIGNER: &str =
-    "this is no slashing-protection database of Web3Signer: it has no table \"database_version\" with a row";
+const NOT_WEB3SIGNER: &str = "this is no slashing-protection database of Web3Signer: it has no table \"database_version\" with a row";
 
-pub(super) async fn all(client: &mut Client, deadline: Duration) -> Result<SignerRecords, Web3SignerError> {
-    let begun = client.build_transaction().isolation_level(IsolationLevel::RepeatableRead).read_only(true);
+pub(super) async fn all(
+    client: &mut Client,
+    deadline: Duration,
+) -> Result<SignerRecords, Web3SignerError> {
+    let begun = client
+        .build_transaction()
+        .isolation_level(IsolationLevel::RepeatableRead)
+        .read_only(true);
     let transaction = begun.start().await.map_err(reading("a transaction"))?;
     // The server must not keep running a query that nobody waits for.
     let limit = format!("SET LOCAL statement_timeout = {}", deadline.as_millis());
-    transaction.batch_execute(&limit).await.map_err(reading("a time limit"))?;
+    transaction
+        .batch_execute(&limit)
+        .await
+        .map_err(reading("a time limit"))?;
     check_server(&transaction).await?;
     let (genesis_validators_root, high_watermark) = metadata(&transaction).await?;
     let unowned = "SELECT EXISTS (SELECT FROM signed_attestations WHERE validator_id IS NULL)";
     let unowned_attestations = value(&transaction, "attestations", unowned).await?;
     // All columns but these two are hidden from a role without rights.
-    let sessions =
-        "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()";
+    let sessions = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()";
     let other_sessions = value(&transaction, "the sessions", sessions).await?;
     let (validators, unreadable) = validators(&transaction, None).await?;
-    let has_records = validators.iter().any(|validator| validator.history.is_some()) || !unreadable.is_empty();
+    let has_records = validators
+        .iter()
+        .any(|validator| validator.history.is_some())
+        || !unreadable.is_empty();
     if genesis_validators_root.is_none() && has_records {
         return Err(Web3SignerError::permanent(NO_ROOT));
     }
@@ -77,7 +86,10 @@ pub(super) async fn validators(
 ) -> Result<(Vec<SignerValidator>, Vec<String>), Web3SignerError> {
     let mut validators = Vec::new();
     let mut unreadable = Vec::new();
-    let rows = transaction.query_raw(VALIDATORS, [ids]).await.map_err(reading("the validators"))?;
+    let rows = transaction
+        .query_raw(VALIDATORS, [ids])
+        .await
+        .map_err(reading("the validators"))?;
     let mut rows = std::pin::pin!(rows);
     while let Some(row) = rows.try_next().await.map_err(reading("the validators"))? {
         match validator(&row) {
@@ -89,16 +101,32 @@ pub(super) async fn validators(
 }
 
 pub(super) async fn check_server(transaction: &Transaction<'_>) -> Result<(), Web3SignerError> {
-    if value(transaction, "the server's role", "SELECT pg_is_in_recovery()").await? {
-        let message = "this server is a standby: it may lack what was signed last; read the primary";
+    if value(
+        transaction,
+        "the server's role",
+        "SELECT pg_is_in_recovery()",
+    )
+    .await?
+    {
+        let message =
+            "this server is a standby: it may lack what was signed last; read the primary";
         return Err(Web3SignerError::transient(message));
     }
-    if value(transaction, "the tables", "SELECT to_regclass('database_version') IS NULL").await? {
+    if value(
+        transaction,
+        "the tables",
+        "SELECT to_regclass('database_version') IS NULL",
+    )
+    .await?
+    {
         return Err(Web3SignerError::permanent(NOT_WEB3SIGNER));
     }
-    let version = transaction.query_opt("SELECT version FROM database_version WHERE id = 1", &[]).await;
-    let version =
-        version.map_err(reading("the schema version"))?.ok_or_else(|| Web3SignerError::permanent(NOT_WEB3SIGNER))?;
+    let version = transaction
+        .query_opt("SELECT version FROM database_version WHERE id = 1", &[])
+        .await;
+    let version = version
+        .map_err(reading("the schema version"))?
+        .ok_or_else(|| Web3SignerError::permanent(NOT_WEB3SIGNER))?;
     match version.try_get(0).map_err(reading("the schema version"))? {
         SCHEMA_VERSION => Ok(()),
         found => Err(Web3SignerError::permanent(format!(
@@ -111,17 +139,28 @@ pub(super) async fn check_server(transaction: &Transaction<'_>) -> Result<(), We
 pub(super) async fn metadata(
     transaction: &Transaction<'_>,
 ) -> Result<(Option<Root>, Option<HighWatermark>), Web3SignerError> {
-    let row = transaction.query_opt(METADATA, &[]).await.map_err(reading("the metadata"))?;
-    let Some(row) = row else { return Ok((None, None)) };
+    let row = transaction
+        .query_opt(METADATA, &[])
+        .await
+        .map_err(reading("the metadata"))?;
+    let Some(row) = row else {
+        return Ok((None, None));
+    };
     let root: Vec<u8> = row.try_get(0).map_err(reading("the metadata"))?;
     let root = <[u8; 32]>::try_from(root).map_err(|root| {
-        Web3SignerError::permanent(format!("metadata.genesis_validators_root has {} bytes, not 32", root.len()))
+        Web3SignerError::permanent(format!(
+            "metadata.genesis_validators_root has {} bytes, not 32",
+            root.len()
+        ))
     })?;
-    let unusable = |why| Web3SignerError::permanent(format!("the high watermark is not usable: {why}"));
+    let unusable =
+        |why| Web3SignerError::permanent(format!("the high watermark is not usable: {why}"));
     let epoch = number(&row, 1).map_err(unusable)?;
     let slot = number(&row, 2).map_err(unusable)?;
-    let limit = (epoch.is_some() || slot.is_some())
-        .then(|| HighWatermark { epoch: epoch.unwrap_or(u64::MAX), slot: slot.unwrap_or(u64::MAX) });
+    let limit = (epoch.is_some() || slot.is_some()).then(|| HighWatermark {
+        epoch: epoch.unwrap_or(u64::MAX),
+        slot: slot.unwrap_or(u64::MAX),
+    });
     Ok((Some(Root(root)), limit))
 }
 
@@ -131,52 +170,92 @@ pub(super) async fn value<T: FromSqlOwned>(
     what: &'static str,
     sql: &str,
 ) -> Result<T, Web3SignerError> {
-    transaction.query_one(sql, &[]).await.and_then(|row| row.try_get(0)).map_err(reading(what))
+    transaction
+        .query_one(sql, &[])
+        .await
+        .and_then(|row| row.try_get(0))
+        .map_err(reading(what))
 }
 
 /// Parses one row of [`VALIDATORS`].
 fn validator(row: &Row) -> Result<SignerValidator, String> {
     let id: i32 = column(row, 0)?;
     let key: Vec<u8> = column(row, 1)?;
-    let public_key = <[u8; 48]>::try_from(key)
-        .map(PublicKey)
-        .map_err(|key| format!("validator {id}: its public key has {} bytes, not 48", key.len()))?;
+    let public_key = <[u8; 48]>::try_from(key).map(PublicKey).map_err(|key| {
+        format!(
+            "validator {id}: its public key has {} bytes, not 48",
+            key.len()
+        )
+    })?;
     let named = |why: String| format!("validator {public_key}: {why}");
     let history = history(public_key, row).map_err(named)?;
     let enabled = column(row, 2).map_err(named)?;
     let blocks = column(row, 3).map_err(named)?;
     let attestations = column(row, 6).map_err(named)?;
-    Ok(SignerValidator { public_key, enabled, blocks, attestations, history })
+    Ok(SignerValidator {
+        public_key,
+        enabled,
+        blocks,
+        attestations,
+        history,
+    })
 }
 
-/// The maxima over rows and low watermarks: Web3Signer prunes what lies below those, and refuses it.
+/// The maxima over rows and low watermarks: Web3Signer prunes what lies below those, and refuses
+/// it.
 fn history(public_key: PublicKey, row: &Row) -> Result<Option<HistoryImport>, String> {
     let newest_slot = number(row, 4)?;
     let block = newest_slot.max(number(row, 11)?).map(|slot| {
         let of_newest = (newest_slot == Some(slot)).then(|| root(row, 5)).flatten();
-        ImportedBlock { slot, signing_root: of_newest }
+        ImportedBlock {
+            slot,
+            signing_root: of_newest,
+        }
     });
     let newest_target = number(row, 8)?;
     let newest_source = number(row, 9)?;
     let source = number(row, 7)?.max(number(row, 12)?);
     let target = newest_target.max(number(row, 13)?);
-    let attestation = source.zip(target).map(|(max_source_epoch, max_target_epoch)| {
-        let at_max_target =
-            (newest_target == Some(max_target_epoch)).then(|| newest_source.zip(root(row, 10))).flatten();
-        ImportedAttestation { max_source_epoch, max_target_epoch, at_max_target }
-    });
-    Ok((block.is_some() || attestation.is_some()).then_some(HistoryImport { public_key, block, attestation }))
+    let attestation = source
+        .zip(target)
+        .map(|(max_source_epoch, max_target_epoch)| {
+            let at_max_target = (newest_target == Some(max_target_epoch))
+                .then(|| newest_source.zip(root(row, 10)))
+                .flatten();
+            ImportedAttestation {
+                max_source_epoch,
+                max_target_epoch,
+                at_max_target,
+            }
+        });
+    Ok(
+        (block.is_some() || attestation.is_some()).then_some(HistoryImport {
+            public_key,
+            block,
+            attestation,
+        }),
+    )
 }
 
-fn column<'a, T: tokio_postgres::types::FromSql<'a>>(row: &'a Row, index: usize) -> Result<T, String> {
+fn column<'a, T: tokio_postgres::types::FromSql<'a>>(
+    row: &'a Row,
+    index: usize,
+) -> Result<T, String> {
     row.try_get(index).map_err(|error| error.to_string())
 }
 
 /// NUMERIC(20) goes up to twenty nines, more than 64 bits hold.
 fn number(row: &Row, index: usize) -> Result<Option<u64>, String> {
     let text: Option<&str> = column(row, index)?;
-    let name = row.columns().get(index).map_or("a number", |column| column.name());
-    text.map(|text| text.parse().map_err(|_| format!("{name} is {text}, which is no number of 64 bits"))).transpose()
+    let name = row
+        .columns()
+        .get(index)
+        .map_or("a number", |column| column.name());
+    text.map(|text| {
+        text.parse()
+            .map_err(|_| format!("{name} is {text}, which is no number of 64 bits"))
+    })
+    .transpose()
 }
 
 /// A root of another length counts as unknown, which is the most careful reading.

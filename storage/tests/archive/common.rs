@@ -1,10 +1,14 @@
 //! A server, two routes to it, and rows to write.
 
 use consigner_rules::archive::{ArchiveCursor, ArchiveRow, archive_rows};
-use consigner_rules::command::{ClusterIdentity, HistoryImport, ImportedAttestation, ImportedBlock};
+use consigner_rules::command::{
+    ClusterIdentity, HistoryImport, ImportedAttestation, ImportedBlock,
+};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{AgreedDuty, Change, PublicKey, Root, Violation};
-use consigner_storage::archive::{Archive, ArchiveDb, ArchiveError, ArchivedCluster, ChannelBinding, Roles, migrate};
+use consigner_storage::archive::{
+    Archive, ArchiveDb, ArchiveError, ArchivedCluster, ChannelBinding, Roles, migrate,
+};
 use std::path::Path;
 use std::time::Duration;
 
@@ -58,9 +62,11 @@ impl Servers {
     pub fn writer(&self, route: Route, database: &str) -> ArchiveDb {
         let direct = self.db(WRITER, database);
         match route {
-            Route::Pooler => {
-                ArchiveDb { url: self.pooler.url(database), channel_binding: ChannelBinding::Prefer, ..direct }
-            }
+            Route::Pooler => ArchiveDb {
+                url: self.pooler.url(database),
+                channel_binding: ChannelBinding::Prefer,
+                ..direct
+            },
             Route::Direct => direct,
         }
     }
@@ -74,12 +80,19 @@ impl Servers {
     }
 
     pub fn count(&self, database: &str, table: &str) -> u64 {
-        self.postgres.sql(database, &format!("SELECT count(*) FROM consigner.{table}")).trim().parse().unwrap()
+        self.postgres
+            .sql(database, &format!("SELECT count(*) FROM consigner.{table}"))
+            .trim()
+            .parse()
+            .unwrap()
     }
 }
 
 pub fn roles() -> Roles {
-    Roles { writer: Some(WRITER.to_owned()), reader: Some(READER.to_owned()) }
+    Roles {
+        writer: Some(WRITER.to_owned()),
+        reader: Some(READER.to_owned()),
+    }
 }
 
 pub fn identity(byte: u8) -> ClusterIdentity {
@@ -110,43 +123,93 @@ pub fn key(byte: u8) -> PublicKey {
 pub fn vote(validator: u8, source_epoch: u64, target_epoch: u64) -> Change {
     Change::SignedVia {
         public_key: key(validator),
-        duty: AgreedDuty::Attestation { source_epoch, target_epoch },
+        duty: AgreedDuty::Attestation {
+            source_epoch,
+            target_epoch,
+        },
         signing_root: Root([validator; 32]),
         peer: "vc-1".to_owned(),
         node: 2,
     }
 }
 
-/// One of each table, with the greatest numbers there are and a name that Postgres could not hold as it is.
+/// One of each table, with the greatest numbers there are and a name that Postgres could not hold
+/// as it is.
 pub fn one_of_each() -> Vec<Change> {
     let (public_key, signing_root, peer) = (key(1), Root([7; 32]), "a\0b\\c \u{1F980}".to_owned());
     let max = u64::MAX;
-    let signed = |duty| Change::SignedVia { public_key, duty, signing_root, peer: peer.clone(), node: max };
-    let violation = Violation::BlockBelow { asked: 1, stored: max };
+    let signed = |duty| Change::SignedVia {
+        public_key,
+        duty,
+        signing_root,
+        peer: peer.clone(),
+        node: max,
+    };
+    let violation = Violation::BlockBelow {
+        asked: 1,
+        stored: max,
+    };
     vec![
         signed(AgreedDuty::Block { slot: max }),
-        signed(AgreedDuty::Attestation { source_epoch: max, target_epoch: max }),
-        signed(AgreedDuty::VoluntaryExit { epoch: max, validator_index: max }),
-        Change::Signed { public_key, duty: AgreedDuty::Block { slot: 0 }, signing_root, peer: String::new() },
-        Change::Refused { public_key, duty: AgreedDuty::Block { slot: 1 }, signing_root, peer, violation },
+        signed(AgreedDuty::Attestation {
+            source_epoch: max,
+            target_epoch: max,
+        }),
+        signed(AgreedDuty::VoluntaryExit {
+            epoch: max,
+            validator_index: max,
+        }),
+        Change::Signed {
+            public_key,
+            duty: AgreedDuty::Block { slot: 0 },
+            signing_root,
+            peer: String::new(),
+        },
+        Change::Refused {
+            public_key,
+            duty: AgreedDuty::Block { slot: 1 },
+            signing_root,
+            peer,
+            violation,
+        },
         Change::KeyAdded(key(2)),
         Change::HistoryMerged(history(3)),
         Change::PolicyRenewed(max),
-        Change::NodeAdmitted { node: max, name: "n\0".to_owned(), incarnation: [1; 16] },
+        Change::NodeAdmitted {
+            node: max,
+            name: "n\0".to_owned(),
+            incarnation: [1; 16],
+        },
     ]
 }
 
 pub fn history(validator: u8) -> HistoryImport {
-    let attestation = ImportedAttestation { max_source_epoch: 3, max_target_epoch: u64::MAX, at_max_target: None };
-    let block = ImportedBlock { slot: u64::MAX, signing_root: None };
-    HistoryImport { public_key: key(validator), block: Some(block), attestation: Some(attestation) }
+    let attestation = ImportedAttestation {
+        max_source_epoch: 3,
+        max_target_epoch: u64::MAX,
+        at_max_target: None,
+    };
+    let block = ImportedBlock {
+        slot: u64::MAX,
+        signing_root: None,
+    };
+    HistoryImport {
+        public_key: key(validator),
+        block: Some(block),
+        attestation: Some(attestation),
+    }
 }
 
 /// The rows of entries that begin behind `before`, and the mark behind them.
-pub fn batch(before: &ArchiveCursor, first: u64, entries: Vec<Vec<Change>>) -> (Vec<ArchiveRow>, ArchiveCursor) {
+pub fn batch(
+    before: &ArchiveCursor,
+    first: u64,
+    entries: Vec<Vec<Change>>,
+) -> (Vec<ArchiveRow>, ArchiveCursor) {
     let entries = (first..).zip(entries);
-    let rows: Vec<ArchiveRow> =
-        entries.flat_map(|(index, changes)| archive_rows(index, 1_700_000_000_000, changes)).collect();
+    let rows: Vec<ArchiveRow> = entries
+        .flat_map(|(index, changes)| archive_rows(index, 1_700_000_000_000, changes))
+        .collect();
     let mut after = *before;
     for row in &rows {
         after.add(row);

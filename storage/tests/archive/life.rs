@@ -1,7 +1,9 @@
 //! A fixture: an archive with a few thousand rows of all kinds, and the expected results.
 
 use consigner_rules::archive::{ArchiveCursor, ArchiveRow, archive_rows};
-use consigner_rules::command::{Floor, HighWatermark, HistoryImport, ImportedAttestation, ImportedBlock};
+use consigner_rules::command::{
+    Floor, HighWatermark, HistoryImport, ImportedAttestation, ImportedBlock,
+};
 use consigner_rules::interchange::Interchange;
 use consigner_rules::{AgreedDuty, Change, PublicKey, Root, Violation};
 use consigner_storage::archive::{Archive, ArchivedCluster};
@@ -16,7 +18,10 @@ pub struct Dice(pub u64);
 
 impl Dice {
     pub fn roll(&mut self, sides: u64) -> u64 {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        self.0 = self
+            .0
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) % sides
     }
 }
@@ -42,19 +47,46 @@ fn any(dice: &mut Dice, index: u64) -> Change {
     let mark = index * 8 + dice.roll(8);
     let duty = match dice.roll(7) {
         0 => AgreedDuty::Block { slot: mark },
-        1 => AgreedDuty::VoluntaryExit { epoch: mark, validator_index: u64::MAX - mark },
-        _ => AgreedDuty::Attestation { source_epoch: mark, target_epoch: mark + 1 },
+        1 => AgreedDuty::VoluntaryExit {
+            epoch: mark,
+            validator_index: u64::MAX - mark,
+        },
+        _ => AgreedDuty::Attestation {
+            source_epoch: mark,
+            target_epoch: mark + 1,
+        },
     };
     match dice.roll(12) {
         0 => {
-            let violation = Violation::BlockBelow { asked: 1, stored: mark };
-            Change::RefusedVia { public_key, duty, signing_root, peer, violation, node }
+            let violation = Violation::BlockBelow {
+                asked: 1,
+                stored: mark,
+            };
+            Change::RefusedVia {
+                public_key,
+                duty,
+                signing_root,
+                peer,
+                violation,
+                node,
+            }
         }
         1 => Change::KeyAdded(public_key),
         2 => Change::PolicyRenewed(index),
         3 => Change::NodeRetired { node },
-        4 => Change::Signed { public_key, duty, signing_root, peer },
-        _ => Change::SignedVia { public_key, duty, signing_root, peer, node },
+        4 => Change::Signed {
+            public_key,
+            duty,
+            signing_root,
+            peer,
+        },
+        _ => Change::SignedVia {
+            public_key,
+            duty,
+            signing_root,
+            peer,
+            node,
+        },
     }
 }
 
@@ -65,24 +97,45 @@ pub fn imports(first: u64) -> Vec<ArchiveRow> {
         max_target_epoch: 70_001,
         at_max_target: Some((70_000, Root([3; 32]))),
     };
-    let block = Some(ImportedBlock { slot: 1_000_000, signing_root: Some(Root([4; 32])) });
+    let block = Some(ImportedBlock {
+        slot: 1_000_000,
+        signing_root: Some(Root([4; 32])),
+    });
     let import = |number, block, attestation| {
-        Change::HistoryMerged(HistoryImport { public_key: key(number), block, attestation })
+        Change::HistoryMerged(HistoryImport {
+            public_key: key(number),
+            block,
+            attestation,
+        })
     };
     let entries = vec![
-        vec![Change::KeyAdded(key(100)), import(100, block, Some(attestation))],
+        vec![
+            Change::KeyAdded(key(100)),
+            import(100, block, Some(attestation)),
+        ],
         vec![import(1, block, None), import(101, None, Some(attestation))],
-        vec![Change::HighWatermarkSet(Some(HighWatermark { epoch: u64::MAX, slot: 9_000_000 }))],
+        vec![Change::HighWatermarkSet(Some(HighWatermark {
+            epoch: u64::MAX,
+            slot: 9_000_000,
+        }))],
         vec![Change::KeyRemoved(key(2)), Change::KeyAdded(key(102))],
     ];
-    (first..).zip(entries).flat_map(|(index, changes)| archive_rows(index, 1, changes)).collect()
+    (first..)
+        .zip(entries)
+        .flat_map(|(index, changes)| archive_rows(index, 1, changes))
+        .collect()
 }
 
 pub fn floor() -> Floor {
-    Floor { slot: 800_000, source: 60_000, target: 60_001 }
+    Floor {
+        slot: 800_000,
+        source: 60_000,
+        target: 60_001,
+    }
 }
 
-/// Writes whole entries up to `upto` in batches of about the given size; returns the cursor after them.
+/// Writes whole entries up to `upto` in batches of about the given size; returns the cursor after
+/// them.
 pub async fn write(
     archive: &mut Archive,
     cluster: &ArchivedCluster,
@@ -100,7 +153,10 @@ pub async fn write(
             after.add(row);
         }
         after.pass(if more.is_empty() { upto } else { last });
-        archive.write(cluster, &before, batch, &after, 3).await.unwrap();
+        archive
+            .write(cluster, &before, batch, &after, 3)
+            .await
+            .unwrap();
         (before, rest) = (after, more);
     }
     before
@@ -119,7 +175,10 @@ pub async fn archived(
 }
 
 /// The maxima of these rows and histories, as the rules compute them.
-pub fn expected<'a>(rows: impl IntoIterator<Item = &'a ArchiveRow>, more: &[HistoryImport]) -> Vec<HistoryImport> {
+pub fn expected<'a>(
+    rows: impl IntoIterator<Item = &'a ArchiveRow>,
+    more: &[HistoryImport],
+) -> Vec<HistoryImport> {
     let mut complete = consigner_rules::interchange::Complete::new(Root([9; 32]));
     for history in more {
         complete.add_history(history);
@@ -137,6 +196,8 @@ pub type Greatest = (Option<u64>, Option<(u64, u64)>);
 /// The marks of one validator alone.
 pub fn marks(histories: &[HistoryImport], key: PublicKey) -> Option<Greatest> {
     let history = histories.iter().find(|history| history.public_key == key)?;
-    let vote = history.attestation.map(|vote| (vote.max_source_epoch, vote.max_target_epoch));
+    let vote = history
+        .attestation
+        .map(|vote| (vote.max_source_epoch, vote.max_target_epoch));
     Some((history.block.map(|block| block.slot), vote))
 }

@@ -1,6 +1,11 @@
 //! The archive against a real Postgres, direct and through a real PgBouncer.
 #![cfg(feature = "postgres")]
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "tests"
+)]
 
 #[path = "../support/archive_db.rs"]
 mod archive_db;

@@ -14,14 +14,23 @@ async fn the_same_rows_again_change_nothing_and_others_are_a_conflict() {
         let sql = |text: &str| servers.postgres.sql(database, text);
         let (mut archive, cluster) = servers.entered(route, database).await;
         let (rows, after) = batch(&begin(), 5, vec![one_of_each(), vec![vote(1, 2, 3)]]);
-        archive.write(&cluster, &begin(), &rows, &after, 1).await.unwrap();
+        archive
+            .write(&cluster, &begin(), &rows, &after, 1)
+            .await
+            .unwrap();
         // The link is lost, its rows are not.
         sql("DELETE FROM consigner.batches");
-        let written = archive.write(&cluster, &begin(), &rows, &after, 1).await.unwrap();
+        let written = archive
+            .write(&cluster, &begin(), &rows, &after, 1)
+            .await
+            .unwrap();
         assert_eq!(written, 0, "{route:?}");
         // Some rows are lost, too.
         sql("DELETE FROM consigner.batches; DELETE FROM consigner.signed_blocks WHERE ordinal = 0");
-        let written = archive.write(&cluster, &begin(), &rows, &after, 1).await.unwrap();
+        let written = archive
+            .write(&cluster, &begin(), &rows, &after, 1)
+            .await
+            .unwrap();
         assert_eq!(written, 1, "{route:?}");
 
         let before = everything(&servers, database);
@@ -57,11 +66,22 @@ async fn the_same_rows_again_change_nothing_and_others_are_a_conflict() {
 }
 
 fn everything(servers: &Servers, database: &str) -> Vec<u64> {
-    let tables = ["signed_blocks", "signed_attestations", "signed_exits", "refusals", "key_events", "policy_events"];
-    tables.iter().map(|table| servers.count(database, table)).collect()
+    let tables = [
+        "signed_blocks",
+        "signed_attestations",
+        "signed_exits",
+        "refusals",
+        "key_events",
+        "policy_events",
+    ];
+    tables
+        .iter()
+        .map(|table| servers.count(database, table))
+        .collect()
 }
 
-/// A restored database may know validators under other numbers; a connection that remembers the old ones must notice.
+/// A restored database may know validators under other numbers; a connection that remembers the old
+/// ones must notice.
 async fn renumbered(
     servers: &Servers,
     database: &str,
@@ -75,7 +95,10 @@ async fn renumbered(
          UPDATE consigner.batches SET written_at = written_at + interval '1 second'",
     );
     let (rows, after) = batch(head, head.index + 1, vec![vec![vote(1, 8, 9)]]);
-    archive.write(cluster, head, &rows, &after, 1).await.unwrap();
+    archive
+        .write(cluster, head, &rows, &after, 1)
+        .await
+        .unwrap();
     let own = "SELECT encode(substr(public_key, 1, 2), 'hex') FROM consigner.validators v
         JOIN consigner.signed_attestations a ON a.validator = v.id WHERE a.target_epoch = 9";
     assert_eq!(servers.postgres.sql(database, own).trim(), "0101");

@@ -18,30 +18,60 @@ async fn rows_come_back_whole_and_in_order() {
     let servers = Servers::start(dir.path());
     let (_writer, cluster, rows, mark) = archived(&servers, "archive").await;
     let mut archive = servers.db(READER, "archive").connect().await.unwrap();
-    assert_eq!(archive.clusters().await.unwrap(), std::slice::from_ref(&cluster));
+    assert_eq!(
+        archive.clusters().await.unwrap(),
+        std::slice::from_ref(&cluster)
+    );
     assert_eq!(archive.head(&cluster).await.unwrap(), Some(mark));
     for max in [1, 7, 100_000] {
         let (mut found, mut after) = (Vec::new(), 0);
         let upto = if max == 1 { 40 } else { mark.index };
         loop {
-            let part = archive.rows_after(&cluster, after, upto, max).await.unwrap();
+            let part = archive
+                .rows_after(&cluster, after, upto, max)
+                .await
+                .unwrap();
             let Some(last) = part.last() else { break };
-            assert!(part.len() <= max || part.iter().all(|row| row.index == last.index), "{max}");
+            assert!(
+                part.len() <= max || part.iter().all(|row| row.index == last.index),
+                "{max}"
+            );
             after = last.index;
             found.extend(part);
         }
-        let expected: Vec<ArchiveRow> = rows.iter().filter(|row| row.index <= upto).cloned().collect();
+        let expected: Vec<ArchiveRow> = rows
+            .iter()
+            .filter(|row| row.index <= upto)
+            .cloned()
+            .collect();
         assert_eq!(found, expected, "{max}");
     }
-    let middle = archive.rows_after(&cluster, 700, 800, 100_000).await.unwrap();
+    let middle = archive
+        .rows_after(&cluster, 700, 800, 100_000)
+        .await
+        .unwrap();
     assert!(!middle.is_empty() && middle.iter().all(|row| (701..=800).contains(&row.index)));
     questions(&mut archive, &cluster, &rows).await;
     // A reader cannot write; a range beyond the end returns what exists.
-    assert!(archive.rows_after(&cluster, ENTRIES, u64::MAX, 10).await.unwrap().iter().all(|row| row.index > ENTRIES));
+    assert!(
+        archive
+            .rows_after(&cluster, ENTRIES, u64::MAX, 10)
+            .await
+            .unwrap()
+            .iter()
+            .all(|row| row.index > ENTRIES)
+    );
     let before = archive.head(&cluster).await.unwrap().unwrap();
     let mut after = before;
     after.pass(before.index + 1);
-    assert_eq!(archive.write(&cluster, &before, &[], &after, 1).await.unwrap_err().class(), "auth");
+    assert_eq!(
+        archive
+            .write(&cluster, &before, &[], &after, 1)
+            .await
+            .unwrap_err()
+            .class(),
+        "auth"
+    );
 }
 
 async fn questions(
@@ -50,34 +80,67 @@ async fn questions(
     rows: &[ArchiveRow],
 ) {
     type Matches = Box<dyn Fn(&ArchiveRow) -> bool>;
-    let all = || RowFilter { max: SHOWN_MAX, ..RowFilter::default() };
+    let all = || RowFilter {
+        max: SHOWN_MAX,
+        ..RowFilter::default()
+    };
     let since = 1_700_000_000_000 + 1_400 * 40;
     let cases: Vec<(RowFilter, Matches)> = vec![
         (all(), Box::new(|_| true)),
-        (RowFilter { since_ms: Some(since), ..all() }, Box::new(move |row| row.proposed_at_ms >= since)),
         (
-            RowFilter { public_key: Some(key(3)), ..all() },
+            RowFilter {
+                since_ms: Some(since),
+                ..all()
+            },
+            Box::new(move |row| row.proposed_at_ms >= since),
+        ),
+        (
+            RowFilter {
+                public_key: Some(key(3)),
+                ..all()
+            },
             Box::new(|row| Projection::of(&row.change).public_key() == Some(&key(3))),
         ),
         (
-            RowFilter { tables: Some(BTreeSet::from([Table::PolicyEvents, Table::Exits])), ..all() },
-            Box::new(|row| [Table::PolicyEvents, Table::Exits].contains(&Projection::of(&row.change).table())),
+            RowFilter {
+                tables: Some(BTreeSet::from([Table::PolicyEvents, Table::Exits])),
+                ..all()
+            },
+            Box::new(|row| {
+                [Table::PolicyEvents, Table::Exits].contains(&Projection::of(&row.change).table())
+            }),
         ),
         (
-            RowFilter { client: Some("vc-1\\".to_owned()), node: Some(2), ..all() },
+            RowFilter {
+                client: Some("vc-1\\".to_owned()),
+                node: Some(2),
+                ..all()
+            },
             Box::new(|row| {
                 let asked = row.change.signed().map(|signed| (signed.peer, signed.node));
-                let asked = asked.or_else(|| row.change.refused().map(|refused| (refused.peer, refused.node)));
+                let asked = asked.or_else(|| {
+                    row.change
+                        .refused()
+                        .map(|refused| (refused.peer, refused.node))
+                });
                 asked == Some(("vc-1\\", Some(2)))
             }),
         ),
         (
-            RowFilter { epochs: Some(100..=2_000), slots: Some(300..=900), ..all() },
+            RowFilter {
+                epochs: Some(100..=2_000),
+                slots: Some(300..=900),
+                ..all()
+            },
             Box::new(|row| match duty(&row.change) {
                 Some((AgreedDuty::Block { slot }, _)) => (300..=900).contains(&slot),
-                Some((AgreedDuty::Attestation { target_epoch, .. }, _)) => (100..=2_000).contains(&target_epoch),
+                Some((AgreedDuty::Attestation { target_epoch, .. }, _)) => {
+                    (100..=2_000).contains(&target_epoch)
+                }
                 // A refused exit has no number to be found by.
-                Some((AgreedDuty::VoluntaryExit { epoch, .. }, signed)) => signed && (100..=2_000).contains(&epoch),
+                Some((AgreedDuty::VoluntaryExit { epoch, .. }, signed)) => {
+                    signed && (100..=2_000).contains(&epoch)
+                }
                 None => false,
             }),
         ),
@@ -85,8 +148,15 @@ async fn questions(
     for (question, matches) in cases {
         let expected: Vec<ArchiveRow> = rows.iter().filter(|row| matches(row)).cloned().collect();
         assert!(!expected.is_empty(), "{question:?}");
-        assert_eq!(archive.show(cluster, &question).await.unwrap(), expected, "{question:?}");
-        let newest = archive.show(cluster, &RowFilter { max: 3, ..question }).await.unwrap();
+        assert_eq!(
+            archive.show(cluster, &question).await.unwrap(),
+            expected,
+            "{question:?}"
+        );
+        let newest = archive
+            .show(cluster, &RowFilter { max: 3, ..question })
+            .await
+            .unwrap();
         assert_eq!(newest, expected[expected.len() - 3..]);
     }
 }
@@ -103,20 +173,39 @@ async fn gaps_are_listed_and_are_no_fault() {
     let servers = Servers::start(dir.path());
     servers.migrated("gaps").await;
     let (mut archive, cluster) = servers.entered(crate::common::Route::Pooler, "gaps").await;
-    let empty = verify(&mut archive, &cluster, Some(begin()), |_, _| ()).await.unwrap();
+    let empty = verify(&mut archive, &cluster, Some(begin()), |_, _| ())
+        .await
+        .unwrap();
     assert!(empty.is_complete() && empty.head.is_none());
     let mut after = begin();
     after.skip(70);
-    archive.write_gap(&cluster, &begin(), &after, &[history(3), history(4)], "the disks\0 are gone", 2).await.unwrap();
+    archive
+        .write_gap(
+            &cluster,
+            &begin(),
+            &after,
+            &[history(3), history(4)],
+            "the disks\0 are gone",
+            2,
+        )
+        .await
+        .unwrap();
     let gaps = archive.gaps(&cluster).await.unwrap();
-    let [gap] = gaps.as_slice() else { panic!("{gaps:?}") };
+    let [gap] = gaps.as_slice() else {
+        panic!("{gaps:?}")
+    };
     assert_eq!((gap.after, gap.upto, gap.node, gap.baseline), (0, 70, 2, 2));
     assert!(gap.reason.starts_with("the disks") && gap.written_at_ms > 1_600_000_000_000);
     let rows = crate::life::imports(71);
     let mark = crate::life::write(&mut archive, &cluster, after, &rows, 90, 3).await;
-    let report = verify(&mut archive, &cluster, Some(mark), |_, _| ()).await.unwrap();
+    let report = verify(&mut archive, &cluster, Some(mark), |_, _| ())
+        .await
+        .unwrap();
     assert!(report.is_complete(), "{:?}", report.faults);
-    assert_eq!((report.head, report.gaps.as_slice()), (Some(mark), gaps.as_slice()));
+    assert_eq!(
+        (report.head, report.gaps.as_slice()),
+        (Some(mark), gaps.as_slice())
+    );
     assert_eq!(report.lineage, identity(1).cluster_id);
 
     let sql = |text: &str| servers.postgres.sql("gaps", text);
@@ -138,10 +227,21 @@ async fn gaps_are_listed_and_are_no_fault() {
         ),
     ] {
         sql(alter);
-        let report = verify(&mut archive, &cluster, None, |_, _| ()).await.unwrap();
+        let report = verify(&mut archive, &cluster, None, |_, _| ())
+            .await
+            .unwrap();
         let faults: Vec<String> = report.faults.iter().map(ToString::to_string).collect();
-        assert!(faults.iter().any(|fault| fault.contains(named)), "{alter}: {faults:#?}");
+        assert!(
+            faults.iter().any(|fault| fault.contains(named)),
+            "{alter}: {faults:#?}"
+        );
         sql(repair);
-        assert!(verify(&mut archive, &cluster, Some(mark), |_, _| ()).await.unwrap().is_complete(), "{repair}");
+        assert!(
+            verify(&mut archive, &cluster, Some(mark), |_, _| ())
+                .await
+                .unwrap()
+                .is_complete(),
+            "{repair}"
+        );
     }
 }

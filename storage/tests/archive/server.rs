@@ -1,4 +1,5 @@
-//! The servers of these tests do what the tests need: start, die, come back, show other certificates.
+//! The servers of these tests do what the tests need: start, die, come back, show other
+//! certificates.
 
 use consigner_testkit::pgbouncer::PgBouncer;
 use consigner_testkit::postgres::{Postgres, ServerCertificate, WRITER};
@@ -18,7 +19,11 @@ fn a_server_dies_comes_back_and_shows_another_certificate() {
     assert_eq!(select(), "1");
     postgres.read_only(database, true);
     let shown = "SELECT setconfig FROM pg_db_role_setting";
-    assert!(postgres.sql(database, shown).contains("default_transaction_read_only=on"));
+    assert!(
+        postgres
+            .sql(database, shown)
+            .contains("default_transaction_read_only=on")
+    );
     postgres.read_only(database, false);
     postgres.show(ServerCertificate::Expired);
     postgres.show(ServerCertificate::Right);

@@ -1,5 +1,5 @@
-//! What happens to a database that is used: it turns read-only, fills up, hangs, dies. Nothing is half written, the reason
-//! is precise, and the next attempt succeeds by itself.
+//! What happens to a database that is used: it turns read-only, fills up, hangs, dies. Nothing is
+//! half written, the reason is precise, and the next attempt succeeds by itself.
 
 use consigner_rules::archive::{ArchiveCursor, ArchiveRow};
 use consigner_storage::archive::{Archive, ArchiveDb, ArchiveError, ArchivedCluster};
@@ -24,7 +24,10 @@ impl Hold {
         );
         let (client, connection) = tokio_postgres::connect(&text, NoTls).await.unwrap();
         let driver = tokio::spawn(async move { drop(connection.await) });
-        client.batch_execute("BEGIN; LOCK TABLE consigner.batches IN EXCLUSIVE MODE").await.unwrap();
+        client
+            .batch_execute("BEGIN; LOCK TABLE consigner.batches IN EXCLUSIVE MODE")
+            .await
+            .unwrap();
         Self { client, driver }
     }
 
@@ -56,14 +59,29 @@ struct Case<'a> {
 }
 
 impl Case<'_> {
-    async fn write(&self, archive: &mut Archive, cluster: &ArchivedCluster) -> Result<u64, ArchiveError> {
+    async fn write(
+        &self,
+        archive: &mut Archive,
+        cluster: &ArchivedCluster,
+    ) -> Result<u64, ArchiveError> {
         let before = begin();
-        archive.write(cluster, &before, &self.rows, &self.after, 1).await
+        archive
+            .write(cluster, &before, &self.rows, &self.after, 1)
+            .await
     }
 
     fn nothing(&self) {
-        let tables = ["signed_blocks", "signed_attestations", "key_events", "validators", "batches"];
-        let found: u64 = tables.iter().map(|table| self.servers.count(self.database, table)).sum();
+        let tables = [
+            "signed_blocks",
+            "signed_attestations",
+            "key_events",
+            "validators",
+            "batches",
+        ];
+        let found: u64 = tables
+            .iter()
+            .map(|table| self.servers.count(self.database, table))
+            .sum();
         assert_eq!(found, 0, "nothing is half written");
     }
 
@@ -83,7 +101,13 @@ async fn a_database_in_trouble_keeps_all_or_nothing() {
     for (route, database) in Route::ALL.into_iter().zip(["direct", "pooled"]) {
         servers.migrated(database).await;
         let (rows, after) = batch(&begin(), 1, vec![one_of_each(), vec![vote(1, 2, 3)]]);
-        let case = Case { servers: &servers, database, db: servers.writer(route, database), rows, after };
+        let case = Case {
+            servers: &servers,
+            database,
+            db: servers.writer(route, database),
+            rows,
+            after,
+        };
         let _entered = case.fresh().await;
         full(&case).await;
         cut(&case).await;
@@ -91,7 +115,11 @@ async fn a_database_in_trouble_keeps_all_or_nothing() {
         read_only(&case).await;
         killed(&case).await;
         let (mut archive, cluster) = case.fresh().await;
-        assert_eq!(case.write(&mut archive, &cluster).await.unwrap(), 10, "{route:?}");
+        assert_eq!(
+            case.write(&mut archive, &cluster).await.unwrap(),
+            10,
+            "{route:?}"
+        );
         assert_eq!(archive.head(&cluster).await.unwrap(), Some(case.after));
     }
 }
@@ -133,7 +161,10 @@ async fn cut(case: &Case<'_>) {
 async fn late(case: &Case<'_>) {
     let postgres = &case.servers.postgres;
     let hold = Hold::lock(postgres, case.database).await;
-    let db = ArchiveDb { deadline: Duration::from_secs(3), ..case.db.clone() };
+    let db = ArchiveDb {
+        deadline: Duration::from_secs(3),
+        ..case.db.clone()
+    };
     let (mut archive, cluster) = known(&db).await;
     let refused = case.write(&mut archive, &cluster).await.unwrap_err();
     assert_eq!(refused.class(), "deadline", "{refused}");
@@ -155,7 +186,10 @@ async fn known(db: &ArchiveDb) -> (Archive, ArchivedCluster) {
             },
             Err(error) => error,
         };
-        assert!(refused.class() == "deadline" && Instant::now() < until, "{refused}");
+        assert!(
+            refused.class() == "deadline" && Instant::now() < until,
+            "{refused}"
+        );
     }
 }
 
@@ -166,7 +200,10 @@ async fn read_only(case: &Case<'_>) {
     let until = Instant::now() + Duration::from_secs(60);
     loop {
         let (mut archive, cluster) = reached(case).await;
-        let refused = case.write(&mut archive, &cluster).await.expect_err(case.database);
+        let refused = case
+            .write(&mut archive, &cluster)
+            .await
+            .expect_err(case.database);
         if refused.class() == "address" && Instant::now() < until {
             continue;
         }
@@ -201,7 +238,10 @@ async fn reached(case: &Case<'_>) -> (Archive, ArchivedCluster) {
             },
             Err(error) => error,
         };
-        assert!(refused.class() == "address" && Instant::now() < until, "{refused}");
+        assert!(
+            refused.class() == "address" && Instant::now() < until,
+            "{refused}"
+        );
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
@@ -222,7 +262,8 @@ async fn a_batch_is_on_the_disk_before_it_is_reported() {
     let (mut archive, cluster) = servers.entered(Route::Direct, database).await;
     let (rows, after) = batch(&begin(), 1, vec![vec![vote(1, 2, 3)]]);
     // A spawned task, as the exporter is one.
-    let task = tokio::spawn(async move { archive.write(&cluster, &begin(), &rows, &after, 1).await });
+    let task =
+        tokio::spawn(async move { archive.write(&cluster, &begin(), &rows, &after, 1).await });
     task.await.unwrap().unwrap();
     assert_eq!(sql("SELECT setting FROM public.seen").trim(), "on");
 }

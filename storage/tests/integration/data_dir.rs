@@ -7,9 +7,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use consigner_base::error::Error;
-use consigner_storage::{DataDir, Disk, LogPosition, NodeIdentity, RealDisk, SimDisk, Wal, WalOptions};
+use consigner_storage::{
+    DataDir, Disk, LogPosition, NodeIdentity, RealDisk, SimDisk, Wal, WalOptions,
+};
 
-const ME: NodeIdentity = NodeIdentity { node_id: 2, cluster_id: [0xC1; 16] };
+const ME: NodeIdentity = NodeIdentity {
+    node_id: 2,
+    cluster_id: [0xC1; 16],
+};
 const IN_USE: &str = "is in use by another process";
 const NO_MARKER: &str = "holds data but no `initialized` marker";
 
@@ -29,9 +34,22 @@ fn assert_refused(opened: Result<DataDir, Error>, reason: &str) {
 
 fn write(wal: &Wal) {
     let (answer, answered) = mpsc::channel();
-    let entry = (LogPosition { term: 1, node: 2, index: 0 }, Bytes::from_static(b"entry"));
-    wal.append(vec![entry], Box::new(move |result| answer.send(result).unwrap()));
-    answered.recv_timeout(Duration::from_secs(60)).unwrap().unwrap();
+    let entry = (
+        LogPosition {
+            term: 1,
+            node: 2,
+            index: 0,
+        },
+        Bytes::from_static(b"entry"),
+    );
+    wal.append(
+        vec![entry],
+        Box::new(move |result| answer.send(result).unwrap()),
+    );
+    answered
+        .recv_timeout(Duration::from_secs(60))
+        .unwrap()
+        .unwrap();
 }
 
 #[test]
@@ -44,7 +62,14 @@ fn a_fresh_directory_is_initialized_and_opens_again() {
     disk.power_cut();
     let dir = open(&disk, ME).unwrap();
     assert!(!dir.is_fresh());
-    assert_eq!(dir.open_wal(WalOptions::default()).unwrap().last().unwrap().index, 0);
+    assert_eq!(
+        dir.open_wal(WalOptions::default())
+            .unwrap()
+            .last()
+            .unwrap()
+            .index,
+        0
+    );
     assert!(dir.open_snapshots().unwrap().latest().unwrap().is_none());
 }
 
@@ -57,7 +82,10 @@ fn trap_6_a_crash_at_any_step_of_initializing_is_a_fresh_start_or_done() {
         let first = open(&disk, ME).map(drop);
         disk.power_cut();
         let dir = open(&disk, ME).unwrap_or_else(|error| panic!("step {step}: {error}"));
-        assert!(first.is_err() || !dir.is_fresh(), "step {step}: initialized, then forgotten");
+        assert!(
+            first.is_err() || !dir.is_fresh(),
+            "step {step}: initialized, then forgotten"
+        );
         dir.open_wal(WalOptions::default()).unwrap();
         if first.is_ok() {
             break;
@@ -91,9 +119,24 @@ fn another_nodes_or_clusters_data_is_refused() {
     let disk = SimDisk::new(3);
     drop(open(&disk, ME).unwrap());
     let refused = open(&disk, NodeIdentity { node_id: 3, ..ME }).unwrap_err();
-    assert!(refused.to_string().contains("another node's data: node 2, configured 3"), "{refused}");
-    let refused = open(&disk, NodeIdentity { cluster_id: [7; 16], ..ME }).unwrap_err();
-    assert!(refused.to_string().contains("another cluster's data"), "{refused}");
+    assert!(
+        refused
+            .to_string()
+            .contains("another node's data: node 2, configured 3"),
+        "{refused}"
+    );
+    let refused = open(
+        &disk,
+        NodeIdentity {
+            cluster_id: [7; 16],
+            ..ME
+        },
+    )
+    .unwrap_err();
+    assert!(
+        refused.to_string().contains("another cluster's data"),
+        "{refused}"
+    );
 }
 
 #[test]
@@ -102,9 +145,15 @@ fn another_format_is_refused_with_both_versions() {
     drop(open(&disk, ME).unwrap());
     for version in ["0", "2"] {
         let text = format!("consigner-data\nformat {version}\nwhatever that version says\n");
-        disk.corrupt(&data().join("initialized"), |bytes| *bytes = text.into_bytes()).unwrap();
+        disk.corrupt(&data().join("initialized"), |bytes| {
+            *bytes = text.into_bytes()
+        })
+        .unwrap();
         let refused = open(&disk, ME).unwrap_err().to_string();
-        assert!(refused.contains(&format!("format {version}; this program reads format 1")), "{refused}");
+        assert!(
+            refused.contains(&format!("format {version}; this program reads format 1")),
+            "{refused}"
+        );
     }
 }
 
@@ -121,21 +170,38 @@ fn a_damaged_marker_is_refused_at_every_byte() {
         disk.corrupt(&marker, |bytes| bytes[place] ^= 1).unwrap();
     }
     disk.corrupt(&marker, Vec::clear).unwrap();
-    assert_refused(open(&disk, ME), "marker of /var/data cannot be used: its header is damaged");
+    assert_refused(
+        open(&disk, ME),
+        "marker of /var/data cannot be used: its header is damaged",
+    );
 }
 
 #[test]
 fn trap_5_a_missing_log_beside_the_marker_is_refused() {
     let disk = SimDisk::new(6);
-    write(&open(&disk, ME).unwrap().open_wal(WalOptions::default()).unwrap());
-    disk.remove(&data().join("log").join(format!("{:020}.wal", 1))).unwrap();
-    assert_refused(open(&disk, ME), "its log is missing: the disk lost data; replace this node");
+    write(
+        &open(&disk, ME)
+            .unwrap()
+            .open_wal(WalOptions::default())
+            .unwrap(),
+    );
+    disk.remove(&data().join("log").join(format!("{:020}.wal", 1)))
+        .unwrap();
+    assert_refused(
+        open(&disk, ME),
+        "its log is missing: the disk lost data; replace this node",
+    );
 }
 
 #[test]
 fn trap_5_a_log_without_a_marker_is_refused() {
     let disk = SimDisk::new(7);
-    write(&open(&disk, ME).unwrap().open_wal(WalOptions::default()).unwrap());
+    write(
+        &open(&disk, ME)
+            .unwrap()
+            .open_wal(WalOptions::default())
+            .unwrap(),
+    );
     disk.remove(&data().join("initialized")).unwrap();
     assert_refused(open(&disk, ME), NO_MARKER);
 }
@@ -157,5 +223,8 @@ fn a_state_or_snapshot_without_marker_and_log_is_no_fresh_start() {
 fn an_unfinished_restore_is_no_fresh_directory() {
     let disk = SimDisk::new(8);
     consigner_storage::disk::create_dir_durably(&disk, &data().join("restoring")).unwrap();
-    assert_refused(open(&disk, ME), "empty this directory and repeat `consigner cluster restore`");
+    assert_refused(
+        open(&disk, ME),
+        "empty this directory and repeat `consigner cluster restore`",
+    );
 }

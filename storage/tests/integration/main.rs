@@ -1,5 +1,10 @@
 //! Data directory, log, snapshots and state store.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "tests"
+)]
 
 mod data_dir;
 mod real_disk;

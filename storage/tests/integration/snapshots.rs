@@ -22,7 +22,11 @@ fn open(disk: &SimDisk) -> SnapshotStore {
 }
 
 fn at(index: u64) -> Option<LogPosition> {
-    Some(LogPosition { term: 1, node: 3, index })
+    Some(LogPosition {
+        term: 1,
+        node: 3,
+        index,
+    })
 }
 
 fn body(index: u64) -> Vec<u8> {
@@ -36,7 +40,10 @@ fn write(store: &SnapshotStore, index: u64) {
 fn newest(disk: &SimDisk) -> u64 {
     let snapshot = open(disk).latest().unwrap().unwrap();
     let index = snapshot.info.position.unwrap().index;
-    assert_eq!((snapshot.meta, snapshot.body), (b"meta".to_vec(), body(index)));
+    assert_eq!(
+        (snapshot.meta, snapshot.body),
+        (b"meta".to_vec(), body(index))
+    );
     index
 }
 
@@ -75,7 +82,10 @@ fn an_empty_snapshot_before_any_entry_is_one_too() {
     let info = store.write(None, b"", b"").unwrap();
     assert_eq!(store.list(), [info]);
     let found = open(&disk).latest().unwrap().unwrap();
-    assert_eq!((found.info, found.meta.len(), found.body.len()), (info, 0, 0));
+    assert_eq!(
+        (found.info, found.meta.len(), found.body.len()),
+        (info, 0, 0)
+    );
 }
 
 #[test]
@@ -91,8 +101,15 @@ fn trap_6_a_crash_at_any_step_of_writing_leaves_the_old_or_the_new() {
             let written = store.write(at(30), b"meta", &body(30));
             disk.power_cut();
             let found = newest(&disk);
-            assert!(found == 30 || (found == 20 && written.is_err()), "seed {seed}, step {step}: {found}");
-            assert_eq!(open(&disk).list().len(), disk.list(dir()).unwrap().len(), "no file is damaged");
+            assert!(
+                found == 30 || (found == 20 && written.is_err()),
+                "seed {seed}, step {step}: {found}"
+            );
+            assert_eq!(
+                open(&disk).list().len(),
+                disk.list(dir()).unwrap().len(),
+                "no file is damaged"
+            );
             if written.is_ok() {
                 break;
             }
@@ -104,7 +121,13 @@ fn trap_6_a_crash_at_any_step_of_writing_leaves_the_old_or_the_new() {
 
 #[test]
 fn trap_4_a_failed_fsync_is_an_error_and_the_old_one_stays() {
-    for fault in [Fault::Write, Fault::ShortWrite, Fault::Sync, Fault::Rename, Fault::SyncDir] {
+    for fault in [
+        Fault::Write,
+        Fault::ShortWrite,
+        Fault::Sync,
+        Fault::Rename,
+        Fault::SyncDir,
+    ] {
         let disk = disk(3);
         let store = open(&disk);
         write(&store, 10);
@@ -125,7 +148,11 @@ fn trap_7_a_full_disk_keeps_the_old_one() {
     store.write(at(20), b"meta", &body(20)).unwrap_err();
     disk.process_restart();
     assert_eq!(newest(&disk), 10);
-    assert_eq!(disk.list(dir()).unwrap().len(), 1, "the half-written file is gone");
+    assert_eq!(
+        disk.list(dir()).unwrap().len(),
+        1,
+        "the half-written file is gone"
+    );
 }
 
 #[test]
@@ -137,18 +164,28 @@ fn every_damaged_byte_is_noticed_and_the_older_one_answers() {
     let mut len = 0;
     disk.corrupt(&file(2), |bytes| len = bytes.len()).unwrap();
     for place in 0..len {
-        disk.corrupt(&file(2), |bytes| bytes[place] ^= 0x20).unwrap();
+        disk.corrupt(&file(2), |bytes| bytes[place] ^= 0x20)
+            .unwrap();
         let reopened = open(&disk);
         assert_eq!(reopened.list().len(), 1, "byte {place}");
         assert_eq!(reopened.position(), at(10));
-        assert!(store.latest().is_err(), "byte {place}: a running node notices");
-        disk.corrupt(&file(2), |bytes| bytes[place] ^= 0x20).unwrap();
+        assert!(
+            store.latest().is_err(),
+            "byte {place}: a running node notices"
+        );
+        disk.corrupt(&file(2), |bytes| bytes[place] ^= 0x20)
+            .unwrap();
     }
-    disk.corrupt(&file(2), |bytes| bytes.truncate(len - 1)).unwrap();
+    disk.corrupt(&file(2), |bytes| bytes.truncate(len - 1))
+        .unwrap();
     assert_eq!(newest(&disk), 10);
     let store = open(&disk);
     write(&store, 30);
-    assert_eq!(newest(&disk), 30, "the damaged file's number is not used again");
+    assert_eq!(
+        newest(&disk),
+        30,
+        "the damaged file's number is not used again"
+    );
 }
 
 #[test]

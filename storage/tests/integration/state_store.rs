@@ -1,4 +1,5 @@
-//! The state store: exactly what was there at a clean stop, or a rebuild; never something in between (S3).
+//! The state store: exactly what was there at a clean stop, or a rebuild; never something in
+//! between (S3).
 
 use std::fs;
 use std::path::Path;
@@ -10,16 +11,25 @@ use consigner_storage::{Loaded, Opened, StateStore};
 use consigner_testkit::files::files_containing;
 
 fn record(key: u32) -> (Vec<u8>, Vec<u8>) {
-    (format!("key {key:05}").into_bytes(), format!("watermark of {key}").repeat(3).into_bytes())
+    (
+        format!("key {key:05}").into_bytes(),
+        format!("watermark of {key}").repeat(3).into_bytes(),
+    )
 }
 
 fn put_row(store: &StateStore, index: u32) {
-    store.outbox_put(index.into(), format!("row {index}").as_bytes()).unwrap();
+    store
+        .outbox_put(index.into(), format!("row {index}").as_bytes())
+        .unwrap();
 }
 
 /// Stops cleanly with the keys 0..count.
 fn close_with(store: StateStore, count: u32) {
-    let Loaded { records, meta, digest } = expected(count);
+    let Loaded {
+        records,
+        meta,
+        digest,
+    } = expected(count);
     store.replace_all(records, meta, digest).unwrap();
     store.close().unwrap();
 }
@@ -38,7 +48,10 @@ fn clean(opened: Opened) -> Loaded {
 fn rebuild(opened: Opened) -> (String, u64) {
     match opened {
         Opened::Clean(_) => panic!("clean"),
-        Opened::Rebuild { reason, outbox_rows } => (reason, outbox_rows),
+        Opened::Rebuild {
+            reason,
+            outbox_rows,
+        } => (reason, outbox_rows),
     }
 }
 
@@ -54,7 +67,11 @@ fn closed(dir: &Path, count: u32) {
 
 fn expected(count: u32) -> Loaded {
     let meta = format!("applied {count}").into_bytes();
-    Loaded { records: (0..count).map(record).collect(), meta, digest: [u8::try_from(count % 251).unwrap(); 32] }
+    Loaded {
+        records: (0..count).map(record).collect(),
+        meta,
+        digest: [u8::try_from(count % 251).unwrap(); 32],
+    }
 }
 
 #[test]
@@ -84,7 +101,11 @@ fn an_unclean_stop_is_a_rebuild_that_keeps_the_outbox() {
     assert_eq!((rows, store.outbox_len()), (80, 80));
     assert_eq!(store.outbox_read(0, 1000).unwrap().len(), 80);
     store.close().unwrap();
-    assert_eq!(clean(open(dir.path()).1), Loaded::default(), "the records are the caller's to rebuild");
+    assert_eq!(
+        clean(open(dir.path()).1),
+        Loaded::default(),
+        "the records are the caller's to rebuild"
+    );
 }
 
 #[test]
@@ -104,7 +125,13 @@ fn a_broken_database_is_set_aside_and_at_most_two_are_kept() {
         |bytes| bytes.clear(),
         |bytes| bytes.truncate(bytes.len() / 2),
         |bytes| bytes.iter_mut().for_each(|byte| *byte = 0xA5),
-        |bytes| bytes.iter_mut().skip(40).step_by(97).for_each(|byte| *byte ^= 0xFF),
+        |bytes| {
+            bytes
+                .iter_mut()
+                .skip(40)
+                .step_by(97)
+                .for_each(|byte| *byte ^= 0xFF)
+        },
     ];
     for (number, damage) in breaks.into_iter().enumerate() {
         let dir = tempfile::tempdir().unwrap();
@@ -115,25 +142,41 @@ fn a_broken_database_is_set_aside_and_at_most_two_are_kept() {
         fs::write(&path, bytes).unwrap();
         let (store, opened) = open(dir.path());
         let (reason, _) = rebuild(opened);
-        assert!(!reason.contains("not clean"), "damage {number} was not what made it rebuild: {reason}");
+        assert!(
+            !reason.contains("not clean"),
+            "damage {number} was not what made it rebuild: {reason}"
+        );
         assert!(dir.path().join("aside-1").exists());
         let records: Vec<_> = (0..10).map(record).collect();
-        store.replace_all(records, b"meta".to_vec(), [1; 32]).unwrap();
+        store
+            .replace_all(records, b"meta".to_vec(), [1; 32])
+            .unwrap();
         store.close().unwrap();
-        assert_eq!(clean(open(dir.path()).1).records.len(), 10, "damage {number}");
+        assert_eq!(
+            clean(open(dir.path()).1).records.len(),
+            10,
+            "damage {number}"
+        );
     }
     let dir = tempfile::tempdir().unwrap();
     closed(dir.path(), 3);
     for _ in 0..5 {
         drop(open(dir.path()));
     }
-    let asides = fs::read_dir(dir.path())
-        .unwrap()
-        .filter(|entry| entry.as_ref().unwrap().file_name().to_str().unwrap().starts_with("aside-"));
+    let asides = fs::read_dir(dir.path()).unwrap().filter(|entry| {
+        entry
+            .as_ref()
+            .unwrap()
+            .file_name()
+            .to_str()
+            .unwrap()
+            .starts_with("aside-")
+    });
     assert_eq!(asides.count(), 2);
 }
 
-/// A kill between any two steps of a rebuild must not lose outbox rows: those of purged entries exist nowhere else.
+/// A kill between any two steps of a rebuild must not lose outbox rows: those of purged entries
+/// exist nowhere else.
 #[test]
 fn a_rebuild_that_was_cut_off_leaves_its_rows_to_the_next_start() {
     for half_copied in [false, true] {
@@ -155,7 +198,11 @@ fn a_rebuild_that_was_cut_off_leaves_its_rows_to_the_next_start() {
         }
         let (store, opened) = open(dir.path());
         rebuild(opened);
-        assert_eq!(store.outbox_read(0, 100).unwrap(), expected, "half copied: {half_copied}");
+        assert_eq!(
+            store.outbox_read(0, 100).unwrap(),
+            expected,
+            "half copied: {half_copied}"
+        );
         assert!(!dir.path().join("rescue-1").exists());
     }
 }
@@ -173,7 +220,10 @@ fn a_database_that_went_back_in_time_is_noticed_in_spite_of_the_marker() {
     for file in ["db", "conf"] {
         fs::copy(older.path().join(file), dir.path().join("sled").join(file)).unwrap();
     }
-    for snapshot in fs::read_dir(dir.path().join("sled")).unwrap().map(Result::unwrap) {
+    for snapshot in fs::read_dir(dir.path().join("sled"))
+        .unwrap()
+        .map(Result::unwrap)
+    {
         if snapshot.file_name().to_str().unwrap().starts_with("snap") {
             fs::remove_file(snapshot.path()).unwrap();
         }
@@ -208,11 +258,20 @@ fn replacing_all_leaves_no_old_record_and_keeps_the_outbox() {
     let (store, _) = open(dir.path());
     let mut records: Vec<_> = [5000, 5001, 9500].map(record).into();
     records[1].1 = b"changed".to_vec();
-    store.replace_all(records.clone(), b"installed".to_vec(), [9; 32]).unwrap();
+    store
+        .replace_all(records.clone(), b"installed".to_vec(), [9; 32])
+        .unwrap();
     assert_eq!(store.outbox_len(), 9000);
     store.close().unwrap();
     let found = clean(open(dir.path()).1);
-    assert_eq!(found, Loaded { records, meta: b"installed".to_vec(), digest: [9; 32] });
+    assert_eq!(
+        found,
+        Loaded {
+            records,
+            meta: b"installed".to_vec(),
+            digest: [9; 32]
+        }
+    );
 }
 
 #[test]
@@ -224,7 +283,10 @@ fn a_store_that_is_still_being_released_is_waited_for() {
     let (sender, opened) = mpsc::channel();
     let path = dir.path().to_owned();
     std::thread::spawn(move || sender.send(open(&path).1).ok());
-    assert!(opened.recv_timeout(Duration::from_millis(200)).is_err(), "it did not wait");
+    assert!(
+        opened.recv_timeout(Duration::from_millis(200)).is_err(),
+        "it did not wait"
+    );
     drop(file);
     assert_eq!(clean(opened.recv().unwrap()), expected(3));
 }
@@ -237,7 +299,10 @@ fn outbox_rows_come_in_log_order_and_go_once_archived() {
         put_row(&store, index);
     }
     let indexes = |rows: Vec<(u64, Vec<u8>)>| rows.into_iter().map(|row| row.0).collect::<Vec<_>>();
-    assert_eq!(indexes(store.outbox_read(0, 10).unwrap()), [1, 3, 256, 300, 70_000]);
+    assert_eq!(
+        indexes(store.outbox_read(0, 10).unwrap()),
+        [1, 3, 256, 300, 70_000]
+    );
     assert_eq!(indexes(store.outbox_read(4, 2).unwrap()), [256, 300]);
     let bytes = store.outbox_bytes();
     put_row(&store, 300); // applied again after a restart: the same row
@@ -253,7 +318,8 @@ fn outbox_rows_come_in_log_order_and_go_once_archived() {
 fn erasing_leaves_no_record_in_any_file_and_keeps_the_outbox() {
     let dir = tempfile::tempdir().unwrap();
     closed(dir.path(), 300);
-    // An unclean stop leaves one copy of the records aside, and the clean stop after it writes another.
+    // An unclean stop leaves one copy of the records aside, and the clean stop after it writes
+    // another.
     drop(open(dir.path()));
     close_with(open(dir.path()).0, 300);
     let (store, _) = open(dir.path());
@@ -264,7 +330,10 @@ fn erasing_leaves_no_record_in_any_file_and_keeps_the_outbox() {
     assert!(files_containing(dir.path(), b"watermark of").len() >= 2);
 
     store.erase_records().unwrap();
-    assert_eq!(files_containing(dir.path(), b"watermark of"), [] as [&Path; 0]);
+    assert_eq!(
+        files_containing(dir.path(), b"watermark of"),
+        [] as [&Path; 0]
+    );
     assert_eq!(store.outbox_read(0, usize::MAX).unwrap(), rows);
     assert_eq!(store.outbox_coverage().unwrap(), coverage);
 
@@ -300,6 +369,9 @@ fn rows_that_are_written_and_flushed_during_an_erasure_are_kept() {
         writer.join().unwrap()
     });
 
-    assert_eq!(store.outbox_read(0, usize::MAX).unwrap().len(), written as usize);
+    assert_eq!(
+        store.outbox_read(0, usize::MAX).unwrap().len(),
+        written as usize
+    );
     assert_eq!(store.outbox_len(), u64::from(written));
 }

@@ -24,7 +24,10 @@ impl Acks {
     pub fn read(path: &Path) -> Acks {
         let text = fs::read_to_string(path).unwrap_or_default();
         let mut acks = Acks::default();
-        for line in text.split_inclusive('\n').filter_map(|line| line.strip_suffix('\n')) {
+        for line in text
+            .split_inclusive('\n')
+            .filter_map(|line| line.strip_suffix('\n'))
+        {
             let (kind, number) = line.split_once(' ').unwrap();
             let number = Some(number.parse().unwrap());
             match kind {
@@ -45,10 +48,18 @@ pub struct AckFile(File);
 
 impl AckFile {
     pub fn open(path: &Path) -> AckFile {
-        AckFile(OpenOptions::new().append(true).create(true).open(path).unwrap())
+        AckFile(
+            OpenOptions::new()
+                .append(true)
+                .create(true)
+                .open(path)
+                .unwrap(),
+        )
     }
 
     pub fn note(&self, kind: &str, number: u64) {
-        (&self.0).write_all(format!("{kind} {number}\n").as_bytes()).unwrap();
+        (&self.0)
+            .write_all(format!("{kind} {number}\n").as_bytes())
+            .unwrap();
     }
 }

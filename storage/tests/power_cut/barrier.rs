@@ -1,4 +1,5 @@
-//! The planted bug: a disk whose fsyncs do nothing. It lives in this test's binary and nowhere else.
+//! The planted bug: a disk whose fsyncs do nothing. It lives in this test's binary and nowhere
+//! else.
 
 use std::io;
 use std::path::Path;

@@ -1,11 +1,13 @@
 //! Simulated power cuts on a real kernel and a real file system.
 //!
-//! An ext4 image is stored on an XFS with reflinks, both loop-mounted. While a writer acknowledges what it has made
-//! durable in log, state store and snapshots, one atomic reflink copies the image: every block written so far and
-//! nothing else. The copy is mounted (ext4 replays its journal) and opened: nothing acknowledged may be missing. As a
-//! control, the same test without the log's fsyncs must lose something.
+//! An ext4 image is stored on an XFS with reflinks, both loop-mounted. While a writer acknowledges
+//! what it has made durable in log, state store and snapshots, one atomic reflink copies the image:
+//! every block written so far and nothing else. The copy is mounted (ext4 replays its journal) and
+//! opened: nothing acknowledged may be missing. As a control, the same test without the log's
+//! fsyncs must lose something.
 //!
-//! The test runs itself again as the writer and as the verifier, so that a crash of either is only a result.
+//! The test runs itself again as the writer and as the verifier, so that a crash of either is only
+//! a result.
 
 #![allow(
     clippy::unwrap_used,
@@ -57,12 +59,22 @@ fn a_power_cut_loses_nothing_that_was_acknowledged() {
     }
 
     let is_noticed = (0..PLANTED_RUNS).any(|run| cut(&stage, run, false) != Cut::Clean);
-    assert!(is_noticed, "the missing barrier was not noticed, so the clean runs prove nothing");
+    assert!(
+        is_noticed,
+        "the missing barrier was not noticed, so the clean runs prove nothing"
+    );
 }
 
 /// Starts a child that runs [`play_role`].
 fn start_role(role: &str, dir: &Path, acks: &Path) -> Process {
-    Process(this_test().env("ROLE", role).env("DIR", dir).env("ACKS", acks).spawn().unwrap())
+    Process(
+        this_test()
+            .env("ROLE", role)
+            .env("DIR", dir)
+            .env("ACKS", acks)
+            .spawn()
+            .unwrap(),
+    )
 }
 
 fn play_role() {
@@ -79,7 +91,15 @@ fn play_role() {
 fn cut(stage: &Stage, run: u32, barrier: bool) -> Cut {
     let acks = stage.acks();
     stage.fresh();
-    let mut writer = start_role(if barrier { "writer" } else { "writer without barrier" }, &stage.data(), &acks);
+    let mut writer = start_role(
+        if barrier {
+            "writer"
+        } else {
+            "writer without barrier"
+        },
+        &stage.data(),
+        &acks,
+    );
     eventually("the first acknowledgement", || {
         assert!(writer.try_wait().unwrap().is_none(), "the writer ended");
         Acks::read(&acks).log
@@ -90,12 +110,18 @@ fn cut(stage: &Stage, run: u32, barrier: bool) -> Cut {
     // Copy the acknowledgements first: everything in them must be in the image.
     let promised = stage.keep(&acks);
     let copy = stage.copy_image();
-    assert!(writer.0.try_wait().unwrap().is_none(), "the writer ended by itself");
+    assert!(
+        writer.0.try_wait().unwrap().is_none(),
+        "the writer ended by itself"
+    );
     drop(writer);
     let mount = Mount::image(&copy, &stage.copy_dir());
     let cut = verify(&mount.dir().join("s"), &promised);
     let acks = Acks::read(&promised);
-    println!("power_cut run {run}{}: {cut:?}, acknowledged {acks:?}", if barrier { "" } else { " without barrier" });
+    println!(
+        "power_cut run {run}{}: {cut:?}, acknowledged {acks:?}",
+        if barrier { "" } else { " without barrier" }
+    );
     drop(mount);
     std::fs::remove_file(&copy).unwrap();
     cut

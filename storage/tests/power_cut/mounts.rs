@@ -23,7 +23,15 @@ impl Mount {
 
     fn try_image(image: &Path, dir: &Path) -> Result<Mount, String> {
         fs::create_dir_all(dir).map_err(|error| error.to_string())?;
-        run("mount", [OsStr::new("-o"), OsStr::new("loop"), image.as_os_str(), dir.as_os_str()])?;
+        run(
+            "mount",
+            [
+                OsStr::new("-o"),
+                OsStr::new("loop"),
+                image.as_os_str(),
+                dir.as_os_str(),
+            ],
+        )?;
         Ok(Mount(dir.to_path_buf()))
     }
 
@@ -53,14 +61,30 @@ impl Stage {
         if !rustix::process::geteuid().is_root() {
             return Err("simulated power cuts need root (loop mounts)".into());
         }
-        let dir = TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).map_err(|error| error.to_string())?;
+        let dir =
+            TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).map_err(|error| error.to_string())?;
         let image = sparse(&dir.path().join("xfs.img"), XFS_BYTES)?;
-        run("mkfs.xfs", [OsStr::new("-q"), OsStr::new("-m"), OsStr::new("reflink=1"), image.as_os_str()])?;
+        run(
+            "mkfs.xfs",
+            [
+                OsStr::new("-q"),
+                OsStr::new("-m"),
+                OsStr::new("reflink=1"),
+                image.as_os_str(),
+            ],
+        )?;
         let xfs = Mount::try_image(&image, &dir.path().join("xfs"))?;
         let image = sparse(&xfs.dir().join("img"), EXT4_BYTES)?;
-        run("mkfs.ext4", [OsStr::new("-q"), OsStr::new("-F"), image.as_os_str()])?;
+        run(
+            "mkfs.ext4",
+            [OsStr::new("-q"), OsStr::new("-F"), image.as_os_str()],
+        )?;
         let ext4 = Mount::try_image(&image, &xfs.dir().join("live"))?;
-        Ok(Stage { ext4, xfs, _dir: dir })
+        Ok(Stage {
+            ext4,
+            xfs,
+            _dir: dir,
+        })
     }
 
     /// Directory the writer works in.
@@ -100,13 +124,23 @@ impl Stage {
     pub fn copy_image(&self) -> PathBuf {
         let copy = self.xfs.dir().join("cut.img");
         let image = self.xfs.dir().join("img");
-        run("cp", [OsStr::new("--reflink=always"), image.as_os_str(), copy.as_os_str()]).unwrap();
+        run(
+            "cp",
+            [
+                OsStr::new("--reflink=always"),
+                image.as_os_str(),
+                copy.as_os_str(),
+            ],
+        )
+        .unwrap();
         copy
     }
 }
 
 fn sparse(path: &Path, bytes: u64) -> Result<PathBuf, String> {
-    fs::File::create(path).and_then(|file| file.set_len(bytes)).map_err(|error| error.to_string())?;
+    fs::File::create(path)
+        .and_then(|file| file.set_len(bytes))
+        .map_err(|error| error.to_string())?;
     Ok(path.to_path_buf())
 }
 
@@ -116,5 +150,8 @@ fn run<S: AsRef<OsStr>>(program: &str, args: impl IntoIterator<Item = S>) -> Res
     if output.status.success() {
         return Ok(());
     }
-    Err(format!("{program}: {}", String::from_utf8_lossy(&output.stderr).trim()))
+    Err(format!(
+        "{program}: {}",
+        String::from_utf8_lossy(&output.stderr).trim()
+    ))
 }

@@ -1,8 +1,8 @@
-//! `POST /admin/v1/cluster/accept-restart`: lets a restarted node take part without waiting for its peers to vouch for
-//! it.
+//! `POST /admin/v1/cluster/accept-restart`: lets a restarted node take part without waiting for its
+//! peers to vouch for it.
 //!
-//! The request goes to that node itself, which may know of no leader. A disk that is known to be outdated is still
-//! refused.
+//! The request goes to that node itself, which may know of no leader. A disk that is known to be
+//! outdated is still refused.
 
 use crate::admin::request::read_json;
 use crate::admission::{Admin, Audited};
@@ -15,23 +15,57 @@ use consigner_base::error::one_line;
 use consigner_raft::MembershipClaim;
 use serde_json::json;
 
-pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<RestartAccepted>, ApiError> {
+pub(crate) async fn post(
+    admin: Admin,
+    request: Request,
+) -> Result<Json<RestartAccepted>, ApiError> {
     let MemberId { id } = read_json(request, "{\"id\": number}").await?;
     let here = admin.app.cluster.node_id();
     if id != here {
-        return Err(ApiError::BadRequest(format!("id: this is node {here}; ask node {id} itself")));
+        return Err(ApiError::BadRequest(format!(
+            "id: this is node {here}; ask node {id} itself"
+        )));
     }
     // No barrier: this endpoint is for a node that is out of contact.
     admin.recheck_locally()?;
-    let accepted = admin.audited(Operation::RestartAccept, format!("node {id}"), move |admin| async move {
-        let (missing, claim) = admin.app.cluster.accept_restart().map_err(|why| ApiError::Conflict(one_line(&why)))?;
-        let follows = claim.map(|MembershipClaim { by, certificate, members, .. }| {
-            let members: Vec<String> = members.into_values().map(|member| member.name).collect();
-            FollowedPeer { certificate, id: by, members }
-        });
-        let also = follows.as_ref().map(|follows| format!(" and follows {}", json!(follows))).unwrap_or_default();
-        let reason = format!("node {id} takes part without the word of {missing:?}{also}");
-        Ok(Audited::done(RestartAccepted { id, accepted: true, missing, follows }).reason(reason))
-    });
+    let accepted = admin.audited(
+        Operation::RestartAccept,
+        format!("node {id}"),
+        move |admin| async move {
+            let (missing, claim) = admin
+                .app
+                .cluster
+                .accept_restart()
+                .map_err(|why| ApiError::Conflict(one_line(&why)))?;
+            let follows = claim.map(
+                |MembershipClaim {
+                     by,
+                     certificate,
+                     members,
+                     ..
+                 }| {
+                    let members: Vec<String> =
+                        members.into_values().map(|member| member.name).collect();
+                    FollowedPeer {
+                        certificate,
+                        id: by,
+                        members,
+                    }
+                },
+            );
+            let also = follows
+                .as_ref()
+                .map(|follows| format!(" and follows {}", json!(follows)))
+                .unwrap_or_default();
+            let reason = format!("node {id} takes part without the word of {missing:?}{also}");
+            Ok(Audited::done(RestartAccepted {
+                id,
+                accepted: true,
+                missing,
+                follows,
+            })
+            .reason(reason))
+        },
+    );
     accepted.await.map(Json)
 }

@@ -1,4 +1,5 @@
-//! `POST /admin/v1/cluster/init`: forms a cluster from configured nodes, with this node's configured identity.
+//! `POST /admin/v1/cluster/init`: forms a cluster from configured nodes, with this node's
+//! configured identity.
 
 use crate::admission::{Admin, Audited, BodyLimits, read_body};
 use crate::audit::Operation;
@@ -10,19 +11,30 @@ use consigner_raft::Member;
 use http::Uri;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// An even number of voters tolerates no more failures than one fewer, and above seven every signature waits for five
-/// disks.
+/// An even number of voters tolerates no more failures than one fewer, and above seven every
+/// signature waits for five disks.
 const SIZES: [usize; 4] = [1, 3, 5, 7];
 
-pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<ClusterInitialised>, ApiError> {
+pub(crate) async fn post(
+    admin: Admin,
+    request: Request,
+) -> Result<Json<ClusterInitialised>, ApiError> {
     let body = read_body(request, BodyLimits::SMALL, None).await?;
-    let members = parse_members(&body, admin.app.cluster.node_id()).map_err(ApiError::BadRequest)?;
+    let members =
+        parse_members(&body, admin.app.cluster.node_id()).map_err(ApiError::BadRequest)?;
     let cluster_id = admin.app.identity.cluster_id.to_string();
     let ids: Vec<u64> = members.keys().copied().collect();
     let intent = format!("cluster {cluster_id} with members {ids:?}");
     let initialised = admin.audited(Operation::ClusterInit, intent, |admin| async move {
-        admin.app.cluster.initialise(members, admin.app.identity.clone()).await?;
-        Ok(Audited::done(ClusterInitialised { cluster_id, members: ids }))
+        admin
+            .app
+            .cluster
+            .initialise(members, admin.app.identity.clone())
+            .await?;
+        Ok(Audited::done(ClusterInitialised {
+            cluster_id,
+            members: ids,
+        }))
     });
     initialised.await.map(Json)
 }
@@ -31,29 +43,60 @@ pub(crate) fn parse_members(body: &[u8], this_node: u64) -> Result<BTreeMap<u64,
     let init: InitCluster = serde_json::from_slice(body).map_err(|why| why.to_string())?;
     let count = init.members.len();
     if !SIZES.contains(&count) {
-        return Err(format!("members: a cluster has 1, 3, 5 or 7 of them, not {count}"));
+        return Err(format!(
+            "members: a cluster has 1, 3, 5 or 7 of them, not {count}"
+        ));
     }
     let mut members = BTreeMap::new();
     let mut names = BTreeSet::new();
     let mut addresses = BTreeSet::new();
-    for (index, InitMember { id, name, peer_addr, api_url }) in init.members.into_iter().enumerate() {
+    for (
+        index,
+        InitMember {
+            id,
+            name,
+            peer_addr,
+            api_url,
+        },
+    ) in init.members.into_iter().enumerate()
+    {
         let refuse = |field: &str, why: &str| Err(format!("members[{index}].{field}: {why}"));
         let api_url = api_url.trim_end_matches('/').to_owned();
         if name.is_empty() || !names.insert(name.clone()) {
-            return refuse("name", "must be the common name of this member's certificate, each once");
+            return refuse(
+                "name",
+                "must be the common name of this member's certificate, each once",
+            );
         }
         if !is_host_and_port(&peer_addr) || !addresses.insert(peer_addr.clone()) {
             return refuse("peer_addr", "must be host:port, each once");
         }
         if !api_url.is_empty() && !is_base_url(&api_url) {
-            return refuse("api_url", "must be https://host:port without a path, or empty");
+            return refuse(
+                "api_url",
+                "must be https://host:port without a path, or empty",
+            );
         }
-        if id == 0 || members.insert(id, Member { name, peer_addr, api_url, ..Member::default() }).is_some() {
+        if id == 0
+            || members
+                .insert(
+                    id,
+                    Member {
+                        name,
+                        peer_addr,
+                        api_url,
+                        ..Member::default()
+                    },
+                )
+                .is_some()
+        {
             return refuse("id", "must be greater than 0, each once");
         }
     }
     if !members.contains_key(&this_node) {
-        return Err(format!("members: this node, {this_node}, must be among them"));
+        return Err(format!(
+            "members: this node, {this_node}, must be among them"
+        ));
     }
     Ok(members)
 }
@@ -68,7 +111,9 @@ pub(super) fn is_host_and_port(text: &str) -> bool {
 pub(super) fn is_base_url(text: &str) -> bool {
     text.parse::<Uri>().is_ok_and(|uri| {
         uri.scheme_str() == Some("https")
-            && uri.authority().is_some_and(|authority| !authority.as_str().contains('@'))
+            && uri
+                .authority()
+                .is_some_and(|authority| !authority.as_str().contains('@'))
             && uri.path() == "/"
             && uri.query().is_none()
     })

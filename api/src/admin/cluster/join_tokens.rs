@@ -1,11 +1,14 @@
-//! `/admin/v1/cluster/join-tokens`: tokens with which one node may join once. The text is shown once; its SHA-256 is kept.
+//! `/admin/v1/cluster/join-tokens`: tokens with which one node may join once. The text is shown
+//! once; its SHA-256 is kept.
 
 use crate::admin::request::read_json;
 use crate::admission::{Admin, Audited};
 use crate::audit::Operation;
 use crate::error::ApiError;
 use crate::json::Json;
-use crate::wire::{self, CreateJoinToken, Data, JoinTokenEntry, RevokeToken, TokenRevoked, TokenText};
+use crate::wire::{
+    self, CreateJoinToken, Data, JoinTokenEntry, RevokeToken, TokenRevoked, TokenText,
+};
 use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
 use consigner_base::time::now_ms;
@@ -35,25 +38,57 @@ pub(crate) async fn create(admin: Admin, request: Request) -> Result<Response, A
     let CreateJoinToken { node, expires_in_s } = read_json(request, shape).await?;
     admin.recheck_authorization().await?;
     let intent = format!("for node {node}, ends in {expires_in_s} s");
-    let created = admin.audited(Operation::JoinTokenCreate, intent.clone(), move |admin| async move {
-        let token = admin.app.cluster.join_token_create(node, Duration::from_secs(expires_in_s)).await?;
-        let reason = format!("{} {intent}", hex::encode(token.id));
-        Ok(Audited::done(token).reason(reason))
-    });
-    let NewJoinToken { id, text, expires_ms } = created.await?;
-    let body = wire::NewJoinToken { id: hex::encode(id), node, token: TokenText(text.to_string()), expires_ms };
+    let created = admin.audited(
+        Operation::JoinTokenCreate,
+        intent.clone(),
+        move |admin| async move {
+            let token = admin
+                .app
+                .cluster
+                .join_token_create(node, Duration::from_secs(expires_in_s))
+                .await?;
+            let reason = format!("{} {intent}", hex::encode(token.id));
+            Ok(Audited::done(token).reason(reason))
+        },
+    );
+    let NewJoinToken {
+        id,
+        text,
+        expires_ms,
+    } = created.await?;
+    let body = wire::NewJoinToken {
+        id: hex::encode(id),
+        node,
+        token: TokenText(text.to_string()),
+        expires_ms,
+    };
     Ok(([(CACHE_CONTROL, "no-store")], Json(body)).into_response())
 }
 
 pub(crate) async fn revoke(admin: Admin, request: Request) -> Result<Json<TokenRevoked>, ApiError> {
     let RevokeToken { id } = read_json(request, "{\"id\": \"..\"}").await?;
-    let id: [u8; 8] = consigner_rules::primitives::decode_fixed(&id)
-        .map_err(|why| ApiError::BadRequest(format!("id: not the id of a join token, 16 hexadecimal digits: {why}")))?;
+    let id: [u8; 8] = consigner_rules::primitives::decode_fixed(&id).map_err(|why| {
+        ApiError::BadRequest(format!(
+            "id: not the id of a join token, 16 hexadecimal digits: {why}"
+        ))
+    })?;
     admin.recheck_authorization().await?;
-    let was_held = admin.audited(Operation::JoinTokenRevoke, hex::encode(id), move |admin| async move {
-        let was_held = admin.app.cluster.join_token_revoke(id).await?;
-        Ok(Audited::done(was_held).unchanged_if(!was_held))
-    });
-    let status = if was_held.await? { "revoked" } else { "not_found" };
-    Ok(Json(TokenRevoked { id: hex::encode(id), status: status.to_owned(), version: None }))
+    let was_held = admin.audited(
+        Operation::JoinTokenRevoke,
+        hex::encode(id),
+        move |admin| async move {
+            let was_held = admin.app.cluster.join_token_revoke(id).await?;
+            Ok(Audited::done(was_held).unchanged_if(!was_held))
+        },
+    );
+    let status = if was_held.await? {
+        "revoked"
+    } else {
+        "not_found"
+    };
+    Ok(Json(TokenRevoked {
+        id: hex::encode(id),
+        status: status.to_owned(),
+        version: None,
+    }))
 }

@@ -1,4 +1,5 @@
-//! `/admin/v1/cluster/members` and `transfer-leader`. Whichever node is asked, the leader makes the change.
+//! `/admin/v1/cluster/members` and `transfer-leader`. Whichever node is asked, the leader makes the
+//! change.
 
 use super::init::{is_base_url, is_host_and_port};
 use crate::admin::request::parse;
@@ -6,7 +7,9 @@ use crate::admission::{Admin, Audited, BodyLimits, read_body};
 use crate::audit::Operation;
 use crate::error::ApiError;
 use crate::json::Json;
-use crate::wire::{MemberId, MemberIds, MoveMember, NewMember, PromoteMembers, ReplaceMember, TransferLeader};
+use crate::wire::{
+    MemberId, MemberIds, MoveMember, NewMember, PromoteMembers, ReplaceMember, TransferLeader,
+};
 use axum::extract::Request;
 use consigner_raft::{AddMember, Change, MembershipChange};
 use std::time::Duration;
@@ -26,8 +29,16 @@ pub(crate) struct ChangeRequest {
 pub(crate) type Reader = fn(&[u8]) -> Result<ChangeRequest, ApiError>;
 
 /// The handler of all these endpoints.
-pub(crate) async fn change(admin: Admin, request: Request, read: Reader) -> Result<Json<MembershipChange>, ApiError> {
-    let ChangeRequest { change, operation, intent } = read(&read_body(request, BodyLimits::SMALL, None).await?)?;
+pub(crate) async fn change(
+    admin: Admin,
+    request: Request,
+    read: Reader,
+) -> Result<Json<MembershipChange>, ApiError> {
+    let ChangeRequest {
+        change,
+        operation,
+        intent,
+    } = read(&read_body(request, BodyLimits::SMALL, None).await?)?;
     // Members that have all moved have no quorum until they learn each other's addresses.
     if matches!(change, Change::Move { .. }) && admin.app.cluster.rejoin_waits_for().is_some() {
         admin.recheck_locally()?;
@@ -48,11 +59,17 @@ pub(crate) fn read_add(body: &[u8]) -> Result<ChangeRequest, ApiError> {
         "{\"id\": number, \"peer_addr\": \"host:port\", \"api_url\": \"..\", \"promote\": bool, \"catch_up_s\": number}",
     )?;
     if asked.peer_addr.is_none() {
-        return Err(ApiError::BadRequest("missing field `peer_addr`: must be host:port".to_owned()));
+        return Err(ApiError::BadRequest(
+            "missing field `peer_addr`: must be host:port".to_owned(),
+        ));
     }
     let new = new_member(asked, "")?;
     let intent = format!("node {} at {}", new.node, new.peer_addr);
-    Ok(ChangeRequest { operation: Operation::MemberAdd, intent, change: Change::Add(new) })
+    Ok(ChangeRequest {
+        operation: Operation::MemberAdd,
+        intent,
+        change: Change::Add(new),
+    })
 }
 
 pub(crate) fn read_promote(body: &[u8]) -> Result<ChangeRequest, ApiError> {
@@ -61,48 +78,92 @@ pub(crate) fn read_promote(body: &[u8]) -> Result<ChangeRequest, ApiError> {
     let catch_up = catch_up(catch_up_s, "")?;
     let (change, intent) = match id {
         MemberIds::One(node) => (Change::Promote { node, catch_up }, format!("node {node}")),
-        MemberIds::Many(nodes) if nodes.is_empty() => return Err(ApiError::BadRequest("id: names no node".to_owned())),
+        MemberIds::Many(nodes) if nodes.is_empty() => {
+            return Err(ApiError::BadRequest("id: names no node".to_owned()));
+        }
         MemberIds::Many(nodes) => {
             let intent = format!("nodes {nodes:?}");
             (Change::PromoteTogether { nodes, catch_up }, intent)
         }
     };
-    Ok(ChangeRequest { change, operation: Operation::MemberPromote, intent })
+    Ok(ChangeRequest {
+        change,
+        operation: Operation::MemberPromote,
+        intent,
+    })
 }
 
 pub(crate) fn read_remove(body: &[u8]) -> Result<ChangeRequest, ApiError> {
     let MemberId { id } = parse(body, "{\"id\": number}")?;
     let change = Change::Remove { node: id };
-    Ok(ChangeRequest { change, operation: Operation::MemberRemove, intent: format!("node {id}") })
+    Ok(ChangeRequest {
+        change,
+        operation: Operation::MemberRemove,
+        intent: format!("node {id}"),
+    })
 }
 
 pub(crate) fn read_replace(body: &[u8]) -> Result<ChangeRequest, ApiError> {
-    let ReplaceMember { id, with } =
-        parse(body, "{\"id\": number, \"with\": {\"id\": number, \"peer_addr\": \"..\"}}")?;
+    let ReplaceMember { id, with } = parse(
+        body,
+        "{\"id\": number, \"with\": {\"id\": number, \"peer_addr\": \"..\"}}",
+    )?;
     let new = new_member(with, "with.")?;
-    let address = if new.peer_addr.is_empty() { "the same address" } else { &new.peer_addr };
+    let address = if new.peer_addr.is_empty() {
+        "the same address"
+    } else {
+        &new.peer_addr
+    };
     let intent = format!("node {id} by node {} at {address}", new.node);
-    Ok(ChangeRequest { change: Change::Replace { old: id, new }, operation: Operation::MemberReplace, intent })
+    Ok(ChangeRequest {
+        change: Change::Replace { old: id, new },
+        operation: Operation::MemberReplace,
+        intent,
+    })
 }
 
 pub(crate) fn read_move(body: &[u8]) -> Result<ChangeRequest, ApiError> {
-    let MoveMember { id, peer_addr } = parse(body, "{\"id\": number, \"peer_addr\": \"host:port\"}")?;
+    let MoveMember { id, peer_addr } =
+        parse(body, "{\"id\": number, \"peer_addr\": \"host:port\"}")?;
     if !is_host_and_port(&peer_addr) {
-        return Err(ApiError::BadRequest("peer_addr: must be host:port".to_owned()));
+        return Err(ApiError::BadRequest(
+            "peer_addr: must be host:port".to_owned(),
+        ));
     }
     let intent = format!("node {id} at {peer_addr}");
-    Ok(ChangeRequest { change: Change::Move { node: id, peer_addr }, operation: Operation::MemberMove, intent })
+    Ok(ChangeRequest {
+        change: Change::Move {
+            node: id,
+            peer_addr,
+        },
+        operation: Operation::MemberMove,
+        intent,
+    })
 }
 
 pub(crate) fn read_transfer(body: &[u8]) -> Result<ChangeRequest, ApiError> {
     let TransferLeader { to } = parse(body, "{\"to\": number or absent}")?;
-    let intent = to.map_or_else(|| "the most advanced voter".to_owned(), |to| format!("node {to}"));
-    Ok(ChangeRequest { change: Change::Transfer { to }, operation: Operation::LeaderTransfer, intent })
+    let intent = to.map_or_else(
+        || "the most advanced voter".to_owned(),
+        |to| format!("node {to}"),
+    );
+    Ok(ChangeRequest {
+        change: Change::Transfer { to },
+        operation: Operation::LeaderTransfer,
+        intent,
+    })
 }
 
 fn new_member(asked: NewMember, prefix: &str) -> Result<AddMember, ApiError> {
-    let NewMember { id, peer_addr, api_url, promote, catch_up_s } = asked;
-    let refuse = |field: &str, why: &str| Err(ApiError::BadRequest(format!("{prefix}{field}: {why}")));
+    let NewMember {
+        id,
+        peer_addr,
+        api_url,
+        promote,
+        catch_up_s,
+    } = asked;
+    let refuse =
+        |field: &str, why: &str| Err(ApiError::BadRequest(format!("{prefix}{field}: {why}")));
     let api_url = api_url.trim_end_matches('/').to_owned();
     if id == 0 {
         return refuse("id", "must be greater than 0");
@@ -111,15 +172,26 @@ fn new_member(asked: NewMember, prefix: &str) -> Result<AddMember, ApiError> {
         return refuse("peer_addr", "must be host:port");
     }
     if !api_url.is_empty() && !is_base_url(&api_url) {
-        return refuse("api_url", "must be https://host:port without a path, or empty");
+        return refuse(
+            "api_url",
+            "must be https://host:port without a path, or empty",
+        );
     }
     let peer_addr = peer_addr.unwrap_or_default();
-    Ok(AddMember { node: id, peer_addr, api_url, catch_up: catch_up(catch_up_s, prefix)?, promote })
+    Ok(AddMember {
+        node: id,
+        peer_addr,
+        api_url,
+        catch_up: catch_up(catch_up_s, prefix)?,
+        promote,
+    })
 }
 
 fn catch_up(seconds: u64, prefix: &str) -> Result<Duration, ApiError> {
     if (1..=CATCH_UP_S_MAX).contains(&seconds) {
         return Ok(Duration::from_secs(seconds));
     }
-    Err(ApiError::BadRequest(format!("{prefix}catch_up_s: must be from 1 to {CATCH_UP_S_MAX}")))
+    Err(ApiError::BadRequest(format!(
+        "{prefix}catch_up_s: must be from 1 to {CATCH_UP_S_MAX}"
+    )))
 }

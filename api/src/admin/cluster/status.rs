@@ -1,4 +1,5 @@
-//! `GET /admin/v1/cluster/status` and `/overview`: the members' own views, asked by this node over the peer channel.
+//! `GET /admin/v1/cluster/status` and `/overview`: the members' own views, asked by this node over
+//! the peer channel.
 
 use crate::admission::Admin;
 use crate::error::ApiError;
@@ -8,7 +9,10 @@ use crate::wire::ClusterStatus;
 
 pub(crate) async fn get(admin: Admin) -> Json<ClusterStatus> {
     let cluster = &admin.app.cluster;
-    Json(ClusterStatus::new(cluster.node_id(), cluster.cluster_status().await))
+    Json(ClusterStatus::new(
+        cluster.node_id(),
+        cluster.cluster_status().await,
+    ))
 }
 
 pub(crate) async fn overview(admin: Admin) -> Result<Json<Document>, ApiError> {

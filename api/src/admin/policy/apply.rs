@@ -1,6 +1,8 @@
-//! `POST /admin/v1/policy/apply`: replaces the policy, and answers once no node acts under the older one.
+//! `POST /admin/v1/policy/apply`: replaces the policy, and answers once no node acts under the
+//! older one.
 //!
-//! 409 if another change came first, or if the caller, or soon everybody, could not change the policy again.
+//! 409 if another change came first, or if the caller, or soon everybody, could not change the
+//! policy again.
 
 use super::change::{WriteAccess, enforce, record_refusal, write_access};
 use super::warnings::warnings;
@@ -22,11 +24,14 @@ use consigner_rules::policy::{AdminVerb, Operation, POLICY_TEXT_BYTES_MAX, Polic
 use http::request::Parts;
 use std::time::Duration;
 
-const SHAPE: &str = "{\"policy\": \"yaml\", \"dry_run\": true or false, \"replaces\": version or absent}";
+const SHAPE: &str =
+    "{\"policy\": \"yaml\", \"dry_run\": true or false, \"replaces\": version or absent}";
 
 /// Fits the largest document with every character escaped, plus the surrounding JSON.
-pub(super) const BODY: BodyLimits =
-    BodyLimits { bytes_max: 6 * POLICY_TEXT_BYTES_MAX + 4096, time_max: Duration::from_secs(30) };
+pub(super) const BODY: BodyLimits = BodyLimits {
+    bytes_max: 6 * POLICY_TEXT_BYTES_MAX + 4096,
+    time_max: Duration::from_secs(30),
+};
 
 pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<PolicyApplied>, ApiError> {
     let (parts, body) = request.into_parts();
@@ -34,18 +39,30 @@ pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<PolicyAp
     let (asked, policy) = compute(move || read(&body)).await??;
     admin.app.barrier().await?;
     let plan = plan(&admin, &parts, &policy, asked.replaces);
-    let mut plan = plan.inspect_err(|error| record_refusal(&admin, audit::Operation::PolicyApply, error))?;
+    let mut plan =
+        plan.inspect_err(|error| record_refusal(&admin, audit::Operation::PolicyApply, error))?;
     if asked.dry_run {
         return Ok(Json(plan));
     }
-    let intent = format!("in place of version {}: {}", plan.version, summary(&plan.changes));
+    let intent = format!(
+        "in place of version {}: {}",
+        plan.version,
+        summary(&plan.changes)
+    );
     let applied = admin.audited(audit::Operation::PolicyApply, intent, |admin| async move {
         let (version, log_index) = commit(&admin.app, policy, &plan).await?;
         plan.version = version;
         let is_unchanged = plan.changes.is_empty();
-        let changes = if is_unchanged { String::new() } else { format!(": {}", summary(&plan.changes)) };
+        let changes = if is_unchanged {
+            String::new()
+        } else {
+            format!(": {}", summary(&plan.changes))
+        };
         let enforced = Audited::of(enforce(&admin, "policy").await.map(|()| plan));
-        Ok(enforced.unchanged_if(is_unchanged).reason(format!("version {version}{changes}")).log_index(log_index))
+        Ok(enforced
+            .unchanged_if(is_unchanged)
+            .reason(format!("version {version}{changes}"))
+            .log_index(log_index))
     });
     applied.await.map(Json)
 }
@@ -53,16 +70,23 @@ pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<PolicyAp
 /// Reads the body and the document in it.
 pub(crate) fn read(body: &[u8]) -> Result<(ApplyPolicy, Policy), ApiError> {
     let asked: ApplyPolicy = parse(body, SHAPE)?;
-    let policy = Policy::parse(&asked.policy).map_err(|why| ApiError::BadRequest(format!("policy: {why}")))?;
+    let policy = Policy::parse(&asked.policy)
+        .map_err(|why| ApiError::BadRequest(format!("policy: {why}")))?;
     SourceRules::of(&policy).map_err(|why| ApiError::BadRequest(format!("policy: {why}")))?;
     Ok((asked, policy))
 }
 
 /// What applying `policy` would change, and the version that it would replace.
-fn plan(admin: &Admin, parts: &Parts, policy: &Policy, replaces: Option<u64>) -> Result<PolicyApplied, ApiError> {
+fn plan(
+    admin: &Admin,
+    parts: &Parts,
+    policy: &Policy,
+    replaces: Option<u64>,
+) -> Result<PolicyApplied, ApiError> {
     admin.app.cluster.read(|state| {
-        // The caller may have lost the right while the body arrived, and must not grant it back to itself. The proposal
-        // names the version that is read here, so check and change are one step (S9).
+        // The caller may have lost the right while the body arrived, and must not grant it back to
+        // itself. The proposal names the version that is read here, so check and change are one
+        // step (S9).
         admin.authorizer().may(state, Operation::Admin(AdminVerb::PolicyWrite), None).map_err(ApiError::Forbidden)?;
         let version = state.cluster().policy_version;
         if let Some(replaces) = replaces.filter(|replaces| *replaces != version) {
@@ -85,28 +109,61 @@ fn plan(admin: &Admin, parts: &Parts, policy: &Policy, replaces: Option<u64>) ->
 }
 
 /// Checks that the caller, with the same credentials, address and host, could replace this policy.
-fn check_not_locked_out(admin: &Admin, state: &Agreed, parts: &Parts, policy: &Policy) -> Result<(), String> {
+fn check_not_locked_out(
+    admin: &Admin,
+    state: &Agreed,
+    parts: &Parts,
+    policy: &Policy,
+) -> Result<(), String> {
     let operation = Operation::Admin(AdminVerb::PolicyWrite);
-    admin.authorizer().may_under(policy, state, operation, None)?;
+    admin
+        .authorizer()
+        .may_under(policy, state, operation, None)?;
     let bounds = SourceRules::of(policy)?;
     let address = admin.caller.peer.addr.ip();
     if !bounds.addresses(operation).allows(address) {
-        return Err(format!("addresses.admin does not include your address, {address}"));
+        return Err(format!(
+            "addresses.admin does not include your address, {address}"
+        ));
     }
-    bounds.hosts().map_or(Ok(()), |hosts| hosts.check(parts).map_err(|why| format!("hosts: {why}")))
+    bounds.hosts().map_or(Ok(()), |hosts| {
+        hosts.check(parts).map_err(|why| format!("hosts: {why}"))
+    })
 }
 
-/// The version from which the policy holds, and its log index. A policy that changes nothing is not proposed.
-async fn commit(app: &App, policy: Policy, plan: &PolicyApplied) -> Result<(u64, Option<u64>), ApiError> {
-    let held = || app.cluster.read(|state| state.policy().filter(|held| ***held == policy).and(state.policy_since()));
+/// The version from which the policy holds, and its log index. A policy that changes nothing is not
+/// proposed.
+async fn commit(
+    app: &App,
+    policy: Policy,
+    plan: &PolicyApplied,
+) -> Result<(u64, Option<u64>), ApiError> {
+    let held = || {
+        app.cluster.read(|state| {
+            state
+                .policy()
+                .filter(|held| ***held == policy)
+                .and(state.policy_since())
+        })
+    };
     if plan.changes.is_empty()
         && let Some(since) = held()
     {
         return Ok((since, None));
     }
-    let committed = app.cluster.commit(proposal::set_policy(Box::new(policy), plan.version), COMMIT_DEADLINE).await;
-    let logged =
-        committed.map_err(|why| commit_failed("the policy may or may not have been applied; repeat the call", why))?;
+    let committed = app
+        .cluster
+        .commit(
+            proposal::set_policy(Box::new(policy), plan.version),
+            COMMIT_DEADLINE,
+        )
+        .await;
+    let logged = committed.map_err(|why| {
+        commit_failed(
+            "the policy may or may not have been applied; repeat the call",
+            why,
+        )
+    })?;
     Ok((logged.answer, Some(logged.index)))
 }
 
@@ -114,11 +171,19 @@ async fn commit(app: &App, policy: Policy, plan: &PolicyApplied) -> Result<(u64,
 const CHANGES_RECORDED_MAX: usize = 20;
 
 fn summary(changes: &[String]) -> String {
-    let mut text = changes.iter().take(CHANGES_RECORDED_MAX).map(String::as_str).collect::<Vec<_>>().join("; ");
+    let mut text = changes
+        .iter()
+        .take(CHANGES_RECORDED_MAX)
+        .map(String::as_str)
+        .collect::<Vec<_>>()
+        .join("; ");
     if changes.is_empty() {
         text.push_str("no change");
     } else if changes.len() > CHANGES_RECORDED_MAX {
-        text.push_str(&format!("; and {} more", changes.len() - CHANGES_RECORDED_MAX));
+        text.push_str(&format!(
+            "; and {} more",
+            changes.len() - CHANGES_RECORDED_MAX
+        ));
     }
     text
 }

@@ -1,5 +1,5 @@
-//! Rules for changes of the policy and of tokens: none may lock everybody out, and each is enforced before it is
-//! answered.
+//! Rules for changes of the policy and of tokens: none may lock everybody out, and each is enforced
+//! before it is answered.
 
 use crate::admission::Admin;
 use crate::audit::{self, AuditRateLimit};
@@ -18,24 +18,39 @@ pub(super) enum WriteAccess {
     Lasting,
 }
 
-/// The best write access that `policy` leaves. A client counts whether or not anybody has its credentials.
+/// The best write access that `policy` leaves. A client counts whether or not anybody has its
+/// credentials.
 pub(super) fn write_access<'a>(
     policy: &Policy,
     tokens: impl Iterator<Item = &'a TokenRecord>,
     now_ms: u64,
 ) -> WriteAccess {
     let writes = |roles| policy.grants(roles, Operation::Admin(AdminVerb::PolicyWrite));
-    let clients = policy.clients.iter().filter(|client| writes(&client.roles)).map(|_| WriteAccess::Lasting);
+    let clients = policy
+        .clients
+        .iter()
+        .filter(|client| writes(&client.roles))
+        .map(|_| WriteAccess::Lasting);
     let tokens = tokens.filter(|token| !token.is_expired(now_ms) && writes(&token.roles));
-    let tokens =
-        tokens.map(|token| if token.expires_ms.is_none() { WriteAccess::Lasting } else { WriteAccess::Expiring });
+    let tokens = tokens.map(|token| {
+        if token.expires_ms.is_none() {
+            WriteAccess::Lasting
+        } else {
+            WriteAccess::Expiring
+        }
+    });
     clients.chain(tokens).max().unwrap_or(WriteAccess::None)
 }
 
 /// Records a change that would have granted too much, or locked somebody out.
 pub(super) fn record_refusal(admin: &Admin, operation: audit::Operation, error: &ApiError) {
-    let (ApiError::Forbidden(why) | ApiError::Conflict(why)) = error else { return };
-    admin.app.audit.record_refusal(AuditRateLimit::Denied, &admin.actor, operation, why);
+    let (ApiError::Forbidden(why) | ApiError::Conflict(why)) = error else {
+        return;
+    };
+    admin
+        .app
+        .audit
+        .record_refusal(AuditRateLimit::Denied, &admin.actor, operation, why);
 }
 
 /// Waits until no node acts under an older policy.

@@ -1,7 +1,8 @@
-//! `POST /admin/v1/policy/check`: whether this node's policy allows a given caller an operation, and as which client
-//! and role.
+//! `POST /admin/v1/policy/check`: whether this node's policy allows a given caller an operation,
+//! and as which client and role.
 //!
-//! Of the restrictions in the nodes' own configurations, only this node's `api.clients` is considered.
+//! Of the restrictions in the nodes' own configurations, only this node's `api.clients` is
+//! considered.
 
 use super::apply::BODY;
 use crate::admin::request::parse;
@@ -11,7 +12,9 @@ use crate::error::ApiError;
 use crate::json::Json;
 use crate::wire::{CheckPolicy, ClientRate, PolicyChecked};
 use axum::extract::Request;
-use consigner_rules::policy::{AdminVerb, Caller, CertificateNames, Claims, Operation, Permission, TokenRecord};
+use consigner_rules::policy::{
+    AdminVerb, Caller, CertificateNames, Claims, Operation, Permission, TokenRecord,
+};
 use consigner_rules::{PublicKey, State as Agreed};
 
 const SHAPE: &str = "{\"as\": [\"cn:..\", ..], \"key\": \"0x..\" or absent, \"operation\": \"..\"}";
@@ -40,10 +43,16 @@ struct Credentials {
 pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<PolicyChecked>, ApiError> {
     let body = read_body(request, BODY, None).await?;
     let query = read(&body)?;
-    let answer = admin.app.cluster.read(|state| answer(&admin.app, state, &query));
+    let answer = admin
+        .app
+        .cluster
+        .read(|state| answer(&admin.app, state, &query));
     Ok(Json(match answer? {
         Ok((Permission { client, role, rate }, but)) => {
-            let rate = rate.map(|rate| ClientRate { per_second: rate.per_second, burst: rate.burst });
+            let rate = rate.map(|rate| ClientRate {
+                per_second: rate.per_second,
+                burst: rate.burst,
+            });
             PolicyChecked {
                 allowed: true,
                 client: Some(client),
@@ -52,7 +61,11 @@ pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<PolicyCh
                 reason: but.map(str::to_owned),
             }
         }
-        Err(why) => PolicyChecked { allowed: false, reason: Some(why), ..PolicyChecked::default() },
+        Err(why) => PolicyChecked {
+            allowed: false,
+            reason: Some(why),
+            ..PolicyChecked::default()
+        },
     }))
 }
 
@@ -60,14 +73,16 @@ pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<PolicyCh
 type Decision = Result<(Permission, Option<&'static str>), String>;
 
 fn answer(app: &App, state: &Agreed, query: &Query) -> Result<Decision, ApiError> {
-    let Query { credentials, key, operation } = query;
+    let Query {
+        credentials,
+        key,
+        operation,
+    } = query;
     let token = match credentials.token {
         None => None,
-        Some(id) => Some(
-            state
-                .token(&id)
-                .ok_or_else(|| ApiError::BadRequest(format!("as: the cluster has no token {}", hex::encode(id))))?,
-        ),
+        Some(id) => Some(state.token(&id).ok_or_else(|| {
+            ApiError::BadRequest(format!("as: the cluster has no token {}", hex::encode(id)))
+        })?),
     };
     let caller = credentials.caller(token.map(AsRef::as_ref));
     let Some(policy) = state.policy() else {
@@ -75,13 +90,19 @@ fn answer(app: &App, state: &Agreed, query: &Query) -> Result<Decision, ApiError
             "there is no policy: each node's api.admins may do everything, and its api.clients may sign".to_owned()
         ));
     };
-    let decision = policy.decide(&caller, *operation, key.as_ref()).map_err(|denial| denial.to_string());
+    let decision = policy
+        .decide(&caller, *operation, key.as_ref())
+        .map_err(|denial| denial.to_string());
     let is_for_all = key.is_some()
-        || policy
-            .rights(&caller)
-            .is_ok_and(|rights| state.validators().all(|(key, _)| rights.reaches(*operation, key)));
+        || policy.rights(&caller).is_ok_and(|rights| {
+            state
+                .validators()
+                .all(|(key, _)| rights.reaches(*operation, key))
+        });
     if *operation == Operation::Admin(AdminVerb::KeysRewrap) && !is_for_all && decision.is_ok() {
-        return Ok(Err("the policy grants it for some keys only, but a rewrap affects all keys".to_owned()));
+        return Ok(Err(
+            "the policy grants it for some keys only, but a rewrap affects all keys".to_owned(),
+        ));
     }
     Ok(decision.and_then(|permission| match (&app.clients, operation) {
         (ClientPolicy::Named(names), Operation::Sign(_) | Operation::ListKeys)
@@ -99,19 +120,36 @@ fn answer(app: &App, state: &Agreed, query: &Query) -> Result<Decision, ApiError
 pub(crate) fn read(body: &[u8]) -> Result<Query, ApiError> {
     let asked: CheckPolicy = parse(body, SHAPE)?;
     let bad = |why: String| ApiError::BadRequest(why);
-    let operation = Operation::parse(&asked.operation)
-        .ok_or_else(|| bad(format!("operation: {:?} is unknown; see docs/concepts/access.md", asked.operation)))?;
-    let key = asked.key.as_deref().map(str::parse).transpose().map_err(|why| bad(format!("key: {why}")))?;
+    let operation = Operation::parse(&asked.operation).ok_or_else(|| {
+        bad(format!(
+            "operation: {:?} is unknown; see docs/concepts/access.md",
+            asked.operation
+        ))
+    })?;
+    let key = asked
+        .key
+        .as_deref()
+        .map(str::parse)
+        .transpose()
+        .map_err(|why| bad(format!("key: {why}")))?;
     let mut credentials = Credentials::default();
     for identity in &asked.r#as {
-        credentials.add(identity).map_err(|why| bad(format!("as: {identity:?}: {why}")))?;
+        credentials
+            .add(identity)
+            .map_err(|why| bad(format!("as: {identity:?}: {why}")))?;
     }
-    Ok(Query { credentials, key, operation })
+    Ok(Query {
+        credentials,
+        key,
+        operation,
+    })
 }
 
 impl Credentials {
     fn add(&mut self, identity: &str) -> Result<(), String> {
-        let (kind, value) = identity.split_once(':').ok_or_else(|| format!("expected one of {KINDS}"))?;
+        let (kind, value) = identity
+            .split_once(':')
+            .ok_or_else(|| format!("expected one of {KINDS}"))?;
         match kind {
             "cn" => once(&mut self.common_name, value.to_owned()),
             "dns" => {
@@ -123,7 +161,10 @@ impl Credentials {
                 Ok(())
             }
             "fingerprint" => once(&mut self.fingerprint, hexadecimal(&value.replace(':', ""))?),
-            "token" => once(&mut self.token, hexadecimal(value.strip_prefix("cst_").unwrap_or(value))?),
+            "token" => once(
+                &mut self.token,
+                hexadecimal(value.strip_prefix("cst_").unwrap_or(value))?,
+            ),
             "jwt" => {
                 let (name, value) = value.split_once('=').ok_or("expected jwt:CLAIM=VALUE")?;
                 self.add_claim(name, value);
@@ -138,7 +179,11 @@ impl Credentials {
         match name {
             "issuer" | "iss" => value.clone_into(&mut claims.issuer),
             "subject" | "sub" => value.clone_into(&mut claims.subject),
-            _ => claims.values.entry(name.to_owned()).or_default().push(value.to_owned()),
+            _ => claims
+                .values
+                .entry(name.to_owned())
+                .or_default()
+                .push(value.to_owned()),
         }
     }
 
@@ -153,7 +198,11 @@ impl Credentials {
             uris: &self.uris,
             fingerprint: self.fingerprint,
         });
-        Caller { certificate, token, claims: self.claims.as_ref() }
+        Caller {
+            certificate,
+            token,
+            claims: self.claims.as_ref(),
+        }
     }
 }
 

@@ -1,6 +1,8 @@
-//! `/admin/v1/policy/tokens`: bearer tokens of the cluster. The text is shown once; its SHA-256 is kept.
+//! `/admin/v1/policy/tokens`: bearer tokens of the cluster. The text is shown once; its SHA-256 is
+//! kept.
 //!
-//! A caller that may not write the policy can give a token no operation and no key that it lacks itself.
+//! A caller that may not write the policy can give a token no operation and no key that it lacks
+//! itself.
 
 use super::change::{enforce, record_refusal, write_access};
 use crate::admin::request::parse;
@@ -24,12 +26,16 @@ use std::sync::Arc;
 use std::time::Duration;
 use zeroize::Zeroizing;
 
-/// The longest lifetime of a token, ten years. A longer one would never expire in practice, yet be listed as expiring.
+/// The longest lifetime of a token, ten years. A longer one would never expire in practice, yet be
+/// listed as expiring.
 pub const TOKEN_LIFE_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
 
 pub(crate) async fn list(admin: Admin) -> Result<Json<Data<TokenEntry>>, ApiError> {
     admin.app.barrier().await?;
-    let tokens: Vec<Arc<TokenRecord>> = admin.app.cluster.read(|state| state.tokens().cloned().collect());
+    let tokens: Vec<Arc<TokenRecord>> = admin
+        .app
+        .cluster
+        .read(|state| state.tokens().cloned().collect());
     admin.recheck_locally()?;
     let now = now_ms();
     let line = |token: Arc<TokenRecord>| TokenEntry {
@@ -40,19 +46,29 @@ pub(crate) async fn list(admin: Admin) -> Result<Json<Data<TokenEntry>>, ApiErro
         expires_ms: token.expires_ms,
         expired: token.is_expired(now),
     };
-    Ok(Json(Data { data: tokens.into_iter().map(line).collect() }))
+    Ok(Json(Data {
+        data: tokens.into_iter().map(line).collect(),
+    }))
 }
 
 pub(crate) async fn create(admin: Admin, request: Request) -> Result<Response, ApiError> {
     let asked = read_create(&read_body(request, BodyLimits::SMALL, None).await?)?;
     admin.app.barrier().await?;
-    let version = admin.app.cluster.read(|state| may_give(&admin.authorizer(), state, &asked.roles));
-    let version = version.inspect_err(|error| record_refusal(&admin, audit::Operation::TokenCreate, error))?;
+    let version = admin
+        .app
+        .cluster
+        .read(|state| may_give(&admin.authorizer(), state, &asked.roles));
+    let version = version
+        .inspect_err(|error| record_refusal(&admin, audit::Operation::TokenCreate, error))?;
     let (record, text) = generate(asked)?;
     let id = hex::encode(record.id);
     let expires_ms = record.expires_ms;
     let roles: Vec<&str> = record.roles.iter().map(String::as_str).collect();
-    let intent = format!("token {} ({id}) with roles {}", record.name, roles.join(", "));
+    let intent = format!(
+        "token {} ({id}) with roles {}",
+        record.name,
+        roles.join(", ")
+    );
     let added = admin.audited(audit::Operation::TokenCreate, intent, move |admin| async move {
         let committed = admin.app.cluster.commit(proposal::add_token(record, version), COMMIT_DEADLINE).await;
         let advice = "the token may or may not have been created; if it is listed, revoke it, then create another";
@@ -64,31 +80,51 @@ pub(crate) async fn create(admin: Admin, request: Request) -> Result<Response, A
         Ok(Audited::done(()).log_index(Some(logged.index)))
     });
     added.await?;
-    let body = NewToken { id, token: TokenText(text.to_string()), expires_ms };
+    let body = NewToken {
+        id,
+        token: TokenText(text.to_string()),
+        expires_ms,
+    };
     Ok(([(CACHE_CONTROL, "no-store")], Json(body)).into_response())
 }
 
 pub(crate) fn read_create(body: &[u8]) -> Result<CreateToken, ApiError> {
-    let asked: CreateToken =
-        parse(body, "{\"name\": \"..\", \"roles\": [\"..\"], \"expires_in_s\": number or absent}")?;
+    let asked: CreateToken = parse(
+        body,
+        "{\"name\": \"..\", \"roles\": [\"..\"], \"expires_in_s\": number or absent}",
+    )?;
     let longest = TOKEN_LIFE_MAX.as_secs();
-    if asked.expires_in_s.is_some_and(|seconds| seconds == 0 || seconds > longest) {
-        return Err(ApiError::BadRequest(format!("expires_in_s: must be between 1 and {longest} (ten years)")));
+    if asked
+        .expires_in_s
+        .is_some_and(|seconds| seconds == 0 || seconds > longest)
+    {
+        return Err(ApiError::BadRequest(format!(
+            "expires_in_s: must be between 1 and {longest} (ten years)"
+        )));
     }
     Ok(asked)
 }
 
-/// Checks that the caller may grant these roles, and returns the policy version that says so. A caller with
-/// `admin.policy-write` may grant any role, since it could give itself that role.
-fn may_give(authorizer: &Authorizer<'_>, state: &Agreed, roles: &BTreeSet<String>) -> Result<u64, ApiError> {
+/// Checks that the caller may grant these roles, and returns the policy version that says so. A
+/// caller with `admin.policy-write` may grant any role, since it could give itself that role.
+fn may_give(
+    authorizer: &Authorizer<'_>,
+    state: &Agreed,
+    roles: &BTreeSet<String>,
+) -> Result<u64, ApiError> {
     // The permission may have been revoked while the body arrived (S9).
-    authorizer.may(state, Operation::Admin(AdminVerb::Tokens), None).map_err(ApiError::Forbidden)?;
+    authorizer
+        .may(state, Operation::Admin(AdminVerb::Tokens), None)
+        .map_err(ApiError::Forbidden)?;
     let Some(policy) = state.policy() else {
         return Err(ApiError::Conflict(
             "tokens get their roles from the policy, and there is none; run `consigner policy apply` first".to_owned(),
         ));
     };
-    if authorizer.may(state, Operation::Admin(AdminVerb::PolicyWrite), None).is_err() {
+    if authorizer
+        .may(state, Operation::Admin(AdminVerb::PolicyWrite), None)
+        .is_err()
+    {
         for role in roles.iter().filter_map(|role| policy.roles.get(role)) {
             has_all_of(authorizer, state, policy, role)?;
         }
@@ -97,29 +133,48 @@ fn may_give(authorizer: &Authorizer<'_>, state: &Agreed, roles: &BTreeSet<String
 }
 
 /// Whether the caller has every operation of a role itself, with every key of the role.
-fn has_all_of(authorizer: &Authorizer<'_>, state: &Agreed, policy: &Policy, role: &Role) -> Result<(), ApiError> {
+fn has_all_of(
+    authorizer: &Authorizer<'_>,
+    state: &Agreed,
+    policy: &Policy,
+    role: &Role,
+) -> Result<(), ApiError> {
     let keys = keys_of(policy, role);
-    for operation in Operation::all().filter(|asked| role.operations.iter().any(|grant| grant.includes(*asked))) {
+    for operation in
+        Operation::all().filter(|asked| role.operations.iter().any(|grant| grant.includes(*asked)))
+    {
         let with: &[PublicKey] = match operation {
             Operation::Sign(_) | Operation::ListKeys => &keys,
             Operation::KeyManager(_) | Operation::Admin(_) => &[],
         };
         let without = authorizer.may(state, operation, None);
-        let each = with.iter().map(|key| authorizer.may(state, operation, Some(key)));
-        std::iter::once(without).chain(each).try_for_each(|decision| decision.map(drop)).map_err(|why| {
-            ApiError::Forbidden(format!("a token cannot have {operation}, which its creator lacks: {why}"))
-        })?;
+        let each = with
+            .iter()
+            .map(|key| authorizer.may(state, operation, Some(key)));
+        std::iter::once(without)
+            .chain(each)
+            .try_for_each(|decision| decision.map(drop))
+            .map_err(|why| {
+                ApiError::Forbidden(format!(
+                    "a token cannot have {operation}, which its creator lacks: {why}"
+                ))
+            })?;
     }
     Ok(())
 }
 
-/// The keys to check for a role. "All keys" is represented by a key that no validator has: a caller that may use it may
-/// use any.
+/// The keys to check for a role. "All keys" is represented by a key that no validator has: a caller
+/// that may use it may use any.
 fn keys_of(policy: &Policy, role: &Role) -> Vec<PublicKey> {
     match &role.keys {
         None | Some(KeyScope::All) => vec![PublicKey([0; 48])],
         Some(KeyScope::Keys(keys)) => keys.iter().copied().collect(),
-        Some(KeyScope::Tags(tags)) => tags.iter().filter_map(|tag| policy.tags.get(tag)).flatten().copied().collect(),
+        Some(KeyScope::Tags(tags)) => tags
+            .iter()
+            .filter_map(|tag| policy.tags.get(tag))
+            .flatten()
+            .copied()
+            .collect(),
     }
 }
 
@@ -131,13 +186,26 @@ fn generate(asked: CreateToken) -> Result<(TokenRecord, Zeroizing<String>), ApiE
     let mut digits = Zeroizing::new([0; 2 * TOKEN_SECRET_BYTES]);
     // Neither step can fail: the buffer is twice as long, and hexadecimal is UTF-8.
     let fitted = hex::encode_to_slice(*secret, &mut *digits).is_ok();
-    let digits = std::str::from_utf8(&*digits).ok().filter(|_| fitted).ok_or(ApiError::Internal)?;
+    let digits = std::str::from_utf8(&*digits)
+        .ok()
+        .filter(|_| fitted)
+        .ok_or(ApiError::Internal)?;
     let text = Zeroizing::new(format!("{TOKEN_PREFIX}{}_{digits}", hex::encode(id)));
     let created_ms = now_ms();
-    let expires_ms = asked.expires_in_s.map(|seconds| created_ms.saturating_add(seconds.saturating_mul(1000)));
-    let record =
-        TokenRecord { id, name: asked.name, hash: token_hash(&text), roles: asked.roles, created_ms, expires_ms };
-    record.check().map_err(|why| ApiError::BadRequest(why.to_string()))?;
+    let expires_ms = asked
+        .expires_in_s
+        .map(|seconds| created_ms.saturating_add(seconds.saturating_mul(1000)));
+    let record = TokenRecord {
+        id,
+        name: asked.name,
+        hash: token_hash(&text),
+        roles: asked.roles,
+        created_ms,
+        expires_ms,
+    };
+    record
+        .check()
+        .map_err(|why| ApiError::BadRequest(why.to_string()))?;
     Ok((record, text))
 }
 
@@ -147,36 +215,69 @@ pub(crate) async fn revoke(admin: Admin, request: Request) -> Result<Json<TokenR
     let may_revoke = admin.app.cluster.read(|state| may_revoke(state, &id));
     may_revoke.inspect_err(|error| record_refusal(&admin, audit::Operation::TokenRevoke, error))?;
     let held = admin.app.cluster.read(|state| state.token(&id).cloned());
-    let intent = format!("token {} ({})", held.as_ref().map_or("not known", |token| &token.name), hex::encode(id));
-    let revoked = admin.audited(audit::Operation::TokenRevoke, intent, move |admin| async move {
-        let committed = admin.app.cluster.commit(proposal::revoke_token(id), COMMIT_DEADLINE).await;
-        let logged = committed
-            .map_err(|why| commit_failed("the token may or may not have been revoked; repeat the call", why))?;
-        let (was_held, version) = logged.answer;
-        // A proposal is repeated if its answer is lost, and then finds nothing to revoke. A second call waits, too.
-        let enforced = enforce(&admin, "token").await.map(|()| (was_held || held.is_some(), version));
-        Ok(Audited::of(enforced).unchanged_if(held.is_none()).log_index(Some(logged.index)))
-    });
+    let intent = format!(
+        "token {} ({})",
+        held.as_ref().map_or("not known", |token| &token.name),
+        hex::encode(id)
+    );
+    let revoked = admin.audited(
+        audit::Operation::TokenRevoke,
+        intent,
+        move |admin| async move {
+            let committed = admin
+                .app
+                .cluster
+                .commit(proposal::revoke_token(id), COMMIT_DEADLINE)
+                .await;
+            let logged = committed.map_err(|why| {
+                commit_failed(
+                    "the token may or may not have been revoked; repeat the call",
+                    why,
+                )
+            })?;
+            let (was_held, version) = logged.answer;
+            // A proposal is repeated if its answer is lost, and then finds nothing to revoke. A
+            // second call waits, too.
+            let enforced = enforce(&admin, "token")
+                .await
+                .map(|()| (was_held || held.is_some(), version));
+            Ok(Audited::of(enforced)
+                .unchanged_if(held.is_none())
+                .log_index(Some(logged.index)))
+        },
+    );
     let (was_held, version) = revoked.await?;
     let status = if was_held { "revoked" } else { "not_found" };
-    Ok(Json(TokenRevoked { id: hex::encode(id), status: status.to_owned(), version: Some(version) }))
+    Ok(Json(TokenRevoked {
+        id: hex::encode(id),
+        status: status.to_owned(),
+        version: Some(version),
+    }))
 }
 
 pub(crate) fn read_revoke(body: &[u8]) -> Result<[u8; TOKEN_ID_BYTES], ApiError> {
     let RevokeToken { id } = parse(body, "{\"id\": \"..\"}")?;
     let digits = id.strip_prefix(TOKEN_PREFIX).unwrap_or(&id);
-    consigner_rules::primitives::decode_fixed(digits)
-        .map_err(|why| ApiError::BadRequest(format!("id: not the id of a token, 16 hexadecimal digits: {why}")))
+    consigner_rules::primitives::decode_fixed(digits).map_err(|why| {
+        ApiError::BadRequest(format!(
+            "id: not the id of a token, 16 hexadecimal digits: {why}"
+        ))
+    })
 }
 
-/// Refuses to revoke the last token that can change the policy, or the last such token that never expires, unless a
-/// client can change it too.
+/// Refuses to revoke the last token that can change the policy, or the last such token that never
+/// expires, unless a client can change it too.
 fn may_revoke(state: &Agreed, id: &[u8; TOKEN_ID_BYTES]) -> Result<(), ApiError> {
-    let (Some(policy), Some(_held)) = (state.policy(), state.token(id)) else { return Ok(()) };
+    let (Some(policy), Some(_held)) = (state.policy(), state.token(id)) else {
+        return Ok(());
+    };
     let tokens = || state.tokens().map(AsRef::as_ref);
     let now = now_ms();
-    if write_access(policy, tokens().filter(|token: &&TokenRecord| token.id != *id), now)
-        < write_access(policy, tokens(), now)
+    if write_access(
+        policy,
+        tokens().filter(|token: &&TokenRecord| token.id != *id),
+        now,
+    ) < write_access(policy, tokens(), now)
     {
         return Err(ApiError::Conflict(
             "this token is the last one, or the last that does not expire, with which the policy can be changed: give \

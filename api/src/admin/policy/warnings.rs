@@ -21,12 +21,20 @@ pub(super) fn warnings(app: &App, state: &Agreed, policy: &Policy) -> Vec<String
     warnings.extend(low_rates(&app.network, state, policy));
     warnings.extend(policy.warnings());
     for token in state.tokens() {
-        for role in token.roles.iter().filter(|role| !policy.roles.contains_key(*role)) {
-            warnings.push(format!("token {} has role {role}, which this policy does not have", token.name));
+        for role in token
+            .roles
+            .iter()
+            .filter(|role| !policy.roles.contains_key(*role))
+        {
+            warnings.push(format!(
+                "token {} has role {role}, which this policy does not have",
+                token.name
+            ));
         }
         let held = state.policy();
         let is_added = |role: &&String| {
-            policy.roles.contains_key(*role) && held.is_some_and(|held| !held.roles.contains_key(*role))
+            policy.roles.contains_key(*role)
+                && held.is_some_and(|held| !held.roles.contains_key(*role))
         };
         for role in token.roles.iter().filter(is_added) {
             warnings.push(format!(
@@ -45,7 +53,8 @@ pub(super) fn warnings(app: &App, state: &Agreed, policy: &Policy) -> Vec<String
         }));
         let nameless = policy.clients.iter().filter(|client| {
             let certificate = client.certificate.as_ref();
-            certificate.is_some_and(|named| named.common_name.is_none()) && signs(policy, &client.roles)
+            certificate.is_some_and(|named| named.common_name.is_none())
+                && signs(policy, &client.roles)
         });
         warnings.extend(nameless.map(|PolicyClient { name, .. }| {
             format!("client {name} may sign through api.listen of this node only if api.clients lists its common name")
@@ -57,7 +66,9 @@ pub(super) fn warnings(app: &App, state: &Agreed, policy: &Policy) -> Vec<String
 
 /// Recent callers of this node that the policy would turn away.
 fn shut_out(app: &App, policy: &Policy) -> Vec<String> {
-    let Ok(bounds) = SourceRules::of(policy) else { return Vec::new() };
+    let Ok(bounds) = SourceRules::of(policy) else {
+        return Vec::new();
+    };
     let turned_away = app.recent_callers.list().into_iter().filter_map(|recent| {
         let why = why_turned_away(app, policy, &bounds, &recent)?;
         let RecentCaller { purpose, caller, requests } = recent;
@@ -75,18 +86,36 @@ fn shut_out(app: &App, policy: &Policy) -> Vec<String> {
     let mut warnings: Vec<String> = turned_away.collect();
     if warnings.len() > CALLERS_NAMED_MAX {
         let more = warnings.split_off(CALLERS_NAMED_MAX).len();
-        warnings.push(format!("this policy shuts out {more} more recent callers of this node"));
+        warnings.push(format!(
+            "this policy shuts out {more} more recent callers of this node"
+        ));
     }
     warnings
 }
 
-fn why_turned_away(app: &App, policy: &Policy, bounds: &SourceRules, recent: &RecentCaller) -> Option<String> {
-    let RecentCaller { purpose, caller, .. } = recent;
-    if let Some(host) = caller.hosts.iter().find(|host| bounds.hosts().is_some_and(|hosts| !hosts.allows(host))) {
-        return Some(format!("hosts does not include {host:?}, the name that it calls; add it"));
+fn why_turned_away(
+    app: &App,
+    policy: &Policy,
+    bounds: &SourceRules,
+    recent: &RecentCaller,
+) -> Option<String> {
+    let RecentCaller {
+        purpose, caller, ..
+    } = recent;
+    if let Some(host) = caller
+        .hosts
+        .iter()
+        .find(|host| bounds.hosts().is_some_and(|hosts| !hosts.allows(host)))
+    {
+        return Some(format!(
+            "hosts does not include {host:?}, the name that it calls; add it"
+        ));
     }
     let address = caller.peer.addr.ip();
-    let is_balancer = app.balancers.as_ref().is_some_and(|balancers| balancers.contains(address));
+    let is_balancer = app
+        .balancers
+        .as_ref()
+        .is_some_and(|balancers| balancers.contains(address));
     let may_sign_from = bounds.addresses(Operation::ListKeys).allows(address);
     match purpose {
         Purpose::Health if is_balancer || may_sign_from => None,
@@ -94,17 +123,24 @@ fn why_turned_away(app: &App, policy: &Policy, bounds: &SourceRules, recent: &Re
             "addresses.sign does not include {address}; if that is a balancer, add it there, or name it in api.balancers \
              and let it send PROXY headers"
         )),
-        Purpose::Duties if !may_sign_from => Some(format!("addresses.sign does not include {address}; add it")),
-        Purpose::Duties => {
-            policy.decide(&caller.credentials(), Operation::ListKeys, None).err().map(|denial| denial.to_string())
+        Purpose::Duties if !may_sign_from => {
+            Some(format!("addresses.sign does not include {address}; add it"))
         }
+        Purpose::Duties => policy
+            .decide(&caller.credentials(), Operation::ListKeys, None)
+            .err()
+            .map(|denial| denial.to_string()),
     }
 }
 
 /// Checks `addresses.sign` against this node's balancers, whether or not they have called yet.
 fn balancers(app: &App, policy: &Policy) -> Option<String> {
     let bounds = SourceRules::of(policy).ok()?;
-    app.balancers.as_ref()?.allowlist_warning(bounds.addresses(Operation::ListKeys), "addresses.sign", "api.balancers")
+    app.balancers.as_ref()?.allowlist_warning(
+        bounds.addresses(Operation::ListKeys),
+        "addresses.sign",
+        "api.balancers",
+    )
 }
 
 fn future_slots(network: &Network, policy: &Policy) -> Option<String> {
@@ -175,7 +211,9 @@ fn attesting_keys<'p>(
         match &role.keys {
             None | Some(KeyScope::All) => return None,
             Some(KeyScope::Keys(keys)) => reached.extend(keys),
-            Some(KeyScope::Tags(tags)) => reached.extend(tags.iter().filter_map(|tag| policy.tags.get(tag)).flatten()),
+            Some(KeyScope::Tags(tags)) => {
+                reached.extend(tags.iter().filter_map(|tag| policy.tags.get(tag)).flatten())
+            }
         }
     }
     Some(reached)
@@ -183,17 +221,25 @@ fn attesting_keys<'p>(
 
 /// Keys that the policy names but the cluster does not hold: not imported yet, or a typo.
 fn unheld_keys(state: &Agreed, policy: &Policy) -> Vec<String> {
-    let tags = policy.tags.iter().map(|(tag, keys)| (format!("tag {tag}"), keys));
-    let roles = policy.roles.iter().filter_map(|(role, rights)| match &rights.keys {
-        Some(KeyScope::Keys(keys)) => Some((format!("role {role}"), keys)),
-        Some(KeyScope::All | KeyScope::Tags(_)) | None => None,
-    });
+    let tags = policy
+        .tags
+        .iter()
+        .map(|(tag, keys)| (format!("tag {tag}"), keys));
+    let roles = policy
+        .roles
+        .iter()
+        .filter_map(|(role, rights)| match &rights.keys {
+            Some(KeyScope::Keys(keys)) => Some((format!("role {role}"), keys)),
+            Some(KeyScope::All | KeyScope::Tags(_)) | None => None,
+        });
     let unheld = tags.chain(roles).filter_map(|(place, keys)| {
         let mut unheld = keys.iter().filter(|key| !state.holds(key));
         let first = unheld.next()?;
         let count = 1 + unheld.count();
         let of = keys.len();
-        Some(format!("{place}: the cluster does not hold {count} of {of} keys, the first is {first}"))
+        Some(format!(
+            "{place}: the cluster does not hold {count} of {of} keys, the first is {first}"
+        ))
     });
     unheld.collect()
 }

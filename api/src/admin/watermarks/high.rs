@@ -1,4 +1,5 @@
-//! The high watermark: the cluster's limit for all validators, Web3Signer's way to stop everything at a known place.
+//! The high watermark: the cluster's limit for all validators, Web3Signer's way to stop everything
+//! at a known place.
 
 use super::marks::Marks;
 use crate::admin::request::{parse, read_json};
@@ -14,16 +15,27 @@ use consigner_rules::command::{HighWatermark, Rejection, proposal};
 
 const HIGH: &str = "{\"epoch\": \"N\", \"slot\": \"N\", \"dry_run\": true or absent}";
 
-pub(crate) async fn set(admin: Admin, request: Request) -> Result<Json<HighWatermarkChanged>, ApiError> {
-    let SetHighWatermark { epoch, slot, dry_run } = read_json(request, HIGH).await?;
+pub(crate) async fn set(
+    admin: Admin,
+    request: Request,
+) -> Result<Json<HighWatermarkChanged>, ApiError> {
+    let SetHighWatermark {
+        epoch,
+        slot,
+        dry_run,
+    } = read_json(request, HIGH).await?;
     let epoch = epoch.read("epoch").map_err(ApiError::BadRequest)?;
     let slot = slot.read("slot").map_err(ApiError::BadRequest)?;
     change(admin, Some(HighWatermark { epoch, slot }), dry_run).await
 }
 
-pub(crate) async fn clear(admin: Admin, request: Request) -> Result<Json<HighWatermarkChanged>, ApiError> {
+pub(crate) async fn clear(
+    admin: Admin,
+    request: Request,
+) -> Result<Json<HighWatermarkChanged>, ApiError> {
     let body = read_body(request, BodyLimits::SMALL, None).await?;
-    let dry_run = !body.is_empty() && parse::<ClearHighWatermark>(&body, "{\"dry_run\": true or absent}")?.dry_run;
+    let dry_run = !body.is_empty()
+        && parse::<ClearHighWatermark>(&body, "{\"dry_run\": true or absent}")?.dry_run;
     change(admin, None, dry_run).await
 }
 
@@ -36,11 +48,19 @@ async fn change(
     admin.key_access()?.every_key()?;
     let (before, refused) = admin.app.cluster.read(|state| {
         let below = |limit: &HighWatermark| {
-            let reaches =
-                |marks: Marks| marks.slot >= Some(limit.slot) || marks.source.max(marks.target) >= Some(limit.epoch);
-            state.validators().find(|(_, known)| reaches(Marks::of(&known.history))).map(|(key, _)| *key)
+            let reaches = |marks: Marks| {
+                marks.slot >= Some(limit.slot)
+                    || marks.source.max(marks.target) >= Some(limit.epoch)
+            };
+            state
+                .validators()
+                .find(|(_, known)| reaches(Marks::of(&known.history)))
+                .map(|(key, _)| *key)
         };
-        (state.cluster().high_watermark, limit.as_ref().and_then(below))
+        (
+            state.cluster().high_watermark,
+            limit.as_ref().and_then(below),
+        )
     });
     // The state machine refuses this too; it is checked here so that a dry run reports it.
     if let Some(key) = refused {
@@ -50,19 +70,35 @@ async fn change(
         admin.recheck_locally()?;
     } else {
         admin.recheck_authorization().await?;
-        let intent =
-            limit.map_or_else(|| "clear".to_owned(), |limit| format!("epoch {}, slot {}", limit.epoch, limit.slot));
+        let intent = limit.map_or_else(
+            || "clear".to_owned(),
+            |limit| format!("epoch {}, slot {}", limit.epoch, limit.slot),
+        );
         let changed = admin.audited(Operation::HighWatermark, intent, move |admin| async move {
-            match admin.app.cluster.commit(proposal::set_high_watermark(limit), COMMIT_DEADLINE).await {
-                Err(ProposeError::Rejected(why)) => Ok(Audited::of(Err(why.into())).outcome(Outcome::Refused)),
+            match admin
+                .app
+                .cluster
+                .commit(proposal::set_high_watermark(limit), COMMIT_DEADLINE)
+                .await
+            {
+                Err(ProposeError::Rejected(why)) => {
+                    Ok(Audited::of(Err(why.into())).outcome(Outcome::Refused))
+                }
                 committed => Ok(Audited::done(committed?)),
             }
         });
         changed.await?;
     }
-    Ok(Json(HighWatermarkChanged { dry_run, before: before.map(high_mark), after: limit.map(high_mark) }))
+    Ok(Json(HighWatermarkChanged {
+        dry_run,
+        before: before.map(high_mark),
+        after: limit.map(high_mark),
+    }))
 }
 
 pub(super) fn high_mark(limit: HighWatermark) -> HighMark {
-    HighMark { epoch: limit.epoch.to_string(), slot: limit.slot.to_string() }
+    HighMark {
+        epoch: limit.epoch.to_string(),
+        slot: limit.slot.to_string(),
+    }
 }

@@ -23,7 +23,11 @@ impl Marks {
 
     pub(super) fn to_wire(self) -> wire::Marks {
         let text = |mark: Option<u64>| mark.map(|mark| mark.to_string());
-        wire::Marks { slot: text(self.slot), source_epoch: text(self.source), target_epoch: text(self.target) }
+        wire::Marks {
+            slot: text(self.slot),
+            source_epoch: text(self.source),
+            target_epoch: text(self.target),
+        }
     }
 
     /// The greater of each.

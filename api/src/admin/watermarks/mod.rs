@@ -1,4 +1,5 @@
-//! `/admin/v1/history/watermarks`: the low watermarks of each validator, and the cluster's high watermark.
+//! `/admin/v1/history/watermarks`: the low watermarks of each validator, and the cluster's high
+//! watermark.
 //!
 //! No endpoint lowers a record. Only `cluster/resume` lowers a floor.
 
@@ -20,8 +21,12 @@ use consigner_rules::slashing::ActiveFloor;
 use high::high_mark;
 use marks::Marks;
 
-pub(crate) async fn show(mut admin: Admin, RawQuery(query): RawQuery) -> Result<Response, ApiError> {
-    let only = history_query::only_keys(query.as_deref().unwrap_or_default()).map_err(ApiError::BadRequest)?;
+pub(crate) async fn show(
+    mut admin: Admin,
+    RawQuery(query): RawQuery,
+) -> Result<Response, ApiError> {
+    let only = history_query::only_keys(query.as_deref().unwrap_or_default())
+        .map_err(ApiError::BadRequest)?;
     admin.take_history_permit()?;
     let cluster = &admin.app.cluster;
     admin.app.barrier().await?;
@@ -29,26 +34,48 @@ pub(crate) async fn show(mut admin: Admin, RawQuery(query): RawQuery) -> Result<
     let (high, found) = cluster.read(|state| {
         let wanted = |key: &PublicKey| only.as_ref().is_none_or(|keys| keys.contains(key));
         let marks = state.validators().filter(|(key, _)| wanted(key));
-        let marks =
-            marks.map(|(key, known)| (*key, Marks::of(&known.history), state.floor_of(known), known.key.is_some()));
+        let marks = marks.map(|(key, known)| {
+            (
+                *key,
+                Marks::of(&known.history),
+                state.floor_of(known),
+                known.key.is_some(),
+            )
+        });
         (state.cluster().high_watermark, marks.collect::<Vec<_>>())
     });
     admin.recheck_locally()?;
     compute(move || {
-        Json(Watermarks { high_watermark: high.map(high_mark), data: found.into_iter().map(line).collect() })
-            .into_response()
+        Json(Watermarks {
+            high_watermark: high.map(high_mark),
+            data: found.into_iter().map(line).collect(),
+        })
+        .into_response()
     })
     .await
 }
 
-fn line((pubkey, recorded, floor, held): (PublicKey, Marks, Option<ActiveFloor>, bool)) -> ValidatorWatermarks {
+fn line(
+    (pubkey, recorded, floor, held): (PublicKey, Marks, Option<ActiveFloor>, bool),
+) -> ValidatorWatermarks {
     let marks = floor.map_or(recorded, |ActiveFloor { marks, .. }| {
-        recorded.raised(Marks { slot: Some(marks.slot), source: Some(marks.source), target: Some(marks.target) })
+        recorded.raised(Marks {
+            slot: Some(marks.slot),
+            source: Some(marks.source),
+            target: Some(marks.target),
+        })
     });
-    let floor = floor.filter(|_| marks != recorded).map(|floor| ValidatorFloor {
-        cause: floor.cause.to_string(),
-        set_at: format_ms(floor.set_at_ms),
-        recorded: recorded.to_wire(),
-    });
-    ValidatorWatermarks { pubkey: pubkey.to_string(), held, marks: marks.to_wire(), floor }
+    let floor = floor
+        .filter(|_| marks != recorded)
+        .map(|floor| ValidatorFloor {
+            cause: floor.cause.to_string(),
+            set_at: format_ms(floor.set_at_ms),
+            recorded: recorded.to_wire(),
+        });
+    ValidatorWatermarks {
+        pubkey: pubkey.to_string(),
+        held,
+        marks: marks.to_wire(),
+        floor,
+    }
 }

@@ -1,4 +1,5 @@
-//! `POST /admin/v1/history/watermarks/raise`: raises low watermarks, each by itself, and never lowers one.
+//! `POST /admin/v1/history/watermarks/raise`: raises low watermarks, each by itself, and never
+//! lowers one.
 
 use super::marks::Marks;
 use crate::admin::request::parse;
@@ -20,7 +21,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// A list of 100,000 public keys takes 10 MB.
-const BODY: BodyLimits = BodyLimits { bytes_max: 16 << 20, time_max: Duration::from_secs(60) };
+const BODY: BodyLimits = BodyLimits {
+    bytes_max: 16 << 20,
+    time_max: Duration::from_secs(60),
+};
 
 const RAISE: &str = "{\"slot\": \"N\", \"source_epoch\": \"N\", \"target_epoch\": \"N\", \"pubkeys\": [..] or \"all\": \
                      true, \"dry_run\": true or absent, \"allow_future\": true or absent}";
@@ -37,7 +41,8 @@ struct Raise {
 
 impl RaiseWatermarks {
     fn validate(self) -> Result<Raise, String> {
-        let read = |number: Option<&Number>, field| number.map(|number| number.read(field)).transpose();
+        let read =
+            |number: Option<&Number>, field| number.map(|number| number.read(field)).transpose();
         let slot = read(self.slot.as_ref(), "slot")?;
         let source = read(self.source_epoch.as_ref(), "source_epoch")?;
         let target = read(self.target_epoch.as_ref(), "target_epoch")?;
@@ -53,10 +58,21 @@ impl RaiseWatermarks {
         let only = match (self.pubkeys, self.all) {
             (Some(keys), false) if !keys.is_empty() => Some(keys),
             (None, true) => None,
-            (Some(_) | None, _) => return Err("say which validators: pubkeys, or all: true".to_owned()),
+            (Some(_) | None, _) => {
+                return Err("say which validators: pubkeys, or all: true".to_owned());
+            }
         };
-        let to = Marks { slot, source, target };
-        Ok(Raise { to, only, dry_run: self.dry_run, allow_future: self.allow_future })
+        let to = Marks {
+            slot,
+            source,
+            target,
+        };
+        Ok(Raise {
+            to,
+            only,
+            dry_run: self.dry_run,
+            allow_future: self.allow_future,
+        })
     }
 }
 
@@ -68,19 +84,29 @@ struct RaisePlan {
 }
 
 impl RaisePlan {
-    /// The history to merge. It holds only watermarks that rise: importing an equal one would make its message
-    /// unrepeatable.
+    /// The history to merge. It holds only watermarks that rise: importing an equal one would make
+    /// its message unrepeatable.
     fn import(&self) -> Option<HistoryImport> {
-        let slot = self.after.slot.filter(|_| self.after.slot > self.before.slot);
+        let slot = self
+            .after
+            .slot
+            .filter(|_| self.after.slot > self.before.slot);
         let votes = (self.after.source, self.after.target);
         let rises = votes != (self.before.source, self.before.target);
         let attestation = match votes {
             (Some(max_source_epoch), Some(max_target_epoch)) if rises => {
-                Some(ImportedAttestation { max_source_epoch, max_target_epoch, at_max_target: None })
+                Some(ImportedAttestation {
+                    max_source_epoch,
+                    max_target_epoch,
+                    at_max_target: None,
+                })
             }
             (Some(_) | None, _) => None,
         };
-        let block = slot.map(|slot| ImportedBlock { slot, signing_root: None });
+        let block = slot.map(|slot| ImportedBlock {
+            slot,
+            signing_root: None,
+        });
         (block.is_some() || attestation.is_some()).then_some(HistoryImport {
             public_key: self.public_key,
             block,
@@ -92,33 +118,65 @@ impl RaisePlan {
 pub(crate) async fn post(mut admin: Admin, request: Request) -> Result<Json<Raised>, ApiError> {
     admin.take_history_permit()?;
     let body = read_body(request, BODY, None).await?;
-    let raise =
-        compute(move || parse::<RaiseWatermarks>(&body, RAISE)?.validate().map_err(ApiError::BadRequest)).await??;
+    let raise = compute(move || {
+        parse::<RaiseWatermarks>(&body, RAISE)?
+            .validate()
+            .map_err(ApiError::BadRequest)
+    })
+    .await??;
     admin.app.barrier().await?;
     admin.key_access()?.only(raise.only.as_ref())?;
     let plans = plans(&admin.app, &raise).map_err(ApiError::Conflict)?;
     if !raise.allow_future {
-        check_future(&admin.app, &plans.iter().filter_map(RaisePlan::import).collect::<Vec<_>>()).map_err(|why| {
-            ApiError::BadRequest(format!("{why}; if that is meant, say so (--allow-future, \"allow_future\": true)"))
+        check_future(
+            &admin.app,
+            &plans
+                .iter()
+                .filter_map(RaisePlan::import)
+                .collect::<Vec<_>>(),
+        )
+        .map_err(|why| {
+            ApiError::BadRequest(format!(
+                "{why}; if that is meant, say so (--allow-future, \"allow_future\": true)"
+            ))
         })?;
     }
     if raise.dry_run {
         admin.recheck_locally()?;
-        let data = plans.iter().map(|plan| line(&admin.app, plan, Ok(plan.import().is_some()), true)).collect();
-        return Ok(Json(Raised { dry_run: true, data }));
+        let data = plans
+            .iter()
+            .map(|plan| line(&admin.app, plan, Ok(plan.import().is_some()), true))
+            .collect();
+        return Ok(Json(Raised {
+            dry_run: true,
+            data,
+        }));
     }
     admin.recheck_authorization().await?;
-    let intent = format!("{} validators to {}", plans.len(), json!(raise.to.to_wire()));
+    let intent = format!(
+        "{} validators to {}",
+        plans.len(),
+        json!(raise.to.to_wire())
+    );
     let data = admin.audited(Operation::WatermarkRaise, intent, |admin| async move {
         let imports = plans.iter().filter_map(RaisePlan::import).collect();
         let mut merged = merge(&admin, imports).await?;
-        let line =
-            |plan: &RaisePlan| line(&admin.app, plan, merged.remove(&plan.public_key).unwrap_or(Ok(false)), false);
+        let line = |plan: &RaisePlan| {
+            line(
+                &admin.app,
+                plan,
+                merged.remove(&plan.public_key).unwrap_or(Ok(false)),
+                false,
+            )
+        };
         let lines: Vec<RaisedValidator> = plans.iter().map(line).collect();
         let (outcome, reason) = tally("raised", lines.iter().map(|line| line.status.as_str()));
         Ok(Audited::done(lines).outcome(outcome).reason(reason))
     });
-    Ok(Json(Raised { dry_run: false, data: data.await? }))
+    Ok(Json(Raised {
+        dry_run: false,
+        data: data.await?,
+    }))
 }
 
 fn plans(app: &App, raise: &Raise) -> Result<Vec<RaisePlan>, String> {
@@ -126,35 +184,67 @@ fn plans(app: &App, raise: &Raise) -> Result<Vec<RaisePlan>, String> {
         if state.identity().is_none() {
             return Err(NOT_INITIALISED.to_owned());
         }
-        // Refused, as in Web3Signer: with the low watermark above the high one, nothing could ever be signed.
+        // Refused, as in Web3Signer: with the low watermark above the high one, nothing could ever
+        // be signed.
         if let Some(high) = state.cluster().high_watermark
             && (raise.to.slot > Some(high.slot) || raise.to.target > Some(high.epoch))
         {
-            return Err(format!("that lies above the high watermark (slot {}, epoch {})", high.slot, high.epoch));
+            return Err(format!(
+                "that lies above the high watermark (slot {}, epoch {})",
+                high.slot, high.epoch
+            ));
         }
         let plan = |public_key: PublicKey, history: &History| {
             let before = Marks::of(history);
-            RaisePlan { public_key, before, after: before.raised(raise.to) }
+            RaisePlan {
+                public_key,
+                before,
+                after: before.raised(raise.to),
+            }
         };
-        let known = |key: &PublicKey| state.validator(key).map_or_else(History::default, |known| known.history);
+        let known = |key: &PublicKey| {
+            state
+                .validator(key)
+                .map_or_else(History::default, |known| known.history)
+        };
         Ok(match &raise.only {
             Some(keys) => keys.iter().map(|key| plan(*key, &known(key))).collect(),
-            None => state.validators().map(|(key, known)| plan(*key, &known.history)).collect(),
+            None => state
+                .validators()
+                .map(|(key, known)| plan(*key, &known.history))
+                .collect(),
         })
     })
 }
 
-fn line(app: &App, plan: &RaisePlan, result: Result<bool, String>, dry_run: bool) -> RaisedValidator {
-    let warning = plan.import().and_then(|import| future_warning(app, &import));
+fn line(
+    app: &App,
+    plan: &RaisePlan,
+    result: Result<bool, String>,
+    dry_run: bool,
+) -> RaisedValidator {
+    let warning = plan
+        .import()
+        .and_then(|import| future_warning(app, &import));
     let (status, message) = match result {
-        Ok(true) if dry_run => {
-            ("raised", format!("would be raised{}", warning.map(|warning| format!("; {warning}")).unwrap_or_default()))
-        }
+        Ok(true) if dry_run => (
+            "raised",
+            format!(
+                "would be raised{}",
+                warning
+                    .map(|warning| format!("; {warning}"))
+                    .unwrap_or_default()
+            ),
+        ),
         Ok(true) => ("raised", warning.unwrap_or_default()),
         Ok(false) => ("unchanged", "already there or above".to_owned()),
         Err(why) => ("error", why),
     };
-    let after = if status == "raised" { plan.after } else { plan.before };
+    let after = if status == "raised" {
+        plan.after
+    } else {
+        plan.before
+    };
     RaisedValidator {
         pubkey: plan.public_key.to_string(),
         status: status.to_owned(),
@@ -169,7 +259,9 @@ mod tests {
     use super::*;
 
     fn asked(body: serde_json::Value) -> Result<Raise, String> {
-        serde_json::from_value::<RaiseWatermarks>(body).unwrap().validate()
+        serde_json::from_value::<RaiseWatermarks>(body)
+            .unwrap()
+            .validate()
     }
 
     #[test]
@@ -179,29 +271,63 @@ mod tests {
             (json!({"all": true}), "nothing to raise"),
             (json!({"slot": "1"}), "which validators"),
             (json!({"slot": "1", "pubkeys": []}), "which validators"),
-            (json!({"slot": "1", "pubkeys": [key], "all": true}), "which validators"),
+            (
+                json!({"slot": "1", "pubkeys": [key], "all": true}),
+                "which validators",
+            ),
             (json!({"source_epoch": "1", "all": true}), "together"),
-            (json!({"source_epoch": "2", "target_epoch": "1", "all": true}), "after target"),
+            (
+                json!({"source_epoch": "2", "target_epoch": "1", "all": true}),
+                "after target",
+            ),
             (json!({"slot": "-1", "all": true}), "slot"),
         ] {
             assert!(asked(body.clone()).err().unwrap().contains(wrong), "{body}");
         }
         let raise = asked(json!({"slot": 5, "pubkeys": [key]})).unwrap();
-        assert_eq!((raise.to.slot, raise.to.source, raise.only), (Some(5), None, Some(BTreeSet::from([key]))));
+        assert_eq!(
+            (raise.to.slot, raise.to.source, raise.only),
+            (Some(5), None, Some(BTreeSet::from([key])))
+        );
     }
 
     #[test]
     fn only_what_rises_is_merged() {
-        let marks = |slot, source, target| Marks { slot, source, target };
-        let plan =
-            |before: Marks, to: Marks| RaisePlan { public_key: PublicKey([1; 48]), before, after: before.raised(to) };
+        let marks = |slot, source, target| Marks {
+            slot,
+            source,
+            target,
+        };
+        let plan = |before: Marks, to: Marks| RaisePlan {
+            public_key: PublicKey([1; 48]),
+            before,
+            after: before.raised(to),
+        };
         let before = marks(Some(10), Some(3), Some(4));
-        assert_eq!(plan(before, marks(Some(10), Some(3), Some(4))).import(), None);
-        assert_eq!(plan(before, marks(Some(9), Some(1), Some(2))).import(), None);
+        assert_eq!(
+            plan(before, marks(Some(10), Some(3), Some(4))).import(),
+            None
+        );
+        assert_eq!(
+            plan(before, marks(Some(9), Some(1), Some(2))).import(),
+            None
+        );
         let slot = plan(before, marks(Some(11), None, None)).import().unwrap();
-        assert_eq!((slot.block.map(|block| block.slot), slot.attestation), (Some(11), None));
-        let source = plan(before, marks(None, Some(4), Some(4))).import().unwrap();
+        assert_eq!(
+            (slot.block.map(|block| block.slot), slot.attestation),
+            (Some(11), None)
+        );
+        let source = plan(before, marks(None, Some(4), Some(4)))
+            .import()
+            .unwrap();
         let maxima = source.attestation.unwrap();
-        assert_eq!((maxima.max_source_epoch, maxima.max_target_epoch, source.block), (4, 4, None));
+        assert_eq!(
+            (
+                maxima.max_source_epoch,
+                maxima.max_target_epoch,
+                source.block
+            ),
+            (4, 4, None)
+        );
     }
 }

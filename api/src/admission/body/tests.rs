@@ -4,11 +4,16 @@ use bytes::Bytes;
 use futures::stream;
 use std::convert::Infallible;
 
-const RULES: BodyLimits = BodyLimits { bytes_max: 4096, time_max: Duration::from_secs(5) };
+const RULES: BodyLimits = BodyLimits {
+    bytes_max: 4096,
+    time_max: Duration::from_secs(5),
+};
 
 /// A body of unknown length, as a chunked request has it.
 fn chunked(chunks: Vec<usize>) -> Request {
-    let pieces = chunks.into_iter().map(|length| Ok::<_, Infallible>(Bytes::from(vec![7_u8; length])));
+    let pieces = chunks
+        .into_iter()
+        .map(|length| Ok::<_, Infallible>(Bytes::from(vec![7_u8; length])));
     Request::new(Body::from_stream(stream::iter(pieces)))
 }
 
@@ -23,9 +28,16 @@ async fn a_body_up_to_the_limit_is_whole() {
 
 #[tokio::test]
 async fn one_byte_more_is_refused_whatever_its_framing() {
-    for request in [chunked(vec![4097]), chunked(vec![4096, 1]), Request::new(Body::from(vec![7_u8; 4097]))] {
+    for request in [
+        chunked(vec![4097]),
+        chunked(vec![4096, 1]),
+        Request::new(Body::from(vec![7_u8; 4097])),
+    ] {
         let refused = read(request, RULES, None).await;
-        assert!(matches!(refused, Err(BodyError::TooLarge { bytes_max: 4096 })), "{refused:?}");
+        assert!(
+            matches!(refused, Err(BodyError::TooLarge { bytes_max: 4096 })),
+            "{refused:?}"
+        );
     }
 }
 
@@ -33,7 +45,10 @@ async fn one_byte_more_is_refused_whatever_its_framing() {
 async fn an_endless_body_is_refused_without_waiting_for_its_end() {
     let endless = stream::repeat_with(|| Ok::<_, Infallible>(Bytes::from_static(&[7; 1024])));
     let refused = read(Request::new(Body::from_stream(endless)), RULES, None).await;
-    assert!(matches!(refused, Err(BodyError::TooLarge { .. })), "{refused:?}");
+    assert!(
+        matches!(refused, Err(BodyError::TooLarge { .. })),
+        "{refused:?}"
+    );
 }
 
 #[tokio::test]
@@ -55,23 +70,33 @@ async fn a_declared_length_over_the_limit_is_refused_before_anything_is_read() {
         }
     }
     let refused = read(Request::new(Body::new(Declared)), RULES, None).await;
-    assert!(matches!(refused, Err(BodyError::TooLarge { .. })), "{refused:?}");
+    assert!(
+        matches!(refused, Err(BodyError::TooLarge { .. })),
+        "{refused:?}"
+    );
 }
 
 #[tokio::test]
 async fn bodies_share_their_memory_and_give_it_back() {
     let budget = Budget::new(2 * 4096);
-    let read_for = |caller, bytes: usize| read(chunked(vec![1, bytes - 1]), RULES, Some((&budget, caller)));
+    let read_for =
+        |caller, bytes: usize| read(chunked(vec![1, bytes - 1]), RULES, Some((&budget, caller)));
 
     let held = read_for("greedy", 4096).await.unwrap();
     let refused = read_for("greedy", 4096).await;
     assert!(matches!(refused, Err(BodyError::NoRoom)), "{refused:?}");
 
-    let _other = read_for("other", 4096).await.expect("half is left to others");
-    read_for("greedy", 4095).await.expect("a small body is not charged");
+    let _other = read_for("other", 4096)
+        .await
+        .expect("half is left to others");
+    read_for("greedy", 4095)
+        .await
+        .expect("a small body is not charged");
 
     drop(held);
-    read_for("greedy", 4096).await.expect("a refused body keeps nothing");
+    read_for("greedy", 4096)
+        .await
+        .expect("a refused body keeps nothing");
 }
 
 #[tokio::test(start_paused = true)]
@@ -84,13 +109,29 @@ async fn a_body_that_drips_is_given_up() {
 #[tokio::test]
 async fn a_secret_body_in_pieces_is_whole_and_bounded() {
     let pieces = |count: usize| {
-        let piece = |number: usize| Ok::<_, Infallible>(Bytes::from(vec![b'a' + (number % 26) as u8; 50_000]));
-        Request::new(Body::from_stream(stream::iter((0..count).map(piece).collect::<Vec<_>>())))
+        let piece = |number: usize| {
+            Ok::<_, Infallible>(Bytes::from(vec![b'a' + (number % 26) as u8; 50_000]))
+        };
+        Request::new(Body::from_stream(stream::iter(
+            (0..count).map(piece).collect::<Vec<_>>(),
+        )))
     };
-    let rules = BodyLimits { bytes_max: 500_000, time_max: Duration::from_secs(30) };
+    let rules = BodyLimits {
+        bytes_max: 500_000,
+        time_max: Duration::from_secs(30),
+    };
     let whole = read_secret(pieces(10), rules).await.unwrap();
-    assert_eq!((whole.len(), whole[0], whole[499_999]), (500_000, b'a', b'j'));
-    assert!(matches!(read_secret(pieces(11), rules).await, Err(BodyError::TooLarge { .. })));
+    assert_eq!(
+        (whole.len(), whole[0], whole[499_999]),
+        (500_000, b'a', b'j')
+    );
+    assert!(matches!(
+        read_secret(pieces(11), rules).await,
+        Err(BodyError::TooLarge { .. })
+    ));
     let declared = Request::new(Body::from(vec![0; 500_001]));
-    assert!(matches!(read_secret(declared, rules).await, Err(BodyError::TooLarge { .. })));
+    assert!(matches!(
+        read_secret(declared, rules).await,
+        Err(BodyError::TooLarge { .. })
+    ));
 }

@@ -1,7 +1,10 @@
 use super::*;
 
 fn headers(values: &[&[u8]]) -> HeaderMap {
-    values.iter().map(|value| (AUTHORIZATION, HeaderValue::from_bytes(value).unwrap())).collect()
+    values
+        .iter()
+        .map(|value| (AUTHORIZATION, HeaderValue::from_bytes(value).unwrap()))
+        .collect()
 }
 
 fn read(values: &[&[u8]]) -> Result<(&'static str, String), CredentialProblem> {
@@ -15,15 +18,32 @@ fn read(values: &[&[u8]]) -> Result<(&'static str, String), CredentialProblem> {
 #[test]
 fn a_header_is_read_whatever_its_case_and_space() {
     assert_eq!(read(&[]), Ok(("nothing", String::new())));
-    for bearer in [&b"Bearer abc.def"[..], b"bearer abc.def", b"BEARER   abc.def  "] {
+    for bearer in [
+        &b"Bearer abc.def"[..],
+        b"bearer abc.def",
+        b"BEARER   abc.def  ",
+    ] {
         assert_eq!(read(&[bearer]), Ok(("bearer", "abc.def".to_owned())));
     }
     for empty in [&b"Bearer "[..], b"Bearer"] {
-        assert_eq!(read(&[empty]), Ok(("bearer", String::new())), "an empty token is a wrong one, not a missing one");
+        assert_eq!(
+            read(&[empty]),
+            Ok(("bearer", String::new())),
+            "an empty token is a wrong one, not a missing one"
+        );
     }
-    for (pair, password) in [("vc:cst_1", "cst_1"), (":cst_1", "cst_1"), ("vc:a:b", "a:b"), ("vc:", "")] {
+    for (pair, password) in [
+        ("vc:cst_1", "cst_1"),
+        (":cst_1", "cst_1"),
+        ("vc:a:b", "a:b"),
+        ("vc:", ""),
+    ] {
         let header = format!("Basic {}", STANDARD.encode(pair));
-        assert_eq!(read(&[header.as_bytes()]), Ok(("basic", password.to_owned())), "{pair}");
+        assert_eq!(
+            read(&[header.as_bytes()]),
+            Ok(("basic", password.to_owned())),
+            "{pair}"
+        );
     }
 }
 

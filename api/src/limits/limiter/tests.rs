@@ -17,7 +17,10 @@ fn peer(certificate: Option<&str>) -> Peer {
             from_admin_ca: false,
         })
     });
-    Peer { addr: "192.0.2.1:5555".parse().unwrap(), certificate }
+    Peer {
+        addr: "192.0.2.1:5555".parse().unwrap(),
+        certificate,
+    }
 }
 
 fn admitted(limiter: &Limiter, identity: &str, own: Option<RateLimit>) -> bool {
@@ -43,21 +46,47 @@ fn without_limits_nobody_waits() {
 
 #[test]
 fn an_identity_has_its_own_rate_else_the_nodes() {
-    let limits = Limits { per_identity: Some(RateLimit { burst: 2, per_second: 1 }), ..Limits::default() };
+    let limits = Limits {
+        per_identity: Some(RateLimit {
+            burst: 2,
+            per_second: 1,
+        }),
+        ..Limits::default()
+    };
     let limiter = limiter(&limits, ListenerKind::Api);
-    let allowed = |identity: &str, own| (0..100).filter(|_| admitted(&limiter, identity, own)).count();
+    let allowed = |identity: &str, own| {
+        (0..100)
+            .filter(|_| admitted(&limiter, identity, own))
+            .count()
+    };
     assert!((2..50).contains(&allowed("alice", None)));
-    assert!((20..90).contains(&allowed("bob", Some(RateLimit { burst: 20, per_second: 1 }))));
+    assert!((20..90).contains(&allowed(
+        "bob",
+        Some(RateLimit {
+            burst: 20,
+            per_second: 1
+        })
+    )));
     assert!((2..50).contains(&allowed("carol", None)));
 }
 
 #[test]
 fn a_listener_has_one_rate_for_all_and_others_have_theirs() {
-    let rate = Some(RateLimit { burst: 3, per_second: 1 });
-    let limits =
-        Limits { per_listener: ListenerRates { admin: rate, ..ListenerRates::default() }, ..Limits::default() };
+    let rate = Some(RateLimit {
+        burst: 3,
+        per_second: 1,
+    });
+    let limits = Limits {
+        per_listener: ListenerRates {
+            admin: rate,
+            ..ListenerRates::default()
+        },
+        ..Limits::default()
+    };
     let admin = limiter(&limits, ListenerKind::Admin { certificate: true });
-    let passed = (0..100).filter(|number| admitted(&admin, &number.to_string(), None)).count();
+    let passed = (0..100)
+        .filter(|number| admitted(&admin, &number.to_string(), None))
+        .count();
     assert!((3..50).contains(&passed), "{passed}");
     let api = limiter(&limits, ListenerKind::Api);
     assert!((0..100).all(|_| admitted(&api, "alice", None)));
@@ -66,8 +95,17 @@ fn a_listener_has_one_rate_for_all_and_others_have_theirs() {
 #[test]
 fn who_asks_too_often_takes_nothing_from_the_others() {
     let limits = Limits {
-        per_identity: Some(RateLimit { burst: 2, per_second: 1 }),
-        per_listener: ListenerRates { api: Some(RateLimit { burst: 50, per_second: 1 }), ..ListenerRates::default() },
+        per_identity: Some(RateLimit {
+            burst: 2,
+            per_second: 1,
+        }),
+        per_listener: ListenerRates {
+            api: Some(RateLimit {
+                burst: 50,
+                per_second: 1,
+            }),
+            ..ListenerRates::default()
+        },
         ..Limits::default()
     };
     let limiter = limiter(&limits, ListenerKind::Api);
@@ -79,19 +117,31 @@ fn who_asks_too_often_takes_nothing_from_the_others() {
 
 #[test]
 fn failed_credentials_delay_an_address_and_never_a_certificate() {
-    let rules = CredentialBackoff { free: 2, first: Duration::from_secs(100), longest: Duration::from_secs(100) };
-    let limits = Limits { failed_credentials: Some(rules), ..Limits::default() };
+    let rules = CredentialBackoff {
+        free: 2,
+        first: Duration::from_secs(100),
+        longest: Duration::from_secs(100),
+    };
+    let limits = Limits {
+        failed_credentials: Some(rules),
+        ..Limits::default()
+    };
     let limiter = limiter(&limits, ListenerKind::Token);
     for _ in 0..50 {
         limiter.credentials_failed(&peer(Some("alice")));
     }
-    assert!(limiter.before_credentials(&peer(None)).is_ok(), "failures with a certificate do not count");
+    assert!(
+        limiter.before_credentials(&peer(None)).is_ok(),
+        "failures with a certificate do not count"
+    );
     for _ in 0..3 {
         assert!(limiter.before_credentials(&peer(None)).is_ok());
         limiter.credentials_failed(&peer(None));
     }
     match limiter.before_credentials(&peer(None)) {
-        Err(ApiError::TooMany { seconds, .. }) => assert!((90..=100).contains(&seconds), "{seconds}"),
+        Err(ApiError::TooMany { seconds, .. }) => {
+            assert!((90..=100).contains(&seconds), "{seconds}")
+        }
         other => panic!("{other:?}"),
     }
     assert!(limiter.before_credentials(&peer(Some("alice"))).is_ok());

@@ -6,7 +6,12 @@ use crate::oracle::{Phase, Reply};
 use consigner_rules::Root;
 
 fn row(content: Content, root: u8, log_index: u64) -> Row {
-    Row { claim: (KEY, content, Root([root; 32])), node: 1, log_index, ordinal: 0 }
+    Row {
+        claim: (KEY, content, Root([root; 32])),
+        node: 1,
+        log_index,
+        ordinal: 0,
+    }
 }
 
 fn asked(content: Content, root: u8, status: u16) -> Exchange {
@@ -14,15 +19,29 @@ fn asked(content: Content, root: u8, status: u16) -> Exchange {
 }
 
 fn lost(content: Content, root: u8) -> Exchange {
-    let reply = Some((Duration::ZERO, Reply::Lost("the connection broke".to_owned())));
-    Exchange { reply, ..asked(content, root, 200) }
+    let reply = Some((
+        Duration::ZERO,
+        Reply::Lost("the connection broke".to_owned()),
+    ));
+    Exchange {
+        reply,
+        ..asked(content, root, 200)
+    }
 }
 
-/// A vote and a block that were acknowledged, a rival that was refused, a vote whose reply was lost.
+/// A vote and a block that were acknowledged, a rival that was refused, a vote whose reply was
+/// lost.
 fn good() -> ArchiveEvidence {
-    let marks =
-        Marks { block: Some((9, Some(Root([3; 32])))), source: Some(2), target: Some((3, Some(Root([4; 32])))) };
-    let signed = vec![row(vote(1, 2), 1, 5), row(block(9), 3, 6), row(vote(2, 3), 4, 8)];
+    let marks = Marks {
+        block: Some((9, Some(Root([3; 32])))),
+        source: Some(2),
+        target: Some((3, Some(Root([4; 32])))),
+    };
+    let signed = vec![
+        row(vote(1, 2), 1, 5),
+        row(block(9), 3, 6),
+        row(vote(2, 3), 4, 8),
+    ];
     ArchiveEvidence {
         exchanges: vec![
             asked(vote(1, 2), 1, 200),
@@ -34,13 +53,22 @@ fn good() -> ArchiveEvidence {
         exported: signed.iter().map(|row| row.claim).collect(),
         signed,
         refused: vec![row(vote(1, 2), 2, 7)],
-        live: (1..=3).map(|node| (node, BTreeMap::from([(KEY, marks)]))).collect(),
-        outages: vec![Outage { what: "kill", signed: 7, lasts: true }],
+        live: (1..=3)
+            .map(|node| (node, BTreeMap::from([(KEY, marks)])))
+            .collect(),
+        outages: vec![Outage {
+            what: "kill",
+            signed: 7,
+            lasts: true,
+        }],
     }
 }
 
 fn names(proof: &ArchiveEvidence) -> Vec<&'static str> {
-    judge(proof).iter().map(|violation| violation.invariant).collect()
+    judge(proof)
+        .iter()
+        .map(|violation| violation.invariant)
+        .collect()
 }
 
 #[test]
@@ -63,7 +91,10 @@ fn a_lost_row_is_caught_although_the_export_lacks_it_too() {
 #[test]
 fn a_doubled_row_is_caught_and_a_doubled_record_of_the_export() {
     let mut proof = good();
-    proof.signed.push(Row { log_index: 77, ..proof.signed[0] });
+    proof.signed.push(Row {
+        log_index: 77,
+        ..proof.signed[0]
+    });
     assert_eq!(names(&proof), [COMPLETE]);
     let mut proof = good();
     proof.exported.push(proof.exported[0]);
@@ -100,7 +131,13 @@ fn a_slashable_pair_of_rows_is_caught_though_each_was_asked_for() {
 fn watermarks_above_and_below_the_archive_are_caught() {
     for (node, slot) in [(1, 10), (3, 8)] {
         let mut proof = good();
-        proof.live.get_mut(&node).unwrap().get_mut(&KEY).unwrap().block = Some((slot, Some(Root([3; 32]))));
+        proof
+            .live
+            .get_mut(&node)
+            .unwrap()
+            .get_mut(&KEY)
+            .unwrap()
+            .block = Some((slot, Some(Root([3; 32]))));
         assert_eq!(names(&proof), [LIVE]);
     }
     let mut proof = good();
@@ -121,8 +158,16 @@ fn an_export_with_less_or_more_is_caught() {
 #[test]
 fn silence_in_an_outage_is_caught_and_a_moment_is_none() {
     let mut proof = good();
-    proof.outages.push(Outage { what: "sessions ended", signed: 0, lasts: false });
+    proof.outages.push(Outage {
+        what: "sessions ended",
+        signed: 0,
+        lasts: false,
+    });
     assert_eq!(names(&proof), Vec::<&str>::new());
-    proof.outages.push(Outage { what: "read only", signed: 0, lasts: true });
+    proof.outages.push(Outage {
+        what: "read only",
+        signed: 0,
+        lasts: true,
+    });
     assert_eq!(names(&proof), [L2]);
 }

@@ -26,7 +26,8 @@ pub enum Disturbance {
     Hiccup,
     /// A follower is killed, and started again by the supervisor.
     Killed,
-    /// A follower is frozen until the log behind it is gone, so that it learns of the deletion from a snapshot.
+    /// A follower is frozen until the log behind it is gone, so that it learns of the deletion from
+    /// a snapshot.
     Snapshot,
 }
 
@@ -36,14 +37,16 @@ const HICCUP: Duration = Duration::from_millis(350);
 /// Requests that a node has to sign at once when it is frozen: far more than it has threads.
 const BURST: usize = 200;
 
-/// Entries between snapshots in a run with [`Disturbance::Snapshot`]; see [`crate::scenario::Scenario::overlay`].
+/// Entries between snapshots in a run with [`Disturbance::Snapshot`]; see
+/// [`crate::scenario::Scenario::overlay`].
 pub const SNAPSHOT_EVERY: u64 = 40;
 
-/// The most log entries behind a snapshot: five intervals are kept, and the rest is purged two at a time. A follower
-/// that lags further gets the snapshot.
+/// The most log entries behind a snapshot: five intervals are kept, and the rest is purged two at a
+/// time. A follower that lags further gets the snapshot.
 const KEPT_BEHIND_SNAPSHOT: u64 = 7 * SNAPSHOT_EVERY;
 
-/// Clients that make the log grow; entries are committed two at a time, so more would only make them larger.
+/// Clients that make the log grow; entries are committed two at a time, so more would only make
+/// them larger.
 const WRITERS: usize = 12;
 
 /// The keys of the cluster.
@@ -55,38 +58,58 @@ const LOADED: &str = "signing_signers_loaded_count ";
 /// The timeout of one admin call.
 const CALL_DEADLINE: Duration = Duration::from_secs(30);
 
-/// Deletes the key through node 1 under the disturbance; every node has answered 404 when this returns.
-pub(super) async fn run(stage: &mut Stage<'_, '_>, what: Disturbance, mut rush: Rush) -> Result<Deleted, FaultError> {
+/// Deletes the key through node 1 under the disturbance; every node has answered 404 when this
+/// returns.
+pub(super) async fn run(
+    stage: &mut Stage<'_, '_>,
+    what: Disturbance,
+    mut rush: Rush,
+) -> Result<Deleted, FaultError> {
     let (deleted, rush) = match what {
         Disturbance::None => (stage.delete(1).await?, rush),
         Disturbance::Frozen | Disturbance::Snapshot => frozen(stage, what, rush).await?,
         Disturbance::Hiccup => (hiccup(stage, &mut rush).await?, rush),
         Disturbance::Killed => killed(stage, rush).await?,
     };
-    stage.until_answered(stage.field.now(), ANSWERS_MIN, |status| status == 404).await?;
+    stage
+        .until_answered(stage.field.now(), ANSWERS_MIN, |status| status == 404)
+        .await?;
     rush.stop().await;
     stage.until_forgotten().await?;
     Ok(deleted)
 }
 
-async fn frozen(stage: &mut Stage<'_, '_>, what: Disturbance, mut rush: Rush) -> Result<(Deleted, Rush), FaultError> {
+async fn frozen(
+    stage: &mut Stage<'_, '_>,
+    what: Disturbance,
+    mut rush: Rush,
+) -> Result<(Deleted, Rush), FaultError> {
     let victim = stage.victim().await?;
     stage.field.recorder.open_connections(victim.0, BURST).await;
     rush.burst(victim.0, BURST);
     // Half of the burst is answered, so the rest is spread over all stages of signing.
-    stage.until_node_answered(victim.0, stage.field.now(), BURST / 2, |_| true).await?;
+    stage
+        .until_node_answered(victim.0, stage.field.now(), BURST / 2, |_| true)
+        .await?;
     rush.burst(victim.0, BURST);
     tokio::task::yield_now().await;
     stage.field.cluster.signal(victim.1, Signal::STOP)?;
     let fault = stage.field.begin(FREEZE, &[victim]);
     let deleted = stage.delete(1).await?;
-    let others: Vec<u64> = stage.nodes().into_iter().filter(|node| *node != victim.0).collect();
+    let others: Vec<u64> = stage
+        .nodes()
+        .into_iter()
+        .filter(|node| *node != victim.0)
+        .collect();
     for node in others {
-        stage.until_node_answered(node, stage.field.now(), ANSWERS_MIN, |status| status == 404).await?;
+        stage
+            .until_node_answered(node, stage.field.now(), ANSWERS_MIN, |status| status == 404)
+            .await?;
     }
     let mut early = Vec::new();
     if what == Disturbance::Snapshot {
-        // Frees the CPU for growing the log. Requests already sent to the frozen node stay in flight.
+        // Frees the CPU for growing the log. Requests already sent to the frozen node stay in
+        // flight.
         rush.halt();
         early.push(stage.outgrow().await?);
         let late = rush.again(CLIENTS);
@@ -105,7 +128,9 @@ async fn hiccup(stage: &mut Stage<'_, '_>, rush: &mut Rush) -> Result<Deleted, F
     let victim = stage.victim().await?;
     stage.field.recorder.open_connections(victim.0, BURST).await;
     rush.burst(victim.0, BURST);
-    stage.until_node_answered(victim.0, stage.field.now(), BURST / 2, |_| true).await?;
+    stage
+        .until_node_answered(victim.0, stage.field.now(), BURST / 2, |_| true)
+        .await?;
     rush.burst(victim.0, BURST);
     tokio::task::yield_now().await;
     stage.field.cluster.signal(victim.1, Signal::STOP)?;
@@ -142,19 +167,34 @@ impl Stage<'_, '_> {
 
     /// Another key signs until the log that the frozen node would need is gone.
     async fn outgrow(&self) -> Result<Rush, FaultError> {
-        let other = LockedKey::new(&interop_secret(OTHER_KEY), "a password").map_err(|error| broken("a key", error))?;
+        let other = LockedKey::new(&interop_secret(OTHER_KEY), "a password")
+            .map_err(|error| broken("a key", error))?;
         let key = other.validator;
         // Acknowledged without the frozen node, as the deletion was.
-        let statuses = self.manager.import(1, &[other], None).await.map_err(|error| broken("an import", error))?;
+        let statuses = self
+            .manager
+            .import(1, &[other], None)
+            .await
+            .map_err(|error| broken("an import", error))?;
         if statuses != ["imported"] {
             return Err(broken("an import", format!("{statuses:?}")));
         }
         // The frozen node's log ends before this import.
-        let behind = self.states().await.iter().filter_map(|state| state.applied_index).max();
-        let behind = behind.ok_or_else(|| broken("the status", "no node reports an applied index"))?;
+        let behind = self
+            .states()
+            .await
+            .iter()
+            .filter_map(|state| state.applied_index)
+            .max();
+        let behind =
+            behind.ok_or_else(|| broken("the status", "no node reports an applied index"))?;
         let messages = everything(&self.chain, key, self.chain.modern_epoch(), self.field.seed);
-        let writers =
-            Rush::start(&self.field.recorder, &messages.map_err(|error| broken("a message", error))?, WRITERS, CALM);
+        let writers = Rush::start(
+            &self.field.recorder,
+            &messages.map_err(|error| broken("a message", error))?,
+            WRITERS,
+            CALM,
+        );
         let until = Instant::now() + HEAL_MAX;
         loop {
             let states = self.states().await;
@@ -165,7 +205,10 @@ impl Stage<'_, '_> {
             }
             if Instant::now() > until {
                 let what = "a log that the frozen node cannot use any more";
-                return Err(FaultError::Late { what, seen: format!("it stands at {behind}; {states:?}") });
+                return Err(FaultError::Late {
+                    what,
+                    seen: format!("it stands at {behind}; {states:?}"),
+                });
             }
             tokio::time::sleep(POLL).await;
         }
@@ -174,25 +217,45 @@ impl Stage<'_, '_> {
         Ok(writers)
     }
 
-    /// Waits until no node holds more keys in memory than the cluster has: a deleted key must be gone, not merely
-    /// unused. Only the metric shows this, so here a node's own report is trusted.
+    /// Waits until no node holds more keys in memory than the cluster has: a deleted key must be
+    /// gone, not merely unused. Only the metric shows this, so here a node's own report is trusted.
     async fn until_forgotten(&self) -> Result<(), FaultError> {
-        let held = self.field.recorder.operate(1, Method::GET, KEYS, Bytes::new(), CALL_DEADLINE).await;
+        let held = self
+            .field
+            .recorder
+            .operate(1, Method::GET, KEYS, Bytes::new(), CALL_DEADLINE)
+            .await;
         let held = held.map_err(|error| broken("the list of keys", error))?;
         let held: Value = serde_json::from_slice(&held.body).unwrap_or_default();
         let wanted = held["data"].as_array().map_or(0, Vec::len).to_string();
         let until = Instant::now() + HEAL_MAX;
         for node in &self.field.cluster.manifest().nodes {
             loop {
-                let text = self.field.recorder.look(&node.metrics_url, "").await.map(|answer| answer.body);
-                let text = String::from_utf8_lossy(text.as_deref().unwrap_or_default()).into_owned();
-                let loaded = text.lines().find_map(|line| line.strip_prefix(LOADED)).map(str::trim).map(str::to_owned);
+                let text = self
+                    .field
+                    .recorder
+                    .look(&node.metrics_url, "")
+                    .await
+                    .map(|answer| answer.body);
+                let text =
+                    String::from_utf8_lossy(text.as_deref().unwrap_or_default()).into_owned();
+                let loaded = text
+                    .lines()
+                    .find_map(|line| line.strip_prefix(LOADED))
+                    .map(str::trim)
+                    .map(str::to_owned);
                 if loaded.as_ref() == Some(&wanted) {
                     break;
                 }
                 if Instant::now() > until {
-                    let seen = format!("node {} holds {loaded:?}, the cluster has {wanted}", node.id);
-                    return Err(FaultError::Late { what: "the end of a deleted key in memory", seen });
+                    let seen = format!(
+                        "node {} holds {loaded:?}, the cluster has {wanted}",
+                        node.id
+                    );
+                    return Err(FaultError::Late {
+                        what: "the end of a deleted key in memory",
+                        seen,
+                    });
                 }
                 tokio::time::sleep(POLL).await;
             }
@@ -202,10 +265,22 @@ impl Stage<'_, '_> {
 
     /// The node states as reported by node 1, which is never frozen.
     async fn states(&self) -> Vec<StatusSample> {
-        let Some(address) = self.field.recorder.nodes().iter().find(|address| address.node == 1) else {
+        let Some(address) = self
+            .field
+            .recorder
+            .nodes()
+            .iter()
+            .find(|address| address.node == 1)
+        else {
             return Vec::new();
         };
-        let told = self.field.recorder.look(&address.url, "/admin/v1/cluster/status").await;
-        told.ok().and_then(|answer| statuses(&answer.body, self.field.now()).ok()).unwrap_or_default()
+        let told = self
+            .field
+            .recorder
+            .look(&address.url, "/admin/v1/cluster/status")
+            .await;
+        told.ok()
+            .and_then(|answer| statuses(&answer.body, self.field.now()).ok())
+            .unwrap_or_default()
     }
 }

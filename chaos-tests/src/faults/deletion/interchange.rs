@@ -4,7 +4,12 @@ use consigner_rules::{Epoch, PublicKey, Root, Slot};
 use serde_json::json;
 
 /// One block at `slot` and one vote from `epoch` to the next, without roots.
-pub(super) fn text(genesis_validators_root: Root, key: &PublicKey, slot: Slot, epoch: Epoch) -> String {
+pub(super) fn text(
+    genesis_validators_root: Root,
+    key: &PublicKey,
+    slot: Slot,
+    epoch: Epoch,
+) -> String {
     json!({
         "metadata": {
             "interchange_format_version": "5",
@@ -28,7 +33,11 @@ mod tests {
     fn the_text_says_what_was_meant() {
         let key = PublicKey([1; 48]);
         let marks = observation::marks(text(Root([2; 32]), &key, 7, 3).as_bytes()).unwrap();
-        let expected = Marks { block: Some((7, None)), source: Some(3), target: Some((4, None)) };
+        let expected = Marks {
+            block: Some((7, None)),
+            source: Some(3),
+            target: Some((4, None)),
+        };
         assert_eq!(marks.get(&key), Some(&expected));
     }
 }

@@ -1,5 +1,5 @@
-//! A key is imported through one node, used through another, and deleted while clients ask all nodes to sign with it.
-//! Then it is imported again with the exported history.
+//! A key is imported through one node, used through another, and deleted while clients ask all
+//! nodes to sign with it. Then it is imported again with the exported history.
 //!
 //! ```text
 //! clients ask at or below a history -> import with that history (node 2) -> sign at once (node 3)
@@ -57,11 +57,20 @@ struct Stage<'f, 'c> {
     locked: LockedKey,
 }
 
-pub(super) async fn run(field: &mut FaultContext<'_>, disturbance: Disturbance) -> Result<(), FaultError> {
+pub(super) async fn run(
+    field: &mut FaultContext<'_>,
+    disturbance: Disturbance,
+) -> Result<(), FaultError> {
     let manager = KeyManager::new(field.recorder.clone());
     let chain = Chain::mainnet().ok_or_else(|| broken("mainnet", "unknown to the rules"))?;
-    let locked = LockedKey::new(&interop_secret(KEY), "a password").map_err(|error| broken("a keystore", error))?;
-    let mut stage = Stage { field, manager, chain, locked };
+    let locked = LockedKey::new(&interop_secret(KEY), "a password")
+        .map_err(|error| broken("a keystore", error))?;
+    let mut stage = Stage {
+        field,
+        manager,
+        chain,
+        locked,
+    };
     let marks = stage.come_with_a_history().await?;
     let rush = stage.everybody_asks(&marks).await?;
     let deleted = disturbance::run(&mut stage, disturbance, rush).await?;
@@ -75,51 +84,95 @@ impl Stage<'_, '_> {
     }
 
     fn nodes(&self) -> Vec<u64> {
-        self.field.recorder.nodes().iter().map(|address| address.node).collect()
+        self.field
+            .recorder
+            .nodes()
+            .iter()
+            .map(|address| address.node)
+            .collect()
     }
 
-    /// Import through node 2 while clients ask for what the history forbids; then node 3 signs at once.
+    /// Import through node 2 while clients ask for what the history forbids; then node 3 signs at
+    /// once.
     async fn come_with_a_history(&self) -> Result<Marks, FaultError> {
         let epoch = self.chain.modern_epoch() + EPOCHS_OF_HISTORY;
         let slot = epoch * self.chain.slots_per_epoch();
-        let marks = Marks { block: Some((slot, None)), source: Some(epoch), target: Some((epoch + 1, None)) };
-        let text = interchange::text(self.chain.genesis_validators_root(), &self.key(), slot, epoch);
+        let marks = Marks {
+            block: Some((slot, None)),
+            source: Some(epoch),
+            target: Some((epoch + 1, None)),
+        };
+        let text = interchange::text(
+            self.chain.genesis_validators_root(),
+            &self.key(),
+            slot,
+            epoch,
+        );
         self.import_under_fire(2, &text, &marks, HEADS[0]).await?;
-        let content = Content::Attestation { source: epoch, target: epoch + 2 };
+        let content = Content::Attestation {
+            source: epoch,
+            target: epoch + 2,
+        };
         self.must_sign(3, content).await?;
         Ok(marks)
     }
 
-    /// Imports the key through a node while clients ask every node for what the history forbids, until every node gives
-    /// a final refusal.
-    async fn import_under_fire(&self, node: u64, text: &str, marks: &Marks, head: u64) -> Result<(), FaultError> {
-        let forbidden =
-            at_or_below(&self.chain, self.key(), marks, head).map_err(|error| broken("a message", error))?;
+    /// Imports the key through a node while clients ask every node for what the history forbids,
+    /// until every node gives a final refusal.
+    async fn import_under_fire(
+        &self,
+        node: u64,
+        text: &str,
+        marks: &Marks,
+        head: u64,
+    ) -> Result<(), FaultError> {
+        let forbidden = at_or_below(&self.chain, self.key(), marks, head)
+            .map_err(|error| broken("a message", error))?;
         let rivals = Rush::start(&self.field.recorder, &forbidden, RIVALS, EAGER);
-        self.until_answered(self.field.now(), ANSWERS_MIN, |_| true).await?;
-        let statuses = self.manager.import(node, std::slice::from_ref(&self.locked), Some(text)).await;
+        self.until_answered(self.field.now(), ANSWERS_MIN, |_| true)
+            .await?;
+        let statuses = self
+            .manager
+            .import(node, std::slice::from_ref(&self.locked), Some(text))
+            .await;
         let statuses = statuses.map_err(|error| broken("an import", error))?;
         if statuses != ["imported"] {
             return Err(broken("an import", format!("{statuses:?}")));
         }
-        self.until_answered(self.field.now(), ANSWERS_MIN, |status| status == 412).await?;
+        self.until_answered(self.field.now(), ANSWERS_MIN, |status| status == 412)
+            .await?;
         rivals.stop().await;
         Ok(())
     }
 
-    /// The import was acknowledged, so every node holds the key and must sign. Only a missing leader or a timeout is
-    /// retried.
+    /// The import was acknowledged, so every node holds the key and must sign. Only a missing
+    /// leader or a timeout is retried.
     async fn must_sign(&self, node: u64, content: Content) -> Result<(), FaultError> {
-        let message = self.chain.message(self.key(), content, 1).map_err(|error| broken("a message", error))?;
+        let message = self
+            .chain
+            .message(self.key(), content, 1)
+            .map_err(|error| broken("a message", error))?;
         let message = Arc::new(message);
         let until = Instant::now() + HEAL_MAX;
         loop {
-            match self.field.recorder.ask(node, &message, Agent::Unknown, Phase::Storm).await {
+            match self
+                .field
+                .recorder
+                .ask(node, &message, Agent::Unknown, Phase::Storm)
+                .await
+            {
                 Some(Reply::Answer { status: 200, .. }) => return Ok(()),
-                Some(Reply::Answer { status: 503, .. } | Reply::Lost(_)) | None if Instant::now() < until => {
+                Some(Reply::Answer { status: 503, .. } | Reply::Lost(_)) | None
+                    if Instant::now() < until =>
+                {
                     tokio::time::sleep(POLL).await;
                 }
-                other => return Err(broken("a signature of an imported key", format!("node {node}: {other:?}"))),
+                other => {
+                    return Err(broken(
+                        "a signature of an imported key",
+                        format!("node {node}: {other:?}"),
+                    ));
+                }
             }
         }
     }
@@ -129,42 +182,71 @@ impl Stage<'_, '_> {
         let begun = self.field.now();
         let above = marks.target.map_or(0, |(target, _)| target) + EPOCHS_OF_HISTORY;
         let everything = everything(&self.chain, self.key(), above, self.field.seed);
-        let rush =
-            Rush::start(&self.field.recorder, &everything.map_err(|error| broken("a message", error))?, CLIENTS, CALM);
-        self.until_answered(begun, SIGNED_MIN / self.nodes().len(), |status| status == 200).await?;
+        let rush = Rush::start(
+            &self.field.recorder,
+            &everything.map_err(|error| broken("a message", error))?,
+            CLIENTS,
+            CALM,
+        );
+        self.until_answered(begun, SIGNED_MIN / self.nodes().len(), |status| {
+            status == 200
+        })
+        .await?;
         Ok(rush)
     }
 
     async fn delete(&self, node: u64) -> Result<Deleted, FaultError> {
-        let deleted = self.manager.delete_until_acknowledged(node, &[self.key()]).await;
+        let deleted = self
+            .manager
+            .delete_until_acknowledged(node, &[self.key()])
+            .await;
         deleted.map_err(|error| broken("a deletion", error))
     }
 
     /// A repeated deletion must return the same history as the first.
     async fn delete_again(&self, first: &Deleted) -> Result<(), FaultError> {
         let again = self.delete(3).await?;
-        let value = |deleted: &Deleted| serde_json::from_str::<serde_json::Value>(&deleted.interchange).ok();
+        let value = |deleted: &Deleted| {
+            serde_json::from_str::<serde_json::Value>(&deleted.interchange).ok()
+        };
         if again.statuses != ["not_active"] || value(&again) != value(first) {
-            return Err(broken("the same history again", format!("first {first:?}, then {again:?}")));
+            return Err(broken(
+                "the same history again",
+                format!("first {first:?}, then {again:?}"),
+            ));
         }
         Ok(())
     }
 
     /// Imports the key again with the exported history; it must sign only above that.
     async fn come_back(&self, deleted: &Deleted) -> Result<(), FaultError> {
-        let all = observation::marks(deleted.interchange.as_bytes()).map_err(|error| broken("the history", error))?;
+        let all = observation::marks(deleted.interchange.as_bytes())
+            .map_err(|error| broken("the history", error))?;
         let marks = all.get(&self.key()).copied().unwrap_or_default();
-        self.import_under_fire(3, &deleted.interchange, &marks, HEADS[1]).await?;
+        self.import_under_fire(3, &deleted.interchange, &marks, HEADS[1])
+            .await?;
         let source = marks.source.unwrap_or(0);
         let target = marks.target.map_or(1, |(target, _)| target);
         for (node, step) in self.nodes().into_iter().zip(1..) {
-            self.must_sign(node, Content::Attestation { source, target: target + step }).await?;
+            self.must_sign(
+                node,
+                Content::Attestation {
+                    source,
+                    target: target + step,
+                },
+            )
+            .await?;
         }
         Ok(())
     }
 
     /// Waits until every node has given so many answers of this kind to requests about the key.
-    async fn until_answered(&self, since: Duration, count: usize, kind: fn(u16) -> bool) -> Result<(), FaultError> {
+    async fn until_answered(
+        &self,
+        since: Duration,
+        count: usize,
+        kind: fn(u16) -> bool,
+    ) -> Result<(), FaultError> {
         for node in self.nodes() {
             self.until_node_answered(node, since, count, kind).await?;
         }
@@ -180,13 +262,27 @@ impl Stage<'_, '_> {
     ) -> Result<(), FaultError> {
         let until = Instant::now() + HEAL_MAX;
         loop {
-            let answers = self.field.recorder.history().answers_of(node, &self.key(), since);
-            if answers.iter().filter(|one| one.status().is_some_and(kind)).count() >= count {
+            let answers = self
+                .field
+                .recorder
+                .history()
+                .answers_of(node, &self.key(), since);
+            if answers
+                .iter()
+                .filter(|one| one.status().is_some_and(kind))
+                .count()
+                >= count
+            {
                 return Ok(());
             }
             if Instant::now() > until {
-                let last = answers.first().map_or_else(|| "nothing".to_owned(), ToString::to_string);
-                return Err(FaultError::Late { what: "answers about the key", seen: format!("node {node}: {last}") });
+                let last = answers
+                    .first()
+                    .map_or_else(|| "nothing".to_owned(), ToString::to_string);
+                return Err(FaultError::Late {
+                    what: "answers about the key",
+                    seen: format!("node {node}: {last}"),
+                });
             }
             tokio::time::sleep(POLL).await;
         }
@@ -194,5 +290,8 @@ impl Stage<'_, '_> {
 }
 
 fn broken(what: &'static str, seen: impl ToString) -> FaultError {
-    FaultError::Broken { what, seen: seen.to_string() }
+    FaultError::Broken {
+        what,
+        seen: seen.to_string(),
+    }
 }

@@ -1,4 +1,5 @@
-//! Runs an installed load balancer with a configuration from `deploy/`, replacing only addresses and paths.
+//! Runs an installed load balancer with a configuration from `deploy/`, replacing only addresses
+//! and paths.
 
 use consigner_chaos::oracle::RequestRecorder;
 use consigner_net::ClientTls;
@@ -33,15 +34,29 @@ pub struct Shipped {
 }
 
 /// Any node that is ready.
-pub const HAPROXY: Shipped =
-    Shipped { name: "haproxy", program: "haproxy", file: "haproxy/haproxy.cfg", lost_by_a_stop: 0 };
+pub const HAPROXY: Shipped = Shipped {
+    name: "haproxy",
+    program: "haproxy",
+    file: "haproxy/haproxy.cfg",
+    lost_by_a_stop: 0,
+};
 
 /// The leader, and any node while there is none.
-pub const HAPROXY_LEADER: Shipped =
-    Shipped { name: "haproxy, leader only", program: "haproxy", file: "haproxy/leader-only.cfg", lost_by_a_stop: 0 };
+pub const HAPROXY_LEADER: Shipped = Shipped {
+    name: "haproxy, leader only",
+    program: "haproxy",
+    file: "haproxy/leader-only.cfg",
+    lost_by_a_stop: 0,
+};
 
-/// Any node that accepts connections. A handshake in progress when the listener closes is lost, at most one per client.
-pub const NGINX: Shipped = Shipped { name: "nginx", program: "nginx", file: "nginx/nginx.conf", lost_by_a_stop: 4 };
+/// Any node that accepts connections. A handshake in progress when the listener closes is lost, at
+/// most one per client.
+pub const NGINX: Shipped = Shipped {
+    name: "nginx",
+    program: "nginx",
+    file: "nginx/nginx.conf",
+    lost_by_a_stop: 4,
+};
 
 impl Shipped {
     /// Requires the program for the calling test.
@@ -62,11 +77,18 @@ pub struct Balancer {
 
 impl Balancer {
     /// Starts it in front of nodes 1 to 3. Its health checks use the certificate `health`.
-    pub fn start(nodes: [SocketAddr; 3], health: &ClientTls, shipped: Shipped, program: &Path) -> Self {
+    pub fn start(
+        nodes: [SocketAddr; 3],
+        health: &ClientTls,
+        shipped: Shipped,
+        program: &Path,
+    ) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let port = reserve_port();
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-        let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy").join(shipped.file);
+        let example = Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("../deploy")
+            .join(shipped.file);
         let mut config = std::fs::read_to_string(example).unwrap();
         let mut put = |old: &str, new: &str| {
             assert!(config.contains(old), "{} has no {old}", shipped.file);
@@ -90,13 +112,31 @@ impl Balancer {
         } else {
             put("listen 9000", &format!("listen {address}"));
             put("proxy_bind 10.0.0.5", &format!("proxy_bind {NGINX_SOURCE}"));
-            put("/run/nginx-consigner.pid", dir.path().join("pid").to_str().unwrap());
+            put(
+                "/run/nginx-consigner.pid",
+                dir.path().join("pid").to_str().unwrap(),
+            );
             // One process, which ends with this test.
-            command.args(["-e", "stderr", "-g", "daemon off; master_process off;", "-c"]).arg(&file);
+            command
+                .args([
+                    "-e",
+                    "stderr",
+                    "-g",
+                    "daemon off; master_process off;",
+                    "-c",
+                ])
+                .arg(&file);
         }
         std::fs::write(&file, config).unwrap();
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        Self { _process: command.spawn().unwrap(), address, _dir: dir }
+        command
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null());
+        Self {
+            _process: command.spawn().unwrap(),
+            address,
+            _dir: dir,
+        }
     }
 
     /// Where clients connect.
@@ -106,9 +146,19 @@ impl Balancer {
 
     /// Waits until a request comes through.
     pub async fn until_it_carries(&self, recorder: &RequestRecorder, node: u64) {
-        let url = recorder.nodes().iter().find(|address| address.node == node).unwrap().url.clone();
+        let url = recorder
+            .nodes()
+            .iter()
+            .find(|address| address.node == node)
+            .unwrap()
+            .url
+            .clone();
         let deadline = Deadline::default();
-        while !recorder.look(&url, "/upcheck").await.is_ok_and(|answer| answer.status == 200) {
+        while !recorder
+            .look(&url, "/upcheck")
+            .await
+            .is_ok_and(|answer| answer.status == 200)
+        {
             deadline.pause("the balancer carries nothing").await;
         }
     }
@@ -116,6 +166,10 @@ impl Balancer {
 
 fn lay_health_certificate(health: &ClientTls, dir: &Path) {
     let read = |file: &Path| std::fs::read_to_string(file).unwrap();
-    std::fs::write(dir.join("health.pem"), read(&health.cert) + &read(&health.key)).unwrap();
+    std::fs::write(
+        dir.join("health.pem"),
+        read(&health.cert) + &read(&health.key),
+    )
+    .unwrap();
     std::fs::write(dir.join("ca.pem"), read(&health.ca)).unwrap();
 }

@@ -34,24 +34,36 @@ impl Bench {
     pub async fn start(setup: &Setup, token: Option<&str>) -> Self {
         let binary = binary::under_test().unwrap();
         let cluster = Cluster::start_with(&binary, setup).await.unwrap();
-        let recorder = RequestRecorder::new(cluster.manifest(), Arc::new(History::new(Clock::start()))).unwrap();
+        let recorder =
+            RequestRecorder::new(cluster.manifest(), Arc::new(History::new(Clock::start())))
+                .unwrap();
         let recorder = Arc::new(match token {
             Some(token) => recorder.with_bearer(token),
             None => recorder,
         });
         let cli = Cli::new(&binary, cluster.dir());
-        Self { cluster, recorder, cli, chain: Chain::mainnet().unwrap() }
+        Self {
+            cluster,
+            recorder,
+            cli,
+            chain: Chain::mainnet().unwrap(),
+        }
     }
 
     /// Kills nodes at once and waits until all are ready again.
     pub async fn restart(&self, nodes: &[u64]) {
         let victims = self.kill(nodes);
-        until_restarted(&self.cluster, &self.recorder, &victims).await.unwrap();
+        until_restarted(&self.cluster, &self.recorder, &victims)
+            .await
+            .unwrap();
     }
 
     /// Kills nodes at once; the supervisor starts them again.
     pub fn kill(&self, nodes: &[u64]) -> Vec<(u64, u32)> {
-        let victims: Vec<(u64, u32)> = nodes.iter().map(|node| (*node, self.cluster.pid(*node).unwrap())).collect();
+        let victims: Vec<(u64, u32)> = nodes
+            .iter()
+            .map(|node| (*node, self.cluster.pid(*node).unwrap()))
+            .collect();
         for (_, pid) in &victims {
             self.cluster.signal(*pid, Signal::KILL).unwrap();
         }
@@ -59,16 +71,39 @@ impl Bench {
     }
 
     /// An operator's call; status and body.
-    pub async fn operate(&self, node: u64, method: Method, path: &str, body: String) -> (u16, Vec<u8>) {
-        let answer = self.recorder.operate(node, method, path, body.into(), CALL_DEADLINE).await.unwrap();
+    pub async fn operate(
+        &self,
+        node: u64,
+        method: Method,
+        path: &str,
+        body: String,
+    ) -> (u16, Vec<u8>) {
+        let answer = self
+            .recorder
+            .operate(node, method, path, body.into(), CALL_DEADLINE)
+            .await
+            .unwrap();
         (answer.status.as_u16(), answer.body.to_vec())
     }
 
     /// An operator's call with another token than usual; status and body.
-    pub async fn operate_with(&self, token: &str, node: u64, method: Method, path: &str) -> (u16, Vec<u8>) {
-        let recorder = RequestRecorder::new(self.cluster.manifest(), Arc::new(History::new(Clock::start()))).unwrap();
-        let answer =
-            recorder.with_bearer(token).operate(node, method, path, Bytes::new(), CALL_DEADLINE).await.unwrap();
+    pub async fn operate_with(
+        &self,
+        token: &str,
+        node: u64,
+        method: Method,
+        path: &str,
+    ) -> (u16, Vec<u8>) {
+        let recorder = RequestRecorder::new(
+            self.cluster.manifest(),
+            Arc::new(History::new(Clock::start())),
+        )
+        .unwrap();
+        let answer = recorder
+            .with_bearer(token)
+            .operate(node, method, path, Bytes::new(), CALL_DEADLINE)
+            .await
+            .unwrap();
         (answer.status.as_u16(), answer.body.to_vec())
     }
 
@@ -82,7 +117,13 @@ impl Bench {
     /// A command that must succeed.
     pub async fn command(&self, arguments: &[&str], more: &[&str]) -> CommandOutput {
         let ended = self.cli.run(arguments, more).await.unwrap();
-        assert_eq!(ended.code, Some(0), "{arguments:?} {more:?}: {}{}", ended.stdout, ended.stderr);
+        assert_eq!(
+            ended.code,
+            Some(0),
+            "{arguments:?} {more:?}: {}{}",
+            ended.stdout,
+            ended.stderr
+        );
         ended
     }
 }

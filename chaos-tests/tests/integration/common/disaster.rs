@@ -27,11 +27,23 @@ pub struct Backup {
 
 /// `cluster backup` from a running cluster, and `verify`.
 pub async fn back_up(harness: &Harness, members: &[u64]) -> Backup {
-    let (file, passphrase) = (harness.shelf("cluster.backup"), harness.shelf("backup.pass"));
+    let (file, passphrase) = (
+        harness.shelf("cluster.backup"),
+        harness.shelf("backup.pass"),
+    );
     private(&passphrase, "six words that nobody would guess");
     let flags = ["--to", text(&file), "--passphrase-file", text(&passphrase)];
-    harness.command(members, &["cluster", "backup"], &flags).await;
-    let verify = ["cluster", "backup", "verify", text(&file), "--passphrase-file", text(&passphrase)];
+    harness
+        .command(members, &["cluster", "backup"], &flags)
+        .await;
+    let verify = [
+        "cluster",
+        "backup",
+        "verify",
+        text(&file),
+        "--passphrase-file",
+        text(&passphrase),
+    ];
     plainly(harness, &verify).await;
     Backup { file, passphrase }
 }
@@ -41,21 +53,41 @@ pub fn freeze(harness: &mut Harness, id: u64) {
     harness.node(id).signal(Signal::STOP).unwrap();
 }
 
-/// A new cluster of one node, made of the backup and the survivor's disk; it runs and signs nothing.
-pub async fn restored(harness: &mut Harness, id: u64, backup: &Backup, survivor: u64) -> NodeConfig {
+/// A new cluster of one node, made of the backup and the survivor's disk; it runs and signs
+/// nothing.
+pub async fn restored(
+    harness: &mut Harness,
+    id: u64,
+    backup: &Backup,
+    survivor: u64,
+) -> NodeConfig {
     let mut node_config = harness.fleet.node_config(id);
     node_config.cluster_id = new_cluster_id().unwrap();
     let config = harness.fleet.configure(&node_config).unwrap();
     let disk = harness.disk(survivor);
     let (file, passphrase) = (text(&backup.file), text(&backup.passphrase));
-    let sources = ["--backup", file, "--passphrase-file", passphrase, "--survivor", text(&disk)];
-    let restore: Vec<&str> =
-        ["cluster", "restore", "--yes", "--config", text(&config)].into_iter().chain(sources).collect();
+    let sources = [
+        "--backup",
+        file,
+        "--passphrase-file",
+        passphrase,
+        "--survivor",
+        text(&disk),
+    ];
+    let restore: Vec<&str> = ["cluster", "restore", "--yes", "--config", text(&config)]
+        .into_iter()
+        .chain(sources)
+        .collect();
     let report = plainly(harness, &restore).await;
     println!("{report}");
     harness.start_at(&node_config);
     let waits = async || {
-        let reply = ask(harness, &node_config, &fresh(harness, ATTACKED, present() + 100)).await;
+        let reply = ask(
+            harness,
+            &node_config,
+            &fresh(harness, ATTACKED, present() + 100),
+        )
+        .await;
         matches!(reply, Some(Reply::Answer { status: 503, body, .. })
             if String::from_utf8_lossy(&body).contains("cluster resume"))
     };
@@ -63,38 +95,76 @@ pub async fn restored(harness: &mut Harness, id: u64, backup: &Backup, survivor:
     node_config
 }
 
-/// Runs `cluster resume` at an epoch past everything, and returns the first epoch that may be signed.
+/// Runs `cluster resume` at an epoch past everything, and returns the first epoch that may be
+/// signed.
 pub async fn resumed(harness: &Harness, node_config: &NodeConfig) -> Epoch {
     let epoch = present() + MARGIN;
-    let signed = harness.recorder.history().exchanges().into_iter().filter_map(|one| target(&one)).max();
-    assert!(signed < Some(epoch), "the load of this test has left the present behind");
-    harness.command(&[node_config.node], &["cluster", "resume"], &["--at-epoch", &epoch.to_string()]).await;
+    let signed = harness
+        .recorder
+        .history()
+        .exchanges()
+        .into_iter()
+        .filter_map(|one| target(&one))
+        .max();
+    assert!(
+        signed < Some(epoch),
+        "the load of this test has left the present behind"
+    );
+    harness
+        .command(
+            &[node_config.node],
+            &["cluster", "resume"],
+            &["--at-epoch", &epoch.to_string()],
+        )
+        .await;
     harness.until_ready(&[node_config.node]).await;
     epoch
 }
 
-/// The newest message of every validator and a rival of it are both refused, as the signed roots are no longer known.
+/// The newest message of every validator and a rival of it are both refused, as the signed roots
+/// are no longer known.
 pub async fn nothing_from_before_is_signed(harness: &Harness, node_config: &NodeConfig) {
     let exchanges = harness.recorder.history().exchanges();
     let keys: Vec<PublicKey> = (0..ATTACKED + PERFORMING).map(key).collect();
     for key in keys {
-        let signed = exchanges.iter().filter(|one| one.message.validator == key && one.is_ok());
-        let Some(newest) = signed.max_by_key(|one| one.sent_at) else { panic!("{key} never signed") };
-        let rival = harness.chain.message(key, newest.message.content, u64::MAX - 1).unwrap();
+        let signed = exchanges
+            .iter()
+            .filter(|one| one.message.validator == key && one.is_ok());
+        let Some(newest) = signed.max_by_key(|one| one.sent_at) else {
+            panic!("{key} never signed")
+        };
+        let rival = harness
+            .chain
+            .message(key, newest.message.content, u64::MAX - 1)
+            .unwrap();
         for message in [newest.message.clone(), Arc::new(rival)] {
             let reply = ask(harness, node_config, &message).await;
-            assert!(matches!(reply, Some(Reply::Answer { status: 412, .. })), "{message}: {reply:?}");
+            assert!(
+                matches!(reply, Some(Reply::Answer { status: 412, .. })),
+                "{message}: {reply:?}"
+            );
         }
     }
 }
 
 fn fresh(harness: &Harness, validator: u64, target: Epoch) -> Arc<Message> {
-    let content = Content::Attestation { source: target - 1, target };
-    Arc::new(harness.chain.message(key(validator), content, u64::MAX).unwrap())
+    let content = Content::Attestation {
+        source: target - 1,
+        target,
+    };
+    Arc::new(
+        harness
+            .chain
+            .message(key(validator), content, u64::MAX)
+            .unwrap(),
+    )
 }
 
 async fn ask(harness: &Harness, node_config: &NodeConfig, message: &Arc<Message>) -> Option<Reply> {
-    harness.recorder.ask(node_config.node, message, Agent::Unknown, Phase::Storm).await
+    harness
+        .recorder
+        .ask(node_config.node, message, Agent::Unknown, Phase::Storm)
+        .await
 }
 
 fn target(exchange: &Exchange) -> Option<Epoch> {
@@ -106,19 +176,32 @@ fn target(exchange: &Exchange) -> Option<Epoch> {
 
 /// The epoch by the network's clock.
 fn present() -> Epoch {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
+    let since = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or(Duration::ZERO);
     (since.as_secs() - GENESIS) / EPOCH_SECONDS
 }
 
 async fn plainly(harness: &Harness, arguments: &[&str]) -> String {
     let ended = harness.fleet.cli(&[1]).plainly(arguments).await.unwrap();
-    assert_eq!(ended.code, Some(0), "{arguments:?}: {}{}", ended.stdout, ended.stderr);
+    assert_eq!(
+        ended.code,
+        Some(0),
+        "{arguments:?}: {}{}",
+        ended.stdout,
+        ended.stderr
+    );
     ended.stdout
 }
 
 fn private(file: &Path, content: &str) {
     let mut options = std::fs::File::options();
-    let mut file = options.write(true).create_new(true).mode(0o600).open(file).unwrap();
+    let mut file = options
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(file)
+        .unwrap();
     std::io::Write::write_all(&mut file, content.as_bytes()).unwrap();
 }
 

@@ -1,11 +1,14 @@
-//! A cluster whose nodes are started, stopped and disturbed individually, under load, while the oracle records.
+//! A cluster whose nodes are started, stopped and disturbed individually, under load, while the
+//! oracle records.
 
 use consigner_chaos::binary;
 use consigner_chaos::cli::CommandOutput;
 use consigner_chaos::fleet::{Fleet, Node, NodeConfig};
 use consigner_chaos::oracle::history::Clock;
 use consigner_chaos::oracle::recorder::Agent;
-use consigner_chaos::oracle::{Content, Evidence, Fault, History, Phase, Reply, RequestRecorder, Watch};
+use consigner_chaos::oracle::{
+    Content, Evidence, Fault, History, Phase, Reply, RequestRecorder, Watch,
+};
 use consigner_chaos::storm::{Chain, Duties, Duty, Steady, Targets};
 use consigner_keys::development::interop_secret;
 use consigner_rules::{Epoch, PublicKey};
@@ -31,7 +34,8 @@ pub const PERFORMING: u64 = 4;
 /// The interop validator used for requests to nodes that must not sign.
 pub const BAIT: u64 = ATTACKED + PERFORMING;
 
-/// The first epoch of all loads: in the past, so that a floor at the current epoch is above all of them.
+/// The first epoch of all loads: in the past, so that a floor at the current epoch is above all of
+/// them.
 pub fn first_epoch(chain: &Chain) -> Epoch {
     chain.modern_epoch()
 }
@@ -60,7 +64,14 @@ impl Harness {
     /// Prepares a fleet of the given size, starts `members` and forms a cluster of them.
     pub async fn found(machines: u16, members: &[u64], overlay: &str) -> Self {
         let mut harness = Self::idle(machines, members, overlay).await;
-        harness.form(&members.iter().map(|id| harness.node_config(*id)).collect::<Vec<_>>()).await;
+        harness
+            .form(
+                &members
+                    .iter()
+                    .map(|id| harness.node_config(*id))
+                    .collect::<Vec<_>>(),
+            )
+            .await;
         harness
     }
 
@@ -68,24 +79,45 @@ impl Harness {
     pub async fn idle(machines: u16, members: &[u64], overlay: &str) -> Self {
         let binary = binary::under_test().unwrap();
         let fleet = Fleet::new(&binary, machines).unwrap();
-        let recorder = Arc::new(fleet.recorder(Arc::new(History::new(Clock::start()))).unwrap());
+        let recorder = Arc::new(
+            fleet
+                .recorder(Arc::new(History::new(Clock::start())))
+                .unwrap(),
+        );
         let (chain, targets) = (Chain::mainnet().unwrap(), Targets::to(members));
         let watch = Watch::start(recorder.clone());
         let overlay = overlay.to_owned();
-        Self { nodes: BTreeMap::new(), fleet, recorder, watch, chain, targets, faults: Vec::new(), overlay }
+        Self {
+            nodes: BTreeMap::new(),
+            fleet,
+            recorder,
+            watch,
+            chain,
+            targets,
+            faults: Vec::new(),
+            overlay,
+        }
     }
 
     /// Starts nodes with these configurations, and forms a cluster of them.
     pub async fn form(&mut self, node_configs: &[NodeConfig]) {
-        node_configs.iter().for_each(|node_config| self.start_at(node_config));
-        let members: Vec<u64> = node_configs.iter().map(|node_config| node_config.node).collect();
+        node_configs
+            .iter()
+            .for_each(|node_config| self.start_at(node_config));
+        let members: Vec<u64> = node_configs
+            .iter()
+            .map(|node_config| node_config.node)
+            .collect();
         self.fleet.init(&members).await.unwrap();
         self.until_ready(&members).await;
     }
 
     /// A node's default configuration.
     pub fn node_config(&self, id: u64) -> NodeConfig {
-        self.fleet.node_config(id).with_validators(BAIT + 1).with(&self.overlay)
+        self.fleet
+            .node_config(id)
+            .with_validators(BAIT + 1)
+            .with(&self.overlay)
     }
 
     /// Starts a node with its default configuration.
@@ -109,7 +141,11 @@ impl Harness {
     pub async fn stop(&mut self, id: u64) {
         let node = self.nodes.remove(&id).unwrap();
         let status = node.stop(DEADLINE).await.unwrap();
-        assert!(status.success(), "node {id} ended with {status}\n{}", self.fleet.tail(id));
+        assert!(
+            status.success(),
+            "node {id} ended with {status}\n{}",
+            self.fleet.tail(id)
+        );
     }
 
     /// Stops the process of a removed node, unless it has already exited.
@@ -128,7 +164,14 @@ impl Harness {
     /// `kill -9`, recorded as a fault that leaves a quorum.
     pub async fn kill_noted(&mut self, id: u64) {
         let (at, pids) = (self.now(), vec![self.node(id).pid()]);
-        self.faults.push(Fault { name: "kill".to_owned(), nodes: vec![id], pids, at, quorum_at: at, healed_at: None });
+        self.faults.push(Fault {
+            name: "kill".to_owned(),
+            nodes: vec![id],
+            pids,
+            at,
+            quorum_at: at,
+            healed_at: None,
+        });
         self.kill(id).await;
     }
 
@@ -169,39 +212,81 @@ impl Harness {
         Duties::start(&self.recorder, &self.chain, &keys, &self.targets, epoch)
     }
 
-    /// Starts a client that requests signatures from one node's port, whichever process listens there.
+    /// Starts a client that requests signatures from one node's port, whichever process listens
+    /// there.
     pub fn asking(&self, place: u64, epoch: Epoch) -> Steady {
         Steady::start(&self.recorder, &self.chain, &[key(BAIT)], &[place], epoch)
     }
 
     /// An operator's command through these nodes that must succeed.
-    pub async fn command(&self, through: &[u64], arguments: &[&str], more: &[&str]) -> CommandOutput {
+    pub async fn command(
+        &self,
+        through: &[u64],
+        arguments: &[&str],
+        more: &[&str],
+    ) -> CommandOutput {
         let ended = self.fleet.cli(through).run(arguments, more).await.unwrap();
-        assert_eq!(ended.code, Some(0), "{arguments:?} {more:?}: {}{}", ended.stdout, ended.stderr);
+        assert_eq!(
+            ended.code,
+            Some(0),
+            "{arguments:?} {more:?}: {}{}",
+            ended.stdout,
+            ended.stderr
+        );
         ended
     }
 
-    /// Starts a node with this configuration while a client asks it for signatures. It must refuse to run, name the fix
-    /// and sign nothing, while the cluster keeps signing. Returns its output.
-    pub async fn refused(&mut self, node_config: &NodeConfig, place: u64, load: &Duties, way_out: &str) -> String {
+    /// Starts a node with this configuration while a client asks it for signatures. It must refuse
+    /// to run, name the fix and sign nothing, while the cluster keeps signing. Returns its output.
+    pub async fn refused(
+        &mut self,
+        node_config: &NodeConfig,
+        place: u64,
+        load: &Duties,
+        way_out: &str,
+    ) -> String {
         let (since, asking) = (self.now(), self.asking(place, self.bait()));
         let mut node = self.fleet.start(node_config).unwrap();
         let ended = node.ended(DEADLINE).await;
         let said = node.said();
-        let status = ended.unwrap_or_else(|error| panic!("{}: {error}\n{}", node_config.name, self.statuses(place)));
-        assert!(!status.success(), "{} ended with {status}:\n{said}", node_config.name);
-        assert!(said.contains(way_out), "{} does not name {way_out:?}:\n{said}", node_config.name);
+        let status = ended.unwrap_or_else(|error| {
+            panic!("{}: {error}\n{}", node_config.name, self.statuses(place))
+        });
+        assert!(
+            !status.success(),
+            "{} ended with {status}:\n{said}",
+            node_config.name
+        );
+        assert!(
+            said.contains(way_out),
+            "{} does not name {way_out:?}:\n{said}",
+            node_config.name
+        );
         self.signs_nothing(place, since, asking, load, &said).await;
         said
     }
 
-    /// Like [`Harness::refused`], for a node with an empty disk, which knows no peer that it could trust to tell it to
-    /// exit. It stays isolated, names the fix and signs nothing.
-    pub async fn left_alone(&mut self, node_config: &NodeConfig, place: u64, load: &Duties, way_out: &str) -> String {
+    /// Like [`Harness::refused`], for a node with an empty disk, which knows no peer that it could
+    /// trust to tell it to exit. It stays isolated, names the fix and signs nothing.
+    pub async fn left_alone(
+        &mut self,
+        node_config: &NodeConfig,
+        place: u64,
+        load: &Duties,
+        way_out: &str,
+    ) -> String {
         let (since, asking) = (self.now(), self.asking(place, self.bait()));
         let mut node = self.fleet.start(node_config).unwrap();
-        until("the way out to be named", async || node.said().contains(way_out)).await;
-        assert!(!node.is_over(), "{} ended:\n{}", node_config.name, node.said());
+        until("the way out to be named", async || {
+            node.said().contains(way_out)
+        })
+        .await;
+        assert!(
+            !node.is_over(),
+            "{} ended:\n{}",
+            node_config.name,
+            node.said()
+        );
         let said = node.said();
         self.signs_nothing(place, since, asking, load, &said).await;
         node.kill().await.unwrap();
@@ -209,11 +294,20 @@ impl Harness {
     }
 
     /// Asserts that this node signs nothing while the cluster keeps signing.
-    async fn signs_nothing(&self, place: u64, since: Duration, asking: Steady, load: &Duties, said: &str) {
+    async fn signs_nothing(
+        &self,
+        place: u64,
+        since: Duration,
+        asking: Steady,
+        load: &Duties,
+        said: &str,
+    ) {
         goes_on(load).await;
         asking.stop().await;
         let exchanges = self.recorder.history().exchanges();
-        let mut signed = exchanges.iter().filter(|one| one.node == place && one.sent_at >= since && one.is_ok());
+        let mut signed = exchanges
+            .iter()
+            .filter(|one| one.node == place && one.sent_at >= since && one.is_ok());
         assert!(signed.next().is_none(), "place {place} signed:\n{said}");
     }
 
@@ -224,15 +318,29 @@ impl Harness {
 
     /// The value of a series; 0 if there is none.
     pub async fn metric(&self, id: u64, series: &str) -> u64 {
-        let response = self.recorder.look(&self.node_config(id).metrics_url(), "").await.unwrap();
+        let response = self
+            .recorder
+            .look(&self.node_config(id).metrics_url(), "")
+            .await
+            .unwrap();
         let text = String::from_utf8_lossy(&response.body);
-        text.lines().find_map(|line| line.strip_prefix(series)).map_or(0, |value| value.trim().parse().unwrap())
+        text.lines()
+            .find_map(|line| line.strip_prefix(series))
+            .map_or(0, |value| value.trim().parse().unwrap())
     }
 
     /// Asks one node to sign for the last attacked validator, and returns the status.
     pub async fn asked(&self, node: u64, content: Content, root: u64) -> Option<u16> {
-        let message = Arc::new(self.chain.message(key(ATTACKED - 1), content, root).unwrap());
-        match self.recorder.ask(node, &message, Agent::Unknown, Phase::Storm).await {
+        let message = Arc::new(
+            self.chain
+                .message(key(ATTACKED - 1), content, root)
+                .unwrap(),
+        );
+        match self
+            .recorder
+            .ask(node, &message, Agent::Unknown, Phase::Storm)
+            .await
+        {
             Some(Reply::Answer { status, .. }) => Some(status),
             _ => None,
         }
@@ -243,7 +351,11 @@ impl Harness {
         let deadline = Deadline::default();
         loop {
             match self.asked(node, content, root).await {
-                None | Some(503) => deadline.pause(format!("no verdict of node {node} on {content}")).await,
+                None | Some(503) => {
+                    deadline
+                        .pause(format!("no verdict of node {node} on {content}"))
+                        .await
+                }
                 Some(status) => return status,
             }
         }
@@ -251,7 +363,11 @@ impl Harness {
 
     fn statuses(&self, place: u64) -> String {
         let seen = self.watch.seen().statuses;
-        let of_place = seen.iter().rev().filter(|sample| sample.node == place).take(3);
+        let of_place = seen
+            .iter()
+            .rev()
+            .filter(|sample| sample.node == place)
+            .take(3);
         of_place.map(|sample| format!("{sample:?}\n")).collect()
     }
 
@@ -259,8 +375,14 @@ impl Harness {
     pub async fn until_level(&self, ids: &[u64]) {
         let level = async || {
             let states = self.watch.states().await;
-            let own: Vec<_> = states.iter().filter(|state| ids.contains(&state.node)).collect();
-            own.len() == ids.len() && own.windows(2).all(|pair| pair[0].applied_index == pair[1].applied_index)
+            let own: Vec<_> = states
+                .iter()
+                .filter(|state| ids.contains(&state.node))
+                .collect();
+            own.len() == ids.len()
+                && own
+                    .windows(2)
+                    .all(|pair| pair[0].applied_index == pair[1].applied_index)
         };
         until("one applied index on all nodes", level).await;
         self.watch.look_once().await;
@@ -271,7 +393,13 @@ impl Harness {
         let history = self.recorder.clone();
         let seen = self.watch.stop().await;
         assert_eq!(seen.problems, Vec::<String>::new());
-        Evidence::new(nodes, history.history(), seen.exports, seen.statuses, self.faults)
+        Evidence::new(
+            nodes,
+            history.history(),
+            seen.exports,
+            seen.statuses,
+            self.faults,
+        )
     }
 }
 
@@ -282,7 +410,10 @@ pub fn key(number: u64) -> PublicKey {
 
 /// Asserts that duties are still being signed.
 pub async fn goes_on(load: &Duties) {
-    assert!(load.more(SOME_DUTIES, DEADLINE).await, "the cluster does not sign any more");
+    assert!(
+        load.more(SOME_DUTIES, DEADLINE).await,
+        "the cluster does not sign any more"
+    );
 }
 
 /// The longest that any duty took; all must have been performed.

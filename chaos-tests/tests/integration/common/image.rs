@@ -17,13 +17,17 @@ pub type Image = Vec<(String, Vec<u8>)>;
 
 /// Whether SIGSTOP has reached every thread.
 pub fn is_stopped(pid: u32) -> bool {
-    let mut threads = std::fs::read_dir(format!("/proc/{pid}/task")).unwrap().flatten();
+    let mut threads = std::fs::read_dir(format!("/proc/{pid}/task"))
+        .unwrap()
+        .flatten();
     threads.all(|thread| {
-        std::fs::read_to_string(thread.path().join("status")).is_ok_and(|text| text.contains("State:\tT"))
+        std::fs::read_to_string(thread.path().join("status"))
+            .is_ok_and(|text| text.contains("State:\tT"))
     })
 }
 
-/// All that a stopped process can read, but for private pages that it has never written: zeros, or a file's content.
+/// All that a stopped process can read, but for private pages that it has never written: zeros, or
+/// a file's content.
 pub fn of(pid: u32) -> io::Result<Image> {
     let memory = File::open(format!("/proc/{pid}/mem"))?;
     let pagemap = File::open(format!("/proc/{pid}/pagemap"))?;

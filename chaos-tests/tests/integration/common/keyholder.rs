@@ -14,28 +14,44 @@ pub const SOCKET: &str = "../keyholder.sock";
 
 /// A node's default configuration, with a keyholder at this address.
 pub fn config(harness: &Harness, id: u64, address: &str) -> NodeConfig {
-    harness.node_config(id).with_keys(&format!("keyholder: {{address: {address}}}"))
+    harness
+        .node_config(id)
+        .with_keys(&format!("keyholder: {{address: {address}}}"))
 }
 
-/// Starts a keyholder on [`SOCKET`], with its watermarks outside any data directory. It is killed on drop.
+/// Starts a keyholder on [`SOCKET`], with its watermarks outside any data directory. It is killed
+/// on drop.
 pub fn listen(harness: &Harness) -> Child {
     let mut command = async_command(harness.fleet.binary());
-    command.args(["keyholder", "run", "--listen"]).arg(harness.shelf("keyholder.sock"));
+    command
+        .args(["keyholder", "run", "--listen"])
+        .arg(harness.shelf("keyholder.sock"));
     command.arg("--watermarks").arg(harness.shelf("watermarks"));
     command.stdin(Stdio::null()).spawn().unwrap()
 }
 
 /// The children that this process of a node has connected to, in order.
 pub fn children(harness: &mut Harness, id: u64) -> Vec<u32> {
-    let pid = |line: &str| line.split_whitespace().find_map(|word| word.strip_prefix("pid=")?.parse().ok());
-    harness.node(id).said().lines().filter(|line| line.contains("keyholder connected")).filter_map(pid).collect()
+    let pid = |line: &str| {
+        line.split_whitespace()
+            .find_map(|word| word.strip_prefix("pid=")?.parse().ok())
+    };
+    harness
+        .node(id)
+        .said()
+        .lines()
+        .filter(|line| line.contains("keyholder connected"))
+        .filter_map(pid)
+        .collect()
 }
 
 /// The child that a ready node has now.
 pub async fn child(harness: &mut Harness, id: u64) -> u32 {
     let mut found = None;
     until("a child in the log", async || {
-        found = children(harness, id).pop().filter(|pid| runs(harness, *pid));
+        found = children(harness, id)
+            .pop()
+            .filter(|pid| runs(harness, *pid));
         found.is_some()
     })
     .await;

@@ -9,11 +9,12 @@ use std::time::Instant;
 /// The call that applies a document.
 pub const APPLY: &str = "/admin/v1/policy/apply";
 
-/// Lets clients with these common names sign everything for every key; the certificate of `consigner dev` for operators
-/// does the rest.
+/// Lets clients with these common names sign everything for every key; the certificate of
+/// `consigner dev` for operators does the rest.
 pub fn everybody(names: &[&str]) -> String {
-    let client =
-        |name: &&str| format!("  - {{name: {name}, certificate: {{common-name: {name}}}, roles: [validator]}}\n");
+    let client = |name: &&str| {
+        format!("  - {{name: {name}, certificate: {{common-name: {name}}}, roles: [validator]}}\n")
+    };
     format!(
         "version: 1\n\
          roles:\n  \
@@ -29,7 +30,10 @@ pub fn everybody(names: &[&str]) -> String {
 ///
 /// Retries while no leader confirms; applying the same document twice is one change.
 pub async fn apply(world: &World, listener: SocketAddr, policy: &str) -> Value {
-    let call = Call::post(APPLY, json!({"policy": policy, "dry_run": false}).to_string());
+    let call = Call::post(
+        APPLY,
+        json!({"policy": policy, "dry_run": false}).to_string(),
+    );
     let begun = Instant::now();
     loop {
         let came = world.admin().call(listener, &call).await;

@@ -1,4 +1,5 @@
-//! A cluster that uses the test's own certificates, with access to its files, listeners and metrics.
+//! A cluster that uses the test's own certificates, with access to its files, listeners and
+//! metrics.
 
 use consigner_chaos::binary;
 use consigner_chaos::cli::{Cli, CommandOutput};
@@ -27,8 +28,8 @@ pub const POLL: Duration = Duration::from_millis(50);
 /// All nodes.
 pub const NODES: [u64; 3] = [1, 2, 3];
 
-/// For tests that allow no elections but those that they cause. With the default lease, nodes on a busy machine may
-/// suspect a leader that merely was not scheduled.
+/// For tests that allow no elections but those that they cause. With the default lease, nodes on a
+/// busy machine may suspect a leader that merely was not scheduled.
 pub const LONG_LEASE: &str = "raft: {lease: 3s}\n";
 
 /// A running cluster.
@@ -44,8 +45,8 @@ pub struct World {
 }
 
 impl World {
-    /// Starts it with so many interop validators. In the overlay `API_TLS` and `PEER_TLS` stand for the test's own
-    /// files.
+    /// Starts it with so many interop validators. In the overlay `API_TLS` and `PEER_TLS` stand for
+    /// the test's own files.
     pub async fn start(overlay: &str, validators: u64) -> Self {
         Self::start_with(overlay, validators, |_| Vec::new()).await
     }
@@ -61,11 +62,23 @@ impl World {
         let (mut files, more) = (credentials.files(), more(&credentials));
         files.retain(|(name, _)| more.iter().all(|(other, _)| other != name));
         files.extend(more);
-        let overlay = overlay.replace("API_TLS", API_TLS).replace("PEER_TLS", PEER_TLS);
-        let setup = Setup { validators, overlay: Some(overlay), private_files: files, ..Setup::default() };
+        let overlay = overlay
+            .replace("API_TLS", API_TLS)
+            .replace("PEER_TLS", PEER_TLS);
+        let setup = Setup {
+            validators,
+            overlay: Some(overlay),
+            private_files: files,
+            ..Setup::default()
+        };
         let cluster = Cluster::start_with(&binary, &setup).await.unwrap();
         let cli = Cli::new(&binary, cluster.dir());
-        Self { cluster, credentials, chain: Chain::mainnet().unwrap(), cli }
+        Self {
+            cluster,
+            credentials,
+            chain: Chain::mainnet().unwrap(),
+            cli,
+        }
     }
 
     /// Writes files below the cluster's directory while it runs.
@@ -75,7 +88,9 @@ impl World {
 
     /// Issues a new client identity.
     pub fn identity(&self, stem: &str, subject: &Subject) -> Identity {
-        self.credentials.client(self.cluster.dir(), stem, subject).unwrap()
+        self.credentials
+            .client(self.cluster.dir(), stem, subject)
+            .unwrap()
     }
 
     /// The certificate of `consigner dev` for operators.
@@ -85,19 +100,44 @@ impl World {
 
     /// The address of the API listener.
     pub fn api(&self, node: u64) -> SocketAddr {
-        let entry = self.cluster.manifest().nodes.iter().find(|entry| entry.id == node).unwrap();
-        entry.api_url.trim_start_matches("https://").parse().unwrap()
+        let entry = self
+            .cluster
+            .manifest()
+            .nodes
+            .iter()
+            .find(|entry| entry.id == node)
+            .unwrap();
+        entry
+            .api_url
+            .trim_start_matches("https://")
+            .parse()
+            .unwrap()
     }
 
     /// The address of the metrics listener.
     pub fn metrics_address(&self, node: u64) -> SocketAddr {
-        let entry = self.cluster.manifest().nodes.iter().find(|entry| entry.id == node).unwrap();
-        entry.metrics_url.trim_start_matches("http://").trim_end_matches("/metrics").parse().unwrap()
+        let entry = self
+            .cluster
+            .manifest()
+            .nodes
+            .iter()
+            .find(|entry| entry.id == node)
+            .unwrap();
+        entry
+            .metrics_url
+            .trim_start_matches("http://")
+            .trim_end_matches("/metrics")
+            .parse()
+            .unwrap()
     }
 
     /// A client of the nodes with its own history.
     pub fn recorder(&self) -> RequestRecorder {
-        RequestRecorder::new(self.cluster.manifest(), Arc::new(History::new(Clock::start()))).unwrap()
+        RequestRecorder::new(
+            self.cluster.manifest(),
+            Arc::new(History::new(Clock::start())),
+        )
+        .unwrap()
     }
 
     /// A client of the nodes with another certificate.
@@ -109,7 +149,10 @@ impl World {
     pub async fn metrics(&self, node: u64) -> String {
         let client = self.admin().keeping(0);
         let url = format!("http://{}/metrics", self.metrics_address(node));
-        let answer = client.request(Method::GET, &url, &[], bytes::Bytes::new(), CALL_DEADLINE).await.unwrap();
+        let answer = client
+            .request(Method::GET, &url, &[], bytes::Bytes::new(), CALL_DEADLINE)
+            .await
+            .unwrap();
         String::from_utf8(answer.body.to_vec()).unwrap()
     }
 
@@ -120,7 +163,9 @@ impl World {
             let rest = line.strip_prefix(name).unwrap_or_default();
             rest.starts_with(['{', ' ']) && labels.iter().all(|label| rest.contains(label))
         });
-        series.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum()
+        series
+            .filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok())
+            .sum()
     }
 
     /// The node that leads.
@@ -128,11 +173,20 @@ impl World {
         let (admin, begun) = (self.admin(), Instant::now());
         loop {
             for node in NODES {
-                if admin.call(self.api(node), &Call::get("/leader")).await.status() == Some(200) {
+                if admin
+                    .call(self.api(node), &Call::get("/leader"))
+                    .await
+                    .status()
+                    == Some(200)
+                {
                     return node;
                 }
             }
-            assert!(begun.elapsed() < DEADLINE, "nobody leads\n{}", self.cluster.log_tails());
+            assert!(
+                begun.elapsed() < DEADLINE,
+                "nobody leads\n{}",
+                self.cluster.log_tails()
+            );
             tokio::time::sleep(POLL).await;
         }
     }
@@ -140,7 +194,13 @@ impl World {
     /// A command that must succeed.
     pub async fn command(&self, arguments: &[&str], more: &[&str]) -> CommandOutput {
         let ended = self.cli.run(arguments, more).await.unwrap();
-        assert_eq!(ended.code, Some(0), "{arguments:?} {more:?}: {}{}", ended.stdout, ended.stderr);
+        assert_eq!(
+            ended.code,
+            Some(0),
+            "{arguments:?} {more:?}: {}{}",
+            ended.stdout,
+            ended.stderr
+        );
         ended
     }
 }

@@ -26,8 +26,8 @@ oauth: {issuer: 'https://idp.example', audience: [consigner], jwks-file: ../cert
 /// The fee recipient of the policy, which is the one that `Chain` names.
 pub const FEE_RECIPIENT: &str = "0x12de2496781293fe205125dcea91f49a274d217d";
 
-/// Slots ahead of the clock: nearly four years, the most that a policy takes, so that no machine's clock makes a message
-/// of the newest fork one of too far ahead.
+/// Slots ahead of the clock: nearly four years, the most that a policy takes, so that no machine's
+/// clock makes a message of the newest fork one of too far ahead.
 pub const FUTURE_SLOTS: u64 = 10_000_000;
 
 /// The document. `pinned` is a fingerprint.

@@ -1,4 +1,5 @@
-//! One table against each node of a live cluster: without a policy, with one, and on a node that was down meanwhile.
+//! One table against each node of a live cluster: without a policy, with one, and on a node that
+//! was down meanwhile.
 
 mod document;
 mod row;
@@ -29,10 +30,17 @@ async fn every_node_answers_and_records_as_the_table_says_before_and_after_a_pol
     let mut scene = Scene::start().await;
     println!("the cluster with all its listeners: {:?}", begun.elapsed());
     as_the_table_says(&scene, &NODES, Phase::Before).await;
-    println!("{} rows on 3 nodes without a policy: {:?}", rows().len(), begun.elapsed());
+    println!(
+        "{} rows on 3 nodes without a policy: {:?}",
+        rows().len(),
+        begun.elapsed()
+    );
     // Not the leader, and not node 1, through which the policy is applied.
     let leader = scene.world.leader().await;
-    let down = NODES.into_iter().find(|node| *node != leader && *node != 1).unwrap();
+    let down = NODES
+        .into_iter()
+        .find(|node| *node != leader && *node != 1)
+        .unwrap();
     let up: Vec<u64> = NODES.into_iter().filter(|node| *node != down).collect();
     let absent = Absent::go(&scene, down).await;
     scene.apply(1).await;
@@ -45,7 +53,10 @@ async fn every_node_answers_and_records_as_the_table_says_before_and_after_a_pol
 }
 
 fn rows() -> Vec<&'static Row> {
-    [SIGNING, AROUND, OPERATING, TOKENS].into_iter().flatten().collect()
+    [SIGNING, AROUND, OPERATING, TOKENS]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 async fn as_the_table_says(scene: &Scene, nodes: &[u64], phase: Phase) {
@@ -53,10 +64,16 @@ async fn as_the_table_says(scene: &Scene, nodes: &[u64], phase: Phase) {
     for node in nodes {
         differences.extend(scene.differences(*node, phase, &rows()).await);
     }
-    assert!(differences.is_empty(), "{} differences:\n{}", differences.len(), differences.join("\n"));
+    assert!(
+        differences.is_empty(),
+        "{} differences:\n{}",
+        differences.len(),
+        differences.join("\n")
+    );
 }
 
-/// A node that is down while the policy changes, and a client that asks it for signatures all the time.
+/// A node that is down while the policy changes, and a client that asks it for signatures all the
+/// time.
 struct Absent {
     node: u64,
     pid: u32,
@@ -65,18 +82,33 @@ struct Absent {
 }
 
 impl Absent {
-    /// Starts the client and takes the node down. The supervisor keeps restarting it without a configuration.
+    /// Starts the client and takes the node down. The supervisor keeps restarting it without a
+    /// configuration.
     async fn go(scene: &Scene, node: u64) -> Self {
         let (world, last) = (&scene.world, key(scene::VALIDATORS - 1));
         let recorder = world.recorder_for(&scene.client());
-        let asking = Steady::start(&recorder, &world.chain, &[last], &[node], world.chain.modern_epoch());
-        until("signatures of the node that will be down", async || asking.signed() >= ANSWERS_MIN).await;
+        let asking = Steady::start(
+            &recorder,
+            &world.chain,
+            &[last],
+            &[node],
+            world.chain.modern_epoch(),
+        );
+        until("signatures of the node that will be down", async || {
+            asking.signed() >= ANSWERS_MIN
+        })
+        .await;
         let pid = world.cluster.pid(node).unwrap();
         let file = scene.config(node);
         std::fs::rename(&file, file.with_extension("away")).unwrap();
         world.cluster.signal(pid, Signal::KILL).unwrap();
         scene.until_gone(pid).await;
-        Self { node, pid, recorder, asking }
+        Self {
+            node,
+            pid,
+            recorder,
+            asking,
+        }
     }
 
     fn now(&self) -> Duration {
@@ -88,26 +120,60 @@ impl Absent {
         let file = scene.config(self.node);
         std::fs::rename(file.with_extension("away"), &file).unwrap();
         scene.until_back(&[(self.node, self.pid)]).await;
-        let answers = || self.recorder.history().answers_of(self.node, &key(scene::VALIDATORS - 1), acknowledged);
-        let refused = || answers().iter().filter(|one| one.status() == Some(403)).count();
-        until("refusals of the node that was down", async || refused() >= ANSWERS_MIN).await;
-        let signed: Vec<String> = answers().iter().filter(|one| one.is_ok()).map(ToString::to_string).collect();
-        assert_eq!(signed, Vec::<String>::new(), "node {} signed by the policy of before", self.node);
+        let answers = || {
+            self.recorder
+                .history()
+                .answers_of(self.node, &key(scene::VALIDATORS - 1), acknowledged)
+        };
+        let refused = || {
+            answers()
+                .iter()
+                .filter(|one| one.status() == Some(403))
+                .count()
+        };
+        until("refusals of the node that was down", async || {
+            refused() >= ANSWERS_MIN
+        })
+        .await;
+        let signed: Vec<String> = answers()
+            .iter()
+            .filter(|one| one.is_ok())
+            .map(ToString::to_string)
+            .collect();
+        assert_eq!(
+            signed,
+            Vec::<String>::new(),
+            "node {} signed by the policy of before",
+            self.node
+        );
         let _signed_before = self.asking.stop().await;
     }
 }
 
-/// Runs `consigner audit verify` on each running node, against another node's record of it, and on a copy that lacks
-/// one line.
+/// Runs `consigner audit verify` on each running node, against another node's record of it, and on
+/// a copy that lacks one line.
 async fn every_chain_is_whole(scene: &Scene) {
     for node in NODES {
         let lines = scene.audit(node).len();
-        assert!(lines > rows().len() / 2, "node {node} recorded {lines} events only");
+        assert!(
+            lines > rows().len() / 2,
+            "node {node} recorded {lines} events only"
+        );
         let other = scene.address(node % 3 + 1, Listener::Admin);
         let dir = scene.world.cluster.dir().join(format!("node{node}/data"));
-        let verify = [&["audit", "verify", "--data-dir", dir.to_str().unwrap()][..], &operator(scene, other)].concat();
+        let verify = [
+            &["audit", "verify", "--data-dir", dir.to_str().unwrap()][..],
+            &operator(scene, other),
+        ]
+        .concat();
         let ended = scene.world.cli.plainly(&verify).await.unwrap();
-        assert_eq!(ended.code, Some(0), "node {node}: {}{}", ended.stdout, ended.stderr);
+        assert_eq!(
+            ended.code,
+            Some(0),
+            "node {node}: {}{}",
+            ended.stdout,
+            ended.stderr
+        );
         println!("node {node}, {lines} events: {}", ended.stdout.trim_end());
     }
     why_was_it_refused(scene).await;
@@ -118,18 +184,44 @@ async fn every_chain_is_whole(scene: &Scene) {
 fn operator(scene: &Scene, listener: SocketAddr) -> Vec<&'static str> {
     let ClientTls { cert, key, ca } = scene.world.cluster.manifest().admin();
     let file = |path: PathBuf| path.to_str().unwrap().to_owned();
-    let flags = ["--endpoint".to_owned(), format!("https://{listener}"), "--ca".to_owned(), file(ca)];
-    let flags = flags.into_iter().chain(["--cert".to_owned(), file(cert), "--key".to_owned(), file(key)]);
+    let flags = [
+        "--endpoint".to_owned(),
+        format!("https://{listener}"),
+        "--ca".to_owned(),
+        file(ca),
+    ];
+    let flags = flags.into_iter().chain([
+        "--cert".to_owned(),
+        file(cert),
+        "--key".to_owned(),
+        file(key),
+    ]);
     flags.map(|flag| -> &'static str { flag.leak() }).collect()
 }
 
 /// An operator can find out why a request was refused.
 async fn why_was_it_refused(scene: &Scene) {
     let second = key(2).to_string();
-    let ended = scene.world.cli.run(&["audit", "show"], &["--key", &second, "--outcome", "refused", "--json"]).await;
+    let ended = scene
+        .world
+        .cli
+        .run(
+            &["audit", "show"],
+            &["--key", &second, "--outcome", "refused", "--json"],
+        )
+        .await;
     let ended = ended.unwrap();
-    let lines: Vec<&str> = ended.stdout.lines().filter(|line| line.contains("does not grant ATTESTATION")).collect();
-    assert!(ended.code == Some(0) && lines.len() >= NODES.len(), "{}{}", ended.stdout, ended.stderr);
+    let lines: Vec<&str> = ended
+        .stdout
+        .lines()
+        .filter(|line| line.contains("does not grant ATTESTATION"))
+        .collect();
+    assert!(
+        ended.code == Some(0) && lines.len() >= NODES.len(),
+        "{}{}",
+        ended.stdout,
+        ended.stderr
+    );
 }
 
 async fn a_line_less_is_noticed(scene: &Scene) {
@@ -137,18 +229,36 @@ async fn a_line_less_is_noticed(scene: &Scene) {
     let whole = scene.world.cluster.dir().join("node1/data/audit");
     std::fs::create_dir(&copy).unwrap();
     let mut removed = String::new();
-    for entry in std::fs::read_dir(whole).unwrap().map(Result::unwrap).filter(|entry| entry.path().is_file()) {
+    for entry in std::fs::read_dir(whole)
+        .unwrap()
+        .map(Result::unwrap)
+        .filter(|entry| entry.path().is_file())
+    {
         let mut bytes = std::fs::read(entry.path()).unwrap();
         let text = String::from_utf8_lossy(&bytes).into_owned();
-        let victim = text.lines().find(|line| line.contains("\"operation\":\"policy_apply\""));
+        let victim = text
+            .lines()
+            .find(|line| line.contains("\"operation\":\"policy_apply\""));
         if let Some(line) = victim.filter(|_| removed.is_empty()) {
             removed = entry.file_name().to_string_lossy().into_owned();
             bytes = text.replace(&format!("{line}\n"), "").into_bytes();
         }
         std::fs::write(copy.join(entry.file_name()), bytes).unwrap();
     }
-    let removed_from = if removed.is_empty() { panic!("node 1 did not record a policy") } else { removed };
-    let ended = scene.world.cli.plainly(&["audit", "verify", "--data-dir", copy.to_str().unwrap()]).await.unwrap();
+    let removed_from = if removed.is_empty() {
+        panic!("node 1 did not record a policy")
+    } else {
+        removed
+    };
+    let ended = scene
+        .world
+        .cli
+        .plainly(&["audit", "verify", "--data-dir", copy.to_str().unwrap()])
+        .await
+        .unwrap();
     let said = format!("{}{}", ended.stdout, ended.stderr);
-    assert!(ended.code == Some(1) && said.contains(&removed_from), "a line less in {removed_from}: {said}");
+    assert!(
+        ended.code == Some(1) && said.contains(&removed_from),
+        "a line less in {removed_from}: {said}"
+    );
 }

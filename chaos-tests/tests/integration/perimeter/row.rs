@@ -99,7 +99,18 @@ pub struct Row {
 /// A row with default values.
 pub const fn row(name: &'static str, listener: Listener, who: &'static str, ask: Ask) -> Row {
     let (shows, host, from, on_behalf_of) = (Shows::Nothing, None, None, None);
-    Row { name, listener, who, shows, host, from, on_behalf_of, ask, status: (200, 200), line: (None, None) }
+    Row {
+        name,
+        listener,
+        who,
+        shows,
+        host,
+        from,
+        on_behalf_of,
+        ask,
+        status: (200, 200),
+        line: (None, None),
+    }
 }
 
 /// The last octet chooses the address.
@@ -113,35 +124,89 @@ impl Row {
     }
 
     pub const fn host(self, host: &'static str) -> Self {
-        Self { host: Some(host), ..self }
+        Self {
+            host: Some(host),
+            ..self
+        }
     }
 
     pub const fn from(self, last: u8) -> Self {
-        Self { from: Some(loopback(last)), ..self }
+        Self {
+            from: Some(loopback(last)),
+            ..self
+        }
     }
 
     pub const fn on_behalf_of(self, last: u8) -> Self {
-        Self { on_behalf_of: Some(loopback(last)), ..self }
+        Self {
+            on_behalf_of: Some(loopback(last)),
+            ..self
+        }
     }
 
     /// Statuses before and after.
     pub const fn brings(self, before: u16, after: u16) -> Self {
-        Self { status: (before, after), ..self }
+        Self {
+            status: (before, after),
+            ..self
+        }
     }
 
     /// The audit line, both before and after the policy.
-    pub const fn line(self, operation: &'static str, outcome: &'static str, names: &'static str) -> Self {
-        let line = Some(Line { operation, outcome, names });
-        Self { line: (line, line), ..self }
+    pub const fn line(
+        self,
+        operation: &'static str,
+        outcome: &'static str,
+        names: &'static str,
+    ) -> Self {
+        let line = Some(Line {
+            operation,
+            outcome,
+            names,
+        });
+        Self {
+            line: (line, line),
+            ..self
+        }
     }
 
     /// The audit line before the policy.
-    pub const fn line_before(self, operation: &'static str, outcome: &'static str, names: &'static str) -> Self {
-        Self { line: (Some(Line { operation, outcome, names }), self.line.1), ..self }
+    pub const fn line_before(
+        self,
+        operation: &'static str,
+        outcome: &'static str,
+        names: &'static str,
+    ) -> Self {
+        Self {
+            line: (
+                Some(Line {
+                    operation,
+                    outcome,
+                    names,
+                }),
+                self.line.1,
+            ),
+            ..self
+        }
     }
 
     /// The audit line after the policy.
-    pub const fn line_after(self, operation: &'static str, outcome: &'static str, names: &'static str) -> Self {
-        Self { line: (self.line.0, Some(Line { operation, outcome, names })), ..self }
+    pub const fn line_after(
+        self,
+        operation: &'static str,
+        outcome: &'static str,
+        names: &'static str,
+    ) -> Self {
+        Self {
+            line: (
+                self.line.0,
+                Some(Line {
+                    operation,
+                    outcome,
+                    names,
+                }),
+            ),
+            ..self
+        }
     }
 }

@@ -75,18 +75,35 @@ impl Scene {
             ("certs/admins-ca.pem".to_owned(), admins.pem().to_owned()),
             ("certs/admins.crl".to_owned(), admins.revoked(&[])),
         ];
-        files.extend(credentials::pair("certs/admin", admins.issue(&Subject::client(ADMIN))));
+        files.extend(credentials::pair(
+            "certs/admin",
+            admins.issue(&Subject::client(ADMIN)),
+        ));
         let world = World::start_with(OVERLAY, VALIDATORS, |_| files).await;
         let (identities, revoked) = identities(&world, &admins);
         let pinned = identities["vc-pinned"].leaf.fingerprint.clone();
-        let (untimely, timely): (BTreeMap<_, _>, BTreeMap<_, _>) =
-            identities.into_iter().partition(|(stem, _)| UNTIMELY.contains(stem));
-        let mut callers: BTreeMap<&'static str, Caller> =
-            timely.into_iter().map(|(stem, identity)| (stem, Caller::new(&identity.files).unwrap())).collect();
-        callers.insert("dev-client", Caller::new(&world.cluster.manifest().client()).unwrap());
+        let (untimely, timely): (BTreeMap<_, _>, BTreeMap<_, _>) = identities
+            .into_iter()
+            .partition(|(stem, _)| UNTIMELY.contains(stem));
+        let mut callers: BTreeMap<&'static str, Caller> = timely
+            .into_iter()
+            .map(|(stem, identity)| (stem, Caller::new(&identity.files).unwrap()))
+            .collect();
+        callers.insert(
+            "dev-client",
+            Caller::new(&world.cluster.manifest().client()).unwrap(),
+        );
         callers.insert("dev-admin", world.admin());
         let curl = Tool::need("curl");
-        let scene = Self { world, callers, untimely, texts: texts(&issuer), curl, pinned, steps: AtomicU64::new(1) };
+        let scene = Self {
+            world,
+            callers,
+            untimely,
+            texts: texts(&issuer),
+            curl,
+            pinned,
+            steps: AtomicU64::new(1),
+        };
         let list = scene.world.credentials.clients.revoked(&[revoked]);
         scene.world.lay(&[("certs/clients.crl".to_owned(), list)]);
         scene.open_listeners().await;
@@ -99,11 +116,20 @@ impl Scene {
             let file = self.config(node);
             let listen = |offset| format!("  listen: {}\n", self.listener(node, offset));
             let text = std::fs::read_to_string(&file).unwrap();
-            let text = text.replace("\nkeymanager:\n", &format!("\nkeymanager:\n{}", listen(KEYMANAGER_OFFSET)));
-            let text = format!("{text}\nadmin:\n{}token-door:\n{}", listen(ADMIN_OFFSET), listen(TOKEN_OFFSET));
+            let text = text.replace(
+                "\nkeymanager:\n",
+                &format!("\nkeymanager:\n{}", listen(KEYMANAGER_OFFSET)),
+            );
+            let text = format!(
+                "{text}\nadmin:\n{}token-door:\n{}",
+                listen(ADMIN_OFFSET),
+                listen(TOKEN_OFFSET)
+            );
             std::fs::write(&file, text).unwrap();
         }
-        let victims: Vec<(u64, u32)> = NODES.map(|node| (node, self.world.cluster.pid(node).unwrap())).into();
+        let victims: Vec<(u64, u32)> = NODES
+            .map(|node| (node, self.world.cluster.pid(node).unwrap()))
+            .into();
         for (_, pid) in &victims {
             self.world.cluster.signal(*pid, Signal::TERM).unwrap();
         }
@@ -112,12 +138,17 @@ impl Scene {
 
     /// Waits until the nodes have been restarted and all are ready.
     pub async fn until_back(&self, victims: &[(u64, u32)]) {
-        until_restarted(&self.world.cluster, &self.world.recorder(), victims).await.unwrap();
+        until_restarted(&self.world.cluster, &self.world.recorder(), victims)
+            .await
+            .unwrap();
     }
 
     /// A node's configuration.
     pub fn config(&self, node: u64) -> PathBuf {
-        self.world.cluster.dir().join(format!("node{node}/config.yaml"))
+        self.world
+            .cluster
+            .dir()
+            .join(format!("node{node}/config.yaml"))
     }
 
     fn listener(&self, node: u64, offset: u16) -> SocketAddr {
@@ -140,7 +171,12 @@ impl Scene {
     /// Applies the policy of the table through a node.
     pub async fn apply(&self, node: u64) {
         let keys: Vec<_> = (0..VALIDATORS).map(key).collect();
-        apply(&self.world, self.address(node, Listener::Admin), &policy(&keys, &self.pinned)).await;
+        apply(
+            &self.world,
+            self.address(node, Listener::Admin),
+            &policy(&keys, &self.pinned),
+        )
+        .await;
     }
 
     /// Makes the tokens of the table, one of which is revoked.
@@ -148,16 +184,22 @@ impl Scene {
         for name in ["signer", "revoked"] {
             let body = json!({"name": name, "roles": ["validator"]}).to_string();
             let made = self.operate(node, "/admin/v1/policy/tokens", body).await;
-            self.texts.insert(name, made["token"].as_str().unwrap().to_owned());
+            self.texts
+                .insert(name, made["token"].as_str().unwrap().to_owned());
             if name == "revoked" {
                 let body = json!({"id": made["id"]}).to_string();
-                self.operate(node, "/admin/v1/policy/tokens/revoke", body).await;
+                self.operate(node, "/admin/v1/policy/tokens/revoke", body)
+                    .await;
             }
         }
     }
 
     async fn operate(&self, node: u64, path: &str, body: String) -> Value {
-        let came = self.world.admin().call(self.address(node, Listener::Admin), &Call::post(path, body)).await;
+        let came = self
+            .world
+            .admin()
+            .call(self.address(node, Listener::Admin), &Call::post(path, body))
+            .await;
         assert_eq!(came.status(), Some(200), "{path}: {came}");
         serde_json::from_str(&came.text()).unwrap()
     }
@@ -191,14 +233,19 @@ impl Scene {
         }
         let line = line?;
         let seen = self.line_since(node, known, line).await.err()?;
-        Some(format!("{place}: no line of the audit like {line:?}, but\n  {}", seen.join("\n  ")))
+        Some(format!(
+            "{place}: no line of the audit like {line:?}, but\n  {}",
+            seen.join("\n  ")
+        ))
     }
 
     async fn asked(&self, node: u64, row: &Row) -> CallOutcome {
         let address = self.address(node, row.listener);
         let call = self.call(row);
         if row.listener == Listener::Metrics {
-            return self.callers["dev-client"].call_plainly(address, &call).await;
+            return self.callers["dev-client"]
+                .call_plainly(address, &call)
+                .await;
         }
         if let Some(caller) = self.callers.get(row.who) {
             return caller.call(address, &call).await;
@@ -213,9 +260,11 @@ impl Scene {
         let call = match row.ask {
             Ask::Get(path) => Call::get(path),
             Ask::Post(path) => Call::post(path, "{}"),
-            Ask::DeleteNothing => {
-                Call::new(Method::DELETE, "/eth/v1/keystores", Bytes::from_static(b"{\"pubkeys\":[]}"))
-            }
+            Ask::DeleteNothing => Call::new(
+                Method::DELETE,
+                "/eth/v1/keystores",
+                Bytes::from_static(b"{\"pubkeys\":[]}"),
+            ),
             Ask::Vote(_)
             | Ask::Block(_)
             | Ask::Sync(_)
@@ -231,7 +280,13 @@ impl Scene {
             Shows::Password(name) => Some(credentials::basic("anybody", &self.texts[name])),
         };
         let host = row.host.map(str::to_owned);
-        Call { authorization, host, from: row.from, on_behalf_of: row.on_behalf_of, ..call }
+        Call {
+            authorization,
+            host,
+            from: row.from,
+            on_behalf_of: row.on_behalf_of,
+            ..call
+        }
     }
 
     /// Each message is new, so that none is treated as a repeat.
@@ -240,39 +295,77 @@ impl Scene {
         let (chain, epoch) = (&self.world.chain, self.world.chain.modern_epoch() + step);
         let unslashable = |kind| Content::Unslashable { kind };
         let (number, content, head) = match ask {
-            Ask::Vote(number) => (number, Content::Attestation { source: epoch, target: epoch + 1 }, step),
-            Ask::Block(number) => (number, Content::Block { slot: epoch * chain.slots_per_epoch() }, step),
+            Ask::Vote(number) => (
+                number,
+                Content::Attestation {
+                    source: epoch,
+                    target: epoch + 1,
+                },
+                step,
+            ),
+            Ask::Block(number) => (
+                number,
+                Content::Block {
+                    slot: epoch * chain.slots_per_epoch(),
+                },
+                step,
+            ),
             Ask::Sync(number) => (number, unslashable(SigningType::SyncCommitteeMessage), step),
-            Ask::Ahead(number) => (number, unslashable(SigningType::SyncCommitteeMessage), FAR_AHEAD + step),
+            Ask::Ahead(number) => (
+                number,
+                unslashable(SigningType::SyncCommitteeMessage),
+                FAR_AHEAD + step,
+            ),
             Ask::Exit(number) => (number, unslashable(SigningType::VoluntaryExit), step),
             Ask::Deposit(number) => (number, unslashable(SigningType::Deposit), step),
-            Ask::Registration(number) | Ask::ForeignRegistration(number) => {
-                (number, unslashable(SigningType::ValidatorRegistration), step)
-            }
+            Ask::Registration(number) | Ask::ForeignRegistration(number) => (
+                number,
+                unslashable(SigningType::ValidatorRegistration),
+                step,
+            ),
             Ask::Get(_) | Ask::Post(_) | Ask::DeleteNothing => unreachable!("nothing to sign"),
         };
         let message = chain.message(key(number), content, head).unwrap();
         let mut body = String::from_utf8(message.body.to_vec()).unwrap();
         if matches!(ask, Ask::ForeignRegistration(_)) {
-            body = body.replace(super::document::FEE_RECIPIENT, &format!("0x{}", "66".repeat(20)));
+            body = body.replace(
+                super::document::FEE_RECIPIENT,
+                &format!("0x{}", "66".repeat(20)),
+            );
         }
         Call::post(&format!("/api/v1/eth2/sign/{}", key(number)), body)
     }
 
     /// The event lines of a node's audit log.
     pub fn audit(&self, node: u64) -> Vec<String> {
-        let dir = self.world.cluster.dir().join(format!("node{node}/data/audit"));
-        let Ok(entries) = std::fs::read_dir(dir) else { return Vec::new() };
-        let mut files: Vec<PathBuf> = entries.filter_map(Result::ok).map(|entry| entry.path()).collect();
-        files.retain(|file| file.extension().is_some_and(|extension| extension == "jsonl"));
+        let dir = self
+            .world
+            .cluster
+            .dir()
+            .join(format!("node{node}/data/audit"));
+        let Ok(entries) = std::fs::read_dir(dir) else {
+            return Vec::new();
+        };
+        let mut files: Vec<PathBuf> = entries
+            .filter_map(Result::ok)
+            .map(|entry| entry.path())
+            .collect();
+        files.retain(|file| {
+            file.extension()
+                .is_some_and(|extension| extension == "jsonl")
+        });
         files.sort();
-        let lines = files.iter().map(|file| std::fs::read_to_string(file).unwrap_or_default());
+        let lines = files
+            .iter()
+            .map(|file| std::fs::read_to_string(file).unwrap_or_default());
         // The last line may be half-written.
         let whole = lines.flat_map(|text| {
             let whole = text.rfind('\n').map_or(0, |end| end + 1);
             text[..whole].lines().map(str::to_owned).collect::<Vec<_>>()
         });
-        whole.filter(|line| line.contains("\"kind\":\"event\"")).collect()
+        whole
+            .filter(|line| line.contains("\"kind\":\"event\""))
+            .collect()
     }
 
     /// Waits for a line after the first `known` ones; the error lists the lines that came instead.
@@ -297,14 +390,26 @@ impl Scene {
 
     /// Waits until the process of a node is gone.
     pub async fn until_gone(&self, pid: u32) {
-        until("the end of a node", async || self.world.cluster.signal(pid, Signal::CONT).is_err()).await;
+        until("the end of a node", async || {
+            self.world.cluster.signal(pid, Signal::CONT).is_err()
+        })
+        .await;
     }
 }
 
 fn is_like(text: &str, line: Line) -> bool {
-    let Ok(seen) = serde_json::from_str::<Value>(text) else { return false };
-    let names = |field: &str| seen[field].as_str().unwrap_or_default().contains(line.names);
-    seen["operation"] == line.operation && seen["outcome"] == line.outcome && (names("identity") || names("reason"))
+    let Ok(seen) = serde_json::from_str::<Value>(text) else {
+        return false;
+    };
+    let names = |field: &str| {
+        seen[field]
+            .as_str()
+            .unwrap_or_default()
+            .contains(line.names)
+    };
+    seen["operation"] == line.operation
+        && seen["outcome"] == line.outcome
+        && (names("identity") || names("reason"))
 }
 
 /// All identities, and the serial number of the revoked one.
@@ -327,21 +432,32 @@ fn identities(world: &World, admins: &Authority) -> (BTreeMap<&'static str, Iden
         ("servers-only", client("vc-cn").for_servers_only()),
         ("revoked", client("vc-cn")),
     ];
-    let mut identities: BTreeMap<&'static str, Identity> =
-        subjects.into_iter().map(|(stem, subject)| (stem, world.identity(stem, &subject))).collect();
+    let mut identities: BTreeMap<&'static str, Identity> = subjects
+        .into_iter()
+        .map(|(stem, subject)| (stem, world.identity(stem, &subject)))
+        .collect();
     for stem in ["old-admin", "auditor", "keeper", "visitor"] {
         let leaf = admins.issue(&client(stem));
-        identities.insert(stem, credentials::identity(world.cluster.dir(), stem, leaf).unwrap());
+        identities.insert(
+            stem,
+            credentials::identity(world.cluster.dir(), stem, leaf).unwrap(),
+        );
     }
     let stranger = Authority::new("strangers").issue(&client("vc-cn"));
-    identities.insert("foreign", credentials::identity(world.cluster.dir(), "foreign", stranger).unwrap());
+    identities.insert(
+        "foreign",
+        credentials::identity(world.cluster.dir(), "foreign", stranger).unwrap(),
+    );
     let revoked = identities["revoked"].leaf.serial;
     (identities, revoked)
 }
 
 /// The tokens; those of the cluster are dummies until real ones exist.
 fn texts(issuer: &Issuer) -> BTreeMap<&'static str, String> {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
+    let now = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap()
+        .as_secs();
     let claims = |audience: &str, group: &str, ends: u64| {
         let begun = now - 7200;
         json!({"iss": ISSUER, "aud": audience, "sub": "somebody", "groups": [group], "iat": begun, "exp": ends})
@@ -355,10 +471,22 @@ fn texts(issuer: &Issuer) -> BTreeMap<&'static str, String> {
         ("signer", shaped.clone()),
         ("revoked", shaped.clone()),
         ("forged", shaped),
-        ("jwt", token(issuer, &claims(AUDIENCE, "consigner-ops", day))),
+        (
+            "jwt",
+            token(issuer, &claims(AUDIENCE, "consigner-ops", day)),
+        ),
         ("jwt-guest", token(issuer, &claims(AUDIENCE, "guests", day))),
-        ("jwt-expired", token(issuer, &claims(AUDIENCE, "consigner-ops", ago))),
-        ("jwt-audience", token(issuer, &claims("others", "consigner-ops", day))),
-        ("jwt-forged", token(&forger, &claims(AUDIENCE, "consigner-ops", day))),
+        (
+            "jwt-expired",
+            token(issuer, &claims(AUDIENCE, "consigner-ops", ago)),
+        ),
+        (
+            "jwt-audience",
+            token(issuer, &claims("others", "consigner-ops", day)),
+        ),
+        (
+            "jwt-forged",
+            token(&forger, &claims(AUDIENCE, "consigner-ops", day)),
+        ),
     ])
 }

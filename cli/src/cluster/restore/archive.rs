@@ -1,7 +1,7 @@
 //! Reads the old cluster's signing records from its archive in Postgres.
 //!
-//! Its rows only raise watermarks, so an altered archive cannot cause a double signature. The floor covers what it
-//! lacks.
+//! Its rows only raise watermarks, so an altered archive cannot cause a double signature. The floor
+//! covers what it lacks.
 
 use crate::run::load;
 use consigner_base::bail;
@@ -11,48 +11,68 @@ use consigner_rules::command::ClusterIdentity;
 use consigner_storage::database::ArchiveDb;
 use std::path::Path;
 
-/// Reads the archive that the configuration names. It must hold records of `old`, the cluster of the other sources.
-/// Without other sources, the archive's latest cluster is used.
-pub(super) async fn read(file: &Path, old: Option<&ClusterIdentity>, new: &ClusterIdentity) -> Result<Records> {
+/// Reads the archive that the configuration names. It must hold records of `old`, the cluster of
+/// the other sources. Without other sources, the archive's latest cluster is used.
+pub(super) async fn read(
+    file: &Path,
+    old: Option<&ClusterIdentity>,
+    new: &ClusterIdentity,
+) -> Result<Records> {
     let shown = file.display();
     let loaded = match load(file) {
         Ok(loaded) => loaded,
         Err(error) => bail!("{shown} cannot be used to find the archive: {error}"),
     };
     let Some(config) = loaded.config.archive.postgres else {
-        bail!("{shown} names no database (archive.postgres.url); segments of old nodes come with --survivor")
+        bail!(
+            "{shown} names no database (archive.postgres.url); segments of old nodes come with --survivor"
+        )
     };
     records(config.database, old, new).await
 }
 
 #[cfg(not(feature = "postgres"))]
-async fn records(_: ArchiveDb, _: Option<&ClusterIdentity>, _: &ClusterIdentity) -> Result<Records> {
+async fn records(
+    _: ArchiveDb,
+    _: Option<&ClusterIdentity>,
+    _: &ClusterIdentity,
+) -> Result<Records> {
     bail!("this program was built without Postgres (feature `postgres`)")
 }
 
-/// The deadline of each query. A restore reads every signed row, which takes longer than a node's queries.
+/// The deadline of each query. A restore reads every signed row, which takes longer than a node's
+/// queries.
 #[cfg(feature = "postgres")]
 const DEADLINE: std::time::Duration = std::time::Duration::from_secs(600);
 
 #[cfg(feature = "postgres")]
-async fn records(database: ArchiveDb, old: Option<&ClusterIdentity>, new: &ClusterIdentity) -> Result<Records> {
+async fn records(
+    database: ArchiveDb,
+    old: Option<&ClusterIdentity>,
+    new: &ClusterIdentity,
+) -> Result<Records> {
     use consigner_base::error::Error;
     use consigner_raft::restore::{RecordsKind, Removal};
     use consigner_storage::archive::{ArchiveError, ArchivedCluster, check_network};
     let name = database.address();
     let failed = |source: ArchiveError| {
-        let hint =
-            "with another source the restore goes on without --archive, and the floor stands for what the archive knew";
+        let hint = "with another source the restore goes on without --archive, and the floor stands for what the archive knew";
         Error::new(format!("{name}: {hint}: {}", Error::from(source)))
     };
-    let database = ArchiveDb { deadline: DEADLINE, application: "consigner cluster restore", ..database };
+    let database = ArchiveDb {
+        deadline: DEADLINE,
+        application: "consigner cluster restore",
+        ..database
+    };
     let mut archive = database.connect().await.map_err(failed)?;
     archive.check_schema().await.map_err(failed)?;
     let clusters = archive.clusters().await.map_err(failed)?;
     let own = new.genesis_validators_root;
     check_network(&clusters, own).map_err(failed)?;
     // The new cluster may already be registered, but must not have written anything.
-    if let Some(same) = clusters.iter().find(|archived| archived.cluster_id == new.cluster_id)
+    if let Some(same) = clusters
+        .iter()
+        .find(|archived| archived.cluster_id == new.cluster_id)
         && archive.head(same).await.map_err(failed)?.is_some()
     {
         bail!("{}", same_cluster(new));
@@ -62,7 +82,10 @@ async fn records(database: ArchiveDb, old: Option<&ClusterIdentity>, new: &Clust
         None => archived.cluster_id != new.cluster_id,
     };
     let Some(archived) = clusters.iter().rfind(is_old) else {
-        let whose = old.map_or_else(|| "any cluster".to_owned(), |old| format!("cluster {}", old.cluster_id));
+        let whose = old.map_or_else(
+            || "any cluster".to_owned(),
+            |old| format!("cluster {}", old.cluster_id),
+        );
         bail!("the archive {name} holds nothing of {whose}");
     };
     let identity = Some(ClusterIdentity {
@@ -74,8 +97,19 @@ async fn records(database: ArchiveDb, old: Option<&ClusterIdentity>, new: &Clust
     let histories = archive.maxima(None).await.map_err(failed)?;
     let removed = archive.removed_keys(archived).await.map_err(failed)?;
     let held = archive.held_keys(archived).await.map_err(failed)?;
-    let removed = removed.into_iter().map(|(public_key, _, index)| Removal { public_key, index }).collect();
-    Ok(Records { name, kind: RecordsKind::Archive, histories, identity, newest_ms, removed, held })
+    let removed = removed
+        .into_iter()
+        .map(|(public_key, _, index)| Removal { public_key, index })
+        .collect();
+    Ok(Records {
+        name,
+        kind: RecordsKind::Archive,
+        histories,
+        identity,
+        newest_ms,
+        removed,
+        held,
+    })
 }
 
 /// Why a restore under the lost cluster's id is refused.

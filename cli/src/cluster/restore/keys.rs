@@ -1,4 +1,5 @@
-//! Decides which keys are restored. A key that was deleted after its source was written may now sign elsewhere.
+//! Decides which keys are restored. A key that was deleted after its source was written may now
+//! sign elsewhere.
 
 use crate::output;
 use crate::progress::human;
@@ -6,7 +7,8 @@ use consigner_raft::restore::{Combined, delete_keys};
 use consigner_rules::PublicKey;
 use std::time::Duration;
 
-/// A disk written this recently has every agreed deletion, provided that a majority of the members' disks is present.
+/// A disk written this recently has every agreed deletion, provided that a majority of the members'
+/// disks is present.
 const FRESH_MS: u64 = 3_600_000;
 
 /// The most keys that the confirmation lists.
@@ -14,32 +16,57 @@ const NAMED_MAX: usize = 5;
 
 /// Deletes the keys that the operator names.
 pub(super) fn leave_out(combined: &mut Combined, deleted: &[PublicKey]) {
-    let (held, others): (Vec<PublicKey>, Vec<PublicKey>) = deleted.iter().partition(|key| combined.state.holds(key));
+    let (held, others): (Vec<PublicKey>, Vec<PublicKey>) =
+        deleted.iter().partition(|key| combined.state.holds(key));
     for key in others {
-        output::complain(&format!("--deleted {key}: no source holds this key; none will bring it"));
+        output::complain(&format!(
+            "--deleted {key}: no source holds this key; none will bring it"
+        ));
     }
     delete_keys(&mut combined.state, deleted);
     combined.removed.extend(held);
     combined.missing.retain(|key| !deleted.contains(key));
 }
 
-/// The question to confirm before keys are restored; `None`: no deletion can be missing, or there is no key.
+/// The question to confirm before keys are restored; `None`: no deletion can be missing, or there
+/// is no key.
 pub(super) fn question(combined: &Combined, now_ms: u64) -> Option<String> {
-    let keys: Vec<PublicKey> = combined.state.keys().map(|sealed| sealed.public_key).collect();
+    let keys: Vec<PublicKey> = combined
+        .state
+        .keys()
+        .map(|sealed| sealed.public_key)
+        .collect();
     let base = combined.reports.iter().find(|report| report.base)?;
     if keys.is_empty() {
         return None;
     }
     let cluster = combined.identity.as_ref()?.cluster_id;
-    let members = combined.restored.old_members.iter().filter(|member| member.cluster == cluster).count();
-    let disks = combined.reports.iter().filter(|report| report.kind == "survivor").count();
+    let members = combined
+        .restored
+        .old_members
+        .iter()
+        .filter(|member| member.cluster == cluster)
+        .count();
+    let disks = combined
+        .reports
+        .iter()
+        .filter(|report| report.kind == "survivor")
+        .count();
     let age_ms = now_ms.saturating_sub(base.newest_ms);
     if base.kind == "survivor" && 2 * disks > members && age_ms < FRESH_MS {
         return None;
     }
-    let named: Vec<String> = keys.iter().take(NAMED_MAX).map(ToString::to_string).collect();
+    let named: Vec<String> = keys
+        .iter()
+        .take(NAMED_MAX)
+        .map(ToString::to_string)
+        .collect();
     let more = keys.len().saturating_sub(NAMED_MAX);
-    let more = if more == 0 { String::new() } else { format!(" and {more} more") };
+    let more = if more == 0 {
+        String::new()
+    } else {
+        format!(" and {more} more")
+    };
     let count = keys.len();
     let name = &base.name;
     let age = human(Duration::from_millis(age_ms));

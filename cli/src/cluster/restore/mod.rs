@@ -1,8 +1,8 @@
-//! `consigner cluster restore`: a new cluster of one node out of backups, survivors' disks, the archive and interchange
-//! files.
+//! `consigner cluster restore`: a new cluster of one node out of backups, survivors' disks, the
+//! archive and interchange files.
 //!
-//! Everything is read and checked before the first byte is written. The network is only used to read the archive's
-//! database, and to ask whether old members still run.
+//! Everything is read and checked before the first byte is written. The network is only used to
+//! read the archive's database, and to ask whether old members still run.
 
 mod archive;
 mod flags;
@@ -40,10 +40,19 @@ use std::sync::Arc;
 pub(super) async fn main(args: &RestoreArgs) -> CommandResult {
     let passphrases = args.passphrase_files.len();
     if !args.backups.is_empty() && passphrases != 1 && passphrases != args.backups.len() {
-        return Err(usage("name one --passphrase-file for all backups, or one for each in their order"));
+        return Err(usage(
+            "name one --passphrase-file for all backups, or one for each in their order",
+        ));
     }
-    if let Some(dir) = args.accept_digest_of.iter().find(|dir| !args.survivors.contains(dir)) {
-        return Err(usage(format!("--accept-digest-of {0}: name it with --survivor {0}, too", dir.display())));
+    if let Some(dir) = args
+        .accept_digest_of
+        .iter()
+        .find(|dir| !args.survivors.contains(dir))
+    {
+        return Err(usage(format!(
+            "--accept-digest-of {0}: name it with --survivor {0}, too",
+            dir.display()
+        )));
     }
     let loaded = load(&args.config)?;
     for remark in &loaded.remarks {
@@ -69,36 +78,75 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
     let (chain, genesis_validators_root) = network::load(&config.network)?;
     let chain = Arc::new(chain);
     let clock = network::clock(&config.network, &chain);
-    let identity =
-        ClusterIdentity { cluster_id: config.cluster_id, network: chain.name().to_owned(), genesis_validators_root };
+    let identity = ClusterIdentity {
+        cluster_id: config.cluster_id,
+        network: chain.name().to_owned(),
+        genesis_validators_root,
+    };
     let spec = network::spec(&config.network, &chain);
     let mut combined = sources::read(args, &chain, &spec, &identity).await?;
     check_clock(&combined.restored, now_ms())?;
     keys::leave_out(&mut combined, &args.deleted);
-    let floor_at = |at, allow_future| resume_floor(clock.as_deref(), at, now_ms(), &combined.state, allow_future);
-    let floor =
-        args.resume_at_epoch.map(|at| floor_at(at, args.allow_future)).transpose().context("--resume-at-epoch")?;
-    let ahead = floor.clone().or_else(|| floor_at(ResumeAt::Now, true).ok()).map(|floor| floor.ahead);
+    let floor_at = |at, allow_future| {
+        resume_floor(
+            clock.as_deref(),
+            at,
+            now_ms(),
+            &combined.state,
+            allow_future,
+        )
+    };
+    let floor = args
+        .resume_at_epoch
+        .map(|at| floor_at(at, args.allow_future))
+        .transpose()
+        .context("--resume-at-epoch")?;
+    let ahead = floor
+        .clone()
+        .or_else(|| floor_at(ResumeAt::Now, true).ok())
+        .map(|floor| floor.ahead);
     let earliest = match floor_at(ResumeAt::Now, false) {
         Ok(floor) => Some(floor.epoch),
         Err(FloorError::SlowClock { least, .. }) => least,
-        Err(FloorError::NoGenesisTime | FloorError::TooEarly { .. } | FloorError::TooLate { .. }) => None,
+        Err(
+            FloorError::NoGenesisTime | FloorError::TooEarly { .. } | FloorError::TooLate { .. },
+        ) => None,
     };
     if floor.is_some() {
         let tls = ReloadableClientTls::load(config.peer.outgoing.clone(), ALPN_PEER)
             .context("the certificate of this node (peer.tls)")?;
-        ask_old_members(&combined.restored.old_members, config.cluster_id, &tls.config())
-            .await
-            .context("--resume-at-epoch")?;
+        ask_old_members(
+            &combined.restored.old_members,
+            config.cluster_id,
+            &tls.config(),
+        )
+        .await
+        .context("--resume-at-epoch")?;
     }
     if let Some(question) = keys::question(&combined, now_ms()) {
         confirmed(args.yes, &question)?;
     }
     let resealed = reseal(config, &combined).await?;
     let keys = resealed.keys.len() as u64;
-    let Combined { identity: old, state, reports, maxima, mut restored, removed, missing } = combined;
-    restored.merge(Restored { newest_ms: now_ms(), newest_of: "the restore".to_owned(), ..Restored::default() });
-    let rebirth = Rebirth { identity, data_keys: resealed.data_keys, keys: resealed.keys };
+    let Combined {
+        identity: old,
+        state,
+        reports,
+        maxima,
+        mut restored,
+        removed,
+        missing,
+    } = combined;
+    restored.merge(Restored {
+        newest_ms: now_ms(),
+        newest_of: "the restore".to_owned(),
+        ..Restored::default()
+    });
+    let rebirth = Rebirth {
+        identity,
+        data_keys: resealed.data_keys,
+        keys: resealed.keys,
+    };
     let mut state = state.reborn(rebirth);
     let administrators = policy::settle(&mut state, args.policy.as_deref())?;
     if let Some(resumption) = &floor {
@@ -129,8 +177,8 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
     })
 }
 
-/// Unseals the old cluster's keys and seals them for the new one. A passphrase is stretched with the cluster id, so the
-/// configured sealers are built once for each cluster.
+/// Unseals the old cluster's keys and seals them for the new one. A passphrase is stretched with
+/// the cluster id, so the configured sealers are built once for each cluster.
 async fn reseal(config: &Config, combined: &Combined) -> CommandResult<Resealed> {
     let to = config.cluster_id;
     let from = combined.identity.as_ref().map_or(to, |old| old.cluster_id);
@@ -138,19 +186,38 @@ async fn reseal(config: &Config, combined: &Combined) -> CommandResult<Resealed>
     let new = sealers::build(&config.keys.sealer, to, None).await?;
     let data_keys: Vec<_> = combined.state.data_keys().cloned().collect();
     let keys = combined.state.keys().cloned().collect();
-    let old = ClusterSealers { sealers: &old, cluster: from };
-    let new = ClusterSealers { sealers: &new, cluster: to };
-    Ok(reseal_for(old, new, &data_keys, keys).await.context("the keys cannot be sealed for the new cluster")?)
+    let old = ClusterSealers {
+        sealers: &old,
+        cluster: from,
+    };
+    let new = ClusterSealers {
+        sealers: &new,
+        cluster: to,
+    };
+    Ok(reseal_for(old, new, &data_keys, keys)
+        .await
+        .context("the keys cannot be sealed for the new cluster")?)
 }
 
 /// Applies the same command as `cluster resume`, so the same rule holds.
 fn resume(state: &mut State, floor: Floor) -> CommandResult<()> {
-    let commands = vec![Command::CorrectFloors(Correction { asked_at_ms: now_ms(), limit: floor, justified: None })];
-    let applied = state.apply(&CommandBatch { proposed_at_ms: now_ms(), checkpoint: None, commands });
+    let commands = vec![Command::CorrectFloors(Correction {
+        asked_at_ms: now_ms(),
+        limit: floor,
+        justified: None,
+    })];
+    let applied = state.apply(&CommandBatch {
+        proposed_at_ms: now_ms(),
+        checkpoint: None,
+        commands,
+    });
     if let Some(Outcome::Resumed { .. }) = applied.outcomes.first() {
         return Ok(());
     }
-    Err(failed(format!("the floor was not taken: {:?}", applied.outcomes)))
+    Err(failed(format!(
+        "the floor was not taken: {:?}",
+        applied.outcomes
+    )))
 }
 
 fn new_node(config: &Config) -> NewNode {

@@ -4,14 +4,18 @@ use std::io;
 use std::os::unix::fs::{MetadataExt as _, lchown};
 use std::path::Path;
 
-/// Gives the files that root restored to the owner of the data directory, or of its parent. Returns what is left
-/// for the operator to do.
+/// Gives the files that root restored to the owner of the data directory, or of its parent. Returns
+/// what is left for the operator to do.
 pub(super) fn chown_restored(dir: &Path) -> Option<String> {
     if !rustix::process::geteuid().is_root() {
         return None;
     }
     let dir = dir.canonicalize().unwrap_or_else(|_| dir.to_owned());
-    let owner = dir.ancestors().take(2).filter_map(|place| place.metadata().ok()).find(|found| found.uid() != 0);
+    let owner = dir
+        .ancestors()
+        .take(2)
+        .filter_map(|place| place.metadata().ok())
+        .find(|found| found.uid() != 0);
     let why = match owner.map(|owner| give(&dir, owner.uid(), owner.gid())) {
         Some(Ok(())) => return None,
         Some(Err(error)) => format!(" and cannot be given away ({error})"),
@@ -23,7 +27,8 @@ pub(super) fn chown_restored(dir: &Path) -> Option<String> {
     ))
 }
 
-/// Changes the contents first, so that the user owns no directory while root still works in it. Does not follow links.
+/// Changes the contents first, so that the user owns no directory while root still works in it.
+/// Does not follow links.
 fn give(path: &Path, user: u32, group: u32) -> io::Result<()> {
     if path.symlink_metadata()?.is_dir() {
         for entry in std::fs::read_dir(path)? {

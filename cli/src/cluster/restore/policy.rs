@@ -1,4 +1,5 @@
-//! Checks that somebody can administer the new cluster: tokens are not restored, and the policy may admit only tokens.
+//! Checks that somebody can administer the new cluster: tokens are not restored, and the policy may
+//! admit only tokens.
 
 use crate::policy::read;
 use consigner_base::bail;
@@ -24,31 +25,51 @@ pub(super) struct Administrators {
 impl Administrators {
     pub(super) fn describe(&self) -> String {
         let limit = |what: &str, only: &Option<Vec<String>>| {
-            only.as_ref().map_or_else(String::new, |only| format!(", {what} {}", only.join(", ")))
+            only.as_ref()
+                .map_or_else(String::new, |only| format!(", {what} {}", only.join(", ")))
         };
         let hosts = limit("if they call a node by", &self.hosts);
         let addresses = limit("from", &self.addresses);
-        format!("administrated by {}{hosts}{addresses}; another policy: --policy", self.clients.join(", "))
+        format!(
+            "administrated by {}{hosts}{addresses}; another policy: --policy",
+            self.clients.join(", ")
+        )
     }
 }
 
-/// Replaces the restored policy with the file's, if given, and returns the administrators. `None` if there is no
-/// policy: each node's configuration then names them.
+/// Replaces the restored policy with the file's, if given, and returns the administrators. `None`
+/// if there is no policy: each node's configuration then names them.
 pub(super) fn settle(state: &mut State, file: Option<&Path>) -> Result<Option<Administrators>> {
     if let Some(file) = file {
         let (_, policy) = read(file).map_err(Error::new).context("--policy")?;
-        let command = Command::SetPolicy { policy: Box::new(policy), replaces: state.cluster().policy_version };
-        let batch = CommandBatch { proposed_at_ms: now_ms(), checkpoint: None, commands: vec![command] };
+        let command = Command::SetPolicy {
+            policy: Box::new(policy),
+            replaces: state.cluster().policy_version,
+        };
+        let batch = CommandBatch {
+            proposed_at_ms: now_ms(),
+            checkpoint: None,
+            commands: vec![command],
+        };
         let applied = state.apply(&batch);
         if !matches!(applied.outcomes.first(), Some(Outcome::PolicyRenewed(_))) {
-            bail!("--policy: {} was not taken: {:?}", file.display(), applied.outcomes);
+            bail!(
+                "--policy: {} was not taken: {:?}",
+                file.display(),
+                applied.outcomes
+            );
         }
     }
-    let Some(policy) = state.policy() else { return Ok(None) };
+    let Some(policy) = state.policy() else {
+        return Ok(None);
+    };
     let needed = [AdminVerb::Cluster, AdminVerb::PolicyWrite];
     let mut clients = BTreeSet::new();
     for verb in needed {
-        let able = policy.clients.iter().filter(|client| policy.grants(&client.roles, Operation::Admin(verb)));
+        let able = policy
+            .clients
+            .iter()
+            .filter(|client| policy.grants(&client.roles, Operation::Admin(verb)));
         let able: Vec<String> = able.map(|client| client.name.clone()).collect();
         if able.is_empty() {
             bail!(
@@ -59,5 +80,9 @@ pub(super) fn settle(state: &mut State, file: Option<&Path>) -> Result<Option<Ad
         clients.extend(able);
     }
     let clients = clients.into_iter().collect();
-    Ok(Some(Administrators { clients, hosts: policy.hosts.clone(), addresses: policy.addresses.admin.clone() }))
+    Ok(Some(Administrators {
+        clients,
+        hosts: policy.hosts.clone(),
+        addresses: policy.addresses.admin.clone(),
+    }))
 }

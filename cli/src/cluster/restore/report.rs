@@ -48,12 +48,22 @@ impl RestoreReport {
         if json {
             return output::json(self);
         }
-        let Self { new_cluster, node, data_dir, keys, sealer, maxima, .. } = self;
+        let Self {
+            new_cluster,
+            node,
+            data_dir,
+            keys,
+            sealer,
+            maxima,
+            ..
+        } = self;
         let old = self.old();
         self.print_sources();
         output::line(&format!("all sources together: {}", describe(maxima)));
         output::line(&if self.sources.iter().any(|source| source.base) {
-            format!("{keys} keys sealed anew by the sealer {sealer}; tokens and join tokens were left behind")
+            format!(
+                "{keys} keys sealed anew by the sealer {sealer}; tokens and join tokens were left behind"
+            )
         } else {
             "no key and no policy was restored: keys come from their sources or `consigner keys import`, and keep these \
              histories"
@@ -64,24 +74,33 @@ impl RestoreReport {
         }
         if !self.deleted_keys.is_empty() {
             let keys: Vec<String> = self.deleted_keys.iter().map(ToString::to_string).collect();
-            output::line(&format!("left out, because they were deleted since: {}", keys.join(" ")));
+            output::line(&format!(
+                "left out, because they were deleted since: {}",
+                keys.join(" ")
+            ));
         }
         if !self.missing_keys.is_empty() {
             let keys: Vec<String> = self.missing_keys.iter().map(ToString::to_string).collect();
             let keys = keys.join(" ");
-            output::line(&format!("held at the end, and without a signer until `consigner keys import`: {keys}"));
+            output::line(&format!(
+                "held at the end, and without a signer until `consigner keys import`: {keys}"
+            ));
         }
         for validator in &self.ahead {
             output::line(&format!("warning: {validator}"));
         }
-        output::line(&format!("{}: cluster {new_cluster}, restored from {old}, node {node} alone", data_dir.display()));
+        output::line(&format!(
+            "{}: cluster {new_cluster}, restored from {old}, node {node} alone",
+            data_dir.display()
+        ));
         for (number, step) in (1..).zip(self.next_steps()) {
             output::line(&format!("{number}. {step}"));
         }
     }
 
     fn old(&self) -> String {
-        self.old_cluster.map_or_else(|| "the old cluster".to_owned(), |old| old.to_string())
+        self.old_cluster
+            .map_or_else(|| "the old cluster".to_owned(), |old| old.to_string())
     }
 
     fn print_sources(&self) {
@@ -98,8 +117,17 @@ impl RestoreReport {
                 source.raised.to_string(),
             ]
         };
-        let head =
-            ["SOURCE", "KIND", "INDEX", "UNAGREED", "HISTORIES", "SLOT", "SOURCE-EPOCH", "TARGET-EPOCH", "RAISED"];
+        let head = [
+            "SOURCE",
+            "KIND",
+            "INDEX",
+            "UNAGREED",
+            "HISTORIES",
+            "SLOT",
+            "SOURCE-EPOCH",
+            "TARGET-EPOCH",
+            "RAISED",
+        ];
         output::print_table(&head, self.sources.iter().map(row));
     }
 
@@ -113,17 +141,36 @@ impl RestoreReport {
         steps.extend(self.owner_warning.clone());
         steps.push(format!("consigner run --config {config}"));
         let resume = "it signs nothing before: consigner cluster resume --at-epoch";
-        steps.push(match (self.signs_from_epoch.zip(self.wait.as_ref()), self.earliest_epoch) {
-            (Some((epoch, wait)), _) => format!("it signs from epoch {epoch} on, {wait}"),
-            (None, Some(least)) => format!("{resume} now, or an epoch from {least} on"),
-            (None, None) => format!("{resume} now, which needs the right clock and genesis-time"),
-        });
-        steps.push("grow it: consigner cluster join-token and consigner cluster add, once per node".to_owned());
+        steps.push(
+            match (
+                self.signs_from_epoch.zip(self.wait.as_ref()),
+                self.earliest_epoch,
+            ) {
+                (Some((epoch, wait)), _) => format!("it signs from epoch {epoch} on, {wait}"),
+                (None, Some(least)) => format!("{resume} now, or an epoch from {least} on"),
+                (None, None) => {
+                    format!("{resume} now, which needs the right clock and genesis-time")
+                }
+            },
+        );
+        steps.push(
+            "grow it: consigner cluster join-token and consigner cluster add, once per node"
+                .to_owned(),
+        );
         steps
     }
 }
 
 fn kind(source: &SourceReport) -> String {
-    let SourceReport { kind, base, diverged, .. } = source;
-    format!("{kind}{}{}", if *base { ", base" } else { "" }, if *diverged { ", other digest" } else { "" })
+    let SourceReport {
+        kind,
+        base,
+        diverged,
+        ..
+    } = source;
+    format!(
+        "{kind}{}{}",
+        if *base { ", base" } else { "" },
+        if *diverged { ", other digest" } else { "" }
+    )
 }

@@ -7,7 +7,9 @@ use crate::history::read_histories;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error, Result};
 use consigner_base::time::now_ms;
-use consigner_raft::restore::{Combined, Records, RecordsKind, Source, check_ahead, combine, newest_epoch};
+use consigner_raft::restore::{
+    Combined, Records, RecordsKind, Source, check_ahead, combine, newest_epoch,
+};
 use consigner_rules::Network;
 use consigner_rules::command::ClusterIdentity;
 use consigner_rules::network::NetworkSpec;
@@ -24,7 +26,11 @@ pub(super) async fn read(
     let mut sources = backups(args)?;
     for dir in &args.survivors {
         let is_accepted = args.accept_digest_of.contains(dir);
-        let read = if is_accepted { Source::from_diverged_survivor(dir) } else { Source::from_survivor(dir) };
+        let read = if is_accepted {
+            Source::from_diverged_survivor(dir)
+        } else {
+            Source::from_survivor(dir)
+        };
         sources.push(read.with_context(|| dir.display().to_string())?);
     }
     for source in &sources {
@@ -32,16 +38,21 @@ pub(super) async fn read(
     }
     for dir in &args.survivors {
         if let Ok(Some(noted)) = consigner_storage::network::read(dir) {
-            spec.check(&noted, now_ms()).with_context(|| other_chain(dir.display()))?;
+            spec.check(&noted, now_ms())
+                .with_context(|| other_chain(dir.display()))?;
         }
     }
-    let mut records: Vec<Records> =
-        args.interchanges.iter().map(|file| interchange(file, new)).collect::<Result<_>>()?;
+    let mut records: Vec<Records> = args
+        .interchanges
+        .iter()
+        .map(|file| interchange(file, new))
+        .collect::<Result<_>>()?;
     if !args.allow_future {
         check_future(&records, &sources, chain)?;
     }
     if let Some(file) = &args.archive {
-        let archived = archive::read(file, sources.first().map(|source| &source.identity), new).await?;
+        let archived =
+            archive::read(file, sources.first().map(|source| &source.identity), new).await?;
         if let Some(identity) = &archived.identity {
             check(&archived.name, identity, spec, new)?;
         }
@@ -53,8 +64,13 @@ pub(super) async fn read(
 fn backups(args: &RestoreArgs) -> Result<Vec<Source>> {
     let mut sources = Vec::new();
     for (number, file) in args.backups.iter().enumerate() {
-        let passphrase_file = args.passphrase_files.get(number).or(args.passphrase_files.first());
-        let Some(passphrase_file) = passphrase_file else { break };
+        let passphrase_file = args
+            .passphrase_files
+            .get(number)
+            .or(args.passphrase_files.first());
+        let Some(passphrase_file) = passphrase_file else {
+            break;
+        };
         let content = backup::open(file, &backup::read_passphrase(passphrase_file)?)?;
         let name = file.display().to_string();
         let read = Source::from_backup(&name, &content);
@@ -64,8 +80,14 @@ fn backups(args: &RestoreArgs) -> Result<Vec<Source>> {
     Ok(sources)
 }
 
-fn check(name: &str, old: &ClusterIdentity, spec: &NetworkSpec, new: &ClusterIdentity) -> Result<()> {
-    spec.check_identity(old).with_context(|| other_chain(name))?;
+fn check(
+    name: &str,
+    old: &ClusterIdentity,
+    spec: &NetworkSpec,
+    new: &ClusterIdentity,
+) -> Result<()> {
+    spec.check_identity(old)
+        .with_context(|| other_chain(name))?;
     if old.cluster_id == new.cluster_id {
         bail!("{}", archive::same_cluster(new));
     }
@@ -76,18 +98,31 @@ fn other_chain(name: impl std::fmt::Display) -> String {
     format!("{name} signs for the chain of another network than the configuration names")
 }
 
-/// Refuses a file with a record far ahead of the clock, unless a backup or a survivor already has that record.
+/// Refuses a file with a record far ahead of the clock, unless a backup or a survivor already has
+/// that record.
 fn check_future(files: &[Records], sources: &[Source], chain: &Network) -> Result<()> {
     let mut known = BTreeMap::new();
     for history in sources.iter().flat_map(|source| source.state.histories()) {
         let newest = known.entry(history.public_key).or_default();
         *newest = newest_epoch(chain, &history).max(*newest);
     }
-    for Records { name, histories, .. } in files {
-        let news =
-            histories.iter().filter(|one| newest_epoch(chain, one) > known.get(&one.public_key).copied().flatten());
-        check_ahead(chain, chain.genesis_time().unwrap_or_default(), now_ms(), news).with_context(|| {
-            format!("{name} is taken only with --allow-future, if the clock of this machine is right")
+    for Records {
+        name, histories, ..
+    } in files
+    {
+        let news = histories
+            .iter()
+            .filter(|one| newest_epoch(chain, one) > known.get(&one.public_key).copied().flatten());
+        check_ahead(
+            chain,
+            chain.genesis_time().unwrap_or_default(),
+            now_ms(),
+            news,
+        )
+        .with_context(|| {
+            format!(
+                "{name} is taken only with --allow-future, if the clock of this machine is right"
+            )
         })?;
     }
     Ok(())
@@ -96,8 +131,17 @@ fn check_future(files: &[Records], sources: &[Source], chain: &Network) -> Resul
 fn interchange(file: &Path, new: &ClusterIdentity) -> Result<Records> {
     let name = file.display().to_string();
     let read = read_histories(&[file.to_owned()]).map_err(|error| Error::new(error.to_string()))?;
-    read.check_genesis(&new.genesis_validators_root).context(&name)?;
+    read.check_genesis(&new.genesis_validators_root)
+        .context(&name)?;
     let histories = read.reduce();
     let kind = RecordsKind::Interchange;
-    Ok(Records { name, kind, histories, identity: None, newest_ms: 0, removed: Vec::new(), held: Vec::new() })
+    Ok(Records {
+        name,
+        kind,
+        histories,
+        identity: None,
+        newest_ms: 0,
+        removed: Vec::new(),
+        held: Vec::new(),
+    })
 }

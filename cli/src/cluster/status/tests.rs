@@ -5,7 +5,10 @@ use consigner_raft::{CertificateEnd, DiskUse, Member, Role, SealerHealth};
 fn status(id: u64, applied: u64, description: Description) -> MemberStatus {
     let status = NodeStatus {
         id,
-        member: Member { name: format!("node{id}"), ..Member::default() },
+        member: Member {
+            name: format!("node{id}"),
+            ..Member::default()
+        },
         role: if id == 1 { Role::Leader } else { Role::Learner },
         term: 7,
         leader: Some(1),
@@ -28,15 +31,28 @@ fn status(id: u64, applied: u64, description: Description) -> MemberStatus {
         description,
         activity: None,
     };
-    MemberStatus { id, status: Some(status), error: None }
+    MemberStatus {
+        id,
+        status: Some(status),
+        error: None,
+    }
 }
 
 #[test]
 fn every_member_has_its_lines_and_warnings_follow() {
     let well = Description {
-        sealers: vec![SealerHealth { kind: "local".to_owned(), error: None }],
-        certificate: Some(CertificateEnd { what: "api".to_owned(), not_after: 10 * 86_400 }),
-        disk: Some(DiskUse { free_bytes: 30, total_bytes: 100 }),
+        sealers: vec![SealerHealth {
+            kind: "local".to_owned(),
+            error: None,
+        }],
+        certificate: Some(CertificateEnd {
+            what: "api".to_owned(),
+            not_after: 10 * 86_400,
+        }),
+        disk: Some(DiskUse {
+            free_bytes: 30,
+            total_bytes: 100,
+        }),
         disk_used_percent: Some(18),
         disk_write_us: Some(1_250),
         round_trips_us: [(2, 45_000), (3, 290_400)].into(),
@@ -48,27 +64,62 @@ fn every_member_has_its_lines_and_warnings_follow() {
         not_ready: Some("2 keys wait".to_owned()),
         lease_us: Some(2_000_000),
         warnings: vec!["node 3 is far".to_owned()],
-        sealers: vec![SealerHealth { kind: "aws-kms".to_owned(), error: Some("denied".to_owned()) }],
+        sealers: vec![SealerHealth {
+            kind: "aws-kms".to_owned(),
+            error: Some("denied".to_owned()),
+        }],
         ..Description::default()
     };
-    let silent = MemberStatus { id: 3, status: None, error: Some("refused".to_owned()) };
+    let silent = MemberStatus {
+        id: 3,
+        status: None,
+        error: Some("refused".to_owned()),
+    };
     let all = Status {
-        cluster: ClusterStatus { node: 1, nodes: vec![status(1, 100, well), status(2, 90, ill), silent] },
+        cluster: ClusterStatus {
+            node: 1,
+            nodes: vec![status(1, 100, well), status(2, 90, ill), silent],
+        },
         endpoints: vec![],
         overview: None,
     };
     let text = rendered(&all, 0);
     let lines: Vec<&str> = text.lines().collect();
     assert_eq!(lines.len(), 4 + 1 + 4 + 1 + 3 + 5, "{text}");
-    let words = |line: &str| line.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
-    assert_eq!(words(lines[1])[..8], ["1", "node1", "leader", "7", "100", "100", "100", "0"]);
-    assert_eq!(words(lines[2])[2..8], ["learner", "7", "90", "90", "90", "10"]);
-    assert!(lines[1].ends_with("yes") && lines[2].ends_with("no"), "{text}");
-    assert_eq!(words(lines[6]).join(" "), "1 0.1.0 2 of 3 5 ok 12 1970-01-11T00:00:00Z, 10 d (api) 18 %");
+    let words = |line: &str| {
+        line.split_whitespace()
+            .map(str::to_owned)
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(
+        words(lines[1])[..8],
+        ["1", "node1", "leader", "7", "100", "100", "100", "0"]
+    );
+    assert_eq!(
+        words(lines[2])[2..8],
+        ["learner", "7", "90", "90", "90", "10"]
+    );
+    assert!(
+        lines[1].ends_with("yes") && lines[2].ends_with("no"),
+        "{text}"
+    );
+    assert_eq!(
+        words(lines[6]).join(" "),
+        "1 0.1.0 2 of 3 5 ok 12 1970-01-11T00:00:00Z, 10 d (api) 18 %"
+    );
     assert!(lines[7].contains("aws-kms fails"), "{text}");
-    assert_eq!(words(lines[11]).join(" "), "1 750.0 ms 1.2 ms 2: 45.0 ms, 3: 290.4 ms 2: 250.0 ms");
+    assert_eq!(
+        words(lines[11]).join(" "),
+        "1 750.0 ms 1.2 ms 2: 45.0 ms, 3: 290.4 ms 2: 250.0 ms"
+    );
     assert_eq!(words(lines[12]).join(" "), "2 2000.0 ms - - -");
-    assert_eq!(lines[13..15], ["node 2 is not ready: 2 keys wait", "node 2: aws-kms: denied"]);
+    assert_eq!(
+        lines[13..15],
+        [
+            "node 2 is not ready: 2 keys wait",
+            "node 2: aws-kms: denied"
+        ]
+    );
     assert_eq!(lines[15], "warning: node 2: node 3 is far");
     assert!(lines[16].contains("the leases differ"), "{text}");
     assert_eq!(lines[17], "node 3: refused");
@@ -77,7 +128,10 @@ fn every_member_has_its_lines_and_warnings_follow() {
 #[test]
 fn a_frame_clears_the_screen_of_a_terminal_only() {
     let status = Ok(Status {
-        cluster: ClusterStatus { node: 1, nodes: vec![status(1, 1, Description::default())] },
+        cluster: ClusterStatus {
+            node: 1,
+            nodes: vec![status(1, 1, Description::default())],
+        },
         endpoints: vec![],
         overview: None,
     });
@@ -85,7 +139,10 @@ fn a_frame_clears_the_screen_of_a_terminal_only() {
     assert!(!frame(&status, false, false).contains('\u{1b}'));
     let json = frame(&status, true, true);
     assert!(!json.contains('\n') && !json.contains('\u{1b}'));
-    assert_eq!(serde_json::from_str::<serde_json::Value>(&json).unwrap()["nodes"][0]["status"]["boot_counter"], 5);
+    assert_eq!(
+        serde_json::from_str::<serde_json::Value>(&json).unwrap()["nodes"][0]["status"]["boot_counter"],
+        5
+    );
 }
 
 #[test]
@@ -96,27 +153,73 @@ fn endpoints_of_different_clusters_are_named() {
         instance: instance.map(str::to_owned),
     };
     let (old, young) = (at("old", None, None), at("young", Some("0xc"), None));
-    let (one, other) = (at("one", Some("0xc"), Some("0xa")), at("other", Some("0xc"), Some("0xb")));
+    let (one, other) = (
+        at("one", Some("0xc"), Some("0xa")),
+        at("other", Some("0xc"), Some("0xb")),
+    );
     assert_eq!(clusters(std::slice::from_ref(&old)), Vec::<String>::new());
-    assert_eq!(clusters(&[old.clone(), young.clone()]), ["cluster 0xc, no instance id yet"]);
-    assert_eq!(clusters(&[old, young, one.clone()]), ["cluster 0xc, instance 0xa"]);
+    assert_eq!(
+        clusters(&[old.clone(), young.clone()]),
+        ["cluster 0xc, no instance id yet"]
+    );
+    assert_eq!(
+        clusters(&[old, young, one.clone()]),
+        ["cluster 0xc, instance 0xa"]
+    );
     let lines = clusters(&[one, other]);
     assert!(lines[0].contains("DIFFERENT CLUSTERS"), "{lines:?}");
-    assert_eq!(lines[1..], ["  one: cluster 0xc, instance 0xa", "  other: cluster 0xc, instance 0xb"]);
-    assert!(!admin::are_one_cluster(&[at("a", Some("0xc"), None), at("b", Some("0xd"), None)]));
+    assert_eq!(
+        lines[1..],
+        [
+            "  one: cluster 0xc, instance 0xa",
+            "  other: cluster 0xc, instance 0xb"
+        ]
+    );
+    assert!(!admin::are_one_cluster(&[
+        at("a", Some("0xc"), None),
+        at("b", Some("0xd"), None)
+    ]));
 }
 
 #[test]
 fn a_watch_shows_the_overview_as_plain_text_and_says_when_a_node_has_none() {
-    let cluster = ClusterStatus { node: 1, nodes: vec![status(1, 1, Description::default())] };
-    let mut all = Status { cluster, endpoints: vec![], overview: None };
-    assert!(watched(&all, 0).starts_with("NODE") && watched(&all, 0).contains("runs an older version"));
-    let minute = |signed, complete| Minute { time_ms: 0, counts: Counts { signed, ..Counts::default() }, complete };
+    let cluster = ClusterStatus {
+        node: 1,
+        nodes: vec![status(1, 1, Description::default())],
+    };
+    let mut all = Status {
+        cluster,
+        endpoints: vec![],
+        overview: None,
+    };
+    assert!(
+        watched(&all, 0).starts_with("NODE") && watched(&all, 0).contains("runs an older version")
+    );
+    let minute = |signed, complete| Minute {
+        time_ms: 0,
+        counts: Counts {
+            signed,
+            ..Counts::default()
+        },
+        complete,
+    };
     all.overview = Some(Overview {
-        minutes: vec![minute(0, false), minute(0, true), minute(1, true), minute(50, true), minute(100, true)],
-        refusals: vec![Refusal { client: Some("a\u{1b}[2J\nOK".to_owned()), ..Refusal::default() }],
+        minutes: vec![
+            minute(0, false),
+            minute(0, true),
+            minute(1, true),
+            minute(50, true),
+            minute(100, true),
+        ],
+        refusals: vec![Refusal {
+            client: Some("a\u{1b}[2J\nOK".to_owned()),
+            ..Refusal::default()
+        }],
         ..Overview::default()
     });
     let text = watched(&all, 0);
-    assert!(text.contains("151    ?.▁▄█") && text.contains(r"from a\u{1b}[2J\nOK"), "{text}");
+    assert!(
+        text.contains("151    ?.▁▄█") && text.contains(r"from a\u{1b}[2J\nOK"),
+        "{text}"
+    );
 }

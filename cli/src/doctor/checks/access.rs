@@ -33,7 +33,9 @@ pub fn clients(api: &ApiConfig, policy: Option<u64>) -> Verdict {
 /// Version of the applied policy.
 pub fn policy(version: u64) -> Verdict {
     if version > 0 {
-        return Verdict::pass(format!("version {version} is applied; what it does not grant is denied"));
+        return Verdict::pass(format!(
+            "version {version} is applied; what it does not grant is denied"
+        ));
     }
     Verdict::warn(
         "no policy is applied: every client of api.clients may sign everything for every key, or none if it is @policy",
@@ -43,15 +45,19 @@ pub fn policy(version: u64) -> Verdict {
 
 /// Reports tokens that never expire, and expired ones that were not removed.
 pub fn tokens(tokens: &[TokenEntry], now: SystemTime) -> Verdict {
-    let now_ms = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+    let now_ms = now
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default()
+        .as_millis();
     let look = |token: &TokenEntry| match token.expires_ms {
         None => Verdict::warn(
             format!("token {} ({}) never ends", token.id, token.name),
             "`consigner policy token create --role .. --expires ..`, then revoke the old one",
         ),
-        Some(end) if u128::from(end) <= now_ms => {
-            Verdict::warn(format!("token {} ({}) has ended", token.id, token.name), "`consigner policy token revoke`")
-        }
+        Some(end) if u128::from(end) <= now_ms => Verdict::warn(
+            format!("token {} ({}) has ended", token.id, token.name),
+            "`consigner policy token revoke`",
+        ),
         Some(_) => Verdict::pass(""),
     };
     let good = match tokens.len() {
@@ -63,7 +69,9 @@ pub fn tokens(tokens: &[TokenEntry], now: SystemTime) -> Verdict {
 
 /// Reports each missing protection of the key manager API.
 pub fn key_manager(config: &Config) -> Verdict {
-    let Some(keymanager) = &config.keymanager else { return Verdict::pass("off") };
+    let Some(keymanager) = &config.keymanager else {
+        return Verdict::pass("off");
+    };
     let listener = keymanager.listener.as_ref().unwrap_or(&config.api.listener);
     let is_open = !listener.listen.ip().is_loopback() && allows_anybody(&listener.ip_allowlist);
     let no_token = keymanager.token_file.is_none() && config.oauth.is_none();
@@ -71,14 +79,41 @@ pub fn key_manager(config: &Config) -> Verdict {
     let warn = |applies: bool, reason, fix| applies.then(|| Verdict::warn(reason, fix));
     let fail = |applies: bool, reason, fix| applies.then(|| Verdict::fail(reason, fix));
     let verdicts = [
-        warn(keymanager.listener.is_none(), "on, on the API port", "keymanager.listen: a separate listener, or off"),
-        warn(is_open, "from any address", "keymanager.ip-allowlist, or api.ip-allowlist on the API port"),
-        warn(no_token, "without a token beside the certificate", "keymanager.token-file: 32 random bytes"),
-        warn(keymanager.rate.is_none(), "without a rate limit", "keymanager.rate.per-second"),
-        fail(no_proof, "neither certificate nor token is asked for", "keymanager.tls.client-certificate"),
-        fail(config.audit.is_none(), "its calls are not recorded", "audit.enabled: true"),
+        warn(
+            keymanager.listener.is_none(),
+            "on, on the API port",
+            "keymanager.listen: a separate listener, or off",
+        ),
+        warn(
+            is_open,
+            "from any address",
+            "keymanager.ip-allowlist, or api.ip-allowlist on the API port",
+        ),
+        warn(
+            no_token,
+            "without a token beside the certificate",
+            "keymanager.token-file: 32 random bytes",
+        ),
+        warn(
+            keymanager.rate.is_none(),
+            "without a rate limit",
+            "keymanager.rate.per-second",
+        ),
+        fail(
+            no_proof,
+            "neither certificate nor token is asked for",
+            "keymanager.tls.client-certificate",
+        ),
+        fail(
+            config.audit.is_none(),
+            "its calls are not recorded",
+            "audit.enabled: true",
+        ),
     ];
-    Verdict::worst(verdicts.into_iter().flatten(), "on, on a narrow listener of its own, with certificate and token")
+    Verdict::worst(
+        verdicts.into_iter().flatten(),
+        "on, on a narrow listener of its own, with certificate and token",
+    )
 }
 
 /// Checks the rate limits per identity, and the delays after wrong tokens.
@@ -91,7 +126,10 @@ pub fn limits(config: &Config, policy: Option<u64>) -> Verdict {
             "limits.identity.per-second, or `rate` of the client in the policy",
         ),
     };
-    let can_guess = config.listeners().iter().any(|listener| listener.tls.client_auth == ClientAuth::Optional);
+    let can_guess = config
+        .listeners()
+        .iter()
+        .any(|listener| listener.tls.client_auth == ClientAuth::Optional);
     let pauses = match config.limits.failed_credentials {
         _ if !can_guess => Verdict::pass("no listener where tokens can be guessed"),
         Some(back_off) => Verdict::pass(format!("a pause after {} wrong tokens", back_off.free)),
@@ -111,9 +149,12 @@ pub fn audit(config: &Config) -> Verdict {
     }
 }
 
-/// Verifies the whole audit log as `consigner audit verify` does, against the cluster's anchors if it was asked.
+/// Verifies the whole audit log as `consigner audit verify` does, against the cluster's anchors if
+/// it was asked.
 pub async fn audit_log(config: &Config, anchors: Option<Vec<AuditAnchor>>) -> Verdict {
-    let Some(audit) = config.audit.clone() else { return Verdict::skip("no audit log is kept") };
+    let Some(audit) = config.audit.clone() else {
+        return Verdict::skip("no audit log is kept");
+    };
     let has_anchors = anchors.is_some();
     let expect = Expect {
         anchors,
@@ -129,7 +170,8 @@ pub async fn audit_log(config: &Config, anchors: Option<Vec<AuditAnchor>>) -> Ve
     }
 }
 
-/// Judges the verification of an audit log; `has_anchors` says whether the cluster's anchors were compared.
+/// Judges the verification of an audit log; `has_anchors` says whether the cluster's anchors were
+/// compared.
 pub fn record(verified: &Result<VerifyReport, AuditError>, has_anchors: bool) -> Verdict {
     match verified {
         // A self-consistent chain proves nothing against an attacker who has the node's key.
@@ -138,7 +180,9 @@ pub fn record(verified: &Result<VerifyReport, AuditError>, has_anchors: bool) ->
             "`consigner audit verify --config FILE --endpoint URL,URL`, with other nodes' URLs",
         ),
         Ok(VerifyReport { lines, anchor, .. }) => Verdict::pass(match anchor {
-            Some(sequence) => format!("{lines} lines hold; the cluster remembers line {sequence} of it"),
+            Some(sequence) => {
+                format!("{lines} lines hold; the cluster remembers line {sequence} of it")
+            }
             None => format!("{lines} lines hold; the cluster remembers none of it yet"),
         }),
         Err(AuditError::Broken(failure)) => {

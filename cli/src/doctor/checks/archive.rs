@@ -11,7 +11,9 @@ const LAG_WARN_S: u64 = 300;
 
 /// Checks TLS, client certificate and channel binding of the database connection.
 pub fn connection(postgres: Option<&PostgresConfig>) -> Verdict {
-    let Some(postgres) = postgres else { return Verdict::skip("no archive in a database: nothing goes over the wire") };
+    let Some(postgres) = postgres else {
+        return Verdict::skip("no archive in a database: nothing goes over the wire");
+    };
     let database = &postgres.database;
     let ServerProof::Tls { identity, .. } = &database.server else {
         return Verdict::fail(
@@ -25,14 +27,18 @@ pub fn connection(postgres: Option<&PostgresConfig>) -> Verdict {
             "archive.postgres.cert and key, and clientcert=verify-full in pg_hba.conf",
         )
     });
-    let is_unbound = database.password != PasswordSource::None && database.channel_binding == ChannelBinding::Prefer;
+    let is_unbound = database.password != PasswordSource::None
+        && database.channel_binding == ChannelBinding::Prefer;
     let binding = is_unbound.then(|| {
         Verdict::warn(
             "archive.postgres.channel-binding is prefer: any holder of a certificate of the CA could relay the login",
             "require, unless PgBouncer is in between, which lacks channel binding",
         )
     });
-    Verdict::worst(certificate.into_iter().chain(binding), "verified certificate and name; this node shows its own")
+    Verdict::worst(
+        certificate.into_iter().chain(binding),
+        "verified certificate and name; this node shows its own",
+    )
 }
 
 /// Whether the records of signatures are kept for good.
@@ -60,7 +66,11 @@ pub fn keeps_up(views: &[(String, Option<ArchiveView>)]) -> Verdict {
     };
     let looks: Vec<Verdict> = views.iter().map(look).collect();
     let known = views.iter().filter_map(|(_, view)| view.as_ref());
-    let lag = known.clone().filter_map(|view| view.exporter.as_ref()).map(|exporter| exporter.lag_entries).max();
+    let lag = known
+        .clone()
+        .filter_map(|view| view.exporter.as_ref())
+        .map(|exporter| exporter.lag_entries)
+        .max();
     let good = match lag {
         Some(lag) => format!("the database is {lag} entries behind at most"),
         None => "each node keeps its own".to_owned(),
@@ -69,10 +79,16 @@ pub fn keeps_up(views: &[(String, Option<ArchiveView>)]) -> Verdict {
 }
 
 fn export_of(node: &str, view: &ArchiveView) -> Verdict {
-    let Some(exporter) = &view.exporter else { return Verdict::pass("") };
-    let fix = "`consigner archive status`; docs/concepts/archive.md has what to do about each class";
+    let Some(exporter) = &view.exporter else {
+        return Verdict::pass("");
+    };
+    let fix =
+        "`consigner archive status`; docs/concepts/archive.md has what to do about each class";
     match (&exporter.trouble, exporter.state) {
-        (Some(trouble), _) => Verdict::warn(format!("{node}: [{}] {}", trouble.class, trouble.reason), fix),
+        (Some(trouble), _) => Verdict::warn(
+            format!("{node}: [{}] {}", trouble.class, trouble.reason),
+            fix,
+        ),
         (None, ExporterState::Paused) => {
             let reason = exporter.reason.as_deref().unwrap_or("no reason given");
             Verdict::warn(format!("{node}: the export pauses: {reason}"), fix)
@@ -80,7 +96,10 @@ fn export_of(node: &str, view: &ArchiveView) -> Verdict {
         (None, ExporterState::Following | ExporterState::Exporting | ExporterState::Waiting) => {
             if exporter.lag_seconds > LAG_WARN_S {
                 let seconds = exporter.lag_seconds;
-                return Verdict::warn(format!("{node}: the database is {seconds} seconds behind"), fix);
+                return Verdict::warn(
+                    format!("{node}: the database is {seconds} seconds behind"),
+                    fix,
+                );
             }
             Verdict::pass("")
         }
@@ -90,16 +109,22 @@ fn export_of(node: &str, view: &ArchiveView) -> Verdict {
 fn outbox_of(node: &str, view: &ArchiveView) -> Verdict {
     let fix = "bring the database back, make room, or raise archive.outbox-share-percent";
     if !view.outbox.holes.is_empty() {
-        return Verdict::warn(format!("{node}: rows are missing in its outbox"), "leave the other nodes running");
+        return Verdict::warn(
+            format!("{node}: rows are missing in its outbox"),
+            "leave the other nodes running",
+        );
     }
     match view.outbox.level {
         OutboxLevel::Full if view.exporter.is_some() => Verdict::fail(
-            format!("{node}: its outbox has outgrown its share; signing stops when the disk is full"),
+            format!(
+                "{node}: its outbox has outgrown its share; signing stops when the disk is full"
+            ),
             fix,
         ),
-        OutboxLevel::High | OutboxLevel::Full => {
-            Verdict::warn(format!("{node}: its outbox has 80 % of its share of the disk, or more"), fix)
-        }
+        OutboxLevel::High | OutboxLevel::Full => Verdict::warn(
+            format!("{node}: its outbox has 80 % of its share of the disk, or more"),
+            fix,
+        ),
         OutboxLevel::Half | OutboxLevel::Fine => Verdict::pass(""),
     }
 }
@@ -139,7 +164,10 @@ mod tests {
             mode: "postgres".to_owned(),
             mark: None,
             applied_index: 9,
-            outbox: OutboxStatus { level, ..OutboxStatus::default() },
+            outbox: OutboxStatus {
+                level,
+                ..OutboxStatus::default()
+            },
             exporter: Some(exporter),
         };
         ("node1".to_owned(), Some(view))
@@ -155,7 +183,10 @@ mod tests {
             (vec![view(301, false, Fine)], Status::Warn),
             (vec![view(1, true, Fine)], Status::Warn),
             (vec![view(1, false, High)], Status::Warn),
-            (vec![view(1, false, Fine), view(1, true, Full)], Status::Fail),
+            (
+                vec![view(1, false, Fine), view(1, true, Full)],
+                Status::Fail,
+            ),
         ] {
             let verdict = keeps_up(&views);
             assert_eq!(verdict.status, expected, "{verdict:?}");

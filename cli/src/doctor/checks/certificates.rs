@@ -17,18 +17,24 @@ const RENEW_DAYS: i64 = 30;
 /// Less than a week leaves no time for an orderly renewal.
 const ENDS_DAYS: i64 = 7;
 
-/// Revocation lists are valid for a day or a week, so only one with fewer seconds left than this is overdue.
+/// Revocation lists are valid for a day or a week, so only one with fewer seconds left than this is
+/// overdue.
 const LIST_LATE_S: i64 = 3600;
 
 //= CA/Browser Forum Baseline Requirements, 6.3.2: 398 days for certificates since September 2020.
 const LEAF_DAYS_MAX: i64 = 398;
 
-/// A CA outlives its certificates several times, but its algorithm cannot be trusted for longer than this.
+/// A CA outlives its certificates several times, but its algorithm cannot be trusted for longer
+/// than this.
 const CA_DAYS_MAX: i64 = 7305;
 
 /// Checks the expiry of one certificate or revocation list.
 pub fn ends(listener: &str, expiry: &Expiry, now: i64) -> Verdict {
-    let Expiry { what, subject, unix } = expiry;
+    let Expiry {
+        what,
+        subject,
+        unix,
+    } = expiry;
     let left = (unix - now).div_euclid(DAY);
     let fix = "renew it; changed files are noticed while the node runs";
     let what = match what {
@@ -37,7 +43,10 @@ pub fn ends(listener: &str, expiry: &Expiry, now: i64) -> Verdict {
         ExpiryKind::Crl => {
             let name = format!("{listener}: revocation list {subject}");
             return match unix - now {
-                ..=0 => Verdict::fail(format!("{name} ended {} hour(s) ago", (now - unix) / 3600), fix),
+                ..=0 => Verdict::fail(
+                    format!("{name} ended {} hour(s) ago", (now - unix) / 3600),
+                    fix,
+                ),
                 1..LIST_LATE_S => Verdict::warn(format!("{name} ends within an hour"), fix),
                 seconds => Verdict::pass(format!("{name} ends in {} hour(s)", seconds / 3600)),
             };
@@ -47,41 +56,68 @@ pub fn ends(listener: &str, expiry: &Expiry, now: i64) -> Verdict {
     let date = consigner_base::time::format_secs(*unix);
     match left {
         ..0 => Verdict::fail(format!("{name} ended {} day(s) ago, {date}", -left), fix),
-        left if left < ENDS_DAYS => Verdict::fail(format!("{name} ends in {left} day(s), {date}"), fix),
-        left if left < RENEW_DAYS => Verdict::warn(format!("{name} ends in {left} day(s), {date}"), fix),
+        left if left < ENDS_DAYS => {
+            Verdict::fail(format!("{name} ends in {left} day(s), {date}"), fix)
+        }
+        left if left < RENEW_DAYS => {
+            Verdict::warn(format!("{name} ends in {left} day(s), {date}"), fix)
+        }
         left => Verdict::pass(format!("{name} ends in {left} day(s), {date}")),
     }
 }
 
-/// Checks the certificate that a listener presents: its expiry, and whether it is valid for too long.
+/// Checks the certificate that a listener presents: its expiry, and whether it is valid for too
+/// long.
 pub fn presented(listener: &str, certificate: &CertificateInfo) -> Verdict {
-    let expiry =
-        Expiry { what: ExpiryKind::Certificate, subject: certificate.name.clone(), unix: certificate.not_after };
-    Verdict::all([ends(listener, &expiry, time::now_secs().cast_signed()), length(listener, certificate, false)])
+    let expiry = Expiry {
+        what: ExpiryKind::Certificate,
+        subject: certificate.name.clone(),
+        unix: certificate.not_after,
+    };
+    Verdict::all([
+        ends(listener, &expiry, time::now_secs().cast_signed()),
+        length(listener, certificate, false),
+    ])
 }
 
 fn length(listener: &str, certificate: &CertificateInfo, is_ca: bool) -> Verdict {
     let days = (certificate.not_after - certificate.not_before) / DAY;
-    let (what, max) = if is_ca { ("CA", CA_DAYS_MAX) } else { ("certificate", LEAF_DAYS_MAX) };
-    let reason = format!("{listener}: {what} {} is valid for {days} days", certificate.name);
+    let (what, max) = if is_ca {
+        ("CA", CA_DAYS_MAX)
+    } else {
+        ("certificate", LEAF_DAYS_MAX)
+    };
+    let reason = format!(
+        "{listener}: {what} {} is valid for {days} days",
+        certificate.name
+    );
     if days <= max {
         return Verdict::pass(reason);
     }
     Verdict::warn(
         reason,
-        format!("a {what} for at most {max} days: a stolen key works as long; renewing needs no restart"),
+        format!(
+            "a {what} for at most {max} days: a stolen key works as long; renewing needs no restart"
+        ),
     )
 }
 
-/// The certificates in a PEM file; none if it cannot be used, which [`files_and_lifetimes`] reports.
+/// The certificates in a PEM file; none if it cannot be used, which [`files_and_lifetimes`]
+/// reports.
 fn read(file: Option<&PathBuf>) -> Vec<CertificateInfo> {
-    let all = file.and_then(|file| pem::certificates(file).ok()).unwrap_or_default();
-    all.iter().filter_map(|der| CertificateInfo::parse(der)).collect()
+    let all = file
+        .and_then(|file| pem::certificates(file).ok())
+        .unwrap_or_default();
+    all.iter()
+        .filter_map(|der| CertificateInfo::parse(der))
+        .collect()
 }
 
 /// The listener's own certificate, unless it is encrypted in a PKCS#12 file.
 fn leaf(listener: &Listener) -> Option<CertificateInfo> {
-    let ServerIdentity::Pem { cert, .. } = &listener.tls.identity else { return None };
+    let ServerIdentity::Pem { cert, .. } = &listener.tls.identity else {
+        return None;
+    };
     read(Some(cert)).into_iter().next()
 }
 
@@ -91,24 +127,49 @@ pub fn files_and_lifetimes(config: &Config) -> (Verdict, Verdict) {
     let mut lifetimes = Vec::new();
     for listener in config.listeners() {
         let section = listener.section.as_str();
-        if listener.tls_files().iter().any(|(_, file)| file.as_os_str().is_empty()) {
+        if listener
+            .tls_files()
+            .iter()
+            .any(|(_, file)| file.as_os_str().is_empty())
+        {
             let fix = format!("{section}.tls: a certificate, its key, and the CAs of callers");
-            files.push(Verdict::fail(format!("{section}: certificate, key or CA is not named"), fix));
+            files.push(Verdict::fail(
+                format!("{section}: certificate, key or CA is not named"),
+                fix,
+            ));
             continue;
         }
         lifetimes.extend(leaf(listener).map(|leaf| length(section, &leaf, false)));
-        lifetimes.extend(read(listener.tls.trust.ca()).iter().map(|ca| length(section, ca, true)));
+        lifetimes.extend(
+            read(listener.tls.trust.ca())
+                .iter()
+                .map(|ca| length(section, ca, true)),
+        );
         match ReloadableTls::load(listener.tls.clone(), &[]) {
             Ok(loaded) => {
                 lifetimes.extend(
-                    loaded.expiries().iter().map(|expiry| ends(section, expiry, time::now_secs().cast_signed())),
+                    loaded
+                        .expiries()
+                        .iter()
+                        .map(|expiry| ends(section, expiry, time::now_secs().cast_signed())),
                 );
                 let certificate = loaded.certificate();
                 let fix = "replace the certificate";
                 let unusable = usage_flaws(&certificate, listener.section == ListenerName::Peer);
-                files.extend(unusable.iter().map(|flaw| Verdict::fail(format!("{section}: {flaw}"), fix)));
-                files.extend(certificate.flaws.iter().map(|flaw| Verdict::warn(format!("{section}: {flaw}"), fix)));
-                files.push(Verdict::pass(format!("{section}: key and certificate fit, CAs and lists can be used")));
+                files.extend(
+                    unusable
+                        .iter()
+                        .map(|flaw| Verdict::fail(format!("{section}: {flaw}"), fix)),
+                );
+                files.extend(
+                    certificate
+                        .flaws
+                        .iter()
+                        .map(|flaw| Verdict::warn(format!("{section}: {flaw}"), fix)),
+                );
+                files.push(Verdict::pass(format!(
+                    "{section}: key and certificate fit, CAs and lists can be used"
+                )));
             }
             Err(error) => {
                 files.push(Verdict::fail(
@@ -118,17 +179,29 @@ pub fn files_and_lifetimes(config: &Config) -> (Verdict, Verdict) {
             }
         }
     }
-    (Verdict::all(files), Verdict::worst(lifetimes, "none ends soon, none is valid for too long"))
+    (
+        Verdict::all(files),
+        Verdict::worst(lifetimes, "none ends soon, none is valid for too long"),
+    )
 }
 
 /// Whether the certificates name the hosts that the node advertises, and the node itself.
 pub fn names(config: &Config) -> Verdict {
     let mut verdicts = Vec::new();
-    if let Some((url, certificate)) = config.api.advertise_url.as_ref().zip(leaf(&config.api.listener)) {
+    if let Some((url, certificate)) = config
+        .api
+        .advertise_url
+        .as_ref()
+        .zip(leaf(&config.api.listener))
+    {
         verdicts.push(host("api.advertise-url", host_of(url), &certificate));
     }
     if let Some(certificate) = leaf(&config.peer.listener) {
-        verdicts.push(host("peer.advertise", host_of(&config.peer.advertise), &certificate));
+        verdicts.push(host(
+            "peer.advertise",
+            host_of(&config.peer.advertise),
+            &certificate,
+        ));
         verdicts.push(if certificate.name == config.node.name {
             Verdict::pass("peer.tls.cert has the node's name")
         } else {
@@ -141,21 +214,30 @@ pub fn names(config: &Config) -> Verdict {
             )
         });
     }
-    if verdicts.is_empty() { Verdict::skip("no certificate in PEM to look at") } else { Verdict::all(verdicts) }
+    if verdicts.is_empty() {
+        Verdict::skip("no certificate in PEM to look at")
+    } else {
+        Verdict::all(verdicts)
+    }
 }
 
 fn host(key: &str, host: &str, certificate: &CertificateInfo) -> Verdict {
     if certificate.is_for(host) {
         return Verdict::pass(format!("{key}: the certificate names {host}"));
     }
-    let names = if certificate.hosts.is_empty() { "nobody".to_owned() } else { certificate.hosts.join(", ") };
+    let names = if certificate.hosts.is_empty() {
+        "nobody".to_owned()
+    } else {
+        certificate.hosts.join(", ")
+    };
     Verdict::fail(
         format!("{key} says {host}, but the certificate is issued for {names}"),
         format!("a certificate with {host} among its alternative names"),
     )
 }
 
-/// Whether clients and nodes have different CAs, and the API and the peer listener different certificates.
+/// Whether clients and nodes have different CAs, and the API and the peer listener different
+/// certificates.
 pub fn separate_cas(config: &Config) -> Verdict {
     let clients = read(config.api.listener.tls.trust.ca());
     let peers = read(config.peer.listener.tls.trust.ca());
@@ -164,16 +246,23 @@ pub fn separate_cas(config: &Config) -> Verdict {
     }
     let shared_ca = clients.iter().find(|ca| peers.contains(ca)).map(|ca| {
         Verdict::warn(
-            format!("{} issues clients and nodes: a client's certificate gets through a peer handshake", ca.name),
+            format!(
+                "{} issues clients and nodes: a client's certificate gets through a peer handshake",
+                ca.name
+            ),
             "a CA for peer.tls.ca that signs nobody but nodes",
         )
     });
-    let shared_leaf =
-        leaf(&config.api.listener).filter(|api| Some(api) == leaf(&config.peer.listener).as_ref()).map(|_| {
+    let shared_leaf = leaf(&config.api.listener)
+        .filter(|api| Some(api) == leaf(&config.peer.listener).as_ref())
+        .map(|_| {
             let reason = "api and peer show the same certificate: one stolen key serves for both";
             Verdict::warn(reason, "a separate certificate and key for each listener")
         });
-    Verdict::worst(shared_ca.into_iter().chain(shared_leaf), "clients and peers have separate CAs")
+    Verdict::worst(
+        shared_ca.into_iter().chain(shared_leaf),
+        "clients and peers have separate CAs",
+    )
 }
 
 /// Whether administrators have a CA of their own.
@@ -187,8 +276,14 @@ pub fn admin_ca(config: &Config) -> Verdict {
         );
     }
     let clients = read(tls.trust.ca());
-    if read(tls.admin_ca.as_ref()).iter().any(|ca| clients.contains(ca)) {
-        return Verdict::warn("api.tls.admin-ca and api.tls.client-ca share a CA: it keeps nobody apart", fix);
+    if read(tls.admin_ca.as_ref())
+        .iter()
+        .any(|ca| clients.contains(ca))
+    {
+        return Verdict::warn(
+            "api.tls.admin-ca and api.tls.client-ca share a CA: it keeps nobody apart",
+            fix,
+        );
     }
     Verdict::pass("a certificate of the clients' CA cannot administer")
 }
@@ -214,25 +309,47 @@ fn missing_lists(Listener { section, tls, .. }: &Listener) -> Vec<Verdict> {
         return Vec::new();
     }
     // `files_and_lifetimes` reports files that do not load.
-    let Ok(loaded) = ReloadableTls::load(tls.clone(), &[]) else { return Vec::new() };
+    let Ok(loaded) = ReloadableTls::load(tls.clone(), &[]) else {
+        return Vec::new();
+    };
 
     let is_issued_like_callers = match (&tls.identity, tls.trust.ca()) {
-        (ServerIdentity::Pem { cert, .. }, Some(ca)) => verify_chain(cert, ca, Side::Server).is_ok(),
+        (ServerIdentity::Pem { cert, .. }, Some(ca)) => {
+            verify_chain(cert, ca, Side::Server).is_ok()
+        }
         _ => false,
     };
     judge_lists(section.as_str(), &loaded.expiries(), is_issued_like_callers)
 }
 
-/// Intermediate CAs are in no bundle. Those of the listener's own chain are the best guess at those of its callers.
+/// Intermediate CAs are in no bundle. Those of the listener's own chain are the best guess at those
+/// of its callers.
 fn judge_lists(section: &str, loaded: &[Expiry], is_issued_like_callers: bool) -> Vec<Verdict> {
-    let subjects = |kind| loaded.iter().filter(move |item| item.what == kind).map(|item| &item.subject);
+    let subjects = |kind| {
+        loaded
+            .iter()
+            .filter(move |item| item.what == kind)
+            .map(|item| &item.subject)
+    };
     let has_no_list = |ca: &&String| !subjects(ExpiryKind::Crl).any(|issuer| issuer == *ca);
-    let reason = |ca| format!("{section}: {ca} has no revocation list, so every certificate below it is refused");
+    let reason = |ca| {
+        format!("{section}: {ca} has no revocation list, so every certificate below it is refused")
+    };
     let fix = format!("{section}.tls.crl: add the list of that CA");
 
-    let trusted = subjects(ExpiryKind::Ca).filter(has_no_list).map(|ca| Verdict::fail(reason(ca), &fix));
-    let intermediates = subjects(ExpiryKind::Certificate).skip(1).filter(|_| is_issued_like_callers);
-    trusted.chain(intermediates.filter(has_no_list).map(|ca| Verdict::warn(reason(ca), &fix))).collect()
+    let trusted = subjects(ExpiryKind::Ca)
+        .filter(has_no_list)
+        .map(|ca| Verdict::fail(reason(ca), &fix));
+    let intermediates = subjects(ExpiryKind::Certificate)
+        .skip(1)
+        .filter(|_| is_issued_like_callers);
+    trusted
+        .chain(
+            intermediates
+                .filter(has_no_list)
+                .map(|ca| Verdict::warn(reason(ca), &fix)),
+        )
+        .collect()
 }
 
 #[cfg(test)]
@@ -244,13 +361,31 @@ mod tests {
 
     #[test]
     fn a_root_and_an_issuing_ca_each_need_a_list() {
-        let chain = [(ExpiryKind::Certificate, "node"), (ExpiryKind::Certificate, "issuing"), (ExpiryKind::Ca, "root")];
-        for (lists, expected) in [(&["issuing"][..], &[Fail][..]), (&["root"], &[Warn]), (&["root", "issuing"], &[])] {
-            let loaded = chain.into_iter().chain(lists.iter().map(|issuer| (ExpiryKind::Crl, *issuer)));
-            let loaded: Vec<_> =
-                loaded.map(|(what, subject)| Expiry { what, subject: subject.into(), unix: NOW }).collect();
+        let chain = [
+            (ExpiryKind::Certificate, "node"),
+            (ExpiryKind::Certificate, "issuing"),
+            (ExpiryKind::Ca, "root"),
+        ];
+        for (lists, expected) in [
+            (&["issuing"][..], &[Fail][..]),
+            (&["root"], &[Warn]),
+            (&["root", "issuing"], &[]),
+        ] {
+            let loaded = chain
+                .into_iter()
+                .chain(lists.iter().map(|issuer| (ExpiryKind::Crl, *issuer)));
+            let loaded: Vec<_> = loaded
+                .map(|(what, subject)| Expiry {
+                    what,
+                    subject: subject.into(),
+                    unix: NOW,
+                })
+                .collect();
 
-            let statuses: Vec<_> = judge_lists("api", &loaded, true).iter().map(|verdict| verdict.status).collect();
+            let statuses: Vec<_> = judge_lists("api", &loaded, true)
+                .iter()
+                .map(|verdict| verdict.status)
+                .collect();
             assert_eq!(statuses, expected, "{lists:?}");
         }
     }
@@ -268,22 +403,42 @@ mod tests {
             (ExpiryKind::Crl, 0, Fail),
             (ExpiryKind::Crl, 2, Pass),
         ] {
-            let expiry = Expiry { what, subject: "CN=x".into(), unix: NOW + days * DAY };
+            let expiry = Expiry {
+                what,
+                subject: "CN=x".into(),
+                unix: NOW + days * DAY,
+            };
             assert_eq!(ends("api", &expiry, NOW).status, status, "{what:?} {days}");
         }
         for (seconds, status) in [(DAY / 2, Pass), (60, Warn)] {
-            let daily = Expiry { what: ExpiryKind::Crl, subject: "CN=x".into(), unix: NOW + seconds };
+            let daily = Expiry {
+                what: ExpiryKind::Crl,
+                subject: "CN=x".into(),
+                unix: NOW + seconds,
+            };
             assert_eq!(ends("api", &daily, NOW).status, status, "{seconds}");
         }
     }
 
     #[test]
     fn lifetimes() {
-        for (days, is_ca, status) in
-            [(90, false, Pass), (398, false, Pass), (399, false, Warn), (3650, true, Pass), (10_950, true, Warn)]
-        {
-            let certificate = CertificateInfo { not_before: NOW, not_after: NOW + days * DAY, ..Default::default() };
-            assert_eq!(length("api", &certificate, is_ca).status, status, "{days} {is_ca}");
+        for (days, is_ca, status) in [
+            (90, false, Pass),
+            (398, false, Pass),
+            (399, false, Warn),
+            (3650, true, Pass),
+            (10_950, true, Warn),
+        ] {
+            let certificate = CertificateInfo {
+                not_before: NOW,
+                not_after: NOW + days * DAY,
+                ..Default::default()
+            };
+            assert_eq!(
+                length("api", &certificate, is_ca).status,
+                status,
+                "{days} {is_ca}"
+            );
         }
     }
 }

@@ -16,13 +16,18 @@ const CLOCK_WARN_S: f64 = 1.0;
 
 /// Whether all endpoints lead to one cluster: two that hold the same keys would both sign.
 pub fn one(endpoints: &[Endpoint]) -> Verdict {
-    let ids: Vec<String> =
-        endpoints.iter().filter_map(|endpoint| Some(format!("{} {}", endpoint.url, endpoint.ids()?))).collect();
+    let ids: Vec<String> = endpoints
+        .iter()
+        .filter_map(|endpoint| Some(format!("{} {}", endpoint.url, endpoint.ids()?)))
+        .collect();
     match (admin::are_one_cluster(endpoints), ids.first()) {
         (_, None) => Verdict::skip("no endpoint says its cluster"),
         (true, Some(first)) => Verdict::pass(format!("{} endpoint(s): {first}", ids.len())),
         (false, Some(_)) => Verdict::fail(
-            format!("the endpoints belong to different clusters: {}", ids.join("; ")),
+            format!(
+                "the endpoints belong to different clusters: {}",
+                ids.join("; ")
+            ),
             "stop all clusters but one: each of them may sign; empty their disks and let their nodes join it",
         ),
     }
@@ -40,7 +45,9 @@ pub fn size(voters: usize, answering: usize) -> Verdict {
             "three nodes on three machines; until then never start it on a restored disk, use `consigner cluster restore`",
         ),
         _ if answering < quorum => Verdict::fail(
-            format!("{answering} of {voters} nodes answer; {quorum} are needed to sign what can be slashed"),
+            format!(
+                "{answering} of {voters} nodes answer; {quorum} are needed to sign what can be slashed"
+            ),
             "bring the others back",
         ),
         _ if answering < voters => Verdict::warn(
@@ -48,7 +55,10 @@ pub fn size(voters: usize, answering: usize) -> Verdict {
             "bring the others back",
         ),
         even if even % 2 == 0 => Verdict::warn(
-            format!("{even} nodes bear no more failures than {}, but need one more for a quorum", even - 1),
+            format!(
+                "{even} nodes bear no more failures than {}, but need one more for a quorum",
+                even - 1
+            ),
             "an odd number of nodes",
         ),
         odd => Verdict::pass(format!("{odd} nodes, quorum {quorum}; {spare} may fail")),
@@ -60,19 +70,29 @@ pub fn ready(nodes: &[MemberStatus]) -> Verdict {
     let look = |node: &MemberStatus| match &node.status {
         Some(status) if status.ready && status.description.not_ready.is_none() => Verdict::pass(""),
         Some(status) => {
-            let why = status.not_ready.as_deref().or(status.description.not_ready.as_deref());
+            let why = status
+                .not_ready
+                .as_deref()
+                .or(status.description.not_ready.as_deref());
             let why = why.unwrap_or("no reason given");
-            Verdict::fail(format!("node {} is not ready: {why}", node.id), "see its log")
+            Verdict::fail(
+                format!("node {} is not ready: {why}", node.id),
+                "see its log",
+            )
         }
         None => {
             let why = node.error.as_deref().unwrap_or("no answer");
-            Verdict::fail(format!("node {} does not answer the others: {why}", node.id), "see its log")
+            Verdict::fail(
+                format!("node {} does not answer the others: {why}", node.id),
+                "see its log",
+            )
         }
     };
     Verdict::worst(nodes.iter().map(look), "all are ready")
 }
 
-/// Whether all nodes report the same value: old and new rules in one cluster could decide differently.
+/// Whether all nodes report the same value: old and new rules in one cluster could decide
+/// differently.
 pub fn equal(what: &str, by_node: &BTreeMap<String, String>, fix: &str) -> Verdict {
     let values: BTreeSet<&String> = by_node.values().collect();
     match (values.len(), values.first()) {
@@ -80,7 +100,10 @@ pub fn equal(what: &str, by_node: &BTreeMap<String, String>, fix: &str) -> Verdi
         (1, Some(value)) if by_node.len() > 1 => Verdict::pass(format!("{what} {value} on all")),
         (1, Some(value)) => Verdict::pass(format!("{what} {value}")),
         _ => {
-            let each: Vec<String> = by_node.iter().map(|(node, value)| format!("{node} {value}")).collect();
+            let each: Vec<String> = by_node
+                .iter()
+                .map(|(node, value)| format!("{node} {value}"))
+                .collect();
             Verdict::fail(format!("{what} differs: {}", each.join(", ")), fix)
         }
     }
@@ -91,36 +114,63 @@ pub fn state(nodes: &[MemberStatus]) -> Verdict {
     let mut digests: BTreeMap<u64, BTreeMap<u64, &str>> = BTreeMap::new();
     for status in nodes.iter().filter_map(|node| node.status.as_ref()) {
         if let Some(index) = status.applied_index {
-            digests.entry(index).or_default().insert(status.id, &status.digest);
+            digests
+                .entry(index)
+                .or_default()
+                .insert(status.id, &status.digest);
         }
     }
-    let compared: Vec<_> = digests.iter().filter(|(_, nodes)| nodes.len() > 1).collect();
-    let differ = compared.iter().find(|(_, nodes)| nodes.values().collect::<BTreeSet<_>>().len() > 1);
+    let compared: Vec<_> = digests
+        .iter()
+        .filter(|(_, nodes)| nodes.len() > 1)
+        .collect();
+    let differ = compared
+        .iter()
+        .find(|(_, nodes)| nodes.values().collect::<BTreeSet<_>>().len() > 1);
     if let Some((index, nodes)) = differ {
-        let each: Vec<String> = nodes.iter().map(|(node, digest)| format!("node {node} {digest:.10}")).collect();
+        let each: Vec<String> = nodes
+            .iter()
+            .map(|(node, digest)| format!("node {node} {digest:.10}"))
+            .collect();
         let reason = format!("nodes differ at log index {index}: {}", each.join(", "));
-        return Verdict::fail(reason, "stop the node that differs from the majority, and report it");
+        return Verdict::fail(
+            reason,
+            "stop the node that differs from the majority, and report it",
+        );
     }
     match compared.last() {
-        Some((index, nodes)) => Verdict::pass(format!("{} nodes agree at log index {index}", nodes.len())),
+        Some((index, nodes)) => {
+            Verdict::pass(format!("{} nodes agree at log index {index}", nodes.len()))
+        }
         None => Verdict::skip("no two nodes stood at the same log index"),
     }
 }
 
 /// Whether the ceiling and the gap rule protect the cluster, whichever of these nodes leads.
 pub fn clock_protection(nodes: impl IntoIterator<Item = TimeStatus>) -> Verdict {
-    const RISK: &str = "a restored disk can sign twice, and one request from the future can silence a validator";
+    const RISK: &str =
+        "a restored disk can sign twice, and one request from the future can silence a validator";
     let judge = |node: TimeStatus| match node {
-        TimeStatus { floor_alert: Some(alert), .. } => Verdict::fail(alert, "`consigner cluster resume`"),
-        TimeStatus { is_enabled: false, .. } => Verdict::warn(
+        TimeStatus {
+            floor_alert: Some(alert),
+            ..
+        } => Verdict::fail(alert, "`consigner cluster resume`"),
+        TimeStatus {
+            is_enabled: false, ..
+        } => Verdict::warn(
             format!("turned off: {RISK}"),
             "in production, remove cluster.clock-protection and keys.import.interop-count",
         ),
-        TimeStatus { has_genesis_time: false, .. } => Verdict::warn(
+        TimeStatus {
+            has_genesis_time: false,
+            ..
+        } => Verdict::warn(
             format!("the genesis time is not known, so there is no ceiling and no floor: {RISK}"),
             "set genesis-time (`curl BEACON-NODE/eth/v1/beacon/genesis`)",
         ),
-        TimeStatus { is_in_force: false, .. } => Verdict::warn(
+        TimeStatus {
+            is_in_force: false, ..
+        } => Verdict::warn(
             format!("not in force yet: {RISK}"),
             "upgrade every member, remove raft.rules-max, and synchronise the clocks",
         ),
@@ -132,12 +182,18 @@ pub fn clock_protection(nodes: impl IntoIterator<Item = TimeStatus>) -> Verdict 
     };
 
     let verdicts: Vec<Verdict> = nodes.into_iter().map(judge).collect();
-    if verdicts.is_empty() { Verdict::skip("no node reports it") } else { Verdict::worst(verdicts, "on") }
+    if verdicts.is_empty() {
+        Verdict::skip("no node reports it")
+    } else {
+        Verdict::worst(verdicts, "on")
+    }
 }
 
 /// As much of [`clock_protection`] as a configuration shows.
 pub fn configured_clock_protection(config: &Config) -> Verdict {
-    let Ok((network, _)) = network::load(&config.network) else { return Verdict::skip("the network cannot be loaded") };
+    let Ok((network, _)) = network::load(&config.network) else {
+        return Verdict::skip("the network cannot be loaded");
+    };
     let settings = network::time_settings(config, &network);
     clock_protection([TimeStatus {
         is_enabled: settings.is_enabled,
@@ -158,10 +214,13 @@ pub struct ClockOffset {
 }
 
 impl ClockOffset {
-    /// Computes the bounds from a `Date` header, which has whole seconds, and the times before the request and after
-    /// the response (all in seconds since 1970).
+    /// Computes the bounds from a `Date` header, which has whole seconds, and the times before the
+    /// request and after the response (all in seconds since 1970).
     pub fn seen(date: f64, asked: f64, answered: f64) -> Self {
-        Self { low: date - answered, high: date + 1.0 - asked }
+        Self {
+            low: date - answered,
+            high: date + 1.0 - asked,
+        }
     }
 }
 
@@ -170,15 +229,26 @@ pub fn clocks(offsets: &BTreeMap<String, ClockOffset>) -> Verdict {
     if offsets.is_empty() {
         return Verdict::skip("no node reported its time");
     }
-    let here = [("this machine".to_owned(), ClockOffset { low: 0.0, high: 0.0 })];
-    let all: Vec<(String, ClockOffset)> =
-        here.into_iter().chain(offsets.iter().map(|(node, offset)| (node.clone(), *offset))).collect();
+    let here = [(
+        "this machine".to_owned(),
+        ClockOffset {
+            low: 0.0,
+            high: 0.0,
+        },
+    )];
+    let all: Vec<(String, ClockOffset)> = here
+        .into_iter()
+        .chain(offsets.iter().map(|(node, offset)| (node.clone(), *offset)))
+        .collect();
     let mut worst = (0.0, String::new());
     for (one, a) in &all {
         for (other, b) in &all {
             let apart = a.low - b.high;
             if apart > worst.0 {
-                worst = (apart, format!("{one} is at least {apart:.1} s ahead of {other}"));
+                worst = (
+                    apart,
+                    format!("{one} is at least {apart:.1} s ahead of {other}"),
+                );
             }
         }
     }
@@ -202,7 +272,11 @@ mod tests {
     fn node(id: u64, applied: Option<u64>, digest: &str, not_ready: Option<&str>) -> MemberStatus {
         let status = NodeStatus {
             id,
-            member: Member { name: format!("node{id}"), peer_addr: "h:1".into(), ..Member::default() },
+            member: Member {
+                name: format!("node{id}"),
+                peer_addr: "h:1".into(),
+                ..Member::default()
+            },
             role: Role::Follower,
             term: 1,
             leader: Some(1),
@@ -225,7 +299,11 @@ mod tests {
             description: consigner_raft::Description::default(),
             rules_max: 1,
         };
-        MemberStatus { id, status: Some(status), error: None }
+        MemberStatus {
+            id,
+            status: Some(status),
+            error: None,
+        }
     }
 
     #[test]
@@ -241,31 +319,82 @@ mod tests {
             (5, 5, Pass),
             (7, 3, Fail),
         ] {
-            assert_eq!(size(voters, answering).status, status, "{answering} of {voters}");
+            assert_eq!(
+                size(voters, answering).status,
+                status,
+                "{answering} of {voters}"
+            );
         }
     }
 
     #[test]
     fn each_missing_protection_is_named() {
-        let on =
-            TimeStatus { is_enabled: true, has_genesis_time: true, is_in_force: true, pauses: true, floor_alert: None };
+        let on = TimeStatus {
+            is_enabled: true,
+            has_genesis_time: true,
+            is_in_force: true,
+            pauses: true,
+            floor_alert: None,
+        };
         for (node, status, reason) in [
             (on.clone(), Pass, "on"),
-            (TimeStatus { is_enabled: false, ..on.clone() }, Warn, "turned off"),
-            (TimeStatus { has_genesis_time: false, ..on.clone() }, Warn, "genesis time"),
-            (TimeStatus { is_in_force: false, ..on.clone() }, Warn, "not in force"),
-            (TimeStatus { pauses: false, ..on.clone() }, Warn, "over an hour"),
-            (TimeStatus { floor_alert: Some("blocked".into()), ..on.clone() }, Fail, "blocked"),
+            (
+                TimeStatus {
+                    is_enabled: false,
+                    ..on.clone()
+                },
+                Warn,
+                "turned off",
+            ),
+            (
+                TimeStatus {
+                    has_genesis_time: false,
+                    ..on.clone()
+                },
+                Warn,
+                "genesis time",
+            ),
+            (
+                TimeStatus {
+                    is_in_force: false,
+                    ..on.clone()
+                },
+                Warn,
+                "not in force",
+            ),
+            (
+                TimeStatus {
+                    pauses: false,
+                    ..on.clone()
+                },
+                Warn,
+                "over an hour",
+            ),
+            (
+                TimeStatus {
+                    floor_alert: Some("blocked".into()),
+                    ..on.clone()
+                },
+                Fail,
+                "blocked",
+            ),
         ] {
             let verdict = clock_protection([on.clone(), node]);
-            assert!(verdict.status == status && verdict.reason.contains(reason), "{}", verdict.reason);
+            assert!(
+                verdict.status == status && verdict.reason.contains(reason),
+                "{}",
+                verdict.reason
+            );
         }
     }
 
     #[test]
     fn clusters() {
-        let at =
-            |id: Option<&str>| Endpoint { url: "u".into(), cluster: id.map(Into::into), instance: id.map(Into::into) };
+        let at = |id: Option<&str>| Endpoint {
+            url: "u".into(),
+            cluster: id.map(Into::into),
+            instance: id.map(Into::into),
+        };
         for (endpoints, status) in [
             (vec![], Skip),
             (vec![at(None)], Skip),
@@ -278,11 +407,26 @@ mod tests {
 
     #[test]
     fn readiness() {
-        let silent = MemberStatus { id: 3, status: None, error: Some("refused".into()) };
+        let silent = MemberStatus {
+            id: 3,
+            status: None,
+            error: Some("refused".into()),
+        };
         for (nodes, status, said) in [
             (vec![node(1, None, "", None)], Pass, "all"),
-            (vec![node(1, None, "", None), node(2, None, "", Some("no leader"))], Fail, "no leader"),
-            (vec![silent], Fail, "node 3 does not answer the others: refused"),
+            (
+                vec![
+                    node(1, None, "", None),
+                    node(2, None, "", Some("no leader")),
+                ],
+                Fail,
+                "no leader",
+            ),
+            (
+                vec![silent],
+                Fail,
+                "node 3 does not answer the others: refused",
+            ),
         ] {
             let verdict = ready(&nodes);
             assert_eq!(verdict.status, status);
@@ -299,17 +443,37 @@ mod tests {
             (&[("node1", "0.1"), ("node2", "0.2")], Fail),
         ];
         for (by_node, status) in cases {
-            let by_node = by_node.iter().map(|(node, value)| ((*node).to_owned(), (*value).to_owned())).collect();
-            assert_eq!(equal("version", &by_node, "fix").status, status, "{by_node:?}");
+            let by_node = by_node
+                .iter()
+                .map(|(node, value)| ((*node).to_owned(), (*value).to_owned()))
+                .collect();
+            assert_eq!(
+                equal("version", &by_node, "fix").status,
+                status,
+                "{by_node:?}"
+            );
         }
     }
 
     #[test]
     fn states_are_compared_at_one_index_only() {
         for (nodes, status) in [
-            (vec![node(1, Some(5), "a", None), node(2, Some(5), "a", None)], Pass),
-            (vec![node(1, Some(5), "a", None), node(2, Some(6), "b", None)], Skip),
-            (vec![node(1, Some(5), "a", None), node(2, Some(5), "b", None), node(3, Some(6), "c", None)], Fail),
+            (
+                vec![node(1, Some(5), "a", None), node(2, Some(5), "a", None)],
+                Pass,
+            ),
+            (
+                vec![node(1, Some(5), "a", None), node(2, Some(6), "b", None)],
+                Skip,
+            ),
+            (
+                vec![
+                    node(1, Some(5), "a", None),
+                    node(2, Some(5), "b", None),
+                    node(3, Some(6), "c", None),
+                ],
+                Fail,
+            ),
         ] {
             assert_eq!(state(&nodes).status, status, "{nodes:?}");
         }
@@ -326,14 +490,22 @@ mod tests {
             (1005.0, 1000.2, 1000.3, Fail),
             (990.0, 1000.2, 1000.3, Fail),
         ] {
-            let offsets = BTreeMap::from([("node1".to_owned(), ClockOffset::seen(date, asked, answered))]);
+            let offsets =
+                BTreeMap::from([("node1".to_owned(), ClockOffset::seen(date, asked, answered))]);
             assert_eq!(clocks(&offsets).status, status, "{date} {asked} {answered}");
         }
         let apart = BTreeMap::from([
-            ("node1".to_owned(), ClockOffset::seen(1002.5, 1000.0, 1000.1)),
+            (
+                "node1".to_owned(),
+                ClockOffset::seen(1002.5, 1000.0, 1000.1),
+            ),
             ("node2".to_owned(), ClockOffset::seen(997.0, 1000.0, 1000.1)),
         ]);
-        assert!(clocks(&apart).reason.starts_with("node1 is at least 4."), "{}", clocks(&apart).reason);
+        assert!(
+            clocks(&apart).reason.starts_with("node1 is at least 4."),
+            "{}",
+            clocks(&apart).reason
+        );
         assert_eq!(clocks(&BTreeMap::new()).status, Skip);
     }
 }

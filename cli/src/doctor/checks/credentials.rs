@@ -4,7 +4,9 @@ use crate::doctor::report::Verdict;
 use crate::doctor::setup::NodeSetup;
 use consigner_base::error::one_line;
 use consigner_keys::remote::{ClientSecret, VaultAuth};
-use consigner_keys::source::{KeyConfigSource, Material, RemoteSecret, SourceError, VaultSecretAuth};
+use consigner_keys::source::{
+    KeyConfigSource, Material, RemoteSecret, SourceError, VaultSecretAuth,
+};
 use consigner_node::config::keys::{Form, KEYS};
 use consigner_node::config::{KeysConfig, Settings};
 use std::collections::BTreeMap;
@@ -16,41 +18,80 @@ pub fn logins(node: &NodeSetup) -> Verdict {
     let written = |key: &str| node.settings.text(key).unwrap_or_default();
     let vault = |section: &str, auth: &VaultAuth| {
         if let VaultAuth::Token { file: Some(_) } = auth {
-            let fix = format!("{section}.auth: approle, kubernetes or cert, whose logins expire and renew themselves");
+            let fix = format!(
+                "{section}.auth: approle, kubernetes or cert, whose logins expire and renew themselves"
+            );
             return Verdict::warn(format!("{section} has a token in a file"), fix);
         }
-        Verdict::pass(format!("{section} logs in by {}", written(&format!("{section}.auth"))))
+        Verdict::pass(format!(
+            "{section} logs in by {}",
+            written(&format!("{section}.auth"))
+        ))
     };
     let azure = |secret: Option<&ClientSecret>| {
         if let Some(ClientSecret::File(_)) = secret {
             let fix = "a managed or workload identity as auth-mode needs no secret on the disk";
             return Verdict::warn("keys.source.azure-vault has a client secret in a file", fix);
         }
-        Verdict::pass(format!("keys.source.azure-vault logs in by {}", written("keys.source.azure-vault.auth-mode")))
+        Verdict::pass(format!(
+            "keys.source.azure-vault logs in by {}",
+            written("keys.source.azure-vault.auth-mode")
+        ))
     };
     let services = [
-        sealer.vault_transit.as_ref().map(|transit| vault("keys.sealer.vault-transit", &transit.vault.auth)),
-        source.vault_kv.as_ref().map(|kv| vault("keys.source.vault-kv", &kv.vault.auth)),
-        sealer.aws_kms.as_ref().map(|kms| aws("keys.sealer.aws-kms", kms.aws.profile.as_deref())),
-        source.aws_secrets.as_ref().map(|secrets| aws("keys.source.aws-secrets", secrets.aws.profile.as_deref())),
-        source.azure_vault.as_ref().map(|source| azure(source.vault.client_secret.as_ref())),
-        source.gcp_secrets.as_ref().map(|_| Verdict::pass("keys.source.gcp-secrets uses the default credentials")),
+        sealer
+            .vault_transit
+            .as_ref()
+            .map(|transit| vault("keys.sealer.vault-transit", &transit.vault.auth)),
+        source
+            .vault_kv
+            .as_ref()
+            .map(|kv| vault("keys.source.vault-kv", &kv.vault.auth)),
+        sealer
+            .aws_kms
+            .as_ref()
+            .map(|kms| aws("keys.sealer.aws-kms", kms.aws.profile.as_deref())),
+        source
+            .aws_secrets
+            .as_ref()
+            .map(|secrets| aws("keys.source.aws-secrets", secrets.aws.profile.as_deref())),
+        source
+            .azure_vault
+            .as_ref()
+            .map(|source| azure(source.vault.client_secret.as_ref())),
+        source
+            .gcp_secrets
+            .as_ref()
+            .map(|_| Verdict::pass("keys.source.gcp-secrets uses the default credentials")),
         source.key_config.as_deref().map(literals),
     ];
     let mut verdicts: Vec<Verdict> = services.into_iter().flatten().collect();
     for key in KEYS.iter() {
-        verdicts.extend(node.settings.texts(key.path).iter().filter_map(|text| password_in_url(key.path, text)));
+        verdicts.extend(
+            node.settings
+                .texts(key.path)
+                .iter()
+                .filter_map(|text| password_in_url(key.path, text)),
+        );
     }
-    if verdicts.is_empty() { Verdict::pass("no vault, no cloud, no literal") } else { Verdict::all(verdicts) }
+    if verdicts.is_empty() {
+        Verdict::pass("no vault, no cloud, no literal")
+    } else {
+        Verdict::all(verdicts)
+    }
 }
 
 fn aws(section: &str, profile: Option<&str>) -> Verdict {
     match profile {
         Some(profile) => Verdict::warn(
-            format!("{section} uses the profile {profile} of the AWS files, which often hold long-lived keys"),
+            format!(
+                "{section} uses the profile {profile} of the AWS files, which often hold long-lived keys"
+            ),
             "leave profile out: an instance role, a task role or web identity needs no key on the disk",
         ),
-        None => Verdict::pass(format!("{section} uses the standard chain: environment or role")),
+        None => Verdict::pass(format!(
+            "{section} uses the standard chain: environment or role"
+        )),
     }
 }
 
@@ -59,13 +100,19 @@ fn password_in_url(key: &str, text: &str) -> Option<Verdict> {
     let user = authority.rsplit_once('@')?.0;
     // A database URL names its user.
     let is_secret = key != "archive.postgres.url" || user.contains(':');
-    let fix = format!("take it out of {key}: name a file, or leave it to the environment or a role");
+    let fix =
+        format!("take it out of {key}: name a file, or leave it to the environment or a role");
     is_secret.then(|| Verdict::fail(format!("{key} has a user or a password inside a URL"), fix))
 }
 
-/// Secrets written into key configuration files. They are read as a node reads them, and erased when dropped.
+/// Secrets written into key configuration files. They are read as a node reads them, and erased
+/// when dropped.
 fn literals(directory: &Path) -> Verdict {
-    let candidates = match (KeyConfigSource { directory: directory.to_owned() }).read() {
+    let candidates = match (KeyConfigSource {
+        directory: directory.to_owned(),
+    })
+    .read()
+    {
         Ok(candidates) => candidates,
         Err(SourceError::NoKeystores { .. }) => Vec::new(),
         Err(error) => return Verdict::skip(one_line(&error)),
@@ -73,25 +120,46 @@ fn literals(directory: &Path) -> Verdict {
     let mut counts = BTreeMap::<_, usize>::new();
     for candidate in &candidates {
         let what_and_fix = match &candidate.material {
-            Material::Raw(_) => ("a private key in the clear", "type: file-keystore, or import once and delete"),
-            Material::Remote(RemoteSecret::Vault(spec)) if matches!(spec.auth, VaultSecretAuth::Token(_)) => {
-                ("a Vault token", "authMethod: KUBERNETES, or keys.source.vault-kv")
+            Material::Raw(_) => (
+                "a private key in the clear",
+                "type: file-keystore, or import once and delete",
+            ),
+            Material::Remote(RemoteSecret::Vault(spec))
+                if matches!(spec.auth, VaultSecretAuth::Token(_)) =>
+            {
+                (
+                    "a Vault token",
+                    "authMethod: KUBERNETES, or keys.source.vault-kv",
+                )
             }
             Material::Remote(RemoteSecret::Aws(spec)) if spec.credentials.is_some() => {
                 ("an AWS secret key", "authenticationMode: ENVIRONMENT")
             }
-            Material::Remote(RemoteSecret::Azure(vault, _)) if vault.client_secret.is_some() => {
-                ("an Azure client secret", "a managed identity, or keys.source.azure-vault")
-            }
-            Material::Remote(_) | Material::Keystore { .. } | Material::Wallet { .. } | Material::Failed(_) => continue,
+            Material::Remote(RemoteSecret::Azure(vault, _)) if vault.client_secret.is_some() => (
+                "an Azure client secret",
+                "a managed identity, or keys.source.azure-vault",
+            ),
+            Material::Remote(_)
+            | Material::Keystore { .. }
+            | Material::Wallet { .. }
+            | Material::Failed(_) => continue,
         };
         *counts.entry(what_and_fix).or_default() += 1;
     }
-    let fail = |((what, fix), count)| Verdict::fail(format!("{count} key configuration document(s) with {what}"), fix);
-    Verdict::worst(counts.into_iter().map(fail), "no key configuration file holds a secret")
+    let fail = |((what, fix), count)| {
+        Verdict::fail(
+            format!("{count} key configuration document(s) with {what}"),
+            fix,
+        )
+    };
+    Verdict::worst(
+        counts.into_iter().map(fail),
+        "no key configuration file holds a secret",
+    )
 }
 
-/// Whether every service is reached over TLS. The configuration accepts `http://` for loopback only.
+/// Whether every service is reached over TLS. The configuration accepts `http://` for loopback
+/// only.
 pub fn services(settings: &Settings) -> Verdict {
     let plain = KEYS.iter().filter(|key| matches!(key.form, Form::Url | Form::Link)).filter_map(|key| {
         let address = settings.text(key.path).filter(|address| !address.starts_with("https://"))?;

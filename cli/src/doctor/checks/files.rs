@@ -1,4 +1,5 @@
-//! Permissions and owners of the configuration, the secrets, the key sources and the data directory.
+//! Permissions and owners of the configuration, the secrets, the key sources and the data
+//! directory.
 
 use crate::doctor::report::Verdict;
 use crate::doctor::setup::NodeSetup;
@@ -26,41 +27,67 @@ const DEPTH_MAX: usize = 4;
 fn node_user(node: &NodeSetup) -> FileUser {
     match node.data_dir().and_then(|dir| dir.metadata().ok()) {
         Some(dir) if node.user.found_by.is_none() && dir.uid() != node.user.reader.uid => {
-            FileUser { uid: dir.uid(), groups: vec![dir.gid()] }
+            FileUser {
+                uid: dir.uid(),
+                groups: vec![dir.gid()],
+            }
         }
         Some(_) | None => node.user.reader.clone(),
     }
 }
 
-/// Judges a file that is there and that the node's user can read. `judge` also gets "WHAT: PATH has mode MODE".
-fn inspect(node: &NodeSetup, what: &str, path: &Path, judge: impl FnOnce(&Metadata, String) -> Verdict) -> Verdict {
+/// Judges a file that is there and that the node's user can read. `judge` also gets "WHAT: PATH has
+/// mode MODE".
+fn inspect(
+    node: &NodeSetup,
+    what: &str,
+    path: &Path,
+    judge: impl FnOnce(&Metadata, String) -> Verdict,
+) -> Verdict {
     let named = format!("{what}: {}", path.display());
     match (path.metadata(), node.user.obstacle(path, user::READ)) {
-        (Err(error), _) if error.kind() == ErrorKind::PermissionDenied => {
-            Verdict::skip(format!("{named} cannot be looked at: {error} (run doctor as the node's user)"))
-        }
-        (Err(error), _) => Verdict::fail(format!("{named} cannot be looked at: {error}"), "name a file that is there"),
-        (Ok(_), Some(why)) => Verdict::fail(format!("{named} cannot be read {why}"), "let the node's user read it"),
-        (Ok(metadata), None) => judge(&metadata, format!("{named} has mode {:03o}", metadata.mode() & 0o777)),
+        (Err(error), _) if error.kind() == ErrorKind::PermissionDenied => Verdict::skip(format!(
+            "{named} cannot be looked at: {error} (run doctor as the node's user)"
+        )),
+        (Err(error), _) => Verdict::fail(
+            format!("{named} cannot be looked at: {error}"),
+            "name a file that is there",
+        ),
+        (Ok(_), Some(why)) => Verdict::fail(
+            format!("{named} cannot be read {why}"),
+            "let the node's user read it",
+        ),
+        (Ok(metadata), None) => judge(
+            &metadata,
+            format!("{named} has mode {:03o}", metadata.mode() & 0o777),
+        ),
     }
 }
 
 /// Judges a secret by the rule that applies at startup, see [`FileUser::loose_mode`].
 fn secret(node: &NodeSetup, what: &str, path: &Path, reader: &FileUser) -> Verdict {
-    inspect(node, what, path, |metadata, mode| match reader.loose_mode(path, metadata) {
-        Some(_) => {
-            Verdict::fail(format!("{mode}; others can read or change it"), format!("chmod 600 {}", path.display()))
+    inspect(node, what, path, |metadata, mode| {
+        match reader.loose_mode(path, metadata) {
+            Some(_) => Verdict::fail(
+                format!("{mode}; others can read or change it"),
+                format!("chmod 600 {}", path.display()),
+            ),
+            None => Verdict::pass(mode),
         }
-        None => Verdict::pass(mode),
     })
 }
 
 /// Whether others can change the configuration file.
 pub fn configuration(node: &NodeSetup) -> Verdict {
     let path = &node.settings.file;
-    inspect(node, "configuration", path, |metadata, mode| match metadata.mode() & FOREIGN_WRITE_BITS {
-        0 => Verdict::pass("others cannot change it"),
-        _ => Verdict::fail(format!("{mode}; others can change it"), format!("chmod go-w {}", path.display())),
+    inspect(node, "configuration", path, |metadata, mode| {
+        match metadata.mode() & FOREIGN_WRITE_BITS {
+            0 => Verdict::pass("others cannot change it"),
+            _ => Verdict::fail(
+                format!("{mode}; others can change it"),
+                format!("chmod go-w {}", path.display()),
+            ),
+        }
     })
 }
 
@@ -68,32 +95,49 @@ pub fn configuration(node: &NodeSetup) -> Verdict {
 pub fn secrets(node: &NodeSetup) -> Verdict {
     let reader = node_user(node);
     let files = node.secrets();
-    let verdicts = files.iter().map(|file| secret(node, &file.key, &file.path, &reader));
+    let verdicts = files
+        .iter()
+        .map(|file| secret(node, &file.key, &file.path, &reader));
     Verdict::worst(verdicts, format!("{} file(s), all private", files.len()))
 }
 
 /// Keystores, their passwords and key configuration files.
 pub fn sources(node: &NodeSetup, sources: &SourceFiles) -> Verdict {
     let reader = node_user(node);
-    let verdicts = sources.files.iter().map(|path| secret(node, "key source", path, &reader));
+    let verdicts = sources
+        .files
+        .iter()
+        .map(|path| secret(node, "key source", path, &reader));
     let good = match sources.files.len() {
         0 => "no key source in files".to_owned(),
         count => format!("{count} file(s), all private"),
     };
-    Verdict::worst(verdicts.chain(sources.unread.iter().map(Verdict::skip)), good)
+    Verdict::worst(
+        verdicts.chain(sources.unread.iter().map(Verdict::skip)),
+        good,
+    )
 }
 
 /// Whether other users can read or change the data directory.
 pub fn data_dir(node: &NodeSetup) -> Verdict {
-    let Some(dir) = node.data_dir() else { return Verdict::skip("node.data-dir is not set") };
+    let Some(dir) = node.data_dir() else {
+        return Verdict::skip("node.data-dir is not set");
+    };
     if !dir.exists() {
         return Verdict::skip(format!("{} is not there yet", dir.display()));
     }
     let fix = format!("chmod 700 {}", dir.display());
-    inspect(node, "node.data-dir", dir, |metadata, mode| match metadata.mode() & FOREIGN_MODE_BITS {
-        0 => Verdict::pass(mode),
-        bits if bits & FOREIGN_WRITE_BITS != 0 => Verdict::fail(format!("{mode}; others can replace files in it"), fix),
-        _ => Verdict::warn(format!("{mode}; others may be able to read histories, public keys and addresses"), fix),
+    inspect(node, "node.data-dir", dir, |metadata, mode| {
+        match metadata.mode() & FOREIGN_MODE_BITS {
+            0 => Verdict::pass(mode),
+            bits if bits & FOREIGN_WRITE_BITS != 0 => {
+                Verdict::fail(format!("{mode}; others can replace files in it"), fix)
+            }
+            _ => Verdict::warn(
+                format!("{mode}; others may be able to read histories, public keys and addresses"),
+                fix,
+            ),
+        }
     })
 }
 
@@ -102,12 +146,24 @@ pub fn owners(node: &NodeSetup, sources: &SourceFiles) -> Verdict {
     let uid = node_user(node).uid;
     let secrets = node.secrets();
     let mut paths: Vec<&Path> = secrets.iter().map(|file| file.path.as_path()).collect();
-    paths.extend(sources.files.iter().map(PathBuf::as_path).chain(node.data_dir()).chain([&*node.settings.file]));
+    paths.extend(
+        sources
+            .files
+            .iter()
+            .map(PathBuf::as_path)
+            .chain(node.data_dir())
+            .chain([&*node.settings.file]),
+    );
     let foreign = paths.into_iter().filter_map(|path| {
         let owner = Some(path.metadata().ok()?.uid()).filter(|owner| ![0, uid].contains(owner))?;
         let path = path.display();
-        let reason = format!("{path} belongs to user {owner}, the node runs as {uid}: that user can replace it");
-        Some(Verdict::fail(reason, format!("chown root or {uid}: {path}")))
+        let reason = format!(
+            "{path} belongs to user {owner}, the node runs as {uid}: that user can replace it"
+        );
+        Some(Verdict::fail(
+            reason,
+            format!("chown root or {uid}: {path}"),
+        ))
     });
     Verdict::worst(foreign, format!("all belong to root or to user {uid}"))
 }
@@ -127,7 +183,10 @@ impl SourceFiles {
         let mut found = Self::default();
         if let Some(directory) = &source.key_config {
             found.add(directory, 0, &|path| {
-                matches!(path.extension().and_then(OsStr::to_str), Some("yaml" | "yml" | "json" | "txt" | "password"))
+                matches!(
+                    path.extension().and_then(OsStr::to_str),
+                    Some("yaml" | "yml" | "json" | "txt" | "password")
+                )
             });
         }
         if let Some(keystores) = &source.keystores {
@@ -146,10 +205,16 @@ impl SourceFiles {
         }
         let entries = match std::fs::read_dir(path) {
             Ok(entries) => entries,
-            Err(error) => return self.unread.push(format!("{} cannot be listed: {error}", path.display())),
+            Err(error) => {
+                return self
+                    .unread
+                    .push(format!("{} cannot be listed: {error}", path.display()));
+            }
         };
         for entry in entries.flatten().map(|entry| entry.path()) {
-            let hidden = entry.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
+            let hidden = entry
+                .file_name()
+                .is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
             if hidden || self.files.len() >= FILES_MAX {
                 continue;
             }

@@ -8,7 +8,8 @@ use consigner_node::config::Config;
 use consigner_node::config::keyholder::{KeyholderAddress, Measurements};
 use consigner_node::config::sealer::SealerKind;
 
-const IN_THE_NODE: &str = "keys are decrypted in the memory of the node; keys.keyholder.address moves them out";
+const IN_THE_NODE: &str =
+    "keys are decrypted in the memory of the node; keys.keyholder.address moves them out";
 const HOST_HAS_KEY: &str =
     "its host has the key file or passphrase, so root there can open the keys without the enclave";
 const TAKE_KEY_AWAY: &str =
@@ -35,72 +36,136 @@ pub fn configured(config: &Config, named: &Measurements) -> Verdict {
         (Some(keyholder), Some(accepted)) => (keyholder, accepted),
         _ if is_expected => {
             let fix = "set keys.keyholder.address, and keys.keyholder.pcr0 or keys.keyholder.pcr8";
-            return Verdict::fail("an enclave is expected, but the configuration asks for none", fix);
+            return Verdict::fail(
+                "an enclave is expected, but the configuration asks for none",
+                fix,
+            );
         }
         (None, _) => return Verdict::skip(IN_THE_NODE),
         (Some(keyholder), None) if keyholder.address == KeyholderAddress::Child => {
             return Verdict::pass("the keys are in a sandboxed child process");
         }
-        (Some(keyholder), None) => return Verdict::pass(format!("the keys are in a process at {}", keyholder.address)),
+        (Some(keyholder), None) => {
+            return Verdict::pass(format!(
+                "the keys are in a process at {}",
+                keyholder.address
+            ));
+        }
     };
     let mut verdicts = Vec::new();
-    let takes_other_image = accepted.pcr0.is_empty() || accepted.pcr0.iter().any(|pcr0| !named.pcr0.contains(pcr0));
-    if (!named.pcr0.is_empty() && takes_other_image) || named.pcr8.is_some_and(|pcr8| accepted.pcr8 != Some(pcr8)) {
-        let fix = "make keys.keyholder.pcr0 and keys.keyholder.pcr8 say the same as --pcr0 and --pcr8";
-        verdicts.push(Verdict::fail("the configuration accepts other enclaves than those that are named", fix));
+    let takes_other_image =
+        accepted.pcr0.is_empty() || accepted.pcr0.iter().any(|pcr0| !named.pcr0.contains(pcr0));
+    if (!named.pcr0.is_empty() && takes_other_image)
+        || named.pcr8.is_some_and(|pcr8| accepted.pcr8 != Some(pcr8))
+    {
+        let fix =
+            "make keys.keyholder.pcr0 and keys.keyholder.pcr8 say the same as --pcr0 and --pcr8";
+        verdicts.push(Verdict::fail(
+            "the configuration accepts other enclaves than those that are named",
+            fix,
+        ));
     }
     if config.keys.sealer.local.is_some() {
         verdicts.push(Verdict::warn(HOST_HAS_KEY, TAKE_KEY_AWAY));
     }
     if config.keys.sealer.in_use == SealerKind::VaultTransit {
         let why = "Vault gives the data keys to the node, so root there can open the keys without the enclave";
-        verdicts.push(Verdict::warn(why, "use aws-kms, or a key file that only `consigner keyholder unlock` reads"));
+        verdicts.push(Verdict::warn(
+            why,
+            "use aws-kms, or a key file that only `consigner keyholder unlock` reads",
+        ));
     }
     Verdict::worst(
         verdicts,
-        format!("the keys are in an enclave at {}, whose measurements are named", keyholder.address),
+        format!(
+            "the keys are in an enclave at {}, whose measurements are named",
+            keyholder.address
+        ),
     )
 }
 
 /// The keyholder of a running node, by a document that was made for this run.
 pub fn running(trust: &Trust, shown: &Shown) -> Verdict {
-    let status = shown.report.as_ref().and_then(|report| report.status.as_ref());
+    let status = shown
+        .report
+        .as_ref()
+        .and_then(|report| report.status.as_ref());
     let mut weaknesses = Vec::new();
     let (form, is_enclave) = match trust.judge(shown) {
         Ok(Accepted::Node) => return Verdict::skip(IN_THE_NODE),
         Ok(Accepted::Process(_)) => ("a process, not attested".to_owned(), false),
-        Ok(Accepted::Enclave(_, document)) => (format!("an enclave with {}, verified", measured(&document)), true),
+        Ok(Accepted::Enclave(_, document)) => (
+            format!("an enclave with {}, verified", measured(&document)),
+            true,
+        ),
         Err(Doubt::Unnamed(document)) => {
             let fix = "name your image with --pcr0, or its signer with --pcr8";
             weaknesses.push(Verdict::warn("nobody has named these measurements", fix));
-            (format!("an enclave with {}, not verified", measured(&document)), true)
+            (
+                format!("an enclave with {}, not verified", measured(&document)),
+                true,
+            )
         }
-        Err(Doubt::Down(why)) => return Verdict::fail(why, "start the keyholder, or mend what the node refuses of it"),
+        Err(Doubt::Down(why)) => {
+            return Verdict::fail(
+                why,
+                "start the keyholder, or mend what the node refuses of it",
+            );
+        }
         Err(doubt @ (Doubt::NoKeyholder | Doubt::Distrusted(_))) => {
-            return Verdict::fail(doubt.to_string(), "send this node no secret until it runs the expected enclave");
+            return Verdict::fail(
+                doubt.to_string(),
+                "send this node no secret until it runs the expected enclave",
+            );
         }
     };
-    weaknesses.extend(status.into_iter().flat_map(|status| weaknesses_of(status, is_enclave)));
-    let keys = status.map(|status| format!(", holds {} keys", status.keys)).unwrap_or_default();
-    let sandbox = if status.is_some_and(|status| status.landlock) { "seccomp, Landlock" } else { "seccomp" };
+    weaknesses.extend(
+        status
+            .into_iter()
+            .flat_map(|status| weaknesses_of(status, is_enclave)),
+    );
+    let keys = status
+        .map(|status| format!(", holds {} keys", status.keys))
+        .unwrap_or_default();
+    let sandbox = if status.is_some_and(|status| status.landlock) {
+        "seccomp, Landlock"
+    } else {
+        "seccomp"
+    };
     let may_have_own_file = !is_enclave && status.is_some_and(|status| !status.node_has_master_key);
-    let caveat =
-        if may_have_own_file { "; whether a --key-file of its own is still there cannot be checked" } else { "" };
+    let caveat = if may_have_own_file {
+        "; whether a --key-file of its own is still there cannot be checked"
+    } else {
+        ""
+    };
     let verdict = Verdict::worst(weaknesses, format!("{sandbox}, locked memory{caveat}"));
-    Verdict { reason: format!("{form}{keys}: {}", verdict.reason), ..verdict }
+    Verdict {
+        reason: format!("{form}{keys}: {}", verdict.reason),
+        ..verdict
+    }
 }
 
 fn weaknesses_of(status: &KeyholderStatus, is_enclave: bool) -> Vec<Verdict> {
     let unlock = "`consigner keyholder unlock`, or mend the sealer";
     let weaknesses = [
-        status.why_closed.as_ref().map(|why| Verdict::fail(why, unlock)),
-        (is_enclave && status.node_has_master_key).then(|| Verdict::warn(HOST_HAS_KEY, TAKE_KEY_AWAY)),
+        status
+            .why_closed
+            .as_ref()
+            .map(|why| Verdict::fail(why, unlock)),
+        (is_enclave && status.node_has_master_key)
+            .then(|| Verdict::warn(HOST_HAS_KEY, TAKE_KEY_AWAY)),
         (!status.memory_locked).then(|| {
-            Verdict::warn("its memory is not locked, so keys may reach swap", "raise its LimitMEMLOCK (ulimit -l)")
+            Verdict::warn(
+                "its memory is not locked, so keys may reach swap",
+                "raise its LimitMEMLOCK (ulimit -l)",
+            )
         }),
         // An enclave has no files to protect.
         (!status.landlock && !is_enclave).then(|| {
-            Verdict::warn("its kernel has no Landlock, only seccomp", "run it on Linux 5.13 or later, with Landlock on")
+            Verdict::warn(
+                "its kernel has no Landlock, only seccomp",
+                "run it on Linux 5.13 or later, with Landlock on",
+            )
         }),
     ];
     weaknesses.into_iter().flatten().collect()
@@ -124,21 +189,44 @@ mod tests {
             needed_master_keys: Vec::new(),
             node_has_master_key: false,
         };
-        let with_file = KeyholderStatus { node_has_master_key: true, ..sound.clone() };
+        let with_file = KeyholderStatus {
+            node_has_master_key: true,
+            ..sound.clone()
+        };
         assert_eq!(weaknesses_of(&sound, true), []);
         assert_eq!(weaknesses_of(&with_file, false), []);
-        let old_kernel = KeyholderStatus { landlock: false, ..sound.clone() };
+        let old_kernel = KeyholderStatus {
+            landlock: false,
+            ..sound.clone()
+        };
         assert_eq!(weaknesses_of(&old_kernel, true), []);
         assert!(
             matches!(&weaknesses_of(&old_kernel, false)[..], [one] if one.status == Warn && one.reason.contains("Landlock"))
         );
         for (status, expected, words) in [
             (with_file, Warn, "key file"),
-            (KeyholderStatus { memory_locked: false, ..sound.clone() }, Warn, "not locked"),
-            (KeyholderStatus { why_closed: Some("2 keys wait".to_owned()), ..sound }, Fail, "2 keys wait"),
+            (
+                KeyholderStatus {
+                    memory_locked: false,
+                    ..sound.clone()
+                },
+                Warn,
+                "not locked",
+            ),
+            (
+                KeyholderStatus {
+                    why_closed: Some("2 keys wait".to_owned()),
+                    ..sound
+                },
+                Fail,
+                "2 keys wait",
+            ),
         ] {
             let found = weaknesses_of(&status, true);
-            assert!(matches!(&found[..], [one] if one.status == expected && one.reason.contains(words)), "{found:?}");
+            assert!(
+                matches!(&found[..], [one] if one.status == expected && one.reason.contains(words)),
+                "{found:?}"
+            );
         }
     }
 }

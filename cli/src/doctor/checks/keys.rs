@@ -7,8 +7,8 @@ use consigner_node::config::Config;
 use consigner_node::config::sealer::{LocalSecret, SealerKind};
 use consigner_raft::{NodeStatus, Sealing};
 
-/// An older master key should be rotated. Cryptoperiods of key-wrapping keys are one to two years (NIST SP 800-57 part
-/// 1, 5.3.6).
+/// An older master key should be rotated. Cryptoperiods of key-wrapping keys are one to two years
+/// (NIST SP 800-57 part 1, 5.3.6).
 const MASTER_KEY_DAYS_MAX: u64 = 365;
 
 /// Checks the sealer that wraps the data keys.
@@ -23,8 +23,10 @@ pub fn sealer(config: &Config) -> Verdict {
     if sealer.local.is_none() && config.keys.keyholder.is_some() {
         return Verdict::pass("the node has no key file: only its keyholder gets the master key");
     }
-    let is_passphrase =
-        sealer.local.as_ref().is_some_and(|local| matches!(local.secret, LocalSecret::PassphraseFile(_)));
+    let is_passphrase = sealer
+        .local
+        .as_ref()
+        .is_some_and(|local| matches!(local.secret, LocalSecret::PassphraseFile(_)));
     Verdict::warn(
         format!(
             "a {} file on the node opens all keys of a copied disk",
@@ -37,28 +39,48 @@ pub fn sealer(config: &Config) -> Verdict {
 
 /// Whether a copy of the data directory would hold the key that opens it.
 pub fn at_rest(node: &NodeSetup) -> Verdict {
-    let Some(data_dir) = node.data_dir() else { return Verdict::skip("node.data-dir is not set") };
+    let Some(data_dir) = node.data_dir() else {
+        return Verdict::skip("node.data-dir is not set");
+    };
     let secrets = node.secrets();
-    if let Some(file) = secrets.iter().find(|file| file.is_master_key && file.path.starts_with(data_dir)) {
+    if let Some(file) = secrets
+        .iter()
+        .find(|file| file.is_master_key && file.path.starts_with(data_dir))
+    {
         return Verdict::fail(
-            format!("{} lies in the data directory: every copy of it holds the key as well", file.path.display()),
+            format!(
+                "{} lies in the data directory: every copy of it holds the key as well",
+                file.path.display()
+            ),
             "move the key file to other media and keep it out of the backup of the data directory",
         );
     }
     let kind = node.config.keys.sealer.in_use.word();
-    Verdict::pass(format!("keys lie in the data directory under AES-256-GCM only, wrapped by {kind}"))
+    Verdict::pass(format!(
+        "keys lie in the data directory under AES-256-GCM only, wrapped by {kind}"
+    ))
 }
 
 /// Reports publicly known keys, and keys stored in the clear.
 pub fn development(config: &Config) -> Verdict {
     let fix = "remove keys.import; bring real keys with `consigner keys import`";
-    let is_local = config.addresses().iter().all(|(_, address)| address.ip().is_loopback());
-    match (config.keys.import.interop_count, &config.keys.import.raw_keys_file) {
-        (_, Some(file)) => Verdict::fail(format!("{} holds validator keys in the clear", file.display()), fix),
+    let is_local = config
+        .addresses()
+        .iter()
+        .all(|(_, address)| address.ip().is_loopback());
+    match (
+        config.keys.import.interop_count,
+        &config.keys.import.raw_keys_file,
+    ) {
+        (_, Some(file)) => Verdict::fail(
+            format!("{} holds validator keys in the clear", file.display()),
+            fix,
+        ),
         (0, None) => Verdict::pass("no key of keys.import"),
-        (count, None) if is_local => {
-            Verdict::warn(format!("{count} interop keys, which everybody knows (a development node on loopback)"), fix)
-        }
+        (count, None) if is_local => Verdict::warn(
+            format!("{count} interop keys, which everybody knows (a development node on loopback)"),
+            fix,
+        ),
         (count, None) => Verdict::fail(format!("{count} interop keys, which everybody knows"), fix),
     }
 }
@@ -69,15 +91,23 @@ pub fn generation(config: &Config) -> Verdict {
         let fix = "generate keys offline with `consigner keys generate`";
         return Verdict::warn("keys of keys.import were not generated in secret", fix);
     }
-    Verdict::skip("a key does not show how it was generated; `consigner keys generate` uses the system's randomness")
+    Verdict::skip(
+        "a key does not show how it was generated; `consigner keys generate` uses the system's randomness",
+    )
 }
 
 /// Earlier master keys that are still configured, and the age of the key file.
 pub fn rotation(node: &NodeSetup) -> Verdict {
     let sealer = &node.config.keys.sealer;
     let local = sealer.local.as_ref();
-    let previous = node.settings.texts("keys.sealer.local.previous-key-files").len()
-        + node.settings.texts("keys.sealer.local.previous-passphrase-files").len();
+    let previous = node
+        .settings
+        .texts("keys.sealer.local.previous-key-files")
+        .len()
+        + node
+            .settings
+            .texts("keys.sealer.local.previous-passphrase-files")
+            .len();
     if previous > 0 {
         return Verdict::warn(
             format!("{previous} earlier key files or passphrases still open keys"),
@@ -85,7 +115,10 @@ pub fn rotation(node: &NodeSetup) -> Verdict {
         );
     }
     if sealer.in_use != SealerKind::Local {
-        return Verdict::skip(format!("{} rotates its master key by its own rules", sealer.in_use.word()));
+        return Verdict::skip(format!(
+            "{} rotates its master key by its own rules",
+            sealer.in_use.word()
+        ));
     }
     if local.is_none() && node.config.keys.keyholder.is_some() {
         return Verdict::skip("the key file is not the node's, so its age is unknown");
@@ -99,68 +132,106 @@ pub fn rotation(node: &NodeSetup) -> Verdict {
             format!("the local key file is {days} days old"),
             "set a new key-file, move the old one to previous-key-files, restart, `consigner keys rewrap`",
         ),
-        Some(days) => Verdict::pass(format!("the local key file is {days} days old, and no earlier one is left")),
+        Some(days) => Verdict::pass(format!(
+            "the local key file is {days} days old, and no earlier one is left"
+        )),
         None => Verdict::skip("the age of the local key is unknown"),
     }
 }
 
-/// Whether every data key is open on the asked node and wrapped by the sealer in use. The cluster does not record the
-/// age of a data key.
+/// Whether every data key is open on the asked node and wrapped by the sealer in use. The cluster
+/// does not record the age of a data key.
 pub fn data_keys(in_use: &str, keys: &[DataKeyEntry]) -> Verdict {
     let fix = "`consigner keys rewrap`";
     let look = |key: &DataKeyEntry| {
         let id: String = key.id.chars().take(8).collect();
         if !key.open {
             let why = key.error.as_deref().unwrap_or("no reason given");
-            return Verdict::fail(format!("data key {id} is not open: {why}"), "mend the sealer that it names");
+            return Verdict::fail(
+                format!("data key {id} is not open: {why}"),
+                "mend the sealer that it names",
+            );
         }
         if let Some(why) = &key.error {
             let reason = format!("data key {id} would not open after a restart: {why}");
             return Verdict::fail(reason, "mend the sealer that it names");
         }
         if key.sealer != in_use {
-            let reason = format!("data key {id} is wrapped by {}, but {in_use} is in use", key.sealer);
+            let reason = format!(
+                "data key {id} is wrapped by {}, but {in_use} is in use",
+                key.sealer
+            );
             return Verdict::warn(reason, fix);
         }
         if !key.current {
-            return Verdict::warn(format!("data key {id} is not under the current master key of {in_use}"), fix);
+            return Verdict::warn(
+                format!("data key {id} is not under the current master key of {in_use}"),
+                fix,
+            );
         }
         Verdict::pass("")
     };
     let count = keys.len();
-    let good = format!("{count} data key(s), all under the current master key of {in_use}; their age is not recorded");
+    let good = format!(
+        "{count} data key(s), all under the current master key of {in_use}; their age is not recorded"
+    );
     Verdict::worst(keys.iter().map(look), good)
 }
 
 /// Whether each node has all keys open, and its sealers worked when it last tried them.
 pub fn opening(nodes: &[&NodeStatus]) -> Verdict {
     let mut verdicts = Vec::new();
-    for NodeStatus { id, keys, description, .. } in nodes {
+    for NodeStatus {
+        id,
+        keys,
+        description,
+        ..
+    } in nodes
+    {
         for sealer in &description.sealers {
-            let reason = sealer.error.as_ref().map(|why| format!("node {id}, sealer {}: {why}", sealer.kind));
-            verdicts.extend(reason.map(|reason| Verdict::fail(reason, "mend the sealer before a node restarts")));
+            let reason = sealer
+                .error
+                .as_ref()
+                .map(|why| format!("node {id}, sealer {}: {why}", sealer.kind));
+            verdicts.extend(
+                reason
+                    .map(|reason| Verdict::fail(reason, "mend the sealer before a node restarts")),
+            );
         }
         if description.keys_waiting > 0 {
-            let reason = format!("node {id}: {} of {keys} keys are closed", description.keys_waiting);
+            let reason = format!(
+                "node {id}: {} of {keys} keys are closed",
+                description.keys_waiting
+            );
             verdicts.push(Verdict::fail(reason, "see the log of that node"));
         }
         if description.sealing.is_none() {
-            verdicts.push(Verdict::skip(format!("node {id} has an earlier version, which does not try its sealers")));
+            verdicts.push(Verdict::skip(format!(
+                "node {id} has an earlier version, which does not try its sealers"
+            )));
         }
     }
-    Verdict::worst(verdicts, "all keys are open, and the sealers worked when each node last tried them")
+    Verdict::worst(
+        verdicts,
+        "all keys are open, and the sealers worked when each node last tried them",
+    )
 }
 
 /// Whether all nodes wrap under the same master key.
 pub fn master_key(nodes: &[&NodeStatus]) -> Verdict {
-    let told: Vec<_> = nodes.iter().filter_map(|node| Some((node.id, node.description.sealing.as_ref()?))).collect();
+    let told: Vec<_> = nodes
+        .iter()
+        .filter_map(|node| Some((node.id, node.description.sealing.as_ref()?)))
+        .collect();
     if let Some(what) = Sealing::disagreement(told.iter().copied()) {
         return Verdict::fail(
             what,
             "give all the same keys.sealer and restart those that change; then `consigner keys rewrap`",
         );
     }
-    let named = told.iter().filter_map(|(_, sealing)| Some(format!("{} {}", sealing.in_use, sealing.master.as_ref()?)));
+    let named = told.iter().filter_map(|(_, sealing)| {
+        Some(format!("{} {}", sealing.in_use, sealing.master.as_ref()?))
+    });
     match named.collect::<Vec<_>>().as_slice() {
         all @ [master, ..] if all.len() == nodes.len() => Verdict::pass(format!("{master} on all")),
         _ => Verdict::skip("not every node names its master key"),
@@ -188,7 +259,10 @@ mod tests {
             (&[key("local", true, true)], Pass),
             (&[key("local", true, true), key("local", false, true)], Warn),
             (&[key("aws-kms", true, true)], Warn),
-            (&[key("local", false, true), key("local", true, false)], Fail),
+            (
+                &[key("local", false, true), key("local", true, false)],
+                Fail,
+            ),
         ];
         for (keys, status) in cases {
             assert_eq!(data_keys("local", keys).status, status, "{keys:?}");

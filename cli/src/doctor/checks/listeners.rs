@@ -7,39 +7,72 @@ use consigner_net::tls::{CipherSuites, ClientAuth, TlsVersion};
 use consigner_node::config::{Config, Listener, ListenerName};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-/// Whether the list covers all of IPv4 or all of IPv6, as `*` and `/0` do: it then holds both ends of the range.
+/// Whether the list covers all of IPv4 or all of IPv6, as `*` and `/0` do: it then holds both ends
+/// of the range.
 pub fn allows_anybody(list: &IpAllowlist) -> bool {
     let ipv4 = [Ipv4Addr::UNSPECIFIED, Ipv4Addr::BROADCAST].map(IpAddr::from);
     let ipv6 = [0, u128::MAX].map(Ipv6Addr::from_bits).map(IpAddr::from);
-    [ipv4, ipv6].iter().any(|ends| ends.iter().all(|end| list.allows(*end)))
+    [ipv4, ipv6]
+        .iter()
+        .any(|ends| ends.iter().all(|end| list.allows(*end)))
 }
 
 /// Where the node listens, and who may connect.
 pub fn bind(node: &NodeSetup) -> Verdict {
     let judge = |section: ListenerName, listen: SocketAddr, allowlist: &IpAllowlist| {
-        let fix = format!("{section}.listen: an internal address; {section}.ip-allowlist: the networks that need it");
-        let list = node.settings.texts(&format!("{section}.ip-allowlist")).join(", ");
+        let fix = format!(
+            "{section}.listen: an internal address; {section}.ip-allowlist: the networks that need it"
+        );
+        let list = node
+            .settings
+            .texts(&format!("{section}.ip-allowlist"))
+            .join(", ");
         match (listen.ip().is_unspecified(), allows_anybody(allowlist)) {
-            _ if listen.ip().is_loopback() => Verdict::pass(format!("{section} listens on this machine only")),
-            (true, true) => Verdict::fail(format!("{section} listens on every address ({listen}) for everybody"), fix),
+            _ if listen.ip().is_loopback() => {
+                Verdict::pass(format!("{section} listens on this machine only"))
+            }
+            (true, true) => Verdict::fail(
+                format!("{section} listens on every address ({listen}) for everybody"),
+                fix,
+            ),
             (true, false) => Verdict::warn(
-                format!("{section} listens on every address ({listen}); only its allowlist narrows it: {list}"),
+                format!(
+                    "{section} listens on every address ({listen}); only its allowlist narrows it: {list}"
+                ),
                 format!("{section}.listen: an internal address"),
             ),
-            (false, true) => Verdict::warn(format!("{section} on {listen} accepts connections from anywhere"), fix),
+            (false, true) => Verdict::warn(
+                format!("{section} on {listen} accepts connections from anywhere"),
+                fix,
+            ),
             (false, false) => Verdict::pass(format!("{section} on {listen}, from {list}")),
         }
     };
-    let listeners = node.config.listeners().into_iter().map(|one| judge(one.section, one.listen, &one.ip_allowlist));
-    let metrics =
-        node.config.metrics.iter().map(|metrics| judge(ListenerName::Metrics, metrics.listen, &metrics.ip_allowlist));
+    let listeners = node
+        .config
+        .listeners()
+        .into_iter()
+        .map(|one| judge(one.section, one.listen, &one.ip_allowlist));
+    let metrics = node
+        .config
+        .metrics
+        .iter()
+        .map(|metrics| judge(ListenerName::Metrics, metrics.listen, &metrics.ip_allowlist));
     Verdict::all(listeners.chain(metrics))
 }
 
 /// Which Host headers are served.
 pub fn hosts(node: &NodeSetup) -> Verdict {
-    let listeners = node.config.client_listeners().into_iter().map(|one| (one.section, &one.host_allowlist));
-    let metrics = node.config.metrics.iter().map(|metrics| (ListenerName::Metrics, &metrics.host_allowlist));
+    let listeners = node
+        .config
+        .client_listeners()
+        .into_iter()
+        .map(|one| (one.section, &one.host_allowlist));
+    let metrics = node
+        .config
+        .metrics
+        .iter()
+        .map(|metrics| (ListenerName::Metrics, &metrics.host_allowlist));
     Verdict::all(listeners.chain(metrics).map(|(section, allowlist)| {
         let key = format!("{section}.host-allowlist");
         // Only a wildcard matches a host name with a space.
@@ -70,7 +103,10 @@ pub fn mutual_tls(config: &Config) -> Verdict {
             return Verdict::pass("metrics is plain HTTP on this machine; it shows no secret");
         }
         Verdict::warn(
-            format!("metrics is plain HTTP on {}: names of keys and clients are readable in transit", metrics.listen),
+            format!(
+                "metrics is plain HTTP on {}: names of keys and clients are readable in transit",
+                metrics.listen
+            ),
             "metrics.listen on loopback behind a proxy with TLS, or on an internal network only",
         )
     });
@@ -79,17 +115,29 @@ pub fn mutual_tls(config: &Config) -> Verdict {
 
 /// The oldest TLS version of each listener, and its cipher suites.
 pub fn versions(config: &Config) -> Verdict {
-    Verdict::all(config.listeners().into_iter().map(|Listener { section, tls, .. }| {
-        let is_default = tls.suites == CipherSuites::default();
-        let suites = if is_default { "all safe suites".to_owned() } else { tls.suites.names().join(", ") };
-        match tls.versions.min {
-            TlsVersion::Tls12 if *section == ListenerName::Peer => {
-                Verdict::warn("peer accepts TLS 1.2, although every node speaks 1.3", "peer.tls.min-version: \"1.3\"")
-            }
-            TlsVersion::Tls12 => {
-                Verdict::pass(format!("{section}: TLS 1.2 (Teku and Nimbus need it) and 1.3, {suites}"))
-            }
-            TlsVersion::Tls13 => Verdict::pass(format!("{section}: TLS 1.3 only, {suites}")),
-        }
-    }))
+    Verdict::all(
+        config
+            .listeners()
+            .into_iter()
+            .map(|Listener { section, tls, .. }| {
+                let is_default = tls.suites == CipherSuites::default();
+                let suites = if is_default {
+                    "all safe suites".to_owned()
+                } else {
+                    tls.suites.names().join(", ")
+                };
+                match tls.versions.min {
+                    TlsVersion::Tls12 if *section == ListenerName::Peer => Verdict::warn(
+                        "peer accepts TLS 1.2, although every node speaks 1.3",
+                        "peer.tls.min-version: \"1.3\"",
+                    ),
+                    TlsVersion::Tls12 => Verdict::pass(format!(
+                        "{section}: TLS 1.2 (Teku and Nimbus need it) and 1.3, {suites}"
+                    )),
+                    TlsVersion::Tls13 => {
+                        Verdict::pass(format!("{section}: TLS 1.3 only, {suites}"))
+                    }
+                }
+            }),
+    )
 }

@@ -16,8 +16,16 @@ pub struct Volume {
 /// Encryption below the file system.
 pub fn volume(directory: &str, volume: Option<&Volume>) -> Verdict {
     let fix = "dm-crypt (LUKS) below the data directory, or a volume that its provider encrypts";
-    let Some(Volume { file_system, source, dm_uuids }) = volume else {
-        return Verdict::warn(format!("what lies below {directory} cannot be determined"), fix);
+    let Some(Volume {
+        file_system,
+        source,
+        dm_uuids,
+    }) = volume
+    else {
+        return Verdict::warn(
+            format!("what lies below {directory} cannot be determined"),
+            fix,
+        );
     };
     if dm_uuids.iter().any(|uuid| uuid.starts_with("CRYPT-")) {
         return Verdict::pass(format!("{directory} lies on dm-crypt ({source})"));
@@ -30,13 +38,23 @@ pub fn volume(directory: &str, volume: Option<&Volume>) -> Verdict {
 
 /// Checks the swap areas in `/proc/swaps`; `encrypted` returns whether a device is encrypted.
 pub fn swap(swaps: Option<&str>, encrypted: impl Fn(&str) -> bool) -> Verdict {
-    let Some(swaps) = swaps else { return Verdict::skip("/proc/swaps cannot be read") };
-    let areas = swaps.lines().skip(1).filter_map(|line| line.split_whitespace().next());
-    let open: Vec<&str> = areas.filter(|area| !area.starts_with("/dev/zram") && !encrypted(area)).collect();
+    let Some(swaps) = swaps else {
+        return Verdict::skip("/proc/swaps cannot be read");
+    };
+    let areas = swaps
+        .lines()
+        .skip(1)
+        .filter_map(|line| line.split_whitespace().next());
+    let open: Vec<&str> = areas
+        .filter(|area| !area.starts_with("/dev/zram") && !encrypted(area))
+        .collect();
     if open.is_empty() {
         return Verdict::pass("no swap on an unencrypted disk");
     }
-    let reason = format!("swap on {}: what is not locked in memory may be written there", open.join(", "));
+    let reason = format!(
+        "swap on {}: what is not locked in memory may be written there",
+        open.join(", ")
+    );
     Verdict::warn(reason, "swapoff, zram, or swap on dm-crypt")
 }
 
@@ -51,13 +69,17 @@ pub enum ClockSync {
     Unknown,
 }
 
-/// Clock synchronisation. No slashable signature depends on a clock; certificates, tokens and `future-slots` do.
+/// Clock synchronisation. No slashable signature depends on a clock; certificates, tokens and
+/// `future-slots` do.
 pub fn clock(sync: &ClockSync) -> Verdict {
     let fix = "run chrony or systemd-timesyncd";
     match sync {
         ClockSync::Yes(who) => Verdict::pass(format!("synchronised, says {who}")),
         ClockSync::No(who) => Verdict::fail(format!("not synchronised, says {who}"), fix),
-        ClockSync::Unknown => Verdict::warn("neither chrony nor systemd says whether the clock is synchronised", fix),
+        ClockSync::Unknown => Verdict::warn(
+            "neither chrony nor systemd says whether the clock is synchronised",
+            fix,
+        ),
     }
 }
 
@@ -90,11 +112,18 @@ mod tests {
             (Some(""), Pass),
             (Some("/dev/zram0 partition 1 0 100\n"), Pass),
             (Some("/dev/dm-1 partition 1 0 -2\n"), Pass),
-            (Some("/dev/dm-1 partition 1 0 -2\n/swapfile file 1 0 -3\n"), Warn),
+            (
+                Some("/dev/dm-1 partition 1 0 -2\n/swapfile file 1 0 -3\n"),
+                Warn,
+            ),
             (None, Skip),
         ] {
             let text = areas.map(|areas| format!("{HEAD}{areas}"));
-            assert_eq!(swap(text.as_deref(), |area| area == "/dev/dm-1").status, status, "{areas:?}");
+            assert_eq!(
+                swap(text.as_deref(), |area| area == "/dev/dm-1").status,
+                status,
+                "{areas:?}"
+            );
         }
     }
 

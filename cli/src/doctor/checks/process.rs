@@ -3,8 +3,8 @@
 use crate::doctor::report::Verdict;
 use consigner_keys::locked_bytes;
 
-/// The limit of locked memory that a node should have, 4 MiB: for 100,000 keys, and the data keys and master keys of
-/// several rotations.
+/// The limit of locked memory that a node should have, 4 MiB: for 100,000 keys, and the data keys
+/// and master keys of several rotations.
 const MEMLOCK_BYTES: u64 = 4 << 20;
 
 /// Values from `/proc/PID/{limits,status}`.
@@ -18,7 +18,8 @@ pub struct Process {
     pub locked_kib: Option<u64>,
     /// Effective user.
     pub uid: Option<u32>,
-    /// Whether the kernel refuses core dumps and tracing by the same user: `/proc/PID` then belongs to root.
+    /// Whether the kernel refuses core dumps and tracing by the same user: `/proc/PID` then belongs
+    /// to root.
     pub undumpable: Option<bool>,
 }
 
@@ -32,8 +33,12 @@ pub fn parse(limits: &str, status: &str) -> Process {
         }
     };
     let field = |name: &str| {
-        let mut lines = status.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
-        lines.next().map(|rest| rest.split_whitespace().collect::<Vec<_>>())
+        let mut lines = status
+            .lines()
+            .filter_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+        lines
+            .next()
+            .map(|rest| rest.split_whitespace().collect::<Vec<_>>())
     };
     let kib = |name: &str| field(name)?.first()?.parse().ok();
     Process {
@@ -51,12 +56,16 @@ pub fn core_dumps(process: Process, core_pattern: Option<&str>) -> Verdict {
     let fix = "LimitCORE=0 (systemd), ulimit -c 0; a node also sets both itself at its start";
     match (process.core_max, process.undumpable) {
         (Some(0), Some(true)) => Verdict::pass("the limit is 0 and the process is not dumpable"),
-        (_, Some(true)) => Verdict::pass("the process is not dumpable: no core, whatever the limit"),
+        (_, Some(true)) => {
+            Verdict::pass("the process is not dumpable: no core, whatever the limit")
+        }
         // A pipe handler gets the core even with a limit of 0, unless the process is not dumpable.
-        (Some(0), _) if core_pattern.is_some_and(|pattern| pattern.starts_with('|')) => Verdict::warn(
-            "the limit is 0, but kernel.core_pattern hands cores to a program, which may not look at limits",
-            fix,
-        ),
+        (Some(0), _) if core_pattern.is_some_and(|pattern| pattern.starts_with('|')) => {
+            Verdict::warn(
+                "the limit is 0, but kernel.core_pattern hands cores to a program, which may not look at limits",
+                fix,
+            )
+        }
         (Some(0), _) => Verdict::pass("the limit is 0"),
         (Some(_), _) => Verdict::fail("a crash would write keys into a core file", fix),
         (None, _) => Verdict::skip("/proc/PID/limits cannot be read"),
@@ -66,18 +75,27 @@ pub fn core_dumps(process: Process, core_pattern: Option<&str>) -> Verdict {
 /// Locked memory of a process that has keys.
 pub fn memory_lock(process: Process, holds_keys: bool) -> Verdict {
     let fix = "LimitMEMLOCK=infinity (systemd), ulimit -l unlimited, or CAP_IPC_LOCK";
-    let Some(limit) = process.memlock_max else { return Verdict::skip("/proc/PID/limits cannot be read") };
+    let Some(limit) = process.memlock_max else {
+        return Verdict::skip("/proc/PID/limits cannot be read");
+    };
     let limit_kib = limit >> 10;
     match process.locked_kib.map(|kib| kib << 10) {
-        Some(0) if holds_keys => Verdict::fail("no memory is locked: keys may be written to swap", fix),
+        Some(0) if holds_keys => {
+            Verdict::fail("no memory is locked: keys may be written to swap", fix)
+        }
         // Only a process with CAP_IPC_LOCK gets past its limit.
         Some(locked) if locked > limit => Verdict::pass(format!("{} KiB are locked", locked >> 10)),
         Some(locked @ 1..) if locked + locked_bytes(1, 0) > limit => Verdict::warn(
-            format!("the limit of {limit_kib} KiB is used up: further keys are not locked, and may be written to swap"),
+            format!(
+                "the limit of {limit_kib} KiB is used up: further keys are not locked, and may be written to swap"
+            ),
             fix,
         ),
         _ if limit < MEMLOCK_BYTES => Verdict::warn(
-            format!("only {limit_kib} KiB may be locked; allow {} KiB for 100,000 keys", MEMLOCK_BYTES >> 10),
+            format!(
+                "only {limit_kib} KiB may be locked; allow {} KiB for 100,000 keys",
+                MEMLOCK_BYTES >> 10
+            ),
             fix,
         ),
         Some(locked @ 1..) => Verdict::pass(format!("{} KiB are locked", locked >> 10)),
@@ -121,8 +139,16 @@ Max locked memory         unlimited            8388608              bytes
             (Some(u64::MAX), Some(false), None, Fail),
             (None, None, None, Skip),
         ] {
-            let process = Process { core_max, undumpable, ..Process::default() };
-            assert_eq!(core_dumps(process, pattern).status, status, "{process:?} {pattern:?}");
+            let process = Process {
+                core_max,
+                undumpable,
+                ..Process::default()
+            };
+            assert_eq!(
+                core_dumps(process, pattern).status,
+                status,
+                "{process:?} {pattern:?}"
+            );
         }
     }
 
@@ -141,7 +167,11 @@ Max locked memory         unlimited            8388608              bytes
             (Some(64 << 10), Some(64), true, Warn),
             (None, None, false, Skip),
         ] {
-            let process = Process { memlock_max, locked_kib, ..Process::default() };
+            let process = Process {
+                memlock_max,
+                locked_kib,
+                ..Process::default()
+            };
             assert_eq!(memory_lock(process, keys).status, status, "{process:?}");
         }
     }

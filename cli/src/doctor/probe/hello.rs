@@ -1,18 +1,21 @@
-//! A `ClientHello` (RFC 5246, 7.4.1.2) that offers what rustls cannot: old versions and weak cipher suites.
+//! A `ClientHello` (RFC 5246, 7.4.1.2) that offers what rustls cannot: old versions and weak cipher
+//! suites.
 
 use std::net::IpAddr;
 
 /// NULL, RC4, 3DES, AES-CBC with and without forward secrecy, AES-GCM without.
 const SUITES_WEAK: &[u16] = &[
-    0x0001, 0x0002, 0x003b, 0x0004, 0x0005, 0x000a, 0x002f, 0x0035, 0x003c, 0x003d, 0x009c, 0x009d, 0xc007, 0xc008,
-    0xc009, 0xc00a, 0xc011, 0xc012, 0xc013, 0xc014, 0xc023, 0xc024, 0xc027, 0xc028,
+    0x0001, 0x0002, 0x003b, 0x0004, 0x0005, 0x000a, 0x002f, 0x0035, 0x003c, 0x003d, 0x009c, 0x009d,
+    0xc007, 0xc008, 0xc009, 0xc00a, 0xc011, 0xc012, 0xc013, 0xc014, 0xc023, 0xc024, 0xc027, 0xc028,
 ];
 
 /// x25519, secp256r1, secp384r1.
 const GROUPS: &[u16] = &[0x001d, 0x0017, 0x0018];
 
 /// ECDSA, Ed25519, RSA-PSS, RSA PKCS#1 and, for the old versions, SHA-1.
-const SIGNATURES: &[u16] = &[0x0403, 0x0503, 0x0807, 0x0804, 0x0805, 0x0806, 0x0401, 0x0501, 0x0601, 0x0203, 0x0201];
+const SIGNATURES: &[u16] = &[
+    0x0403, 0x0503, 0x0807, 0x0804, 0x0805, 0x0806, 0x0401, 0x0501, 0x0601, 0x0203, 0x0201,
+];
 
 // Extension numbers (IANA).
 const SERVER_NAME: u16 = 0;
@@ -57,7 +60,10 @@ fn extensions(host: &str) -> Vec<u8> {
 }
 
 fn numbers(numbers: &[u16]) -> Vec<u8> {
-    numbers.iter().flat_map(|number| number.to_be_bytes()).collect()
+    numbers
+        .iter()
+        .flat_map(|number| number.to_be_bytes())
+        .collect()
 }
 
 /// Never longer than a record: host names are at most 253 bytes.

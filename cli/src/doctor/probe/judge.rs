@@ -13,10 +13,12 @@ pub fn mutual_tls(listener: &str, seen: &ProbeResult) -> Verdict {
             format!("{listener}: a handshake without a certificate succeeds"),
             "this is not the listener it should be: ask every caller for a certificate",
         ),
-        Some(_) => Verdict::pass(format!("{listener}: a handshake without a certificate is refused")),
-        None if seen.tls13 => {
-            Verdict::skip(format!("{listener} speaks TLS 1.3 only, whose handshake does not show this"))
-        }
+        Some(_) => Verdict::pass(format!(
+            "{listener}: a handshake without a certificate is refused"
+        )),
+        None if seen.tls13 => Verdict::skip(format!(
+            "{listener} speaks TLS 1.3 only, whose handshake does not show this"
+        )),
         None => Verdict::fail(format!("{listener} speaks no TLS"), USE_TLS),
     }
 }
@@ -24,10 +26,18 @@ pub fn mutual_tls(listener: &str, seen: &ProbeResult) -> Verdict {
 /// Which versions and suites are accepted.
 pub fn versions(listener: &str, seen: &ProbeResult) -> Verdict {
     match (seen.certificate.is_some(), seen.tls13) {
-        _ if !seen.weak.is_empty() => Verdict::fail(format!("{listener} accepts {}", seen.weak.join(", ")), NOT_OURS),
-        (true, true) => Verdict::pass(format!("{listener}: TLS 1.2 and 1.3; 1.0, 1.1 and weak suites are refused")),
+        _ if !seen.weak.is_empty() => Verdict::fail(
+            format!("{listener} accepts {}", seen.weak.join(", ")),
+            NOT_OURS,
+        ),
+        (true, true) => Verdict::pass(format!(
+            "{listener}: TLS 1.2 and 1.3; 1.0, 1.1 and weak suites are refused"
+        )),
         (false, true) => Verdict::pass(format!("{listener}: TLS 1.3 only")),
-        (true, false) => Verdict::warn(format!("{listener} does not speak TLS 1.3"), "enable it in the proxy in front"),
+        (true, false) => Verdict::warn(
+            format!("{listener} does not speak TLS 1.3"),
+            "enable it in the proxy in front",
+        ),
         (false, false) => Verdict::fail(format!("{listener} speaks no TLS"), USE_TLS),
     }
 }
@@ -37,7 +47,9 @@ pub fn plain_http(listener: &str, seen: &ProbeResult) -> Verdict {
     match &seen.plain_http {
         None => Verdict::pass(format!("{listener} does not answer plain HTTP")),
         // Some proxies answer this way before they close.
-        Some(line) if line.contains(" 400") => Verdict::pass(format!("{listener} answers plain HTTP with {line} only")),
+        Some(line) if line.contains(" 400") => {
+            Verdict::pass(format!("{listener} answers plain HTTP with {line} only"))
+        }
         Some(line) => Verdict::fail(format!("{listener} answers plain HTTP: {line}"), NOT_OURS),
     }
 }

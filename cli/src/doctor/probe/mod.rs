@@ -17,7 +17,11 @@ use tokio::time::timeout;
 const DEADLINE: Duration = Duration::from_secs(5);
 
 /// Offers that no listener should accept, each with the protocol version of its hello.
-const WEAK_OFFERS: [(&str, u16); 3] = [("TLS 1.0", 0x0301), ("TLS 1.1", 0x0302), ("a weak cipher suite", 0x0303)];
+const WEAK_OFFERS: [(&str, u16); 3] = [
+    ("TLS 1.0", 0x0301),
+    ("TLS 1.1", 0x0302),
+    ("a weak cipher suite", 0x0303),
+];
 
 /// The result of probing one listener.
 #[derive(Debug, Clone, Default)]
@@ -42,13 +46,21 @@ pub async fn look(address: &str, host: &str) -> io::Result<ProbeResult> {
     let mut weak = Vec::new();
     for (what, version) in WEAK_OFFERS {
         // The header of a handshake record, then the type of a ServerHello.
-        if let Some([0x16, _, _, _, _, 2]) = exchange(address, &hello::weak_hello(version, host), 6).await.as_deref() {
+        if let Some([0x16, _, _, _, _, 2]) = exchange(address, &hello::weak_hello(version, host), 6)
+            .await
+            .as_deref()
+        {
             weak.push(what);
         }
     }
     let request = format!("GET /upcheck HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
-    let answer = exchange(address, request.as_bytes(), 1024).await.unwrap_or_default();
-    let first_line = String::from_utf8_lossy(&answer).lines().next().map(str::to_owned);
+    let answer = exchange(address, request.as_bytes(), 1024)
+        .await
+        .unwrap_or_default();
+    let first_line = String::from_utf8_lossy(&answer)
+        .lines()
+        .next()
+        .map(str::to_owned);
     Ok(ProbeResult {
         tls13: tls13.certificate.is_some(),
         certificate: tls12.certificate,
@@ -64,7 +76,11 @@ async fn exchange(address: &str, request: &[u8], bytes_max: u64) -> Option<Vec<u
         let mut stream = dial::tcp(address).await?;
         stream.write_all(request).await?;
         let mut answer = Vec::new();
-        stream.take(bytes_max).read_to_end(&mut answer).await.map(|_| answer)
+        stream
+            .take(bytes_max)
+            .read_to_end(&mut answer)
+            .await
+            .map(|_| answer)
     };
     timeout(DEADLINE, exchange).await.ok()?.ok()
 }

@@ -9,11 +9,24 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 /// Starts a listener that serves nothing, until the token is cancelled. Returns its address.
-async fn listener(dir: &std::path::Path, change: impl FnOnce(&mut ListenerTls), stop: &CancellationToken) -> String {
+async fn listener(
+    dir: &std::path::Path,
+    change: impl FnOnce(&mut ListenerTls),
+    stop: &CancellationToken,
+) -> String {
     let certificates = CertificateDir::new(dir.to_owned());
     certificates.ensure(std::iter::once("node1")).unwrap();
-    let (cert, key, client_ca) = (certificates.cert("node1"), certificates.key("node1"), certificates.cert("ca"));
-    let mut tls: ListenerTls = ServerTls { cert, key, client_ca }.into();
+    let (cert, key, client_ca) = (
+        certificates.cert("node1"),
+        certificates.key("node1"),
+        certificates.cert("ca"),
+    );
+    let mut tls: ListenerTls = ServerTls {
+        cert,
+        key,
+        client_ca,
+    }
+    .into();
     change(&mut tls);
     let listener = HttpListener::bind(ListenerOptions {
         name: "looked-at".to_owned(),
@@ -25,7 +38,9 @@ async fn listener(dir: &std::path::Path, change: impl FnOnce(&mut ListenerTls), 
     .unwrap();
     let address = listener.local_addr().to_string();
     let service = tower::service_fn(async |_request| {
-        Ok::<_, std::convert::Infallible>(http::Response::new(http_body_util::Full::new(bytes::Bytes::new())))
+        Ok::<_, std::convert::Infallible>(http::Response::new(http_body_util::Full::new(
+            bytes::Bytes::new(),
+        )))
     });
     tokio::spawn(listener.serve(service, stop.clone()));
     address
@@ -43,9 +58,21 @@ async fn a_strict_listener_is_seen_to_be_strict_and_a_lax_one_lax() {
     for (number, (change, certificate, versions)) in cases.into_iter().enumerate() {
         let address = listener(dir.path(), change, &stop).await;
         let seen = look(&address, "localhost").await.unwrap();
-        assert_eq!(judge::mutual_tls("d", &seen).status, certificate, "{number}: {seen:?}");
-        assert_eq!(judge::versions("d", &seen).status, versions, "{number}: {seen:?}");
-        assert_eq!(judge::plain_http("d", &seen).status, Pass, "{number}: {seen:?}");
+        assert_eq!(
+            judge::mutual_tls("d", &seen).status,
+            certificate,
+            "{number}: {seen:?}"
+        );
+        assert_eq!(
+            judge::versions("d", &seen).status,
+            versions,
+            "{number}: {seen:?}"
+        );
+        assert_eq!(
+            judge::plain_http("d", &seen).status,
+            Pass,
+            "{number}: {seen:?}"
+        );
         assert!(seen.tls13, "{seen:?}");
         let name = seen.certificate.map(|certificate| certificate.name);
         assert_eq!(name.as_deref(), (certificate != Skip).then_some("node1"));
@@ -63,7 +90,8 @@ async fn parrot(bytes: &'static [u8]) -> String {
                 let mut heard = [0; 1024];
                 let _anything = stream.read(&mut heard).await;
                 let _sent = stream.write_all(bytes).await;
-                // A graceful close, so that unread input does not cause a reset that loses the answer.
+                // A graceful close, so that unread input does not cause a reset that loses the
+                // answer.
                 let _closed = stream.shutdown().await;
                 while matches!(stream.read(&mut heard).await, Ok(1..)) {}
             });
@@ -75,14 +103,24 @@ async fn parrot(bytes: &'static [u8]) -> String {
 #[tokio::test]
 async fn plain_http_is_noticed() {
     for (answer, status) in [
-        (b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n" as &'static [u8], Fail),
-        (b"HTTP/1.1 400 Bad Request\r\ncontent-length: 0\r\n\r\n", Pass),
+        (
+            b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n" as &'static [u8],
+            Fail,
+        ),
+        (
+            b"HTTP/1.1 400 Bad Request\r\ncontent-length: 0\r\n\r\n",
+            Pass,
+        ),
         (b"", Pass),
     ] {
         let address = parrot(answer).await;
         let seen = look(&address, "127.0.0.1").await.unwrap();
         assert_eq!(judge::plain_http("d", &seen).status, status);
-        assert_eq!(judge::mutual_tls("d", &seen).status, Fail, "it speaks no TLS");
+        assert_eq!(
+            judge::mutual_tls("d", &seen).status,
+            Fail,
+            "it speaks no TLS"
+        );
         assert_eq!(judge::versions("d", &seen).status, Fail);
     }
 }
@@ -96,7 +134,8 @@ const OLD: &[u8] = &{
         flight[i] = head[i];
         i += 1;
     }
-    // Random (zero), no session, TLS_RSA_WITH_AES_128_CBC_SHA, no compression; then ServerHelloDone.
+    // Random (zero), no session, TLS_RSA_WITH_AES_128_CBC_SHA, no compression; then
+    // ServerHelloDone.
     flight[11 + 32 + 2] = 0x2f;
     flight[11 + 32 + 4] = 14;
     flight
@@ -107,7 +146,13 @@ async fn old_versions_and_weak_suites_are_noticed() {
     let seen = look(&parrot(OLD).await, "old.example").await.unwrap();
     let verdict = judge::versions("d", &seen);
     assert_eq!(verdict.status, Fail);
-    assert!(verdict.reason.contains("TLS 1.0, TLS 1.1, a weak cipher suite"), "{}", verdict.reason);
+    assert!(
+        verdict
+            .reason
+            .contains("TLS 1.0, TLS 1.1, a weak cipher suite"),
+        "{}",
+        verdict.reason
+    );
     assert_eq!(judge::mutual_tls("d", &seen).status, Fail);
 }
 
@@ -121,13 +166,35 @@ async fn where_nobody_listens_is_an_error() {
 
 #[test]
 fn what_is_said_of_what_was_seen() {
-    let good = ProbeResult { tls13: true, certificate: Some(CertificateInfo::default()), ..ProbeResult::default() };
+    let good = ProbeResult {
+        tls13: true,
+        certificate: Some(CertificateInfo::default()),
+        ..ProbeResult::default()
+    };
     for (seen, versions) in [
         (good.clone(), Pass),
-        (ProbeResult { certificate: None, ..good.clone() }, Pass),
-        (ProbeResult { tls13: false, ..good.clone() }, Warn),
+        (
+            ProbeResult {
+                certificate: None,
+                ..good.clone()
+            },
+            Pass,
+        ),
+        (
+            ProbeResult {
+                tls13: false,
+                ..good.clone()
+            },
+            Warn,
+        ),
         (ProbeResult::default(), Fail),
-        (ProbeResult { weak: vec!["a weak cipher suite"], ..good.clone() }, Fail),
+        (
+            ProbeResult {
+                weak: vec!["a weak cipher suite"],
+                ..good.clone()
+            },
+            Fail,
+        ),
     ] {
         assert_eq!(judge::versions("d", &seen).status, versions, "{seen:?}");
     }

@@ -13,7 +13,10 @@ fn key(number: u8) -> String {
 
 fn validator(number: u8, slots: &[u64], votes: &[(u64, u64)]) -> Validator {
     let root = Some(format!("0x{}", "22".repeat(32)));
-    let block = |slot: &u64| Block { slot: slot.to_string(), signing_root: root.clone() };
+    let block = |slot: &u64| Block {
+        slot: slot.to_string(),
+        signing_root: root.clone(),
+    };
     let vote = |(source, target): &(u64, u64)| Attestation {
         source_epoch: source.to_string(),
         target_epoch: target.to_string(),
@@ -27,7 +30,10 @@ fn validator(number: u8, slots: &[u64], votes: &[(u64, u64)]) -> Validator {
 }
 
 fn file(data: Vec<Validator>) -> File {
-    File { metadata: metadata(), data }
+    File {
+        metadata: metadata(),
+        data,
+    }
 }
 
 fn written(gathered: &mut Gathered, pages: Vec<File>, minimal: File, limit: usize) -> Interchange {
@@ -48,23 +54,40 @@ fn written(gathered: &mut Gathered, pages: Vec<File>, minimal: File, limit: usiz
 fn pages_are_joined_and_what_they_lack_is_covered() {
     for limit in [0, 2, 1000] {
         let pages = vec![
-            file(vec![validator(1, &[5, 6], &[(1, 2)]), validator(2, &[7], &[])]),
+            file(vec![
+                validator(1, &[5, 6], &[(1, 2)]),
+                validator(2, &[7], &[]),
+            ]),
             file(vec![validator(1, &[8], &[(2, 3)])]),
         ];
-        // The first validator is covered, the second lacks an attestation, and the third is entirely in a gap.
-        let minimal =
-            file(vec![validator(1, &[8], &[(2, 3)]), validator(2, &[7], &[(4, 5)]), validator(3, &[9], &[(1, 9)])]);
+        // The first validator is covered, the second lacks an attestation, and the third is
+        // entirely in a gap.
+        let minimal = file(vec![
+            validator(1, &[8], &[(2, 3)]),
+            validator(2, &[7], &[(4, 5)]),
+            validator(3, &[9], &[(1, 9)]),
+        ]);
         let mut gathered = Gathered::default();
         let whole = written(&mut gathered, pages, minimal.clone(), limit);
         let of = |number: u8| &whole.validators()[&key(number).parse().unwrap()];
-        assert_eq!((of(1).blocks.len(), of(1).attestations.len()), (3, 2), "limit {limit}");
+        assert_eq!(
+            (of(1).blocks.len(), of(1).attestations.len()),
+            (3, 2),
+            "limit {limit}"
+        );
         assert_eq!((of(2).blocks.len(), of(2).attestations.len()), (1, 1));
         assert_eq!((of(3).blocks.len(), of(3).attestations.len()), (1, 1));
         let least = Interchange::parse(serde_json::to_vec(&minimal).unwrap()).unwrap();
         let marks = |file: &Interchange| -> Vec<_> {
             let maxima = |history: consigner_rules::HistoryImport| {
-                let votes = history.attestation.map(|votes| (votes.max_source_epoch, votes.max_target_epoch));
-                (history.public_key, history.block.map(|block| block.slot), votes)
+                let votes = history
+                    .attestation
+                    .map(|votes| (votes.max_source_epoch, votes.max_target_epoch));
+                (
+                    history.public_key,
+                    history.block.map(|block| block.slot),
+                    votes,
+                )
             };
             file.reduce().into_iter().map(maxima).collect()
         };
@@ -75,8 +98,11 @@ fn pages_are_joined_and_what_they_lack_is_covered() {
 
 #[test]
 fn a_gap_is_told_and_a_full_log_is_not() {
-    let exported =
-        |from: Option<&str>| Exported { complete_from: from.map(str::to_owned), node: 2, ..Exported::default() };
+    let exported = |from: Option<&str>| Exported {
+        complete_from: from.map(str::to_owned),
+        node: 2,
+        ..Exported::default()
+    };
     assert_eq!(exported(Some("1")).gap(), None);
     assert_eq!(exported(None).gap(), None);
     let gap = exported(Some("4711")).gap().unwrap();

@@ -17,13 +17,15 @@ use std::ops::Range;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-/// The most keys in one run: more would overfill a directory, and this many already take hours of scrypt.
+/// The most keys in one run: more would overfill a directory, and this many already take hours of
+/// scrypt.
 const COUNT_MAX: i64 = 10_000;
 
 /// Passwords, passphrases and mnemonics are far shorter; anything longer is another kind of file.
 const SECRET_BYTES_MAX: u64 = 4096;
 
-/// Shortest password of a new keystore, in characters; the deposit command line tool asks for as many.
+/// Shortest password of a new keystore, in characters; the deposit command line tool asks for as
+/// many.
 const PASSWORD_CHARS_MIN: usize = 12;
 
 /// Any of these bits would let another user read or change a file.
@@ -48,14 +50,20 @@ pub(in crate::keys) struct GenerateArgs {
     /// File with the passphrase of the mnemonic, for those that have one
     #[arg(long, value_name = "FILE")]
     mnemonic_passphrase_file: Option<PathBuf>,
-    /// How to read that file if it has a byte-order mark or several lines [default: the way the keys in --out or in the
-    /// cluster were made, or else typed]
-    #[arg(long, value_enum, value_name = "HOW", requires = "mnemonic_passphrase_file")]
+    /// How to read that file if it has a byte-order mark or several lines [default: the way the
+    /// keys in --out or in the cluster were made, or else typed]
+    #[arg(
+        long,
+        value_enum,
+        value_name = "HOW",
+        requires = "mnemonic_passphrase_file"
+    )]
     mnemonic_passphrase_as: Option<ReadAs>,
     /// Write a new mnemonic to this new file (mode 600) instead of the terminal
     #[arg(long, value_name = "FILE", conflicts_with = "mnemonic_file")]
     pub(super) mnemonic_out: Option<PathBuf>,
-    /// Print a new mnemonic before anything is generated: on stdout, or with --json on stderr and in the report
+    /// Print a new mnemonic before anything is generated: on stdout, or with --json on stderr and
+    /// in the report
     #[arg(long, conflicts_with_all = ["mnemonic_file", "mnemonic_out"])]
     pub(super) show_mnemonic: bool,
     /// Directory for keystores and deposit data; created if needed, nothing in it is overwritten
@@ -64,7 +72,8 @@ pub(in crate::keys) struct GenerateArgs {
     /// Network name or configuration file, for the deposit data
     #[arg(long, value_name = "NAME|FILE")]
     network: String,
-    /// Execution address that receives the validators' rewards and stake; it cannot be changed later
+    /// Execution address that receives the validators' rewards and stake; it cannot be changed
+    /// later
     #[arg(long, value_name = "0x..")]
     withdrawal_address: Option<String>,
     /// Credentials of type 2: up to 2048 ETH per validator
@@ -90,7 +99,8 @@ pub(in crate::keys) struct GenerateArgs {
     pub(super) import: bool,
     #[command(flatten)]
     pub(super) access: AccessArgs,
-    /// Highest epoch that your beacon nodes have justified; needed without a recent history while the chain is stalled
+    /// Highest epoch that your beacon nodes have justified; needed without a recent history while
+    /// the chain is stalled
     #[arg(long, value_name = "EPOCH")]
     pub(super) justified_epoch: Option<u64>,
     #[command(flatten)]
@@ -128,7 +138,8 @@ impl GenerateArgs {
     /// Checks all flags before anything is generated.
     pub(super) fn plan(&self) -> Result<Plan> {
         let end = self.start_index.checked_add(self.count);
-        let indexes = self.start_index..end.context("--start-index and --count: there are 2^31 validators at most")?;
+        let indexes = self.start_index
+            ..end.context("--start-index and --count: there are 2^31 validators at most")?;
         let network = network::read(&self.network).context("--network")?;
         let mut terms = DepositTerms::new(self.credentials()?, &network);
         if let Some(amount) = self.amount_gwei {
@@ -142,12 +153,22 @@ impl GenerateArgs {
             KdfName::Scrypt => Kdf::SCRYPT,
             KdfName::Pbkdf2 => Kdf::PBKDF2,
         };
-        Ok(Plan { indexes, passphrase, terms, password: self.password()?, kdf, threads: self.threads() })
+        Ok(Plan {
+            indexes,
+            passphrase,
+            terms,
+            password: self.password()?,
+            kdf,
+            threads: self.threads(),
+        })
     }
 
     /// The number of parallel encryptions: limited by the processors and, for scrypt, by memory.
     fn threads(&self) -> NonZeroUsize {
-        let asked = self.threads.or_else(|| std::thread::available_parallelism().ok()).unwrap_or(NonZeroUsize::MIN);
+        let asked = self
+            .threads
+            .or_else(|| std::thread::available_parallelism().ok())
+            .unwrap_or(NonZeroUsize::MIN);
         let bound = match self.kdf {
             KdfName::Scrypt => usize::try_from(self.memory_max / SCRYPT_MIB).unwrap_or(usize::MAX),
             KdfName::Pbkdf2 => usize::MAX,
@@ -157,14 +178,17 @@ impl GenerateArgs {
 
     fn credentials(&self) -> Result<WithdrawalCredentials> {
         let Some(text) = &self.withdrawal_address else {
-            let what =
-                "warning: without --withdrawal-address the deposits carry BLS withdrawal credentials of the mnemonic";
+            let what = "warning: without --withdrawal-address the deposits carry BLS withdrawal credentials of the mnemonic";
             output::complain(what);
             return Ok(WithdrawalCredentials::Bls);
         };
-        let address = text.parse::<Address>().with_context(|| format!("--withdrawal-address {text}"))?;
+        let address = text
+            .parse::<Address>()
+            .with_context(|| format!("--withdrawal-address {text}"))?;
         if !Address::is_checksummed(text) {
-            output::complain(&format!("warning: {text} has no checksum in its letters; look at it twice"));
+            output::complain(&format!(
+                "warning: {text} has no checksum in its letters; look at it twice"
+            ));
         }
         Ok(if self.compounding {
             WithdrawalCredentials::Compounding(address)
@@ -178,10 +202,14 @@ impl GenerateArgs {
         let file = self.password_file.display();
         let text = content.typed().with_context(|| file.to_string())?;
         if text.chars().count() < PASSWORD_CHARS_MIN {
-            bail!("{file}: a password of new keystores has at least {PASSWORD_CHARS_MIN} characters");
+            bail!(
+                "{file}: a password of new keystores has at least {PASSWORD_CHARS_MIN} characters"
+            );
         }
         if text.trim() != text {
-            output::complain(&format!("warning: {file}: the spaces at the start or end belong to the password"));
+            output::complain(&format!(
+                "warning: {file}: the spaces at the start or end belong to the password"
+            ));
         }
         Ok(Password::new(text))
     }
@@ -193,9 +221,14 @@ pub(super) fn read_secret(path: &Path) -> Result<SecretFile> {
     let file = File::open(path).with_context(failed)?;
     let mode = file.metadata().with_context(failed)?.permissions().mode() & 0o777;
     if mode & FOREIGN_MODE_BITS != 0 {
-        output::complain(&format!("warning: {} has mode {mode:03o}; others can read it: chmod 600 it", path.display()));
+        output::complain(&format!(
+            "warning: {} has mode {mode:03o}; others can read it: chmod 600 it",
+            path.display()
+        ));
     }
-    consigner_base::file::read_open(&file, SECRET_BYTES_MAX).map(SecretFile::new).with_context(failed)
+    consigner_base::file::read_open(&file, SECRET_BYTES_MAX)
+        .map(SecretFile::new)
+        .with_context(failed)
 }
 
 #[cfg(test)]
@@ -212,12 +245,27 @@ mod tests {
     #[test]
     fn scrypt_keeps_within_its_memory() {
         let threads = |more: &[&str]| {
-            let words = ["generate", "--count=1", "--out=o", "--network=hoodi", "--password-file=p", "--threads=8"];
-            Line::try_parse_from(words.iter().chain(more)).unwrap().args.threads().get()
+            let words = [
+                "generate",
+                "--count=1",
+                "--out=o",
+                "--network=hoodi",
+                "--password-file=p",
+                "--threads=8",
+            ];
+            Line::try_parse_from(words.iter().chain(more))
+                .unwrap()
+                .args
+                .threads()
+                .get()
         };
         assert_eq!(threads(&[]), 4, "1 GiB is four keystores");
         assert_eq!(threads(&["--memory-max=256"]), 1);
         assert_eq!(threads(&["--memory-max=8192"]), 8);
-        assert_eq!(threads(&["--kdf=pbkdf2", "--memory-max=256"]), 8, "takes no memory worth counting");
+        assert_eq!(
+            threads(&["--kdf=pbkdf2", "--memory-max=256"]),
+            8,
+            "takes no memory worth counting"
+        );
     }
 }

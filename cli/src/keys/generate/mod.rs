@@ -57,8 +57,13 @@ struct GenerateReport {
 pub(super) async fn main(args: GenerateArgs) -> CommandResult {
     harden();
     let plan = args.plan().map_err(usage)?;
-    // Checked first, so that a typo in the access flags does not leave keys generated but not imported.
-    let importer = if args.import { Some(importer(&args).await?) } else { None };
+    // Checked first, so that a typo in the access flags does not leave keys generated but not
+    // imported.
+    let importer = if args.import {
+        Some(importer(&args).await?)
+    } else {
+        None
+    };
     let (keys, mut report, shown) = make(&args, &plan).await?;
     let mut exit = Exit::Done;
     if let Some(importer) = importer {
@@ -75,15 +80,26 @@ pub(super) async fn main(args: GenerateArgs) -> CommandResult {
 
 /// A cluster that is only unavailable does not keep keys from being made.
 async fn importer(args: &GenerateArgs) -> CommandResult<Importer> {
-    let mut importer = Importer::new(&args.access.admin()?, args.enclave.trust(&args.access)?, args.justified_epoch);
+    let mut importer = Importer::new(
+        &args.access.admin()?,
+        args.enclave.trust(&args.access)?,
+        args.justified_epoch,
+    );
     match importer.survey().await {
-        Err(why @ SendError::Refused { .. }) => Err(failed(format!("nothing was generated or sent: {why}"))),
+        Err(why @ SendError::Refused { .. }) => {
+            Err(failed(format!("nothing was generated or sent: {why}")))
+        }
         Ok(()) | Err(SendError::Call(_) | SendError::Down(_)) => Ok(importer),
     }
 }
 
 /// Imports the new keys. The files stay, so that a failed import can be repeated.
-async fn import(importer: &Importer, keys: &[Arc<ValidatorKeys>], lines: &mut [GeneratedKey], out: &Path) -> Exit {
+async fn import(
+    importer: &Importer,
+    keys: &[Arc<ValidatorKeys>],
+    lines: &mut [GeneratedKey],
+    out: &Path,
+) -> Exit {
     let mut exit = Exit::Done;
     for (keys, lines) in keys.chunks(BATCH).zip(lines.chunks_mut(BATCH)) {
         let secrets: Vec<_> = keys.iter().map(|keys| keys.signing_key()).collect();
@@ -92,13 +108,18 @@ async fn import(importer: &Importer, keys: &[Arc<ValidatorKeys>], lines: &mut [G
                 for (line, done) in lines.iter_mut().zip(&statuses) {
                     line.status = Some(done.status.clone());
                 }
-                statuses.into_iter().find(|done| done.status == "error").map(|done| done.message.unwrap_or_default())
+                statuses
+                    .into_iter()
+                    .find(|done| done.status == "error")
+                    .map(|done| done.message.unwrap_or_default())
             }
             Err(error) => Some(one_line(&error)),
         };
         if let Some(why) = why {
             let out = out.display();
-            output::complain(&format!("not all keys are imported: {why}; repeat: consigner keys import --from {out}"));
+            output::complain(&format!(
+                "not all keys are imported: {why}; repeat: consigner keys import --from {out}"
+            ));
             exit = Exit::Partly;
         }
     }
@@ -115,7 +136,11 @@ fn print_json(report: &GenerateReport, shown: Option<&Zeroizing<String>>) {
 }
 
 /// The keys, the report, and a new mnemonic if it is to be printed.
-type Made = (Vec<Arc<ValidatorKeys>>, GenerateReport, Option<Zeroizing<String>>);
+type Made = (
+    Vec<Arc<ValidatorKeys>>,
+    GenerateReport,
+    Option<Zeroizing<String>>,
+);
 
 /// Generates the keys and writes all files.
 async fn make(args: &GenerateArgs, plan: &Plan) -> Result<Made> {
@@ -125,7 +150,10 @@ async fn make(args: &GenerateArgs, plan: &Plan) -> Result<Made> {
         out: &args.out,
         cluster: (args.import || args.access.flags_name_cluster()).then_some(&args.access),
     });
-    let seed = plan.passphrase.seed(&mnemonic.words, plan.indexes.start, earlier).await?;
+    let seed = plan
+        .passphrase
+        .seed(&mnemonic.words, plan.indexes.start, earlier)
+        .await?;
     let mut keys = Vec::new();
     let mut deposits = Vec::new();
     for index in plan.indexes.clone() {
@@ -142,23 +170,45 @@ async fn make(args: &GenerateArgs, plan: &Plan) -> Result<Made> {
     let data = write_keystores(&keys, plan, &args.out, time).await?;
     let deposit_data = args.out.join(deposit_data_file_name(time));
     write_private(&deposit_data, deposit_data_json(&deposits).as_bytes())?;
-    Ok((keys, GenerateReport { data, deposit_data, mnemonic_file: mnemonic.file, encryption: None }, mnemonic.shown))
+    Ok((
+        keys,
+        GenerateReport {
+            data,
+            deposit_data,
+            mnemonic_file: mnemonic.file,
+            encryption: None,
+        },
+        mnemonic.shown,
+    ))
 }
 
 /// Creates a directory that only its owner can access, and syncs its name to disk.
 fn make_directory(path: &Path) -> std::io::Result<()> {
     if !path.is_dir() {
         DirBuilder::new().recursive(true).mode(0o700).create(path)?;
-        let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or_else(|| Path::new("."));
+        let parent = path
+            .parent()
+            .filter(|parent| !parent.as_os_str().is_empty())
+            .unwrap_or_else(|| Path::new("."));
         File::open(parent)?.sync_all()?;
     }
     Ok(())
 }
 
-async fn write_keystores(keys: &[Arc<ValidatorKeys>], plan: &Plan, out: &Path, time: u64) -> Result<Vec<GeneratedKey>> {
+async fn write_keystores(
+    keys: &[Arc<ValidatorKeys>],
+    plan: &Plan,
+    out: &Path,
+    time: u64,
+) -> Result<Vec<GeneratedKey>> {
     let mut progress = Progress::new("written", "keystores", keys.len() as u64);
     let work = keys.iter().map(|keys| {
-        write_keystore(keys.clone(), plan.password.clone(), plan.kdf, out.join(keystore_file_name(keys, time)))
+        write_keystore(
+            keys.clone(),
+            plan.password.clone(),
+            plan.kdf,
+            out.join(keystore_file_name(keys, time)),
+        )
     });
     let mut written = futures::stream::iter(work).buffered(plan.threads.get());
     let mut lines = Vec::with_capacity(keys.len());
@@ -170,11 +220,21 @@ async fn write_keystores(keys: &[Arc<ValidatorKeys>], plan: &Plan, out: &Path, t
 }
 
 /// Encryption takes most of a second, so it runs on a blocking thread.
-async fn write_keystore(keys: Arc<ValidatorKeys>, password: Password, kdf: Kdf, file: PathBuf) -> Result<GeneratedKey> {
+async fn write_keystore(
+    keys: Arc<ValidatorKeys>,
+    password: Password,
+    kdf: Kdf,
+    file: PathBuf,
+) -> Result<GeneratedKey> {
     let write = move || {
         let keystore = keys.keystore(&password, kdf)?;
         write_private(&file, keystore.to_json().as_bytes())?;
-        Ok(GeneratedKey { index: keys.index(), pubkey: keys.public_key(), keystore: file, status: None })
+        Ok(GeneratedKey {
+            index: keys.index(),
+            pubkey: keys.public_key(),
+            keystore: file,
+            status: None,
+        })
     };
     tokio::task::spawn_blocking(write).await?
 }
@@ -183,13 +243,28 @@ impl GenerateReport {
     fn print(&self) {
         let row = |line: &GeneratedKey| {
             let keystore = line.keystore.display().to_string();
-            vec![line.index.to_string(), line.pubkey.to_string(), output::cell(line.status.as_ref()), keystore]
+            vec![
+                line.index.to_string(),
+                line.pubkey.to_string(),
+                output::cell(line.status.as_ref()),
+                keystore,
+            ]
         };
-        output::print_table(&["INDEX", "VALIDATOR", "IMPORT", "KEYSTORE"], self.data.iter().map(row));
-        output::line(&format!("{}: deposit data of {} validators", self.deposit_data.display(), self.data.len()));
+        output::print_table(
+            &["INDEX", "VALIDATOR", "IMPORT", "KEYSTORE"],
+            self.data.iter().map(row),
+        );
+        output::line(&format!(
+            "{}: deposit data of {} validators",
+            self.deposit_data.display(),
+            self.data.len()
+        ));
         self.encryption.into_iter().for_each(Encryption::print);
         if let Some(file) = &self.mnemonic_file {
-            output::line(&format!("{}: the mnemonic; move it to a safe place", file.display()));
+            output::line(&format!(
+                "{}: the mnemonic; move it to a safe place",
+                file.display()
+            ));
         }
     }
 }

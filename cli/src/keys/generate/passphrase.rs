@@ -1,4 +1,5 @@
-//! The passphrase of a mnemonic. Every reading of its file gives valid keys, so none is chosen silently.
+//! The passphrase of a mnemonic. Every reading of its file gives valid keys, so none is chosen
+//! silently.
 
 use crate::access::AccessArgs;
 use crate::output;
@@ -14,7 +15,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
-/// How many keys of each reading are searched for: from index 0, and on either side of the run's first index.
+/// How many keys of each reading are searched for: from index 0, and on either side of the run's
+/// first index.
 const LOOKED_FOR: u32 = 16;
 
 const CHOOSE: &str = "choose with --mnemonic-passphrase-as typed or saved";
@@ -37,7 +39,8 @@ pub(super) struct Passphrase {
     text: Zeroizing<String>,
     /// The file as saved, if that differs and no reading was chosen.
     saved: Option<Zeroizing<String>>,
-    /// The text with a byte-order mark, as an earlier copy of the file may have had it, if no reading was chosen.
+    /// The text with a byte-order mark, as an earlier copy of the file may have had it, if no
+    /// reading was chosen.
     marked: Option<Zeroizing<String>>,
 }
 
@@ -50,9 +53,12 @@ pub(super) struct Earlier<'a> {
 impl Passphrase {
     pub(super) fn new(path: &Path, content: &SecretFile, chosen: Option<ReadAs>) -> Result<Self> {
         let file = path.display();
-        let saved = std::str::from_utf8(content.bytes()).ok().map(|text| text.trim_end_matches(['\r', '\n']));
+        let saved = std::str::from_utf8(content.bytes())
+            .ok()
+            .map(|text| text.trim_end_matches(['\r', '\n']));
         let text = match (chosen, content.typed(), saved) {
-            (Some(ReadAs::Saved), _, Some(text)) | (Some(ReadAs::Typed | ReadAs::Marked) | None, Ok(text), _) => text,
+            (Some(ReadAs::Saved), _, Some(text))
+            | (Some(ReadAs::Typed | ReadAs::Marked) | None, Ok(text), _) => text,
             (Some(ReadAs::Saved), _, None) => {
                 bail!("{file} is not UTF-8, so it can only be read as typed");
             }
@@ -64,23 +70,36 @@ impl Passphrase {
             }
         };
         if text.is_empty() {
-            output::complain(&format!("warning: {file} is empty: the keys are those of the mnemonic alone"));
+            output::complain(&format!(
+                "warning: {file} is empty: the keys are those of the mnemonic alone"
+            ));
         } else if text.trim() != text {
-            output::complain(&format!("warning: {file}: the spaces at the start or end belong to the passphrase"));
+            output::complain(&format!(
+                "warning: {file}: the spaces at the start or end belong to the passphrase"
+            ));
         }
         let saved = saved.filter(|saved| chosen.is_none() && *saved != text);
         let owned = |text: &str| Zeroizing::new(text.to_owned());
         let marked = || Zeroizing::new(["\u{feff}", text].concat());
         Ok(Self {
             path: path.to_owned(),
-            text: if chosen == Some(ReadAs::Marked) { marked() } else { owned(text) },
+            text: if chosen == Some(ReadAs::Marked) {
+                marked()
+            } else {
+                owned(text)
+            },
             saved: saved.map(owned),
             marked: chosen.is_none().then(marked),
         })
     }
 
     /// Derives the seed. If the file has two readings, reports both and which one is used.
-    pub(super) async fn seed(&self, words: &Mnemonic, start: u32, earlier: Option<Earlier<'_>>) -> Result<Seed> {
+    pub(super) async fn seed(
+        &self,
+        words: &Mnemonic,
+        start: u32,
+        earlier: Option<Earlier<'_>>,
+    ) -> Result<Seed> {
         let typed = words.seed(&self.text);
         let Some(saved) = self.saved.as_ref().map(|saved| words.seed(saved)) else {
             self.check_lost_mark(words, &typed, start, earlier).await?;
@@ -94,10 +113,16 @@ impl Passphrase {
             short_name(&saved, start)?,
         );
         let known = match earlier {
-            Some(earlier) => earlier.keys().await.map_err(|why| Error::new(format!("{both}; {why}; {CHOOSE}")))?,
+            Some(earlier) => earlier
+                .keys()
+                .await
+                .map_err(|why| Error::new(format!("{both}; {why}; {CHOOSE}")))?,
             None => BTreeSet::new(),
         };
-        let (seed, used) = match (has_made(&typed, start, &known), has_made(&saved, start, &known)) {
+        let (seed, used) = match (
+            has_made(&typed, start, &known),
+            has_made(&saved, start, &known),
+        ) {
             (true, true) => bail!("{both}; keys of both exist: {CHOOSE}"),
             (false, true) => (saved, "saved, like the keys that exist"),
             (true, false) => (typed, "typed, like the keys that exist"),
@@ -115,9 +140,14 @@ impl Passphrase {
         start: u32,
         earlier: Option<Earlier<'_>>,
     ) -> Result<()> {
-        let Some((marked, earlier)) = self.marked.as_ref().zip(earlier) else { return Ok(()) };
+        let Some((marked, earlier)) = self.marked.as_ref().zip(earlier) else {
+            return Ok(());
+        };
         // A plain file must work even while the cluster is unreachable.
-        let known = earlier.keys().await.unwrap_or_else(|_| earlier.keys_in_out());
+        let known = earlier
+            .keys()
+            .await
+            .unwrap_or_else(|_| earlier.keys_in_out());
         if !has_made(&words.seed(marked), start, &known) || has_made(typed, start, &known) {
             return Ok(());
         }
@@ -131,17 +161,29 @@ impl Passphrase {
 
 impl Earlier<'_> {
     fn keys_in_out(&self) -> BTreeSet<PublicKey> {
-        let paths = std::fs::read_dir(self.out).into_iter().flatten().flatten().map(|entry| entry.path());
-        let named =
-            |path: PathBuf| Keystore::named_in(&consigner_base::file::read(&path, KEYSTORE_BYTES_MAX as u64).ok()?);
-        paths.filter(|path| path.is_file()).filter_map(named).collect()
+        let paths = std::fs::read_dir(self.out)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|entry| entry.path());
+        let named = |path: PathBuf| {
+            Keystore::named_in(&consigner_base::file::read(&path, KEYSTORE_BYTES_MAX as u64).ok()?)
+        };
+        paths
+            .filter(|path| path.is_file())
+            .filter_map(named)
+            .collect()
     }
 
     async fn keys(&self) -> Result<BTreeSet<PublicKey>> {
         let mut known = self.keys_in_out();
         if let Some(access) = self.cluster {
-            let client = access.admin().map_err(|error| Error::new(error.to_string()))?;
-            let held = keys::list(&client).await.context("the cluster does not say what it holds")?;
+            let client = access
+                .admin()
+                .map_err(|error| Error::new(error.to_string()))?;
+            let held = keys::list(&client)
+                .await
+                .context("the cluster does not say what it holds")?;
             known.extend(held.into_iter().map(|entry| entry.pubkey));
         }
         Ok(known)
@@ -150,7 +192,10 @@ impl Earlier<'_> {
 
 fn has_made(seed: &Seed, start: u32, known: &BTreeSet<PublicKey>) -> bool {
     let around = start.saturating_sub(LOOKED_FOR).max(LOOKED_FOR)..start.saturating_add(LOOKED_FOR);
-    let is_known = |index| seed.validator(index).is_ok_and(|keys| known.contains(&keys.public_key()));
+    let is_known = |index| {
+        seed.validator(index)
+            .is_ok_and(|keys| known.contains(&keys.public_key()))
+    };
     !known.is_empty() && (0..LOOKED_FOR).chain(around).any(is_known)
 }
 

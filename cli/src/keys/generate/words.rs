@@ -28,10 +28,18 @@ pub(super) fn obtain(args: &GenerateArgs) -> Result<Obtained> {
         let content = read_secret(file)?;
         let text = content.text().with_context(|| file.display().to_string())?;
         let words = Mnemonic::parse(text).with_context(|| file.display().to_string())?;
-        return Ok(Obtained { words, file: None, shown: None });
+        return Ok(Obtained {
+            words,
+            file: None,
+            shown: None,
+        });
     }
     let words = Mnemonic::generate()?;
-    let mut obtained = Obtained { words, file: None, shown: None };
+    let mut obtained = Obtained {
+        words,
+        file: None,
+        shown: None,
+    };
     let text = obtained.words.words();
     // Saved before the first keystore: keys cannot be recovered without their mnemonic.
     if let Some(file) = &args.mnemonic_out {
@@ -54,8 +62,11 @@ pub(super) fn obtain(args: &GenerateArgs) -> Result<Obtained> {
 /// Prints to stdout, or to stderr if stdout carries the JSON report.
 fn print(words: &str, is_json: bool) -> std::io::Result<()> {
     let text = Zeroizing::new(format!("mnemonic: {words}\n"));
-    let mut stream: Box<dyn std::io::Write> =
-        if is_json { Box::new(std::io::stderr()) } else { Box::new(std::io::stdout()) };
+    let mut stream: Box<dyn std::io::Write> = if is_json {
+        Box::new(std::io::stderr())
+    } else {
+        Box::new(std::io::stdout())
+    };
     stream.write_all(text.as_bytes())?;
     stream.flush()
 }

@@ -1,6 +1,7 @@
 //! Batches of secrets on their way to the cluster, sent while the next ones are still decrypted.
 //!
-//! A batch that gets no answer is sent again, which is harmless. Once one has failed for good, no more are sent.
+//! A batch that gets no answer is sent again, which is harmless. Once one has failed for good, no
+//! more are sent.
 
 use super::history::History;
 use super::importer::{Importer, SendError};
@@ -22,7 +23,8 @@ pub(in crate::keys) struct OpenedKey {
     pub(in crate::keys) secret: SecretKey,
 }
 
-/// Sends batches until the channel closes. Sets `stopped` to the first failure, and reports the rest as not sent.
+/// Sends batches until the channel closes. Sets `stopped` to the first failure, and reports the
+/// rest as not sent.
 pub(super) async fn send_all(
     importer: &Importer,
     history: Option<&History>,
@@ -34,14 +36,17 @@ pub(super) async fn send_all(
     while let Some(batch) = batches.recv().await {
         let sent = match stopped.get() {
             Some(why) => Err(why),
-            None => {
-                send(importer, history, accept, &batch).await.map_err(|error| stopped.get_or_init(|| one_line(&error)))
-            }
+            None => send(importer, history, accept, &batch)
+                .await
+                .map_err(|error| stopped.get_or_init(|| one_line(&error))),
         };
         match sent {
-            Ok(statuses) => {
-                outcomes.extend(batch.into_iter().zip(statuses).map(|(ready, status)| outcome(ready, status)))
-            }
+            Ok(statuses) => outcomes.extend(
+                batch
+                    .into_iter()
+                    .zip(statuses)
+                    .map(|(ready, status)| outcome(ready, status)),
+            ),
             Err(why) => outcomes.extend(batch.into_iter().map(|ready| not_known(ready, why))),
         }
     }
@@ -68,7 +73,12 @@ fn outcome(ready: OpenedKey, done: KeyStatus) -> KeyOutcome {
         _ => "error",
     };
     let message = done.message.filter(|message| !message.is_empty());
-    KeyOutcome { origin: ready.origin, pubkey: Some(ready.public_key), status, message }
+    KeyOutcome {
+        origin: ready.origin,
+        pubkey: Some(ready.public_key),
+        status,
+        message,
+    }
 }
 
 fn not_known(ready: OpenedKey, why: &str) -> KeyOutcome {

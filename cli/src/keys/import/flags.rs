@@ -4,7 +4,9 @@ use crate::access::AccessArgs;
 use crate::enclave::EnclaveArgs;
 use clap::Args;
 use consigner_keys::DecryptPool;
-use consigner_keys::remote::{AwsConfig, AzureAuthMode, AzureVault, ClientSecret, GcpProject, VaultAuth, VaultConfig};
+use consigner_keys::remote::{
+    AwsConfig, AzureAuthMode, AzureVault, ClientSecret, GcpProject, VaultAuth, VaultConfig,
+};
 use consigner_keys::source::{
     AwsSecretsSource, AzureVaultSource, DirectorySource, GcpSecretsSource, Passwords, VaultKvSource,
 };
@@ -21,13 +23,16 @@ use std::time::Duration;
 pub(in crate::keys) struct ImportArgs {
     #[command(flatten)]
     pub(super) access: AccessArgs,
-    /// The keys' signing history: files (EIP-3076) or a directory of them; merged before a key is enabled
+    /// The keys' signing history: files (EIP-3076) or a directory of them; merged before a key is
+    /// enabled
     #[arg(long, value_name = "FILE|DIR", num_args = 1..)]
     pub(super) slashing_protection: Option<Vec<PathBuf>>,
-    /// Import these keys (comma-separated) although they were deleted here or ran on two signers; nobody else has them
+    /// Import these keys (comma-separated) although they were deleted here or ran on two signers;
+    /// nobody else has them
     #[arg(long, value_name = "PUBKEY", value_delimiter = ',')]
     pub(super) accept: Vec<PublicKey>,
-    /// Highest epoch that your beacon nodes have justified; needed without a recent history while the chain is stalled
+    /// Highest epoch that your beacon nodes have justified; needed without a recent history while
+    /// the chain is stalled
     #[arg(long, value_name = "EPOCH")]
     pub(super) justified_epoch: Option<u64>,
     #[command(flatten)]
@@ -39,15 +44,20 @@ pub(in crate::keys) struct ImportArgs {
 /// The key sources, and how to decrypt them.
 #[derive(Debug, Args)]
 pub(in crate::keys) struct SourceArgs {
-    /// A keystore, or a directory of keystores in the layout of any client (Lighthouse, Teku, Nimbus, Lodestar, Prysm,
-    /// Web3Signer, staking-deposit-cli)
+    /// A keystore, or a directory of keystores in the layout of any client (Lighthouse, Teku,
+    /// Nimbus, Lodestar, Prysm, Web3Signer, staking-deposit-cli)
     #[arg(long, value_name = "DIR|FILE")]
     from: Option<PathBuf>,
     /// Directory with one password file per keystore [default: where the client's layout has them]
     #[arg(long, value_name = "DIR", requires = "from")]
     passwords: Option<PathBuf>,
     /// One password file for all keystores
-    #[arg(long, value_name = "FILE", requires = "from", conflicts_with = "passwords")]
+    #[arg(
+        long,
+        value_name = "FILE",
+        requires = "from",
+        conflicts_with = "passwords"
+    )]
     password_file: Option<PathBuf>,
     /// Directory of Web3Signer key configuration files (*.yaml)
     #[arg(long, value_name = "DIR")]
@@ -79,7 +89,8 @@ struct AwsArgs {
     /// AWS region [default: the standard chain's]
     #[arg(long, value_name = "REGION", requires = "aws_secrets")]
     region: Option<String>,
-    /// Profile of the AWS configuration files. With --aws-secrets and without this flag, --profile has that meaning
+    /// Profile of the AWS configuration files. With --aws-secrets and without this flag, --profile
+    /// has that meaning
     #[arg(long, value_name = "NAME", requires = "aws_secrets")]
     aws_profile: Option<String>,
     /// Endpoint to use instead of the region's
@@ -100,7 +111,8 @@ struct AzureArgs {
     /// Import from the vault of this name
     #[arg(long, value_name = "NAME")]
     azure_vault: Option<String>,
-    /// client_secret (the default), system_assigned_managed_identity, user_assigned_managed_identity or workload_identity
+    /// client_secret (the default), system_assigned_managed_identity,
+    /// user_assigned_managed_identity or workload_identity
     #[arg(long, value_name = "MODE", requires = "azure_vault", value_parser = azure_auth_mode)]
     azure_auth_mode: Option<AzureAuthMode>,
     /// Tenant of the application [default: AZURE_TENANT_ID]
@@ -174,8 +186,8 @@ stopped and repeated. Exit codes: 0 the cluster holds every key, 1 nothing was d
 is reported with file and reason).";
 
 impl SourceArgs {
-    /// With `--aws-secrets`, `--profile` is the AWS profile if other flags name the cluster and `--aws-profile` is
-    /// absent.
+    /// With `--aws-secrets`, `--profile` is the AWS profile if other flags name the cluster and
+    /// `--aws-profile` is absent.
     pub(in crate::keys) fn take_aws_profile(&mut self, access: &mut AccessArgs) {
         let is_cluster_named = access.dir.is_some() || !access.endpoint.is_empty();
         if self.aws.aws_secrets && self.aws.aws_profile.is_none() && is_cluster_named {
@@ -185,8 +197,10 @@ impl SourceArgs {
 
     /// The sources that the flags name.
     pub(in crate::keys) fn config(&self) -> Result<SourceConfig, String> {
-        let keystores =
-            self.from.clone().map(|keystores| DirectorySource { keystores, passwords: self.passwords_of() });
+        let keystores = self.from.clone().map(|keystores| DirectorySource {
+            keystores,
+            passwords: self.passwords_of(),
+        });
         let config = SourceConfig {
             key_config: self.web3signer_config.clone(),
             keystores,
@@ -212,10 +226,23 @@ impl SourceArgs {
         if self.aws.aws_secrets {
             places.push("AWS Secrets Manager (names and tags as given)".to_owned());
         }
-        places.extend(self.azure.azure_vault.iter().map(|name| format!("Azure Key Vault {name} (tags as given)")));
-        places.extend(self.gcp.gcp_secrets.iter().map(|id| format!("GCP Secret Manager of {id} (filter as given)")));
+        places.extend(
+            self.azure
+                .azure_vault
+                .iter()
+                .map(|name| format!("Azure Key Vault {name} (tags as given)")),
+        );
+        places.extend(
+            self.gcp
+                .gcp_secrets
+                .iter()
+                .map(|id| format!("GCP Secret Manager of {id} (filter as given)")),
+        );
         if let Some(address) = &self.vault.vault_kv {
-            places.push(format!("{address}, mount {}, below \"{}\"", self.vault.vault_mount, self.vault.vault_path));
+            places.push(format!(
+                "{address}, mount {}, below \"{}\"",
+                self.vault.vault_mount, self.vault.vault_path
+            ));
         }
         places
     }
@@ -230,7 +257,10 @@ impl SourceArgs {
 
     /// The pool that decrypts the keys.
     pub(in crate::keys) fn pool(&self) -> DecryptPool {
-        let threads = self.threads.or_else(|| std::thread::available_parallelism().ok()).unwrap_or(NonZeroUsize::MIN);
+        let threads = self
+            .threads
+            .or_else(|| std::thread::available_parallelism().ok())
+            .unwrap_or(NonZeroUsize::MIN);
         DecryptPool::new(threads, self.memory_max << 20)
     }
 }
@@ -246,13 +276,20 @@ impl AwsArgs {
             endpoint: self.aws_endpoint.clone(),
             profile: self.aws_profile.clone(),
         };
-        Ok(Some(AwsSecretsSource { aws, access_key: None, prefixes: self.prefix.clone(), tags: self.tag.clone() }))
+        Ok(Some(AwsSecretsSource {
+            aws,
+            access_key: None,
+            prefixes: self.prefix.clone(),
+            tags: self.tag.clone(),
+        }))
     }
 }
 
 impl AzureArgs {
     fn config(&self) -> Result<Option<AzureVaultSource>, String> {
-        let Some(name) = self.azure_vault.clone() else { return Ok(None) };
+        let Some(name) = self.azure_vault.clone() else {
+            return Ok(None);
+        };
         compiled(cfg!(feature = "azure"), "--azure-vault", "azure")?;
         let vault = AzureVault {
             authority: None,
@@ -262,44 +299,71 @@ impl AzureArgs {
             auth_mode: self.azure_auth_mode.unwrap_or(AzureAuthMode::ClientSecret),
             tenant_id: self.azure_tenant_id.clone(),
             client_id: self.azure_client_id.clone(),
-            client_secret: self.azure_client_secret_file.clone().map(ClientSecret::File),
+            client_secret: self
+                .azure_client_secret_file
+                .clone()
+                .map(ClientSecret::File),
             timeout: AzureVault::TIMEOUT_DEFAULT,
         };
-        Ok(Some(AzureVaultSource { vault, tags: self.azure_tag.clone() }))
+        Ok(Some(AzureVaultSource {
+            vault,
+            tags: self.azure_tag.clone(),
+        }))
     }
 }
 
 impl GcpArgs {
     fn config(&self) -> Result<Option<GcpSecretsSource>, String> {
-        let Some(id) = self.gcp_secrets.clone() else { return Ok(None) };
+        let Some(id) = self.gcp_secrets.clone() else {
+            return Ok(None);
+        };
         compiled(cfg!(feature = "gcp"), "--gcp-secrets", "gcp")?;
-        let project = GcpProject { id, endpoint: self.gcp_endpoint.clone() };
-        Ok(Some(GcpSecretsSource { project, filter: self.gcp_filter.clone() }))
+        let project = GcpProject {
+            id,
+            endpoint: self.gcp_endpoint.clone(),
+        };
+        Ok(Some(GcpSecretsSource {
+            project,
+            filter: self.gcp_filter.clone(),
+        }))
     }
 }
 
 impl VaultArgs {
     fn config(&self) -> Result<Option<VaultKvSource>, String> {
-        let Some(address) = self.vault_kv.clone() else { return Ok(None) };
+        let Some(address) = self.vault_kv.clone() else {
+            return Ok(None);
+        };
         compiled(cfg!(feature = "vault"), "--vault-kv", "vault")?;
         let vault = VaultConfig {
             address,
             namespace: self.vault_namespace.clone(),
             ca: self.vault_ca.clone(),
-            auth: VaultAuth::Token { file: self.vault_token_file.clone() },
+            auth: VaultAuth::Token {
+                file: self.vault_token_file.clone(),
+            },
         };
         let path = self.vault_path.trim_matches('/').to_owned();
-        Ok(Some(VaultKvSource { vault, mount: self.vault_mount.clone(), path }))
+        Ok(Some(VaultKvSource {
+            vault,
+            mount: self.vault_mount.clone(),
+            path,
+        }))
     }
 }
 
 fn compiled(is: bool, flag: &str, feature: &str) -> Result<(), String> {
-    let what = || format!("{flag}: this program was built without `{feature}`; build it with --features {feature}");
+    let what = || {
+        format!(
+            "{flag}: this program was built without `{feature}`; build it with --features {feature}"
+        )
+    };
     if is { Ok(()) } else { Err(what()) }
 }
 
 fn service_url(text: &str) -> Result<String, String> {
-    values::service_url(text).ok_or_else(|| "https://HOST[:PORT], or http:// to this machine".to_owned())
+    values::service_url(text)
+        .ok_or_else(|| "https://HOST[:PORT], or http:// to this machine".to_owned())
 }
 
 fn azure_auth_mode(text: &str) -> Result<AzureAuthMode, String> {

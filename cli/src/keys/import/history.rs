@@ -10,7 +10,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-/// The blocks, and the attestations, that are kept for each key. The nodes compare them with what they signed last.
+/// The blocks, and the attestations, that are kept for each key. The nodes compare them with what
+/// they signed last.
 const RECENT_RECORDS: usize = 64;
 
 /// Keys whose histories are merged in one call.
@@ -23,7 +24,8 @@ pub(crate) struct History {
     by_key: BTreeMap<PublicKey, Records>,
     /// Validators that the file names without a single record.
     unrecorded: usize,
-    /// Validators whose records prove that two signers ran. Kept here, because the reduced parts may not show it.
+    /// Validators whose records prove that two signers ran. Kept here, because the reduced parts
+    /// may not show it.
     two_signers: BTreeSet<PublicKey>,
 }
 
@@ -31,10 +33,16 @@ impl History {
     /// Reads files, and directories of them.
     pub(crate) fn read(paths: &[PathBuf]) -> CommandResult<Self> {
         let interchange = read_histories(paths)?;
-        let by_key: BTreeMap<_, _> =
-            interchange.validators().iter().filter_map(|(key, records)| Some((*key, recent(records)?))).collect();
+        let by_key: BTreeMap<_, _> = interchange
+            .validators()
+            .iter()
+            .filter_map(|(key, records)| Some((*key, recent(records)?)))
+            .collect();
         let unrecorded = interchange.validators().len() - by_key.len();
-        let doubted = interchange.report().into_iter().filter(|report| report.two_signers);
+        let doubted = interchange
+            .report()
+            .into_iter()
+            .filter(|report| report.two_signers);
         Ok(Self {
             genesis_validators_root: *interchange.genesis_validators_root(),
             by_key,
@@ -45,20 +53,28 @@ impl History {
 
     /// The keys that ran on two signers, except the accepted ones.
     pub(super) fn doubted(&self, accepted: &[PublicKey]) -> BTreeSet<PublicKey> {
-        self.two_signers.iter().filter(|key| !accepted.contains(key)).copied().collect()
+        self.two_signers
+            .iter()
+            .filter(|key| !accepted.contains(key))
+            .copied()
+            .collect()
     }
 
     /// A warning if the file names validators without any record.
     pub(super) fn doubt(&self) -> Option<String> {
         let count = self.unrecorded;
         let what = "validators that it names: their keys count as keys without a history";
-        (count > 0).then(|| format!("warning: the slashing protection holds no record of {count} {what}"))
+        (count > 0)
+            .then(|| format!("warning: the slashing protection holds no record of {count} {what}"))
     }
 
     /// The interchange text for these keys. A key that the file does not know has no record in it.
     pub(super) fn of<'k>(&self, public_keys: impl IntoIterator<Item = &'k PublicKey>) -> String {
         let mut part = Interchange::new(self.genesis_validators_root);
-        for (key, records) in public_keys.into_iter().filter_map(|key| self.by_key.get_key_value(key)) {
+        for (key, records) in public_keys
+            .into_iter()
+            .filter_map(|key| self.by_key.get_key_value(key))
+        {
             part.records_mut(*key).clone_from(records);
         }
         part.to_json()
@@ -69,8 +85,8 @@ impl History {
         self.by_key.contains_key(public_key)
     }
 
-    /// Merges the records of keys that are not sent, because the cluster already holds them or they failed to decrypt.
-    /// Returns the keys for which the cluster found proof of two signers.
+    /// Merges the records of keys that are not sent, because the cluster already holds them or they
+    /// failed to decrypt. Returns the keys for which the cluster found proof of two signers.
     pub(super) async fn merge_for(
         &self,
         keys: &BTreeSet<PublicKey>,
@@ -96,10 +112,18 @@ fn recent(records: &Records) -> Option<Records> {
     attestations.sort_unstable_by_key(|vote| Reverse((vote.target_epoch, *vote)));
     attestations.dedup();
     attestations.truncate(RECENT_RECORDS);
-    let highest_source = records.attestations.iter().max().filter(|vote| !attestations.contains(vote));
+    let highest_source = records
+        .attestations
+        .iter()
+        .max()
+        .filter(|vote| !attestations.contains(vote));
     attestations.extend(highest_source);
 
-    (blocks.len() + attestations.len() > 0).then_some(Records { blocks, attestations, unusable_roots: 0 })
+    (blocks.len() + attestations.len() > 0).then_some(Records {
+        blocks,
+        attestations,
+        unusable_roots: 0,
+    })
 }
 
 #[cfg(test)]
@@ -109,10 +133,22 @@ mod tests {
 
     #[test]
     fn the_recent_records_keep_the_highest_source_of_an_old_vote() {
-        let vote = |source_epoch, target_epoch| SignedAttestation { source_epoch, target_epoch, signing_root: None };
-        let attestations = (10..200).map(|target| vote(1, target)).chain([vote(5, 6)]).collect();
+        let vote = |source_epoch, target_epoch| SignedAttestation {
+            source_epoch,
+            target_epoch,
+            signing_root: None,
+        };
+        let attestations = (10..200)
+            .map(|target| vote(1, target))
+            .chain([vote(5, 6)])
+            .collect();
 
-        let kept = recent(&Records { attestations, ..Records::default() }).unwrap().attestations;
+        let kept = recent(&Records {
+            attestations,
+            ..Records::default()
+        })
+        .unwrap()
+        .attestations;
         assert_eq!(kept[0], vote(1, 199));
         assert_eq!(kept[RECENT_RECORDS..], [vote(5, 6)]);
     }
@@ -124,23 +160,63 @@ mod tests {
         let files = [file.clone()];
         let key = |byte| PublicKey([byte; 48]);
         let entry = |byte, slot| {
-            format!(r#"{{"pubkey":"{}","signed_blocks":[{{"slot":"{slot}"}}],"signed_attestations":[]}}"#, key(byte))
+            format!(
+                r#"{{"pubkey":"{}","signed_blocks":[{{"slot":"{slot}"}}],"signed_attestations":[]}}"#,
+                key(byte)
+            )
         };
         let head = r#"{"metadata":{"interchange_format_version":"5","genesis_validators_root":"#;
         let root = Root([7; 32]);
-        std::fs::write(&file, format!(r#"{head}"{root}"}},"data":[{},{}]}}"#, entry(1, 10), entry(2, 20))).unwrap();
+        std::fs::write(
+            &file,
+            format!(
+                r#"{head}"{root}"}},"data":[{},{}]}}"#,
+                entry(1, 10),
+                entry(2, 20)
+            ),
+        )
+        .unwrap();
         let history = History::read(&files).unwrap();
         let part = Interchange::parse(history.of(&[key(2), key(3)])).unwrap();
         assert_eq!(*part.genesis_validators_root(), root);
         let reduced = part.reduce();
         assert_eq!(reduced.len(), 1);
-        assert_eq!((reduced[0].public_key, reduced[0].block.as_ref().unwrap().slot), (key(2), 20));
+        assert_eq!(
+            (
+                reduced[0].public_key,
+                reduced[0].block.as_ref().unwrap().slot
+            ),
+            (key(2), 20)
+        );
         assert_eq!((history.knows(&key(3)), history.doubt()), (false, None));
-        let nothing = format!(r#"{{"pubkey":"{}","signed_blocks":[],"signed_attestations":[]}}"#, key(3));
-        std::fs::write(&file, format!(r#"{head}"{root}"}},"data":[{},{nothing}]}}"#, entry(1, 10))).unwrap();
-        assert!(History::read(&files).unwrap().doubt().unwrap().contains("holds no record of 1 validators"));
-        assert!(History::read(&[dir.path().join("gone")]).unwrap_err().to_string().contains("gone cannot be read"));
+        let nothing = format!(
+            r#"{{"pubkey":"{}","signed_blocks":[],"signed_attestations":[]}}"#,
+            key(3)
+        );
+        std::fs::write(
+            &file,
+            format!(r#"{head}"{root}"}},"data":[{},{nothing}]}}"#, entry(1, 10)),
+        )
+        .unwrap();
+        assert!(
+            History::read(&files)
+                .unwrap()
+                .doubt()
+                .unwrap()
+                .contains("holds no record of 1 validators")
+        );
+        assert!(
+            History::read(&[dir.path().join("gone")])
+                .unwrap_err()
+                .to_string()
+                .contains("gone cannot be read")
+        );
         std::fs::write(&file, "{").unwrap();
-        assert!(History::read(&files).unwrap_err().to_string().contains("history.json is no history"));
+        assert!(
+            History::read(&files)
+                .unwrap_err()
+                .to_string()
+                .contains("history.json is no history")
+        );
     }
 }

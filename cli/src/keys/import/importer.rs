@@ -1,5 +1,5 @@
-//! Finds a node that may be given secrets, anew for each call: a failover, a load balancer or a keyholder's restart may
-//! have changed who answers.
+//! Finds a node that may be given secrets, anew for each call: a failover, a load balancer or a
+//! keyholder's restart may have changed who answers.
 
 use crate::enclave::{Accepted, Doubt, Encryption, Trust};
 use crate::output;
@@ -28,7 +28,10 @@ pub(in crate::keys) enum SendError {
     /// The call failed.
     Call(CallError),
     /// Nodes were refused. `may_pass` if others were only unavailable.
-    Refused { reasons: BTreeSet<String>, may_pass: bool },
+    Refused {
+        reasons: BTreeSet<String>,
+        may_pass: bool,
+    },
     /// A keyholder is not connected.
     Down(String),
 }
@@ -47,7 +50,9 @@ impl std::fmt::Display for SendError {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Call(error) => formatter.write_str(&one_line(error)),
-            Self::Refused { reasons, .. } => formatter.write_str(&Vec::from_iter(reasons.clone()).join("; ")),
+            Self::Refused { reasons, .. } => {
+                formatter.write_str(&Vec::from_iter(reasons.clone()).join("; "))
+            }
             Self::Down(why) => formatter.write_str(why),
         }
     }
@@ -65,19 +70,32 @@ pub(in crate::keys) struct Importer {
 }
 
 impl Importer {
-    pub(in crate::keys) fn new(client: &ClusterClient, trust: Trust, justified_epoch: Option<u64>) -> Self {
+    pub(in crate::keys) fn new(
+        client: &ClusterClient,
+        trust: Trust,
+        justified_epoch: Option<u64>,
+    ) -> Self {
         Self {
-            nodes: client.endpoints().iter().map(|url| client.at(url)).collect(),
+            nodes: client
+                .endpoints()
+                .iter()
+                .map(|url| client.at(url))
+                .collect(),
             trust,
             justified_epoch,
             weakest: Cell::new(None),
         }
     }
 
-    /// Looks at all endpoints and sends nothing. Fails if none may be given secrets, or one is an enclave that nobody
-    /// has named. Those with a keyholder are tried first from now on.
+    /// Looks at all endpoints and sends nothing. Fails if none may be given secrets, or one is an
+    /// enclave that nobody has named. Those with a keyholder are tried first from now on.
     pub(in crate::keys) async fn survey(&mut self) -> Result<(), SendError> {
-        let look = async |node| tokio::time::timeout(SURVEY_TIMEOUT, keyholder::show(node)).await.ok()?.ok();
+        let look = async |node| {
+            tokio::time::timeout(SURVEY_TIMEOUT, keyholder::show(node))
+                .await
+                .ok()?
+                .ok()
+        };
         let shown = join_all(self.nodes.iter().map(look)).await;
         let mut reasons = BTreeSet::new();
         let mut ranked = Vec::new();
@@ -93,14 +111,23 @@ impl Importer {
             ranked.push((encryption, node.clone()));
         }
         if !self.trust.wants_enclave && !reasons.is_empty() {
-            return Err(SendError::Refused { reasons, may_pass: false });
+            return Err(SendError::Refused {
+                reasons,
+                may_pass: false,
+            });
         }
         ranked.sort_by_key(|(encryption, _)| std::cmp::Reverse(*encryption));
         self.nodes = ranked.into_iter().map(|(_, node)| node).collect();
-        let is_starting =
-            |error: &SendError| error.may_pass() && !matches!(error, SendError::Call(CallError::Unreachable(_)));
-        retry(FIRST_LOOK_TIMEOUT, is_starting, || self.once(async |_, _| Ok(()))).await?;
-        reasons.iter().for_each(|why| output::complain(&format!("warning: nothing is sent to {why}")));
+        let is_starting = |error: &SendError| {
+            error.may_pass() && !matches!(error, SendError::Call(CallError::Unreachable(_)))
+        };
+        retry(FIRST_LOOK_TIMEOUT, is_starting, || {
+            self.once(async |_, _| Ok(()))
+        })
+        .await?;
+        reasons
+            .iter()
+            .for_each(|why| output::complain(&format!("warning: nothing is sent to {why}")));
         Ok(())
     }
 
@@ -109,14 +136,18 @@ impl Importer {
         self.weakest.get()
     }
 
-    /// Sends one batch, retrying through elections and restarts. Returns one answer per secret, in order.
+    /// Sends one batch, retrying through elections and restarts. Returns one answer per secret, in
+    /// order.
     pub(in crate::keys) async fn send(
         &self,
         secrets: &[&SecretKey],
         history: Option<&str>,
         accept: &[PublicKey],
     ) -> Result<Vec<KeyStatus>, SendError> {
-        retry(RETRY_TIMEOUT, SendError::may_pass, || self.send_once(secrets, history, accept)).await
+        retry(RETRY_TIMEOUT, SendError::may_pass, || {
+            self.send_once(secrets, history, accept)
+        })
+        .await
     }
 
     /// [`Self::send`] without waiting for what is unavailable.
@@ -129,20 +160,42 @@ impl Importer {
         self.once(async |node, accepted| {
             if !secrets.is_empty() {
                 let now = accepted.encryption();
-                self.weakest.set(Some(self.weakest.get().map_or(now, |before| before.min(now))));
+                self.weakest.set(Some(
+                    self.weakest.get().map_or(now, |before| before.min(now)),
+                ));
             }
-            keys::import(node, secrets, accepted.recipient(), history, accept, self.justified_epoch).await
+            keys::import(
+                node,
+                secrets,
+                accepted.recipient(),
+                history,
+                accept,
+                self.justified_epoch,
+            )
+            .await
         })
         .await
     }
 
-    /// Merges a history without sending its keys. Returns those for which it proves that two signers ran.
+    /// Merges a history without sending its keys. Returns those for which it proves that two
+    /// signers ran.
     pub(in crate::keys) async fn merge(&self, history: &str) -> Result<Vec<PublicKey>, Error> {
-        let report = self.once(async |node, _| admin::import(node, history.to_owned().into(), false).await).await?;
+        let report = self
+            .once(async |node, _| admin::import(node, history.to_owned().into(), false).await)
+            .await?;
         if let Some(line) = report.data.iter().find(|line| line.status == "error") {
-            bail!("the history of {} was not merged: {}", line.pubkey, line.message);
+            bail!(
+                "the history of {} was not merged: {}",
+                line.pubkey,
+                line.message
+            );
         }
-        Ok(report.data.iter().filter(|line| line.two_signers).filter_map(|line| line.pubkey.parse().ok()).collect())
+        Ok(report
+            .data
+            .iter()
+            .filter(|line| line.two_signers)
+            .filter_map(|line| line.pubkey.parse().ok())
+            .collect())
     }
 
     /// The keys that [`Self::send`] would be refused, with the reasons.
@@ -152,12 +205,14 @@ impl Importer {
         history: &str,
         accept: &[PublicKey],
     ) -> Result<Vec<KeyStatus>, SendError> {
-        self.once(async |node, _| keys::objections(node, batch, Some(history), accept, self.justified_epoch).await)
-            .await
+        self.once(async |node, _| {
+            keys::objections(node, batch, Some(history), accept, self.justified_epoch).await
+        })
+        .await
     }
 
-    /// Makes a call at the first node that is accepted and available. An endpoint that led to a wrong node is tried
-    /// again on new connections.
+    /// Makes a call at the first node that is accepted and available. An endpoint that led to a
+    /// wrong node is tried again on new connections.
     pub(in crate::keys) async fn once<T>(
         &self,
         call: impl AsyncFn(&ClusterClient, &Accepted) -> Result<T, CallError>,
@@ -168,7 +223,10 @@ impl Importer {
         let mut nodes: Vec<&ClusterClient> = self.nodes.iter().collect();
         for _ in 0..BALANCER_TRIES {
             for node in std::mem::take(&mut nodes) {
-                let called = match keyholder::show(node).await.map(|shown| (self.trust.judge(&shown), shown)) {
+                let called = match keyholder::show(node)
+                    .await
+                    .map(|shown| (self.trust.judge(&shown), shown))
+                {
                     Ok((Ok(accepted), _)) => Some(call(node, &accepted).await),
                     Ok((Err(doubt @ Doubt::Down(_)), shown)) => {
                         down = Some(explain(node, &shown, &doubt));
@@ -177,7 +235,10 @@ impl Importer {
                     Ok((Err(doubt), shown)) => {
                         reasons.insert(explain(node, &shown, &doubt));
                         if !self.trust.wants_enclave {
-                            return Err(SendError::Refused { reasons, may_pass: false });
+                            return Err(SendError::Refused {
+                                reasons,
+                                may_pass: false,
+                            });
                         }
                         nodes.push(node);
                         None
@@ -186,7 +247,13 @@ impl Importer {
                 };
                 match called {
                     Some(Err(error)) if node.gives_way(&error) => {
-                        if matches!(error, CallError::Status { status: StatusCode::MISDIRECTED_REQUEST, .. }) {
+                        if matches!(
+                            error,
+                            CallError::Status {
+                                status: StatusCode::MISDIRECTED_REQUEST,
+                                ..
+                            }
+                        ) {
                             nodes.push(node);
                         }
                         failure = failure.or(error);

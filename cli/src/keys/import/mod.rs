@@ -1,10 +1,11 @@
-//! `consigner keys import`: decrypts on this machine, so that no signing node pays for scrypt, and sends batches.
+//! `consigner keys import`: decrypts on this machine, so that no signing node pays for scrypt, and
+//! sends batches.
 //!
 //! ```text
 //! flags -> SourceConfig -> gather -> skip what the cluster holds -> decrypt -> batches -> POST /admin/v1/keys/import
 //! ```
-//! Repeating the command continues where it stopped: what the cluster holds is not decrypted again. No secret is
-//! written to disk.
+//! Repeating the command continues where it stopped: what the cluster holds is not decrypted again.
+//! No secret is written to disk.
 
 mod batch;
 mod flags;
@@ -21,7 +22,8 @@ use consigner_api::client::{CallError, ClusterClient, keys};
 use consigner_api::wire::KeyEntry;
 use consigner_base::error::{Context as _, one_line};
 use consigner_keys::source::{
-    Leftover, LeftoverKind, Loaded, Loading, LoosePermissions, Outcome, Progress as Reached, fetcher,
+    Leftover, LeftoverKind, Loaded, Loading, LoosePermissions, Outcome, Progress as Reached,
+    fetcher,
 };
 use consigner_node::config::SourceConfig;
 use consigner_node::source;
@@ -39,16 +41,23 @@ use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
-/// A batch that decrypts slowly is sent anyway, so that less is decrypted again after an interruption.
+/// A batch that decrypts slowly is sent anyway, so that less is decrypted again after an
+/// interruption.
 const BATCH_AGE_MAX: Duration = Duration::from_secs(5);
 
-const TWO_SIGNERS: &str = "the slashing protection proves that two signers ran with this key: stop the other one";
+const TWO_SIGNERS: &str =
+    "the slashing protection proves that two signers ran with this key: stop the other one";
 
 pub(super) async fn main(mut args: ImportArgs) -> CommandResult {
     harden();
     args.source.take_aws_profile(&mut args.access);
     let config = args.source.config().map_err(usage)?;
-    let history = args.slashing_protection.as_deref().map(History::read).transpose().map_err(usage)?;
+    let history = args
+        .slashing_protection
+        .as_deref()
+        .map(History::read)
+        .transpose()
+        .map_err(usage)?;
     if let Some(doubt) = history.as_ref().and_then(History::doubt) {
         output::complain(&doubt);
     }
@@ -60,7 +69,10 @@ pub(super) async fn main(mut args: ImportArgs) -> CommandResult {
         report.print_totals();
     }
     if report.is_empty() {
-        return Err(failed(format!("no key found in {}", args.source.places().join(", "))));
+        return Err(failed(format!(
+            "no key found in {}",
+            args.source.places().join(", ")
+        )));
     }
     Ok(report.exit_code())
 }
@@ -72,16 +84,31 @@ async fn import(
     history: Option<&History>,
     client: &ClusterClient,
 ) -> CommandResult<ImportReport> {
-    let mut importer = Importer::new(client, args.enclave.trust(&args.access)?, args.justified_epoch);
-    let known: BTreeSet<PublicKey> =
-        keys::list(client).await?.into_iter().map(|KeyEntry { pubkey, .. }| pubkey).collect();
+    let mut importer = Importer::new(
+        client,
+        args.enclave.trust(&args.access)?,
+        args.justified_epoch,
+    );
+    let known: BTreeSet<PublicKey> = keys::list(client)
+        .await?
+        .into_iter()
+        .map(|KeyEntry { pubkey, .. }| pubkey)
+        .collect();
     importer.survey().await.context("nothing was sent")?;
     let gathered = source::gather(config, LoosePermissions::Warn).await;
     let candidates = &gathered.candidates;
-    // Fail before minutes of decryption. Other errors are ignored: older nodes do not know this check.
-    if let Some(new) = candidates.iter().filter_map(|candidate| candidate.public_key).find(|key| !known.contains(key))
-        && let Err(refusal @ CallError::Status { status: StatusCode::CONFLICT, .. }) =
-            keys::objections(client, &[new], None, &[], None).await
+    // Fail before minutes of decryption. Other errors are ignored: older nodes do not know this
+    // check.
+    if let Some(new) = candidates
+        .iter()
+        .filter_map(|candidate| candidate.public_key)
+        .find(|key| !known.contains(key))
+        && let Err(
+            refusal @ CallError::Status {
+                status: StatusCode::CONFLICT,
+                ..
+            },
+        ) = keys::objections(client, &[new], None, &[], None).await
     {
         return Err(refusal.into());
     }
@@ -89,35 +116,64 @@ async fn import(
     report.warnings = unread_files(args, &gathered.leftovers);
     for (source, error) in gathered.failures() {
         report.sources_failed += 1;
-        report.add(KeyOutcome::failed(source.to_owned(), None, one_line(error)), args.access.json);
+        report.add(
+            KeyOutcome::failed(source.to_owned(), None, one_line(error)),
+            args.access.json,
+        );
     }
-    let mut doubted = history.map(|history| history.doubted(&args.accept)).unwrap_or_default();
+    let mut doubted = history
+        .map(|history| history.doubted(&args.accept))
+        .unwrap_or_default();
     let mut merged = BTreeSet::new();
     if let Some(history) = history {
         // An import without keys detects a history of another chain.
         importer.send(&[], Some(&history.of([])), &[]).await?;
-        merged.extend(candidates.iter().filter_map(|candidate| candidate.public_key).filter(|key| known.contains(key)));
+        merged.extend(
+            candidates
+                .iter()
+                .filter_map(|candidate| candidate.public_key)
+                .filter(|key| known.contains(key)),
+        );
         let two_signers = history.merge_for(&merged, &importer).await?;
-        doubted.extend(two_signers.into_iter().filter(|key| !args.accept.contains(key)));
+        doubted.extend(
+            two_signers
+                .into_iter()
+                .filter(|key| !args.accept.contains(key)),
+        );
     }
-    let loading = Loading::new(gathered.candidates, args.source.pool(), Some(fetcher()), move |key: &PublicKey| {
-        known.contains(key)
-    });
+    let loading = Loading::new(
+        gathered.candidates,
+        args.source.pool(),
+        Some(fetcher()),
+        move |key: &PublicKey| known.contains(key),
+    );
     let (sender, batches) = mpsc::channel(1);
     let stopped = OnceLock::new();
     let (mut outcomes, sent) = futures::join!(
         decrypt_all(loading, &doubted, sender, &stopped),
         batch::send_all(&importer, history, &args.accept, batches, &stopped)
     );
-    let unsent = outcomes.iter().filter_map(|outcome| outcome.pubkey).filter(|key| !merged.contains(key)).collect();
+    let unsent = outcomes
+        .iter()
+        .filter_map(|outcome| outcome.pubkey)
+        .filter(|key| !merged.contains(key))
+        .collect();
     outcomes.extend(sent);
     if let Some(history) = history {
         merge_unsent(&importer, history, &unsent, &mut outcomes).await;
     }
-    for key in args.accept.iter().filter(|key| outcomes.iter().all(|outcome| outcome.pubkey.as_ref() != Some(key))) {
-        output::complain(&format!("warning: --accept names {key}, which no source has"));
+    for key in args.accept.iter().filter(|key| {
+        outcomes
+            .iter()
+            .all(|outcome| outcome.pubkey.as_ref() != Some(key))
+    }) {
+        output::complain(&format!(
+            "warning: --accept names {key}, which no source has"
+        ));
     }
-    outcomes.into_iter().for_each(|outcome| report.add(outcome, args.access.json));
+    outcomes
+        .into_iter()
+        .for_each(|outcome| report.add(outcome, args.access.json));
     report.encryption = importer.encryption();
     report.stopped = stopped.into_inner();
     Ok(report)
@@ -125,18 +181,28 @@ async fn import(
 
 /// Describes the files that neither a source nor `--slashing-protection` has read.
 fn unread_files(args: &ImportArgs, leftovers: &[Leftover]) -> Vec<String> {
-    let histories: Vec<_> = args.slashing_protection.iter().flatten().flat_map(|path| path.canonicalize()).collect();
-    let is_given =
-        |path: &Path| path.canonicalize().is_ok_and(|path| histories.iter().any(|given| path.starts_with(given)));
+    let histories: Vec<_> = args
+        .slashing_protection
+        .iter()
+        .flatten()
+        .flat_map(|path| path.canonicalize())
+        .collect();
+    let is_given = |path: &Path| {
+        path.canonicalize()
+            .is_ok_and(|path| histories.iter().any(|given| path.starts_with(given)))
+    };
 
     let describe = |mut leftover: Leftover| {
-        leftover.paths.retain(|path| leftover.kind != LeftoverKind::History || !is_given(path));
+        leftover
+            .paths
+            .retain(|path| leftover.kind != LeftoverKind::History || !is_given(path));
         (!leftover.paths.is_empty()).then(|| leftover.to_string())
     };
     leftovers.iter().cloned().filter_map(describe).collect()
 }
 
-/// Merges the histories of keys that were not sent, so that a later import without the file is safe.
+/// Merges the histories of keys that were not sent, so that a later import without the file is
+/// safe.
 async fn merge_unsent(
     importer: &Importer,
     history: &History,
@@ -145,17 +211,30 @@ async fn merge_unsent(
 ) {
     let merged = history.merge_for(unsent, importer).await;
     for outcome in outcomes {
-        let Some(key) = outcome.pubkey.filter(|key| unsent.contains(key) && history.knows(key)) else { continue };
-        let is_told = outcome.message.as_ref().is_some_and(|message| message.contains(TWO_SIGNERS));
+        let Some(key) = outcome
+            .pubkey
+            .filter(|key| unsent.contains(key) && history.knows(key))
+        else {
+            continue;
+        };
+        let is_told = outcome
+            .message
+            .as_ref()
+            .is_some_and(|message| message.contains(TWO_SIGNERS));
         match &merged {
-            Ok(two_signers) if two_signers.contains(&key) && !is_told => outcome.append(TWO_SIGNERS),
+            Ok(two_signers) if two_signers.contains(&key) && !is_told => {
+                outcome.append(TWO_SIGNERS)
+            }
             Ok(_) => {}
-            Err(why) => outcome.append(&format!("what it has signed was not merged, give the file again: {why}")),
+            Err(why) => outcome.append(&format!(
+                "what it has signed was not merged, give the file again: {why}"
+            )),
         }
     }
 }
 
-/// Decrypts the keys and passes them on in batches, until sending has `stopped`. Returns those that are not to be sent.
+/// Decrypts the keys and passes them on in batches, until sending has `stopped`. Returns those that
+/// are not to be sent.
 async fn decrypt_all(
     mut loading: Loading,
     doubted: &BTreeSet<PublicKey>,
@@ -176,7 +255,9 @@ async fn decrypt_all(
             }
             Ok(key) => batch.push(key),
             Err(mut outcome) => {
-                if outcome.status == "duplicate" && outcome.pubkey.is_some_and(|key| doubted.contains(&key)) {
+                if outcome.status == "duplicate"
+                    && outcome.pubkey.is_some_and(|key| doubted.contains(&key))
+                {
                     outcome.append(TWO_SIGNERS);
                 }
                 unsent.push(outcome);
@@ -194,8 +275,16 @@ async fn decrypt_all(
 }
 
 /// Returns the next decrypted key, or why it is skipped. Prints progress and warnings.
-pub(super) async fn open_next(loading: &mut Loading, progress: &mut Progress) -> Option<Result<OpenedKey, KeyOutcome>> {
-    let Loaded { origin, public_key, warnings, outcome } = loading.next().await?;
+pub(super) async fn open_next(
+    loading: &mut Loading,
+    progress: &mut Progress,
+) -> Option<Result<OpenedKey, KeyOutcome>> {
+    let Loaded {
+        origin,
+        public_key,
+        warnings,
+        outcome,
+    } = loading.next().await?;
     let reached = loading.progress();
     progress.show(|| describe(&reached));
     for warning in warnings {
@@ -205,10 +294,22 @@ pub(super) async fn open_next(loading: &mut Loading, progress: &mut Progress) ->
     Some(match outcome {
         Outcome::Secret(secret) => {
             let public_key = public_key.unwrap_or_else(|| secret.public_key());
-            Ok(OpenedKey { origin, public_key, secret })
+            Ok(OpenedKey {
+                origin,
+                public_key,
+                secret,
+            })
         }
-        Outcome::Known => Err(KeyOutcome::duplicate(origin, public_key, "the cluster has it".to_owned())),
-        Outcome::Duplicate { of } => Err(KeyOutcome::duplicate(origin, public_key, format!("same as {of}"))),
+        Outcome::Known => Err(KeyOutcome::duplicate(
+            origin,
+            public_key,
+            "the cluster has it".to_owned(),
+        )),
+        Outcome::Duplicate { of } => Err(KeyOutcome::duplicate(
+            origin,
+            public_key,
+            format!("same as {of}"),
+        )),
         Outcome::Failed(error) => Err(KeyOutcome::failed(origin, public_key, one_line(&error))),
     })
 }
@@ -217,7 +318,11 @@ pub(super) async fn open_next(loading: &mut Loading, progress: &mut Progress) ->
 fn describe(reached: &Reached) -> String {
     let head = format!("{} of {} keys", reached.done, reached.total);
     match reached.remaining() {
-        Some(left) => format!("{head}, {:.1} decrypted per second, {} left", reached.secrets_per_s(), human(left)),
+        Some(left) => format!(
+            "{head}, {:.1} decrypted per second, {} left",
+            reached.secrets_per_s(),
+            human(left)
+        ),
         None => head,
     }
 }

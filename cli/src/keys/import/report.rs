@@ -39,22 +39,43 @@ pub(in crate::keys) struct ImportReport {
 }
 
 impl KeyOutcome {
-    pub(in crate::keys) const fn failed(origin: String, pubkey: Option<PublicKey>, why: String) -> Self {
-        Self { origin, pubkey, status: "error", message: Some(why) }
+    pub(in crate::keys) const fn failed(
+        origin: String,
+        pubkey: Option<PublicKey>,
+        why: String,
+    ) -> Self {
+        Self {
+            origin,
+            pubkey,
+            status: "error",
+            message: Some(why),
+        }
     }
 
     pub(super) const fn duplicate(origin: String, pubkey: Option<PublicKey>, why: String) -> Self {
-        Self { origin, pubkey, status: "duplicate", message: Some(why) }
+        Self {
+            origin,
+            pubkey,
+            status: "duplicate",
+            message: Some(why),
+        }
     }
 
     /// Adds a remark to the message.
     pub(super) fn append(&mut self, remark: &str) {
-        self.message = Some(format!("{}; {remark}", self.message.as_deref().unwrap_or_default()));
+        self.message = Some(format!(
+            "{}; {remark}",
+            self.message.as_deref().unwrap_or_default()
+        ));
     }
 
     fn print(&self) {
         let key = output::cell(self.pubkey);
-        let why = self.message.as_deref().map(|why| format!(": {why}")).unwrap_or_default();
+        let why = self
+            .message
+            .as_deref()
+            .map(|why| format!(": {why}"))
+            .unwrap_or_default();
         output::line(&format!("{:<9}  {key}  {}{why}", self.status, self.origin));
     }
 }
@@ -79,9 +100,14 @@ impl ImportReport {
 
     pub(in crate::keys) fn print_totals(&self) {
         self.encryption.into_iter().for_each(Encryption::print);
-        output::line(&format!("{} imported, {} duplicate, {} error", self.imported, self.duplicate, self.error));
+        output::line(&format!(
+            "{} imported, {} duplicate, {} error",
+            self.imported, self.duplicate, self.error
+        ));
         if let Some(why) = &self.stopped {
-            output::complain(&format!("broken off: {why}; repeat the command to continue"));
+            output::complain(&format!(
+                "broken off: {why}; repeat the command to continue"
+            ));
         }
     }
 

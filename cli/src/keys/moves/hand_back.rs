@@ -60,15 +60,23 @@ pub(in crate::keys) async fn main(args: HandBackArgs) -> CommandResult {
     let checked = preflight::check(&sides, Way::Back, &leaving, &arrived, &mut report).await;
     let refused = checked.context("nothing was changed")?.refused;
     leaving.retain(|key| !refused.contains_key(key));
-    refused.into_iter().for_each(|(key, why)| report.add(MoveOutcome::new(key, LEFT, Some(why))));
+    refused
+        .into_iter()
+        .for_each(|(key, why)| report.add(MoveOutcome::new(key, LEFT, Some(why))));
     if !leaving.is_empty() {
         // Deleting no key shows whether this operator may delete.
-        keys::delete(&sides.client, &[]).await.context("nothing was changed")?;
+        keys::delete(&sides.client, &[])
+            .await
+            .context("nothing was changed")?;
     }
 
     if *dry_run {
-        arrived.into_iter().for_each(|key| report.add(MoveOutcome::new(key, UNCHANGED, None)));
-        leaving.into_iter().for_each(|key| report.add(MoveOutcome::new(key, MOVES, None)));
+        arrived
+            .into_iter()
+            .for_each(|key| report.add(MoveOutcome::new(key, UNCHANGED, None)));
+        leaving
+            .into_iter()
+            .for_each(|key| report.add(MoveOutcome::new(key, MOVES, None)));
         return Ok(report.end());
     }
     if !leaving.is_empty() {
@@ -80,8 +88,9 @@ pub(in crate::keys) async fn main(args: HandBackArgs) -> CommandResult {
     }
 
     for batch in arrived.chunks(BATCH) {
-        let merged =
-            merge(&sides, batch).await.context("Web3Signer may sign without the cluster's history, repeat the command");
+        let merged = merge(&sides, batch)
+            .await
+            .context("Web3Signer may sign without the cluster's history, repeat the command");
         for key in batch {
             report.add(match &merged {
                 Ok(()) => MoveOutcome::new(*key, UNCHANGED, None),
@@ -92,11 +101,16 @@ pub(in crate::keys) async fn main(args: HandBackArgs) -> CommandResult {
 
     let move_or_report = async |batch: &[PublicKey]| match move_batch(&sides, batch).await {
         Ok(lines) => lines,
-        Err((status, why)) => batch.iter().map(|key| MoveOutcome::new(*key, status, Some(why.clone()))).collect(),
+        Err((status, why)) => batch
+            .iter()
+            .map(|key| MoveOutcome::new(*key, status, Some(why.clone())))
+            .collect(),
     };
     move_all(&mut report, &leaving, |key| *key, move_or_report).await;
     if report.count(MOVED) > 0 {
-        output::complain("Web3Signer signs with these keys once every instance has their keystores: POST /reload");
+        output::complain(
+            "Web3Signer signs with these keys once every instance has their keystores: POST /reload",
+        );
     }
     Ok(report.end())
 }
@@ -104,7 +118,10 @@ pub(in crate::keys) async fn main(args: HandBackArgs) -> CommandResult {
 /// Gives Web3Signer the history of keys that left the cluster earlier, perhaps without it.
 async fn merge(sides: &Sides, keys: &[PublicKey]) -> Result<()> {
     let signed = signed_here(&sides.client, keys, None).await?;
-    Ok(retry(RETRY_TIMEOUT, Web3SignerError::may_pass, || moves::merge(&sides.database, &signed)).await?)
+    Ok(retry(RETRY_TIMEOUT, Web3SignerError::may_pass, || {
+        moves::merge(&sides.database, &signed)
+    })
+    .await?)
 }
 
 /// Moves one batch. The error is the status and message that apply to all its keys.
@@ -112,27 +129,74 @@ async fn move_batch(
     sides: &Sides,
     keys: &[PublicKey],
 ) -> std::result::Result<Vec<MoveOutcome>, (&'static str, String)> {
-    let Sides { database, client, cluster, signers, .. } = sides;
-    let held: Vec<PublicKey> = keys.iter().filter(|key| signers.is_held(key)).copied().collect();
-    let refused = |why| (LEFT, format!("it stays as it is, because it could not be handed over: {why}"));
+    let Sides {
+        database,
+        client,
+        cluster,
+        signers,
+        ..
+    } = sides;
+    let held: Vec<PublicKey> = keys
+        .iter()
+        .filter(|key| signers.is_held(key))
+        .copied()
+        .collect();
+    let refused = |why| {
+        (
+            LEFT,
+            format!("it stays as it is, because it could not be handed over: {why}"),
+        )
+    };
     // Keys that left the cluster earlier are already recorded in the database.
     if !held.is_empty() {
-        let signed = signed_here(client, &held, None).await.map_err(|error| refused(error.to_string()))?;
-        moves::leave(database, cluster, &held, &signed).await.map_err(|error| refused(one_line(&error)))?;
+        let signed = signed_here(client, &held, None)
+            .await
+            .map_err(|error| refused(error.to_string()))?;
+        moves::leave(database, cluster, &held, &signed)
+            .await
+            .map_err(|error| refused(one_line(&error)))?;
     }
-    output::complain(&format!("{} validators: the cluster stops signing", keys.len()));
-    let unclear = |why| (ERROR, format!("it may be without a signer, repeat the command: {why}"));
-    let deleted = retry(RETRY_TIMEOUT, CallError::may_pass, || keys::delete(client, keys)).await;
-    let Deletion { data, slashing_protection } = deleted.map_err(|error| unclear(one_line(&error)))?;
-    let signed = Interchange::parse(slashing_protection).map_err(|error| unclear(one_line(&error)))?;
-    let (failed, gone): (Vec<_>, Vec<_>) = keys.iter().zip(data).partition(|(_, done)| done.status == "error");
+    output::complain(&format!(
+        "{} validators: the cluster stops signing",
+        keys.len()
+    ));
+    let unclear = |why| {
+        (
+            ERROR,
+            format!("it may be without a signer, repeat the command: {why}"),
+        )
+    };
+    let deleted = retry(RETRY_TIMEOUT, CallError::may_pass, || {
+        keys::delete(client, keys)
+    })
+    .await;
+    let Deletion {
+        data,
+        slashing_protection,
+    } = deleted.map_err(|error| unclear(one_line(&error)))?;
+    let signed =
+        Interchange::parse(slashing_protection).map_err(|error| unclear(one_line(&error)))?;
+    let (failed, gone): (Vec<_>, Vec<_>) = keys
+        .iter()
+        .zip(data)
+        .partition(|(_, done)| done.status == "error");
     let gone: Vec<PublicKey> = gone.into_iter().map(|(key, _)| *key).collect();
-    output::complain(&format!("{} validators: switching them on in Web3Signer's database", gone.len()));
+    output::complain(&format!(
+        "{} validators: switching them on in Web3Signer's database",
+        gone.len()
+    ));
     let switch_on = || moves::switch_on(database, &gone, &signed);
     let gaps = retry(RETRY_TIMEOUT, Web3SignerError::may_pass, switch_on).await;
     let gaps = gaps.map_err(|error| unclear(one_line(&error)))?;
     let gap = |key: &PublicKey| gaps.get(key).filter(|_| !signers.is_doubled(key)).copied();
-    let mut lines: Vec<MoveOutcome> = gone.iter().map(|key| MoveOutcome::moved(*key, gap(key), None)).collect();
-    lines.extend(failed.into_iter().map(|(key, done)| MoveOutcome::new(*key, ERROR, done.message)));
+    let mut lines: Vec<MoveOutcome> = gone
+        .iter()
+        .map(|key| MoveOutcome::moved(*key, gap(key), None))
+        .collect();
+    lines.extend(
+        failed
+            .into_iter()
+            .map(|(key, done)| MoveOutcome::new(*key, ERROR, done.message)),
+    );
     Ok(lines)
 }

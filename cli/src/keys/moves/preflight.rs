@@ -14,7 +14,8 @@ use consigner_rules::{Network, PublicKey, Root};
 use consigner_storage::web3signer::moves::Way;
 use std::collections::BTreeMap;
 
-/// Floors and repaired watermarks lie a few epochs ahead on purpose. Records further ahead silence a validator.
+/// Floors and repaired watermarks lie a few epochs ahead on purpose. Records further ahead silence
+/// a validator.
 const AHEAD_MAX: u64 = 10;
 
 /// What the checks found out.
@@ -36,8 +37,8 @@ struct Side {
     signed: Maxima,
 }
 
-/// Checks that the `moving` keys would sign at the destination, and compares both sides' records of these and of the
-/// `arrived` keys. Fails if no key can move.
+/// Checks that the `moving` keys would sign at the destination, and compares both sides' records of
+/// these and of the `arrived` keys. Fails if no key can move.
 pub(super) async fn check(
     sides: &Sides,
     way: Way,
@@ -46,7 +47,11 @@ pub(super) async fn check(
     report: &mut MoveReport,
 ) -> Result<Preflight> {
     let keys = [moving, arrived].concat();
-    let mut cluster = Side::new("the cluster", "consigner history watermark clear-high", None);
+    let mut cluster = Side::new(
+        "the cluster",
+        "consigner history watermark clear-high",
+        None,
+    );
     let mut database = Side::new(
         "Web3Signer",
         "web3signer eth2 watermark-repair --remove-high-watermark=true",
@@ -55,18 +60,31 @@ pub(super) async fn check(
     let mut root = Root([0; 32]);
     let mut contradicted = Vec::new();
     for batch in keys.chunks(BATCH) {
-        let mut records = signed_here(&sides.client, batch, sides.found.genesis_validators_root).await?;
+        let mut records =
+            signed_here(&sides.client, batch, sides.found.genesis_validators_root).await?;
         root = *records.genesis_validators_root();
         let theirs = sides.signed_there(batch, root);
         database.add(&theirs);
         records.merge(theirs)?;
-        contradicted.extend(records.report().iter().filter(|line| line.two_signers).map(|line| line.public_key));
+        contradicted.extend(
+            records
+                .report()
+                .iter()
+                .filter(|line| line.two_signers)
+                .map(|line| line.public_key),
+        );
 
         // Unlike the export, these tell records from floors.
-        let marks = records::watermarks(&sides.client, &KeySelection::These(batch.to_vec())).await?;
-        Maxima::of_lines(&marks.data)?.iter().for_each(|(key, marks)| cluster.signed.raise(key, marks));
+        let marks =
+            records::watermarks(&sides.client, &KeySelection::These(batch.to_vec())).await?;
+        Maxima::of_lines(&marks.data)?
+            .iter()
+            .for_each(|(key, marks)| cluster.signed.raise(key, marks));
         if let Some(limit) = marks.high_watermark {
-            cluster.limit = Some(HighWatermark { epoch: parse(&limit.epoch)?, slot: parse(&limit.slot)? });
+            cluster.limit = Some(HighWatermark {
+                epoch: parse(&limit.epoch)?,
+                slot: parse(&limit.slot)?,
+            });
         }
     }
 
@@ -83,14 +101,22 @@ pub(super) async fn check(
         destination.check_limit(reached)?;
 
         // A key that signs on neither side, or on both, is better off if its move is completed.
-        if sides.signers.is_held(key) != sides.signers.is_there(key) && origin.objection(key, now).is_none() {
+        if sides.signers.is_held(key) != sides.signers.is_there(key)
+            && origin.objection(key, now).is_none()
+        {
             refused.extend(destination.objection(key, now).map(|why| (*key, why)));
         }
     }
 
-    for (side, effect) in [(origin, "stays behind"), (destination, "will stop these validators too")] {
+    for (side, effect) in [
+        (origin, "stays behind"),
+        (destination, "will stop these validators too"),
+    ] {
         if let Some(HighWatermark { epoch, slot }) = side.limit.filter(|_| !moving.is_empty()) {
-            report.warn(format!("{}'s high watermark (epoch {epoch}, slot {slot}) {effect}", side.name));
+            report.warn(format!(
+                "{}'s high watermark (epoch {epoch}, slot {slot}) {effect}",
+                side.name
+            ));
         }
     }
 
@@ -107,10 +133,19 @@ pub(super) async fn check(
             origin.name
         ));
     }
-    Ok(Preflight { root, refused, behind })
+    Ok(Preflight {
+        root,
+        refused,
+        behind,
+    })
 }
 
-fn warn_of_other_signers(sides: &Sides, moving: &[PublicKey], contradicted: &[PublicKey], report: &mut MoveReport) {
+fn warn_of_other_signers(
+    sides: &Sides,
+    moving: &[PublicKey],
+    contradicted: &[PublicKey],
+    report: &mut MoveReport,
+) {
     if sides.found.other_sessions == 0 {
         let why = "nobody else is connected to this database: a Web3Signer that runs uses another one, where this \
                    command neither stops it nor tells it what was signed";
@@ -123,7 +158,10 @@ fn warn_of_other_signers(sides: &Sides, moving: &[PublicKey], contradicted: &[Pu
         ));
     }
 
-    let doubled = sides.signers.held_and_known().filter(|key| sides.signers.is_doubled(key));
+    let doubled = sides
+        .signers
+        .held_and_known()
+        .filter(|key| sides.signers.is_doubled(key));
     let (named, others): (Vec<_>, Vec<_>) = doubled.partition(|key| moving.contains(key));
     for (keys, advice) in [(named, "Going on ends that"), (others, "Move these too")] {
         if !keys.is_empty() {
@@ -139,8 +177,13 @@ fn warn_of_other_signers(sides: &Sides, moving: &[PublicKey], contradicted: &[Pu
 /// The current slot and target epoch, if the network is built in.
 fn current_marks(root: &Root) -> Marks {
     let now_ms = time::now_ms();
-    Network::by_root(root)
-        .map_or([None; 3], |network| [network.slot_at_time(now_ms), None, network.epoch_at_time(now_ms)])
+    Network::by_root(root).map_or([None; 3], |network| {
+        [
+            network.slot_at_time(now_ms),
+            None,
+            network.epoch_at_time(now_ms),
+        ]
+    })
 }
 
 fn highest(one: Marks, other: Marks) -> Marks {
@@ -149,17 +192,29 @@ fn highest(one: Marks, other: Marks) -> Marks {
 
 impl Side {
     fn new(name: &'static str, clear_limit: &'static str, limit: Option<HighWatermark>) -> Self {
-        Self { name, clear_limit, limit, signed: Maxima::default() }
+        Self {
+            name,
+            clear_limit,
+            limit,
+            signed: Maxima::default(),
+        }
     }
 
     fn add(&mut self, signed: &Interchange) {
-        signed.reduce().iter().for_each(|history| self.signed.add_history(history));
+        signed
+            .reduce()
+            .iter()
+            .for_each(|history| self.signed.add_history(history));
     }
 
-    /// Fails if the high watermark refuses the next block or attestation of a validator that has come this far.
+    /// Fails if the high watermark refuses the next block or attestation of a validator that has
+    /// come this far.
     fn check_limit(&self, [slot, _, target]: Marks) -> Result<()> {
-        let Some(limit) = self.limit else { return Ok(()) };
-        let is_reached = |last: Option<u64>, limit| last.is_some_and(|last| last.saturating_add(1) >= limit);
+        let Some(limit) = self.limit else {
+            return Ok(());
+        };
+        let is_reached =
+            |last: Option<u64>, limit| last.is_some_and(|last| last.saturating_add(1) >= limit);
         if is_reached(slot, limit.slot) || is_reached(target, limit.epoch) {
             bail!(
                 "{} has a high watermark (epoch {}, slot {}) that would stop these validators at once: remove it with `{}`",
@@ -176,8 +231,12 @@ impl Side {
     fn objection(&self, key: &PublicKey, [_, _, epoch]: Marks) -> Option<String> {
         let [_, _, target] = self.signed.get(key);
         let target = target?;
-        (target > epoch?.saturating_add(AHEAD_MAX))
-            .then(|| format!("its watermark in {} lies in the future: move it at epoch {target}", self.name))
+        (target > epoch?.saturating_add(AHEAD_MAX)).then(|| {
+            format!(
+                "its watermark in {} lies in the future: move it at epoch {target}",
+                self.name
+            )
+        })
     }
 }
 
@@ -187,7 +246,14 @@ mod tests {
 
     #[test]
     fn a_high_watermark_must_leave_room_for_the_next_duty() {
-        let side = Side::new("there", "clear", Some(HighWatermark { epoch: 10, slot: 320 }));
+        let side = Side::new(
+            "there",
+            "clear",
+            Some(HighWatermark {
+                epoch: 10,
+                slot: 320,
+            }),
+        );
         assert!(side.check_limit([None; 3]).is_ok());
         assert!(side.check_limit([Some(318), None, Some(8)]).is_ok());
         assert!(side.check_limit([Some(319), None, None]).is_err());
@@ -201,6 +267,10 @@ mod tests {
         side.signed.raise(key, [None, Some(99), Some(100)]);
         assert_eq!(side.objection(&key, [None, None, Some(98)]), None);
         assert_eq!(side.objection(&key, [None; 3]), None);
-        assert!(side.objection(&key, [None, None, Some(50)]).unwrap().ends_with("epoch 100"));
+        assert!(
+            side.objection(&key, [None, None, Some(50)])
+                .unwrap()
+                .ends_with("epoch 100")
+        );
     }
 }

@@ -46,8 +46,17 @@ pub(super) struct MoveReport {
 }
 
 impl MoveOutcome {
-    pub(super) const fn new(pubkey: PublicKey, status: &'static str, message: Option<String>) -> Self {
-        Self { pubkey: Some(pubkey), status, message, seconds_without_signer: None }
+    pub(super) const fn new(
+        pubkey: PublicKey,
+        status: &'static str,
+        message: Option<String>,
+    ) -> Self {
+        Self {
+            pubkey: Some(pubkey),
+            status,
+            message,
+            seconds_without_signer: None,
+        }
     }
 
     /// The outcome of a key that does not move; `None` if it moves.
@@ -59,16 +68,29 @@ impl MoveOutcome {
         }
     }
 
-    pub(super) fn moved(pubkey: PublicKey, without_signer: Option<Duration>, message: Option<String>) -> Self {
+    pub(super) fn moved(
+        pubkey: PublicKey,
+        without_signer: Option<Duration>,
+        message: Option<String>,
+    ) -> Self {
         let seconds = without_signer.map(|gap| (gap.as_secs_f64() * 1000.0).round() / 1000.0);
-        Self { seconds_without_signer: seconds, ..Self::new(pubkey, MOVED, message) }
+        Self {
+            seconds_without_signer: seconds,
+            ..Self::new(pubkey, MOVED, message)
+        }
     }
 
     pub(super) fn print(&self) {
         let key = output::cell(self.pubkey);
-        let gap =
-            self.seconds_without_signer.map(|seconds| format!("  {seconds} s without a signer")).unwrap_or_default();
-        let why = self.message.as_deref().map(|why| format!("  {why}")).unwrap_or_default();
+        let gap = self
+            .seconds_without_signer
+            .map(|seconds| format!("  {seconds} s without a signer"))
+            .unwrap_or_default();
+        let why = self
+            .message
+            .as_deref()
+            .map(|why| format!("  {why}"))
+            .unwrap_or_default();
         output::line(&format!("{:<9}  {key}{gap}{why}", self.status));
     }
 }
@@ -93,13 +115,24 @@ impl MoveReport {
             output::json(self);
         } else {
             self.encryption.into_iter().for_each(Encryption::print);
-            let longest = self.data.iter().filter_map(|line| line.seconds_without_signer).reduce(f64::max);
-            let longest =
-                longest.map(|seconds| format!("; the longest {seconds} s without a signer")).unwrap_or_default();
-            let counts = [MOVES, MOVED, UNCHANGED, LEFT, ERROR].map(|status| (self.count(status), status));
+            let longest = self
+                .data
+                .iter()
+                .filter_map(|line| line.seconds_without_signer)
+                .reduce(f64::max);
+            let longest = longest
+                .map(|seconds| format!("; the longest {seconds} s without a signer"))
+                .unwrap_or_default();
             let counts =
-                counts.iter().filter(|(count, _)| *count > 0).map(|(count, status)| format!("{count} {status}"));
-            output::line(&format!("{}{longest}", counts.collect::<Vec<_>>().join(", ")));
+                [MOVES, MOVED, UNCHANGED, LEFT, ERROR].map(|status| (self.count(status), status));
+            let counts = counts
+                .iter()
+                .filter(|(count, _)| *count > 0)
+                .map(|(count, status)| format!("{count} {status}"));
+            output::line(&format!(
+                "{}{longest}",
+                counts.collect::<Vec<_>>().join(", ")
+            ));
         }
         self.exit()
     }
@@ -113,7 +146,10 @@ impl MoveReport {
     }
 
     pub(super) fn count(&self, status: &str) -> usize {
-        self.data.iter().filter(|line| line.status == status).count()
+        self.data
+            .iter()
+            .filter(|line| line.status == status)
+            .count()
     }
 }
 
@@ -134,7 +170,10 @@ pub(super) async fn move_all<T>(
     for batch in batches(all) {
         let lines = if is_aborted {
             let why = "it stays as it is, because others did not arrive; repeat the command when that is settled";
-            batch.iter().map(|item| MoveOutcome::new(name(item), LEFT, Some(why.to_owned()))).collect()
+            batch
+                .iter()
+                .map(|item| MoveOutcome::new(name(item), LEFT, Some(why.to_owned())))
+                .collect()
         } else {
             move_batch(batch).await
         };
@@ -150,18 +189,33 @@ mod tests {
     #[test]
     fn the_first_goes_alone() {
         let all: Vec<usize> = (0..=2 * BATCH).collect();
-        let sizes = |count: usize| batches(&all[..count]).map(<[usize]>::len).collect::<Vec<_>>();
+        let sizes = |count: usize| {
+            batches(&all[..count])
+                .map(<[usize]>::len)
+                .collect::<Vec<_>>()
+        };
         assert_eq!(sizes(0), [0; 0]);
         assert_eq!(sizes(1), [1]);
         assert_eq!(sizes(BATCH + 2), [1, BATCH, 1]);
-        assert_eq!(batches(&all).flatten().copied().collect::<Vec<_>>(), all, "each once");
+        assert_eq!(
+            batches(&all).flatten().copied().collect::<Vec<_>>(),
+            all,
+            "each once"
+        );
     }
 
     #[test]
     fn exit_codes_tell_all_some_and_none() {
         let exit = |statuses: &[&'static str]| {
-            let data = statuses.iter().map(|status| MoveOutcome::new(PublicKey([1; 48]), status, None)).collect();
-            MoveReport { data, ..MoveReport::default() }.exit()
+            let data = statuses
+                .iter()
+                .map(|status| MoveOutcome::new(PublicKey([1; 48]), status, None))
+                .collect();
+            MoveReport {
+                data,
+                ..MoveReport::default()
+            }
+            .exit()
         };
         assert_eq!(exit(&[MOVED, UNCHANGED]), Exit::Done);
         assert_eq!(exit(&[MOVED, LEFT]), Exit::Partly);

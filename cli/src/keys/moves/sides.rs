@@ -43,8 +43,15 @@ pub(super) struct Sides {
 impl Sides {
     /// Web3Signer's history of these keys, as it was before anything moved.
     pub(super) fn signed_there(&self, keys: &[PublicKey], root: Root) -> Interchange {
-        let theirs = self.found.validators.iter().filter(|validator| keys.contains(&validator.public_key));
-        Interchange::minimal(root, theirs.filter_map(|validator| validator.history.clone()))
+        let theirs = self
+            .found
+            .validators
+            .iter()
+            .filter(|validator| keys.contains(&validator.public_key));
+        Interchange::minimal(
+            root,
+            theirs.filter_map(|validator| validator.history.clone()),
+        )
     }
 }
 
@@ -56,17 +63,32 @@ impl SidesArgs {
         let moves = moves::known(&database, way).await?;
         let held = keys::list(&client).await?;
         let cluster = client.instance().unwrap_or_default().to_owned();
-        let signers = Signers::new(&found, moves, held.iter().map(|entry| entry.pubkey).collect(), cluster.clone());
-        Ok(Sides { database, found, client, cluster, signers: Arc::new(signers) })
+        let signers = Signers::new(
+            &found,
+            moves,
+            held.iter().map(|entry| entry.pubkey).collect(),
+            cluster.clone(),
+        );
+        Ok(Sides {
+            database,
+            found,
+            client,
+            cluster,
+            signers: Arc::new(signers),
+        })
     }
 
     pub(super) fn report(&self) -> MoveReport {
-        MoveReport { dry_run: self.dry_run, json: self.access.json, ..MoveReport::default() }
+        MoveReport {
+            dry_run: self.dry_run,
+            json: self.access.json,
+            ..MoveReport::default()
+        }
     }
 }
 
-/// Returns the cluster's history of these keys. Fails if they cannot move: the cluster is on another chain, waits for
-/// its floor, or denies this operator access to them.
+/// Returns the cluster's history of these keys. Fails if they cannot move: the cluster is on
+/// another chain, waits for its floor, or denies this operator access to them.
 pub(super) async fn signed_here(
     client: &ClusterClient,
     keys: &[PublicKey],

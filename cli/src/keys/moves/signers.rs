@@ -6,7 +6,8 @@ use consigner_storage::web3signer::moves::Move;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A move that was interrupted longer ago than this is not continued: the key may have gone elsewhere since.
+/// A move that was interrupted longer ago than this is not continued: the key may have gone
+/// elsewhere since.
 const MOVE_MAX: Duration = Duration::from_secs(3600);
 
 /// The state of all keys on both sides.
@@ -40,13 +41,26 @@ impl Signers {
         here: BTreeSet<PublicKey>,
         cluster: String,
     ) -> Self {
-        let there = found.validators.iter().map(|validator| (validator.public_key, validator.enabled)).collect();
-        Self { there, moves, here, cluster, unreadable: found.unreadable.clone() }
+        let there = found
+            .validators
+            .iter()
+            .map(|validator| (validator.public_key, validator.enabled))
+            .collect();
+        Self {
+            there,
+            moves,
+            here,
+            cluster,
+            unreadable: found.unreadable.clone(),
+        }
     }
 
     /// Decides about a key that is to sign in the cluster.
     pub(super) fn to_cluster(&self, key: &PublicKey) -> Verdict {
-        if let Some(why) = self.moves_elsewhere(key).or_else(|| self.unreadable_row(key)) {
+        if let Some(why) = self
+            .moves_elsewhere(key)
+            .or_else(|| self.unreadable_row(key))
+        {
             return Verdict::Left(why);
         }
         let is_held = self.here.contains(key);
@@ -70,10 +84,15 @@ impl Signers {
 
     /// Decides about a key that is to sign in Web3Signer.
     pub(super) fn to_web3signer(&self, key: &PublicKey) -> Verdict {
-        if let Some(why) = self.moves_elsewhere(key).or_else(|| self.unreadable_row(key)) {
+        if let Some(why) = self
+            .moves_elsewhere(key)
+            .or_else(|| self.unreadable_row(key))
+        {
             return Verdict::Left(why);
         }
-        let arrives_for = self.moves.get(key).map_or(0, |known| known.import_arrives_for.as_millis().div_ceil(1000));
+        let arrives_for = self.moves.get(key).map_or(0, |known| {
+            known.import_arrives_for.as_millis().div_ceil(1000)
+        });
         if arrives_for > 0 {
             return Verdict::Left(format!(
                 "a `take-over` that was broken off may still bring it to the cluster: repeat this in {arrives_for} s"
@@ -110,12 +129,20 @@ impl Signers {
 
     /// The cluster's keys that Web3Signer's database knows too.
     pub(super) fn held_and_known(&self) -> impl Iterator<Item = PublicKey> {
-        self.here.iter().copied().filter(|key| self.there.contains_key(key))
+        self.here
+            .iter()
+            .copied()
+            .filter(|key| self.there.contains_key(key))
     }
 
     fn unreadable_row(&self, key: &PublicKey) -> Option<String> {
-        let why = self.unreadable.iter().find(|why| why.contains(&key.to_string()))?;
-        Some(format!("its row in Web3Signer's database is not understood, correct it there: {why}"))
+        let why = self
+            .unreadable
+            .iter()
+            .find(|why| why.contains(&key.to_string()))?;
+        Some(format!(
+            "its row in Web3Signer's database is not understood, correct it there: {why}"
+        ))
     }
 
     fn is_moving(&self, key: &PublicKey) -> bool {
@@ -128,7 +155,8 @@ impl Signers {
             return None;
         }
         let is_elsewhere = |known: &&Move| {
-            known.cluster != self.cluster && (is_under_way(known) || !known.import_arrives_for.is_zero())
+            known.cluster != self.cluster
+                && (is_under_way(known) || !known.import_arrives_for.is_zero())
         };
         let other = self.moves.get(key).filter(is_elsewhere)?;
         Some(format!(
@@ -151,11 +179,16 @@ mod tests {
 
     const KEY: PublicKey = PublicKey([7; 48]);
 
-    /// Web3Signer's `enabled`, a move (minutes without a signer, seconds for which an import may arrive), whether the
-    /// cluster holds the key.
+    /// Web3Signer's `enabled`, a move (minutes without a signer, seconds for which an import may
+    /// arrive), whether the cluster holds the key.
     fn signers(there: Option<bool>, moved: Option<(Option<u64>, u64)>, held: bool) -> Signers {
-        let validator =
-            |enabled| SignerValidator { public_key: KEY, enabled, blocks: 0, attestations: 0, history: None };
+        let validator = |enabled| SignerValidator {
+            public_key: KEY,
+            enabled,
+            blocks: 0,
+            attestations: 0,
+            history: None,
+        };
         let found = SignerRecords {
             genesis_validators_root: None,
             high_watermark: None,
@@ -166,9 +199,21 @@ mod tests {
         };
         let moves = moved.map(|(minutes, seconds)| {
             let off_for = minutes.map(|minutes| Duration::from_secs(60 * minutes));
-            (KEY, Move { cluster: "ours".to_owned(), off_for, import_arrives_for: Duration::from_secs(seconds) })
+            (
+                KEY,
+                Move {
+                    cluster: "ours".to_owned(),
+                    off_for,
+                    import_arrives_for: Duration::from_secs(seconds),
+                },
+            )
         });
-        Signers::new(&found, moves.into_iter().collect(), held.then_some(KEY).into_iter().collect(), "ours".to_owned())
+        Signers::new(
+            &found,
+            moves.into_iter().collect(),
+            held.then_some(KEY).into_iter().collect(),
+            "ours".to_owned(),
+        )
     }
 
     fn is_left(verdict: &Verdict) -> bool {
@@ -187,27 +232,51 @@ mod tests {
             (Some(false), Some((Some(61), 0)), true, Verdict::Unchanged),
             (None, None, true, Verdict::Unchanged),
         ] {
-            assert_eq!(signers(there, moved, held).to_cluster(&KEY), verdict, "{there:?} {moved:?} {held}");
+            assert_eq!(
+                signers(there, moved, held).to_cluster(&KEY),
+                verdict,
+                "{there:?} {moved:?} {held}"
+            );
         }
         let long_ago = Some((Some(61), 0));
-        for (there, moved) in
-            [(Some(false), None), (Some(false), Some((None, 9))), (Some(false), long_ago), (None, None)]
-        {
-            assert!(is_left(&signers(there, moved, false).to_cluster(&KEY)), "{there:?} {moved:?}");
+        for (there, moved) in [
+            (Some(false), None),
+            (Some(false), Some((None, 9))),
+            (Some(false), long_ago),
+            (None, None),
+        ] {
+            assert!(
+                is_left(&signers(there, moved, false).to_cluster(&KEY)),
+                "{there:?} {moved:?}"
+            );
         }
         let mut unclear = signers(None, None, true);
-        unclear.unreadable.push(format!("validator {KEY}: slot is x"));
-        assert!(is_left(&unclear.to_cluster(&KEY)), "Web3Signer may sign with it");
+        unclear
+            .unreadable
+            .push(format!("validator {KEY}: slot is x"));
+        assert!(
+            is_left(&unclear.to_cluster(&KEY)),
+            "Web3Signer may sign with it"
+        );
         assert!(is_left(&unclear.to_web3signer(&KEY)), "or may not");
     }
 
     #[test]
     fn a_move_goes_on_only_with_the_cluster_that_began_it() {
         for moved in [(Some(1), 0), (None, 9)] {
-            let other = Signers { cluster: "other".to_owned(), ..signers(Some(false), Some(moved), false) };
-            assert!(is_left(&other.to_cluster(&KEY)) && is_left(&other.to_web3signer(&KEY)), "{moved:?}");
+            let other = Signers {
+                cluster: "other".to_owned(),
+                ..signers(Some(false), Some(moved), false)
+            };
+            assert!(
+                is_left(&other.to_cluster(&KEY)) && is_left(&other.to_web3signer(&KEY)),
+                "{moved:?}"
+            );
         }
-        let over = Signers { cluster: "other".to_owned(), ..signers(Some(true), Some((Some(61), 0)), false) };
+        let over = Signers {
+            cluster: "other".to_owned(),
+            ..signers(Some(true), Some((Some(61), 0)), false)
+        };
         assert_eq!(over.to_cluster(&KEY), Verdict::Moves);
     }
 
@@ -220,7 +289,11 @@ mod tests {
             (Some(false), Some((Some(1), 0)), false, Verdict::Moves),
             (Some(true), None, false, Verdict::Unchanged),
         ] {
-            assert_eq!(signers(there, moved, held).to_web3signer(&KEY), verdict, "{there:?} {moved:?} {held}");
+            assert_eq!(
+                signers(there, moved, held).to_web3signer(&KEY),
+                verdict,
+                "{there:?} {moved:?} {held}"
+            );
         }
         for (there, moved, held) in [
             (Some(false), Some((Some(1), 9)), false),
@@ -230,7 +303,10 @@ mod tests {
             (Some(false), Some((Some(61), 0)), false),
             (None, None, false),
         ] {
-            assert!(is_left(&signers(there, moved, held).to_web3signer(&KEY)), "{there:?} {moved:?} {held}");
+            assert!(
+                is_left(&signers(there, moved, held).to_web3signer(&KEY)),
+                "{there:?} {moved:?} {held}"
+            );
         }
     }
 }

@@ -48,10 +48,12 @@ signs in the cluster, 1 none does, 2 usage, 3 some do not (each is reported with
 pub(in crate::keys) struct TakeOverArgs {
     #[command(flatten)]
     sides: SidesArgs,
-    /// Move these keys (comma-separated) although the cluster deleted them and does not know what they signed since
+    /// Move these keys (comma-separated) although the cluster deleted them and does not know what
+    /// they signed since
     #[arg(long, value_name = "PUBKEY", value_delimiter = ',')]
     accept: Vec<PublicKey>,
-    /// Highest epoch that your beacon nodes have justified; needed without a recent history while the chain is stalled
+    /// Highest epoch that your beacon nodes have justified; needed without a recent history while
+    /// the chain is stalled
     #[arg(long, value_name = "EPOCH")]
     justified_epoch: Option<u64>,
     #[command(flatten)]
@@ -66,28 +68,51 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
     let config = args.source.config().map_err(usage)?;
     let SidesArgs { dry_run, yes, .. } = &args.sides;
     let sides = args.sides.read(Way::Over).await?;
-    let Sides { database, found, client, cluster, signers } = &sides;
-    let mut importer = Importer::new(client, args.enclave.trust(&args.sides.access)?, args.justified_epoch);
+    let Sides {
+        database,
+        found,
+        client,
+        cluster,
+        signers,
+    } = &sides;
+    let mut importer = Importer::new(
+        client,
+        args.enclave.trust(&args.sides.access)?,
+        args.justified_epoch,
+    );
     importer.survey().await.context("nothing was changed")?;
     let mut report = args.sides.report();
-    doubts(found, AGE_MAX).into_iter().for_each(|doubt| report.warn(doubt));
+    doubts(found, AGE_MAX)
+        .into_iter()
+        .for_each(|doubt| report.warn(doubt));
 
-    // Decrypt before anything is disabled: a key that fails to decrypt could not be imported afterwards.
+    // Decrypt before anything is disabled: a key that fails to decrypt could not be imported
+    // afterwards.
     let gathered = source::gather(&config, LoosePermissions::Warn).await;
-    gathered.leftovers.iter().for_each(|leftover| report.warn(leftover.to_string()));
+    gathered
+        .leftovers
+        .iter()
+        .for_each(|leftover| report.warn(leftover.to_string()));
     let (mut ready, lines) = open(gathered, args.source.pool(), signers).await;
-    let (mut unchanged, left): (Vec<_>, Vec<_>) = lines.into_iter().partition(|line| line.status == UNCHANGED);
+    let (mut unchanged, left): (Vec<_>, Vec<_>) =
+        lines.into_iter().partition(|line| line.status == UNCHANGED);
     left.into_iter().for_each(|line| report.add(line));
     // Keys of an interrupted move come first: they may be without a signer.
     ready.sort_by_key(|ready| signers.is_there(&ready.public_key));
 
     let mut keys: Vec<PublicKey> = ready.iter().map(|ready| ready.public_key).collect();
     let checked = check(&sides, &importer, &keys, &args.accept, &mut report).await;
-    let Preflight { root, refused, behind } = checked.context("nothing was changed")?;
+    let Preflight {
+        root,
+        refused,
+        behind,
+    } = checked.context("nothing was changed")?;
     keys.retain(|key| !refused.contains_key(key));
     ready.retain(|ready| !refused.contains_key(&ready.public_key));
     unchanged.retain(|line| line.pubkey.is_none_or(|key| !refused.contains_key(&key)));
-    refused.into_iter().for_each(|(key, why)| report.add(refusal(signers, key, &why)));
+    refused
+        .into_iter()
+        .for_each(|(key, why)| report.add(refusal(signers, key, &why)));
     report.warn_of_rest(found, &keys);
 
     if !*dry_run && !keys.is_empty() {
@@ -100,25 +125,44 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
     }
 
     if *dry_run {
-        keys.into_iter().for_each(|key| report.add(MoveOutcome::new(key, MOVES, None)));
+        keys.into_iter()
+            .for_each(|key| report.add(MoveOutcome::new(key, MOVES, None)));
     } else {
         for batch in behind.chunks(BATCH) {
-            let merged = importer.merge(&sides.signed_there(batch, root).to_json()).await;
-            if let Err(error) = merged.context("the cluster signs without Web3Signer's history, repeat the command") {
+            let merged = importer
+                .merge(&sides.signed_there(batch, root).to_json())
+                .await;
+            if let Err(error) =
+                merged.context("the cluster signs without Web3Signer's history, repeat the command")
+            {
                 unchanged.retain(|line| line.pubkey.is_none_or(|key| !batch.contains(&key)));
-                batch.iter().for_each(|key| report.add(MoveOutcome::new(*key, LEFT, Some(error.to_string()))));
+                batch.iter().for_each(|key| {
+                    report.add(MoveOutcome::new(*key, LEFT, Some(error.to_string())))
+                });
             }
         }
 
-        let transfer = Transfer { database, importer: &importer, cluster, root, accept: &args.accept };
+        let transfer = Transfer {
+            database,
+            importer: &importer,
+            cluster,
+            root,
+            accept: &args.accept,
+        };
         let name = |ready: &OpenedKey| ready.public_key;
-        move_all(&mut report, &ready, name, async |batch: &[OpenedKey]| transfer.batch(batch).await).await;
+        move_all(&mut report, &ready, name, async |batch: &[OpenedKey]| {
+            transfer.batch(batch).await
+        })
+        .await;
         report.encryption = importer.encryption();
     }
 
     unchanged.into_iter().for_each(|line| report.add(line));
     if report.data.is_empty() {
-        output::complain(&format!("no key found in {}", args.source.places().join(", ")));
+        output::complain(&format!(
+            "no key found in {}",
+            args.source.places().join(", ")
+        ));
     }
     Ok(report.end())
 }
@@ -132,23 +176,40 @@ async fn check(
     report: &mut MoveReport,
 ) -> Result<Preflight> {
     // These sign here, so they need their history whether or not their keystores were found.
-    let arrived: Vec<PublicKey> = sides.signers.held_and_known().filter(|key| !moving.contains(key)).collect();
+    let arrived: Vec<PublicKey> = sides
+        .signers
+        .held_and_known()
+        .filter(|key| !moving.contains(key))
+        .collect();
     let mut checked = preflight::check(sides, Way::Over, moving, &arrived, report).await?;
 
     for batch in [moving, &checked.behind].concat().chunks(BATCH) {
         let history = sides.signed_there(batch, checked.root).to_json();
-        for KeyStatus { pubkey, message, .. } in importer.objections(batch, &history, accept).await? {
-            let key = pubkey.and_then(|key| key.parse().ok()).context("the cluster refuses a key without naming it")?;
+        for KeyStatus {
+            pubkey, message, ..
+        } in importer.objections(batch, &history, accept).await?
+        {
+            let key = pubkey
+                .and_then(|key| key.parse().ok())
+                .context("the cluster refuses a key without naming it")?;
             checked.refused.insert(key, message.unwrap_or_default());
         }
     }
-    checked.behind.retain(|key| !checked.refused.contains_key(key));
+    checked
+        .behind
+        .retain(|key| !checked.refused.contains_key(key));
     Ok(checked)
 }
 
 fn refusal(signers: &Signers, key: PublicKey, why: &str) -> MoveOutcome {
     if signers.is_held(&key) || signers.is_there(&key) {
-        MoveOutcome::new(key, LEFT, Some(format!("it stays as it is, because the cluster refuses it: {why}")))
+        MoveOutcome::new(
+            key,
+            LEFT,
+            Some(format!(
+                "it stays as it is, because the cluster refuses it: {why}"
+            )),
+        )
     } else {
         // Left over from an interrupted move.
         MoveOutcome::new(key, ERROR, Some(format!("{REFUSED}: {why}")))
@@ -156,25 +217,46 @@ fn refusal(signers: &Signers, key: PublicKey, why: &str) -> MoveOutcome {
 }
 
 impl MoveReport {
-    /// Warns of validators that stay behind, before somebody points their validator client at the cluster.
+    /// Warns of validators that stay behind, before somebody points their validator client at the
+    /// cluster.
     fn warn_of_rest(&mut self, found: &SignerRecords, moving: &[PublicKey]) {
-        let named = |key: &PublicKey| moving.contains(key) || self.data.iter().any(|line| line.pubkey == Some(*key));
-        let enabled = found.validators.iter().filter(|validator| validator.enabled).map(|one| one.public_key);
+        let named = |key: &PublicKey| {
+            moving.contains(key) || self.data.iter().any(|line| line.pubkey == Some(*key))
+        };
+        let enabled = found
+            .validators
+            .iter()
+            .filter(|validator| validator.enabled)
+            .map(|one| one.public_key);
         let rest: Vec<PublicKey> = enabled.filter(|key| !named(key)).collect();
         if !rest.is_empty() {
-            self.warn(format!("{} stay in Web3Signer, because no keystore of theirs was found", validators(&rest)));
+            self.warn(format!(
+                "{} stay in Web3Signer, because no keystore of theirs was found",
+                validators(&rest)
+            ));
         }
     }
 }
 
 /// Decrypts the keys that move, and returns the outcomes of all others.
-async fn open(gathered: Gathered, pool: DecryptPool, signers: &Arc<Signers>) -> (Vec<OpenedKey>, Vec<MoveOutcome>) {
+async fn open(
+    gathered: Gathered,
+    pool: DecryptPool,
+    signers: &Arc<Signers>,
+) -> (Vec<OpenedKey>, Vec<MoveOutcome>) {
     let failed = |pubkey, origin: &str, why: &str| {
         let message = Some(format!("{origin}: {why}"));
-        MoveOutcome { pubkey, status: LEFT, message, seconds_without_signer: None }
+        MoveOutcome {
+            pubkey,
+            status: LEFT,
+            message,
+            seconds_without_signer: None,
+        }
     };
-    let mut lines: Vec<MoveOutcome> =
-        gathered.failures().map(|(source, error)| failed(None, source, &one_line(error))).collect();
+    let mut lines: Vec<MoveOutcome> = gathered
+        .failures()
+        .map(|(source, error)| failed(None, source, &one_line(error)))
+        .collect();
     let mut ready: Vec<OpenedKey> = Vec::new();
     let known = Arc::clone(signers);
     let stays = move |key: &PublicKey| known.to_cluster(key) != Verdict::Moves;
@@ -183,16 +265,24 @@ async fn open(gathered: Gathered, pool: DecryptPool, signers: &Arc<Signers>) -> 
     while let Some(opened) = open_next(&mut loading, &mut progress).await {
         match opened {
             // The public key of a wallet or vault entry is known only after decryption.
-            Ok(key) => match MoveOutcome::of_verdict(key.public_key, signers.to_cluster(&key.public_key)) {
-                Some(line) => lines.push(line),
-                None => ready.push(key),
-            },
+            Ok(key) => {
+                match MoveOutcome::of_verdict(key.public_key, signers.to_cluster(&key.public_key)) {
+                    Some(line) => lines.push(line),
+                    None => ready.push(key),
+                }
+            }
             Err(line) if line.status == ERROR => {
-                lines.push(failed(line.pubkey, &line.origin, line.message.as_deref().unwrap_or_default()));
+                lines.push(failed(
+                    line.pubkey,
+                    &line.origin,
+                    line.message.as_deref().unwrap_or_default(),
+                ));
             }
             // Not decrypted, because it does not move or is a second copy of a key that does.
             Err(line) => {
-                let stays = line.pubkey.and_then(|key| MoveOutcome::of_verdict(key, signers.to_cluster(&key)));
+                let stays = line
+                    .pubkey
+                    .and_then(|key| MoveOutcome::of_verdict(key, signers.to_cluster(&key)));
                 lines.extend(stays);
             }
         }

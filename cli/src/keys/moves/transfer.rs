@@ -12,8 +12,8 @@ use consigner_storage::web3signer::moves::{self, SwitchedOff};
 use consigner_storage::web3signer::{Web3SignerDb, Web3SignerError};
 use std::time::{Duration, Instant};
 
-/// The deadline of one import call over all endpoints. The database relies on no import being sent much later than it
-/// was announced there.
+/// The deadline of one import call over all endpoints. The database relies on no import being sent
+/// much later than it was announced there.
 const CALL_MAX: Duration = Duration::from_secs(400);
 
 /// The message for a key that left Web3Signer and that the cluster refused.
@@ -46,52 +46,89 @@ impl Transfer<'_> {
         let keys: Vec<PublicKey> = batch.iter().map(|ready| ready.public_key).collect();
         if let Err(why) = self.cluster_is_ready().await {
             let why = format!("it stays as it is, because the cluster would not take it: {why}");
-            return keys.iter().map(|key| MoveOutcome::new(*key, LEFT, Some(why.clone()))).collect();
+            return keys
+                .iter()
+                .map(|key| MoveOutcome::new(*key, LEFT, Some(why.clone())))
+                .collect();
         }
         let count = keys.len();
-        output::complain(&format!("{count} validators: switching them off in Web3Signer's database"));
+        output::complain(&format!(
+            "{count} validators: switching them off in Web3Signer's database"
+        ));
         let switch_off = || moves::switch_off(self.database, self.cluster, &keys);
         let off = match retry(RETRY_TIMEOUT, Web3SignerError::may_pass, switch_off).await {
             Ok(off) => off,
             Err(error) => {
                 let why = one_line(&error);
-                let why =
-                    format!("it is not known to be switched off in Web3Signer's database, repeat the command: {why}");
-                return keys.iter().map(|key| MoveOutcome::new(*key, ERROR, Some(why.clone()))).collect();
+                let why = format!(
+                    "it is not known to be switched off in Web3Signer's database, repeat the command: {why}"
+                );
+                return keys
+                    .iter()
+                    .map(|key| MoveOutcome::new(*key, ERROR, Some(why.clone())))
+                    .collect();
             }
         };
-        output::complain(&format!("{count} validators: switched off there, and brought to the cluster"));
-        let SwitchedOff { validators, histories, import_arrives } = off;
+        output::complain(&format!(
+            "{count} validators: switched off there, and brought to the cluster"
+        ));
+        let SwitchedOff {
+            validators,
+            histories,
+            import_arrives,
+        } = off;
         let history = Interchange::minimal(self.root, histories).to_json();
-        let (moving, others): (Vec<&OpenedKey>, Vec<&OpenedKey>) =
-            batch.iter().partition(|ready| validators.contains(&ready.public_key));
+        let (moving, others): (Vec<&OpenedKey>, Vec<&OpenedKey>) = batch
+            .iter()
+            .partition(|ready| validators.contains(&ready.public_key));
         let mut lines = self.bring(moving, &history, import_arrives).await;
         let why = "somebody else has switched it off in Web3Signer's database meanwhile: it may sign elsewhere";
-        lines.extend(others.iter().map(|ready| MoveOutcome::new(ready.public_key, LEFT, Some(why.to_owned()))));
+        lines.extend(
+            others
+                .iter()
+                .map(|ready| MoveOutcome::new(ready.public_key, LEFT, Some(why.to_owned()))),
+        );
         lines
     }
 
-    /// Sends an import without keys, to prove that the cluster answers in time, lets this operator import, and signs
-    /// for the same chain.
+    /// Sends an import without keys, to prove that the cluster answers in time, lets this operator
+    /// import, and signs for the same chain.
     async fn cluster_is_ready(&self) -> Result<(), String> {
         let history = Interchange::new(self.root).to_json();
-        match tokio::time::timeout(RETRY_TIMEOUT, self.importer.send(&[], Some(&history), &[])).await {
+        match tokio::time::timeout(RETRY_TIMEOUT, self.importer.send(&[], Some(&history), &[]))
+            .await
+        {
             Ok(answer) => answer.map(drop).map_err(|error| one_line(&error)),
-            Err(_) => Err(format!("an endpoint gave no answer within {} s; leave it out", RETRY_TIMEOUT.as_secs())),
+            Err(_) => Err(format!(
+                "an endpoint gave no answer within {} s; leave it out",
+                RETRY_TIMEOUT.as_secs()
+            )),
         }
     }
 
     /// Retries the import until the cluster has all keys, or the time is up.
-    async fn bring(&self, mut moving: Vec<&OpenedKey>, history: &str, mut import_arrives: bool) -> Vec<MoveOutcome> {
+    async fn bring(
+        &self,
+        mut moving: Vec<&OpenedKey>,
+        history: &str,
+        mut import_arrives: bool,
+    ) -> Vec<MoveOutcome> {
         let begun = Instant::now();
         let mut done = Vec::new();
         loop {
-            let answers = self.attempt(&moving, history, import_arrives).await.unwrap_or_else(|why| {
-                import_arrives = true;
-                let line =
-                    |ready: &&OpenedKey| MoveOutcome::new(ready.public_key, ERROR, Some(format!("{UNKNOWN}: {why}")));
-                moving.iter().map(|ready| Answer::Again(line(ready))).collect()
-            });
+            let answers = self
+                .attempt(&moving, history, import_arrives)
+                .await
+                .unwrap_or_else(|why| {
+                    import_arrives = true;
+                    let line = |ready: &&OpenedKey| {
+                        MoveOutcome::new(ready.public_key, ERROR, Some(format!("{UNKNOWN}: {why}")))
+                    };
+                    moving
+                        .iter()
+                        .map(|ready| Answer::Again(line(ready)))
+                        .collect()
+                });
             let mut failed = Vec::new();
             for answer in answers {
                 match answer {
@@ -103,26 +140,52 @@ impl Transfer<'_> {
                 done.extend(failed);
                 return done;
             }
-            moving.retain(|ready| failed.iter().any(|line| line.pubkey == Some(ready.public_key)));
+            moving.retain(|ready| {
+                failed
+                    .iter()
+                    .any(|line| line.pubkey == Some(ready.public_key))
+            });
             // Waits for a new leader.
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
 
     /// One import call, with an answer for each key. Fails if its outcome is unknown.
-    async fn attempt(&self, moving: &[&OpenedKey], history: &str, import_arrives: bool) -> Result<Vec<Answer>, String> {
+    async fn attempt(
+        &self,
+        moving: &[&OpenedKey],
+        history: &str,
+        import_arrives: bool,
+    ) -> Result<Vec<Answer>, String> {
         let keys: Vec<PublicKey> = moving.iter().map(|ready| ready.public_key).collect();
-        let standing = moves::ask(self.database, self.cluster, &keys).await.map_err(|error| one_line(&error))?;
-        let asked: Vec<&OpenedKey> =
-            moving.iter().copied().filter(|ready| standing.contains(&ready.public_key)).collect();
+        let standing = moves::ask(self.database, self.cluster, &keys)
+            .await
+            .map_err(|error| one_line(&error))?;
+        let asked: Vec<&OpenedKey> = moving
+            .iter()
+            .copied()
+            .filter(|ready| standing.contains(&ready.public_key))
+            .collect();
         let secrets: Vec<&SecretKey> = asked.iter().map(|ready| &ready.secret).collect();
-        let call = tokio::time::timeout(CALL_MAX, self.importer.send_once(&secrets, Some(history), self.accept)).await;
-        let answers = call.map_err(|_| "the cluster gave no answer".to_owned())?.map_err(|error| one_line(&error))?;
+        let call = tokio::time::timeout(
+            CALL_MAX,
+            self.importer
+                .send_once(&secrets, Some(history), self.accept),
+        )
+        .await;
+        let answers = call
+            .map_err(|_| "the cluster gave no answer".to_owned())?
+            .map_err(|error| one_line(&error))?;
         let is_held = |status: &str| matches!(status, "imported" | "duplicate");
-        let held = asked.iter().zip(&answers).filter(|(_, answer)| is_held(&answer.status));
+        let held = asked
+            .iter()
+            .zip(&answers)
+            .filter(|(_, answer)| is_held(&answer.status));
         let held: Vec<PublicKey> = held.map(|(ready, _)| ready.public_key).collect();
         output::complain(&format!("{} validators: the cluster has them", held.len()));
-        let finished = moves::finish(self.database, &held, import_arrives).await.map_err(|error| one_line(&error))?;
+        let finished = moves::finish(self.database, &held, import_arrives)
+            .await
+            .map_err(|error| one_line(&error))?;
         let of_asked = asked.iter().zip(answers).map(|(ready, answer)| {
             let key = ready.public_key;
             if finished.doubled.contains(&key) {
@@ -130,21 +193,32 @@ impl Transfer<'_> {
             }
             if !is_held(&answer.status) {
                 let why = answer.message.unwrap_or(answer.status);
-                return Answer::Again(MoveOutcome::new(key, ERROR, Some(format!("{REFUSED}: {why}"))));
+                return Answer::Again(MoveOutcome::new(
+                    key,
+                    ERROR,
+                    Some(format!("{REFUSED}: {why}")),
+                ));
             }
-            // A duplicate was imported by a call whose answer was lost, so its time without a signer is unknown.
-            let gap = finished.without_signer.get(&key).filter(|_| answer.status == "imported");
+            // A duplicate was imported by a call whose answer was lost, so its time without a
+            // signer is unknown.
+            let gap = finished
+                .without_signer
+                .get(&key)
+                .filter(|_| answer.status == "imported");
             Answer::Final(MoveOutcome::moved(key, gap.copied(), answer.message))
         });
-        let called_off = keys.iter().filter(|key| !standing.contains(key)).map(|key| {
-            let line = if import_arrives {
-                MoveOutcome::new(*key, ERROR, Some(DOUBLED.to_owned()))
-            } else {
-                let why = "it was switched on again in Web3Signer meanwhile, and is left there";
-                MoveOutcome::new(*key, LEFT, Some(why.to_owned()))
-            };
-            Answer::Final(line)
-        });
+        let called_off = keys
+            .iter()
+            .filter(|key| !standing.contains(key))
+            .map(|key| {
+                let line = if import_arrives {
+                    MoveOutcome::new(*key, ERROR, Some(DOUBLED.to_owned()))
+                } else {
+                    let why = "it was switched on again in Web3Signer meanwhile, and is left there";
+                    MoveOutcome::new(*key, LEFT, Some(why.to_owned()))
+                };
+                Answer::Final(line)
+            });
         Ok(of_asked.chain(called_off).collect())
     }
 }

@@ -1,5 +1,5 @@
-//! The archive of a live cluster in a real Postgres: rows arrive once each, whatever happens to the database, its
-//! certificates, its tables or the leader; and signing never waits for it.
+//! The archive of a live cluster in a real Postgres: rows arrive once each, whatever happens to the
+//! database, its certificates, its tables or the leader; and signing never waits for it.
 #![cfg(feature = "postgres")]
 
 use consigner_testkit::postgres;
@@ -19,11 +19,17 @@ use std::collections::BTreeSet;
 async fn rows_stand_once_whatever_happens_to_the_database() {
     let dir = tempfile::tempdir().unwrap();
     let postgres = Postgres::start(dir.path());
-    let mut site = Site::start(&postgres, &postgres.url(WRITER, postgres.archive("archive")), "require").await;
+    let mut site = Site::start(
+        &postgres,
+        &postgres.url(WRITER, postgres.archive("archive")),
+        "require",
+    )
+    .await;
 
     // Before there are tables, and while they are another cluster's.
     site.sign(1).await;
-    site.paused("schema", "run `consigner archive migrate`").await;
+    site.paused("schema", "run `consigner archive migrate`")
+        .await;
     site.migrate().await;
     site.archived().await;
     assert_eq!(site.status().await["insecure"], false);
@@ -53,7 +59,8 @@ async fn rows_stand_once_whatever_happens_to_the_database() {
     drop(site);
 }
 
-/// Breaks the server's certificate, then the node's. Each error is reported, and a new file needs no restart.
+/// Breaks the server's certificate, then the node's. Each error is reported, and a new file needs
+/// no restart.
 async fn certificates(site: &mut Site<'_>, postgres: &Postgres) {
     for (shown, reason) in [
         (ServerCertificate::OtherName, "another name"),
@@ -70,7 +77,8 @@ async fn certificates(site: &mut Site<'_>, postgres: &Postgres) {
     postgres.issue_foreign(WRITER, WRITER);
     postgres.end_sessions();
     site.sign(1).await;
-    site.paused("tls", "does not accept this node's certificate").await;
+    site.paused("tls", "does not accept this node's certificate")
+        .await;
     postgres.issue(WRITER, WRITER);
     site.archived().await;
 }
@@ -89,22 +97,33 @@ async fn rights_and_tables(site: &mut Site<'_>, postgres: &Postgres) {
     postgres.read_only("archive", false);
     site.archived().await;
 
-    let newer = "INSERT INTO consigner.schema_version (version, name, checksum) VALUES (999, 'later', '')";
+    let newer =
+        "INSERT INTO consigner.schema_version (version, name, checksum) VALUES (999, 'later', '')";
     postgres.sql("archive", newer);
     postgres.end_sessions();
     site.sign(1).await;
     site.paused("schema", "run a newer binary").await;
-    postgres.sql("archive", "DELETE FROM consigner.schema_version WHERE version = 999");
+    postgres.sql(
+        "archive",
+        "DELETE FROM consigner.schema_version WHERE version = 999",
+    );
     site.archived().await;
 
     // Replaces our records with another cluster's.
-    postgres.sql("archive", "UPDATE consigner.clusters SET cluster_id = decode(repeat('ab', 16), 'hex')");
+    postgres.sql(
+        "archive",
+        "UPDATE consigner.clusters SET cluster_id = decode(repeat('ab', 16), 'hex')",
+    );
     postgres.end_sessions();
     site.sign(1).await;
     site.paused("foreign", "another cluster").await;
-    site.paused("foreign", "keys that both may sign with: 1 (0x").await;
+    site.paused("foreign", "keys that both may sign with: 1 (0x")
+        .await;
     let own = site.lineage().await;
-    postgres.sql("archive", &format!("UPDATE consigner.clusters SET cluster_id = decode('{own}', 'hex')"));
+    postgres.sql(
+        "archive",
+        &format!("UPDATE consigner.clusters SET cluster_id = decode('{own}', 'hex')"),
+    );
     site.archived().await;
 }
 
@@ -112,8 +131,11 @@ async fn rights_and_tables(site: &mut Site<'_>, postgres: &Postgres) {
 async fn leaders(site: &mut Site<'_>) {
     for _ in 0..2 {
         let before = site.leader().await;
-        let moved: MembershipChange =
-            site.admin().post(path::TRANSFER_LEADER, &TransferLeader { to: None }).await.unwrap();
+        let moved: MembershipChange = site
+            .admin()
+            .post(path::TRANSFER_LEADER, &TransferLeader { to: None })
+            .await
+            .unwrap();
         assert_ne!(moved.leader, before);
         site.sign(2).await;
         site.archived().await;
@@ -124,13 +146,25 @@ async fn leaders(site: &mut Site<'_>) {
 /// Every signature is in the complete export, once.
 fn whole_export(site: &Site<'_>) {
     let to = site.dir().join("complete.json");
-    let arguments = ["history", "export", "--complete", "--dir", site.text(), "--to", to.to_str().unwrap()];
+    let arguments = [
+        "history",
+        "export",
+        "--complete",
+        "--dir",
+        site.text(),
+        "--to",
+        to.to_str().unwrap(),
+    ];
     let (code, stdout, stderr) = output(&arguments);
     assert_eq!(code, 0, "{stdout}{stderr}");
     let file: Value = serde_json::from_slice(&std::fs::read(&to).unwrap()).unwrap();
     let validators = file["data"].as_array().unwrap();
-    let votes = validators.iter().flat_map(|one| one["signed_attestations"].as_array().unwrap());
-    let targets: BTreeSet<&str> = votes.map(|vote| vote["target_epoch"].as_str().unwrap()).collect();
+    let votes = validators
+        .iter()
+        .flat_map(|one| one["signed_attestations"].as_array().unwrap());
+    let targets: BTreeSet<&str> = votes
+        .map(|vote| vote["target_epoch"].as_str().unwrap())
+        .collect();
     assert_eq!(targets.len() as u64, site.signed(), "{stderr}");
 }
 
@@ -147,10 +181,15 @@ async fn lost_database(site: &mut Site<'_>, postgres: &Postgres) {
     let (status, text) = site.backfill(false).await;
     assert_eq!(status, 200, "{text}");
     let done: Value = serde_json::from_str(&text).unwrap();
-    assert_eq!((&done["rows"], &done["gaps"]), (&json!(0), &json!([])), "nothing is left to do: {text}");
+    assert_eq!(
+        (&done["rows"], &done["gaps"]),
+        (&json!(0), &json!([])),
+        "nothing is left to do: {text}"
+    );
 }
 
-/// A standby is promoted without the last commits, and all nodes restart meanwhile. Nobody runs a command.
+/// A standby is promoted without the last commits, and all nodes restart meanwhile. Nobody runs a
+/// command.
 async fn failover(site: &mut Site<'_>, primary: &Postgres, standby: &Postgres) {
     let written = primary.sql("postgres", "SELECT pg_current_wal_flush_lsn()");
     let has_replayed = format!("SELECT pg_last_wal_replay_lsn() >= '{}'", written.trim());
@@ -163,19 +202,38 @@ async fn failover(site: &mut Site<'_>, primary: &Postgres, standby: &Postgres) {
     primary.kill();
     site.sign(1).await;
     standby.go();
-    let url = format!("postgres://{WRITER}@localhost:{},localhost:{}/archive", primary.port, standby.port);
+    let url = format!(
+        "postgres://{WRITER}@localhost:{},localhost:{}/archive",
+        primary.port, standby.port
+    );
     site.restart_with(&url, "require").await;
     site.paused("read_only", "a standby").await;
     let votes = || -> u64 {
-        let count = standby.sql("archive", "SELECT count(DISTINCT target_epoch) FROM consigner.signed_attestations");
+        let count = standby.sql(
+            "archive",
+            "SELECT count(DISTINCT target_epoch) FROM consigner.signed_attestations",
+        );
         count.trim().parse().unwrap()
     };
-    assert_eq!(votes(), site.signed() - 4, "three that were confirmed are lost, one waits");
+    assert_eq!(
+        votes(),
+        site.signed() - 4,
+        "three that were confirmed are lost, one waits"
+    );
     standby.promote();
     site.until_status_says("rows were written again").await;
     eventually("every vote", || (votes() == site.signed()).then_some(()));
     let config = site.dir().join("node1/config.yaml");
-    let (code, stdout, stderr) =
-        output(&["archive", "verify", "--config", config.to_str().unwrap(), "--dir", site.text()]);
-    assert!(code == 0 && stdout.contains("the live cluster agrees"), "{stdout}{stderr}");
+    let (code, stdout, stderr) = output(&[
+        "archive",
+        "verify",
+        "--config",
+        config.to_str().unwrap(),
+        "--dir",
+        site.text(),
+    ]);
+    assert!(
+        code == 0 && stdout.contains("the live cluster agrees"),
+        "{stdout}{stderr}"
+    );
 }

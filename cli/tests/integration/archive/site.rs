@@ -17,7 +17,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// How long anything may take on a loaded machine; pauses between the exporter's tries are part of it.
+/// How long anything may take on a loaded machine; pauses between the exporter's tries are part of
+/// it.
 pub const DEADLINE: Duration = Duration::from_secs(120);
 
 /// The target of the first `common::attestation`, counted from the newest fork.
@@ -39,20 +40,44 @@ impl<'p> Site<'p> {
         secret(&postgres.path("archive-password"), PASSWORD);
         let overlay = overlay(postgres, dir.path(), url, binding);
         let port = reserve_nodes(3).to_string();
-        let arguments = ["--base-port", &port, "--validators", "1", "--config-overlay", overlay.to_str().unwrap()];
+        let arguments = [
+            "--base-port",
+            &port,
+            "--validators",
+            "1",
+            "--config-overlay",
+            overlay.to_str().unwrap(),
+        ];
         let cluster = dir.path().join("cluster");
         let mut dev = start_dev(&cluster, &arguments);
         dev.until_ready();
-        let keys = public_keys(&deployment(&cluster).signer(2).unwrap().following(true)).await.unwrap();
-        Self { postgres, dir, dev, chain: mainnet(), key: keys[0], signed: 0 }
+        let keys = public_keys(&deployment(&cluster).signer(2).unwrap().following(true))
+            .await
+            .unwrap();
+        Self {
+            postgres,
+            dir,
+            dev,
+            chain: mainnet(),
+            key: keys[0],
+            signed: 0,
+        }
     }
 
     /// Restarts the cluster with another database connection.
     pub async fn restart_with(&mut self, url: &str, binding: &str) {
         self.dev.signal(Signal::TERM);
-        assert_eq!(self.dev.ended(STOP).code(), Some(0), "{:#?}", self.dev.printed);
+        assert_eq!(
+            self.dev.ended(STOP).code(),
+            Some(0),
+            "{:#?}",
+            self.dev.printed
+        );
         let overlay = overlay(self.postgres, self.dir.path(), url, binding);
-        self.dev = start_dev(&self.dir(), &["--config-overlay", overlay.to_str().unwrap()]);
+        self.dev = start_dev(
+            &self.dir(),
+            &["--config-overlay", overlay.to_str().unwrap()],
+        );
         self.dev.until_ready();
     }
 
@@ -87,7 +112,9 @@ impl<'p> Site<'p> {
                 match sign(&signer, &duty).await {
                     Ok(Signed::Signature(_)) => break,
                     // While leadership moves.
-                    Ok(_) | Err(_) if Instant::now() < until => tokio::time::sleep(Duration::from_millis(50)).await,
+                    Ok(_) | Err(_) if Instant::now() < until => {
+                        tokio::time::sleep(Duration::from_millis(50)).await
+                    }
                     other => panic!("not signed: {other:?}"),
                 }
             }
@@ -103,7 +130,9 @@ impl<'p> Site<'p> {
             if code == 0 && stdout.contains(text) {
                 return;
             }
-            deadline.pause(format!("no {text:?}: {stdout}{stderr}")).await;
+            deadline
+                .pause(format!("no {text:?}: {stdout}{stderr}"))
+                .await;
         }
     }
 
@@ -117,8 +146,16 @@ impl<'p> Site<'p> {
         loop {
             let admin = self.admin();
             for endpoint in admin.endpoints() {
-                let Ok(answer) = admin.only(endpoint).get_json("/admin/v1/archive", START).await else { continue };
-                let Ok(view) = answer.json::<Value>() else { continue };
+                let Ok(answer) = admin
+                    .only(endpoint)
+                    .get_json("/admin/v1/archive", START)
+                    .await
+                else {
+                    continue;
+                };
+                let Ok(view) = answer.json::<Value>() else {
+                    continue;
+                };
                 if view["leader"] == true {
                     return view;
                 }
@@ -141,7 +178,9 @@ impl<'p> Site<'p> {
                 assert_eq!(status["state"], "paused");
                 return;
             }
-            deadline.pause(format!("no trouble {class} with {reason:?}: {status:#}")).await;
+            deadline
+                .pause(format!("no trouble {class} with {reason:?}: {status:#}"))
+                .await;
         }
     }
 
@@ -149,8 +188,8 @@ impl<'p> Site<'p> {
     pub async fn archived(&self) {
         let deadline = Deadline::default();
         loop {
-            // The database is read first: rows arrive there before the exporter reports them, and before the cursor
-            // moves.
+            // The database is read first: rows arrive there before the exporter reports them, and
+            // before the cursor moves.
             let head = self.holds_all().then(|| self.head()).flatten();
             let view = self.view().await;
             let status = &view["exporter"];
@@ -159,20 +198,34 @@ impl<'p> Site<'p> {
                 return;
             }
             let found = self.found();
-            deadline.pause(format!("{found:?} of {} attestations are there: {view:#}", self.signed)).await;
+            deadline
+                .pause(format!(
+                    "{found:?} of {} attestations are there: {view:#}",
+                    self.signed
+                ))
+                .await;
         }
     }
 
     /// The log index up to which the database has everything.
     fn head(&self) -> Option<u64> {
-        self.postgres.try_sql("archive", "SELECT max(last_index) FROM consigner.batches").ok()?.trim().parse().ok()
+        self.postgres
+            .try_sql("archive", "SELECT max(last_index) FROM consigner.batches")
+            .ok()?
+            .trim()
+            .parse()
+            .ok()
     }
 
     /// Every attestation has a target of its own, one higher than the one before.
     fn holds_all(&self) -> bool {
-        let Some((count, targets)) = self.found() else { return false };
-        // A request that was sent twice may be recorded twice. The verification shows that no row is duplicated.
-        let newest = self.signed == targets.1 + 1 - self.first_target() && count == targets.1 + 1 - targets.0;
+        let Some((count, targets)) = self.found() else {
+            return false;
+        };
+        // A request that was sent twice may be recorded twice. The verification shows that no row
+        // is duplicated.
+        let newest = self.signed == targets.1 + 1 - self.first_target()
+            && count == targets.1 + 1 - targets.0;
         newest && count == self.signed
     }
 
@@ -190,24 +243,43 @@ impl<'p> Site<'p> {
 
     pub async fn lineage(&self) -> String {
         let text = std::fs::read_to_string(self.dir().join("node1/config.yaml")).unwrap();
-        let line = text.lines().skip_while(|line| !line.starts_with("cluster:")).find(|line| line.contains("id:"));
-        line.unwrap().split(':').nth(1).unwrap().trim().trim_matches(['"', '\'']).trim_start_matches("0x").to_owned()
+        let line = text
+            .lines()
+            .skip_while(|line| !line.starts_with("cluster:"))
+            .find(|line| line.contains("id:"));
+        line.unwrap()
+            .split(':')
+            .nth(1)
+            .unwrap()
+            .trim()
+            .trim_matches(['"', '\''])
+            .trim_start_matches("0x")
+            .to_owned()
     }
 
     /// Creates the tables.
     pub async fn migrate(&self) {
-        let roles = Roles { writer: Some(WRITER.to_owned()), reader: Some(READER.to_owned()) };
-        migrate::apply(&mut self.connect(OWNER).await, &roles).await.unwrap();
+        let roles = Roles {
+            writer: Some(WRITER.to_owned()),
+            reader: Some(READER.to_owned()),
+        };
+        migrate::apply(&mut self.connect(OWNER).await, &roles)
+            .await
+            .unwrap();
     }
 
-    /// Asserts that nothing is missing, altered or duplicated, and that the archive is at the cluster's cursor.
+    /// Asserts that nothing is missing, altered or duplicated, and that the archive is at the
+    /// cluster's cursor.
     pub async fn verified(&self) {
         let mut archive = self.connect(READER).await;
         let lineages = archive.clusters().await.unwrap();
         let deadline = Deadline::default();
-        // Nodes anchor their audit logs at any time, so head and cursor can move between the two reads.
+        // Nodes anchor their audit logs at any time, so head and cursor can move between the two
+        // reads.
         loop {
-            let report = verify(&mut archive, &lineages[0], None, |_, _| ()).await.unwrap();
+            let report = verify(&mut archive, &lineages[0], None, |_, _| ())
+                .await
+                .unwrap();
             assert!(report.is_complete(), "{report:#?}");
             let head = report.head.unwrap();
             let view = self.view().await;
@@ -215,7 +287,9 @@ impl<'p> Site<'p> {
                 assert_eq!(head.chain.to_string(), view["mark"]["chain"], "{view:#}");
                 return;
             }
-            deadline.pause(format!("the archive ends at {head:?}: {view:#}")).await;
+            deadline
+                .pause(format!("the archive ends at {head:?}: {view:#}"))
+                .await;
         }
     }
 
@@ -225,7 +299,11 @@ impl<'p> Site<'p> {
         loop {
             for endpoint in self.admin().endpoints() {
                 let body = json!({ "accept_gap": accept_gap }).to_string();
-                let asked = self.admin().only(endpoint).post_json("/admin/v1/archive/backfill", body, START).await;
+                let asked = self
+                    .admin()
+                    .only(endpoint)
+                    .post_json("/admin/v1/archive/backfill", body, START)
+                    .await;
                 let Ok(answer) = asked else { continue };
                 if answer.response.status != 503 {
                     let text = String::from_utf8_lossy(&answer.response.body).into_owned();
@@ -237,7 +315,10 @@ impl<'p> Site<'p> {
     }
 
     async fn connect(&self, role: &str) -> Archive {
-        archive_db(self.postgres, role, "archive", DEADLINE).connect().await.unwrap()
+        archive_db(self.postgres, role, "archive", DEADLINE)
+            .connect()
+            .await
+            .unwrap()
     }
 }
 

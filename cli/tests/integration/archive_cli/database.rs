@@ -1,4 +1,5 @@
-//! Runs docs/concepts/archive.md step by step, then checks its commands. All steps share one cluster and one Postgres.
+//! Runs docs/concepts/archive.md step by step, then checks its commands. All steps share one
+//! cluster and one Postgres.
 
 use super::{archive, archive_json, interchange, sign_steps, targets};
 use crate::common::{binary, output, start_dev};
@@ -15,10 +16,18 @@ const ROLES: [&str; 3] = ["archive_owner", "archive_writer", "archive_reader"];
 /// The commands of the document, by the name of their step.
 fn script(name: &str) -> String {
     let (text, mark) = match name {
-        "roles" => (include_str!("../../../../docs/runbooks/postgres-archive.md"), "runbook"),
-        _ => (include_str!("../../../../docs/concepts/archive.md"), "setup"),
+        "roles" => (
+            include_str!("../../../../docs/runbooks/postgres-archive.md"),
+            "runbook",
+        ),
+        _ => (
+            include_str!("../../../../docs/concepts/archive.md"),
+            "setup",
+        ),
     };
-    let (_, rest) = text.split_once(&format!("<!-- {mark}: {name} -->\n```sh\n")).expect("a step of this name");
+    let (_, rest) = text
+        .split_once(&format!("<!-- {mark}: {name} -->\n```sh\n"))
+        .expect("a step of this name");
     rest.split_once("```").unwrap().0.to_owned()
 }
 
@@ -65,10 +74,22 @@ impl Place {
     fn step(&self, name: &str) -> String {
         let path = format!("{}:{}", self.text("bin"), std::env::var("PATH").unwrap());
         let mut command = command("/bin/sh");
-        command.args(["-eu", "-c", &script(name)]).current_dir(self.path("")).env("PATH", path);
-        command.env("DB", self.address()).env("PGHOST", self.postgres.path("data")).env("PGUSER", "postgres");
-        let done = command.env("PGPORT", self.postgres.port.to_string()).output().unwrap();
-        let (out, err) = (String::from_utf8_lossy(&done.stdout), String::from_utf8_lossy(&done.stderr));
+        command
+            .args(["-eu", "-c", &script(name)])
+            .current_dir(self.path(""))
+            .env("PATH", path);
+        command
+            .env("DB", self.address())
+            .env("PGHOST", self.postgres.path("data"))
+            .env("PGUSER", "postgres");
+        let done = command
+            .env("PGPORT", self.postgres.port.to_string())
+            .output()
+            .unwrap();
+        let (out, err) = (
+            String::from_utf8_lossy(&done.stdout),
+            String::from_utf8_lossy(&done.stderr),
+        );
         assert!(done.status.success(), "step {name}: {out}\n{err}");
         out.into_owned()
     }
@@ -82,26 +103,41 @@ impl Place {
             ("--db-key", "archive_reader-key.pem"),
             ("--db-password-file", "archive_reader.password"),
         ];
-        let files = files.iter().flat_map(|(flag, file)| [(*flag).to_owned(), self.text(file)]);
+        let files = files
+            .iter()
+            .flat_map(|(flag, file)| [(*flag).to_owned(), self.text(file)]);
         ["--url".to_owned(), url].into_iter().chain(files).collect()
     }
 
     fn on_reader<'a>(reader: &'a [String], before: &[&'a str], after: &[&'a str]) -> Vec<&'a str> {
         let flags = reader.iter().map(String::as_str);
-        before.iter().copied().chain(flags).chain(after.iter().copied()).collect()
+        before
+            .iter()
+            .copied()
+            .chain(flags)
+            .chain(after.iter().copied())
+            .collect()
     }
 
     fn dev(&self) -> String {
         self.text("dev")
     }
 
-    /// Waits until the database has this many votes and no node holds a row any more. A node's row count may be a
-    /// second old, and so predate the votes.
+    /// Waits until the database has this many votes and no node holds a row any more. A node's row
+    /// count may be a second old, and so predate the votes.
     fn until_archived(&self, votes: usize) {
         let (dev, reader) = (self.dev(), self.reader());
-        let show = Self::on_reader(&reader, &["show"], &["--kind", "attestation", "--since", "1d", "--json"]);
-        eventually("votes in the archive", || (archive(&show).1.lines().count() == votes).then_some(()));
-        let head = self.postgres.sql("consigner", "SELECT max(last_index) FROM consigner.batches");
+        let show = Self::on_reader(
+            &reader,
+            &["show"],
+            &["--kind", "attestation", "--since", "1d", "--json"],
+        );
+        eventually("votes in the archive", || {
+            (archive(&show).1.lines().count() == votes).then_some(())
+        });
+        let head = self
+            .postgres
+            .sql("consigner", "SELECT max(last_index) FROM consigner.batches");
         let head: u64 = head.trim().parse().unwrap();
         eventually("an archive that has everything", || {
             let (exit, stdout, _) = archive(&["status", "--dir", &dev, "--json"]);
@@ -109,7 +145,9 @@ impl Place {
             let nodes = status["nodes"].as_array()?;
             let empty = |node: &Value| {
                 let view = &node["archive"];
-                let is_purged = view["outbox"]["since"].as_u64().is_some_and(|since| since >= head);
+                let is_purged = view["outbox"]["since"]
+                    .as_u64()
+                    .is_some_and(|since| since >= head);
                 is_purged && view["outbox"]["rows"] == 0 && view["exporter"]["lag_entries"] == 0
             };
             (exit == 0 && nodes.len() == 3 && nodes.iter().all(empty)).then_some(())
@@ -124,11 +162,27 @@ fn the_archive_as_its_document_sets_it_up() {
     for step in ["roles", "migrate", "configure"] {
         place.step(step);
     }
-    // The nodes must keep no copy, or the test could not show what is read from the database and lost with it.
+    // The nodes must keep no copy, or the test could not show what is read from the database and
+    // lost with it.
     let section = std::fs::read_to_string(place.path("archive.yaml")).unwrap();
-    std::fs::write(place.path("archive.yaml"), section + "    keep-confirmed-hours: 0\n").unwrap();
-    let (port, dev_dir, overlay) = (reserve_nodes(3).to_string(), place.path("dev"), place.text("archive.yaml"));
-    let arguments = ["--base-port", &port, "--validators", "2", "--config-overlay", &overlay];
+    std::fs::write(
+        place.path("archive.yaml"),
+        section + "    keep-confirmed-hours: 0\n",
+    )
+    .unwrap();
+    let (port, dev_dir, overlay) = (
+        reserve_nodes(3).to_string(),
+        place.path("dev"),
+        place.text("archive.yaml"),
+    );
+    let arguments = [
+        "--base-port",
+        &port,
+        "--validators",
+        "2",
+        "--config-overlay",
+        &overlay,
+    ];
     let mut dev = start_dev(&dev_dir, &arguments);
     dev.until_ready();
     until_rules_3(&place.dev());
@@ -136,7 +190,10 @@ fn the_archive_as_its_document_sets_it_up() {
     place.until_archived(4);
 
     let printed = place.step("look");
-    assert!(printed.contains("postgres") && printed.contains("the chain holds"), "{printed}");
+    assert!(
+        printed.contains("postgres") && printed.contains("the chain holds"),
+        "{printed}"
+    );
     assert!(printed.contains("the live cluster agrees"), "{printed}");
     shown(&place, key);
     exported(&place, key);
@@ -153,7 +210,10 @@ fn until_rules_3(dev: &str) {
         let (_, stdout, _) = output(&["cluster", "status", "--dir", dev, "--json"]);
         let status: Value = serde_json::from_str(&stdout).ok()?;
         let nodes = status["nodes"].as_array()?;
-        nodes.iter().all(|node| node["status"]["rules"].as_u64() >= Some(3)).then_some(())
+        nodes
+            .iter()
+            .all(|node| node["status"]["rules"].as_u64() >= Some(3))
+            .then_some(())
     });
 }
 
@@ -161,43 +221,107 @@ fn until_rules_3(dev: &str) {
 fn shown(place: &Place, key: PublicKey) {
     let reader = place.reader();
     let key = key.to_string();
-    let asked = ["--pubkey", &key, "--kind", "attestation", "--since", "1d", "--json"];
+    let asked = [
+        "--pubkey",
+        &key,
+        "--kind",
+        "attestation",
+        "--since",
+        "1d",
+        "--json",
+    ];
     let (exit, stdout, stderr) = archive(&Place::on_reader(&reader, &["show"], &asked));
     assert_eq!(exit, 0, "{stderr}");
-    let rows: Vec<Value> = stdout.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let rows: Vec<Value> = stdout
+        .lines()
+        .map(|line| serde_json::from_str(line).unwrap())
+        .collect();
     assert_eq!(rows.len(), 4, "{stdout}");
-    assert!(rows.iter().all(|row| row["what"] == "signed" && row["pubkey"] == key.as_str()), "{stdout}");
-    assert!(rows.iter().all(|row| row["node"].is_u64() && row["client"].is_string()), "{stdout}");
+    assert!(
+        rows.iter()
+            .all(|row| row["what"] == "signed" && row["pubkey"] == key.as_str()),
+        "{stdout}"
+    );
+    assert!(
+        rows.iter()
+            .all(|row| row["node"].is_u64() && row["client"].is_string()),
+        "{stdout}"
+    );
     let epoch = rows[2]["target_epoch"].as_str().unwrap();
     let (exit, stdout, _) = archive(&Place::on_reader(&reader, &["show"], &["--epoch", epoch]));
-    assert!(exit == 0 && stdout.contains("signed attestation") && stdout.lines().count() == 2, "{stdout}");
+    assert!(
+        exit == 0 && stdout.contains("signed attestation") && stdout.lines().count() == 2,
+        "{stdout}"
+    );
 
     // The nodes have purged the row, so this answer comes from the database.
-    let (exit, stdout, stderr) =
-        output(&["history", "explain", "--dir", &place.dev(), "--pubkey", &key, "--epoch", epoch]);
-    assert!(exit == 0 && stdout.contains("Attestation: signed"), "{stdout}{stderr}");
+    let (exit, stdout, stderr) = output(&[
+        "history",
+        "explain",
+        "--dir",
+        &place.dev(),
+        "--pubkey",
+        &key,
+        "--epoch",
+        epoch,
+    ]);
+    assert!(
+        exit == 0 && stdout.contains("Attestation: signed"),
+        "{stdout}{stderr}"
+    );
 
-    let (exit, _, stderr) = archive(&Place::on_reader(&reader, &["show"], &["--client", "nobody"]));
+    let (exit, _, stderr) = archive(&Place::on_reader(
+        &reader,
+        &["show"],
+        &["--client", "nobody"],
+    ));
     assert!(exit == 0 && stderr.contains("no row fits"), "{stderr}");
 }
 
-/// Exports the complete interchange, although no node has its rows: from the cluster, and from the database alone.
+/// Exports the complete interchange, although no node has its rows: from the cluster, and from the
+/// database alone.
 fn exported(place: &Place, key: PublicKey) {
     let (dev, reader) = (place.dev(), place.reader());
     let (live, alone) = (place.text("live.json"), place.text("alone.json"));
-    let (exit, stdout, stderr) = output(&["history", "export", "--dir", &dev, "--complete", "--to", &live, "--json"]);
+    let (exit, stdout, stderr) = output(&[
+        "history",
+        "export",
+        "--dir",
+        &dev,
+        "--complete",
+        "--to",
+        &live,
+        "--json",
+    ]);
     assert_eq!(exit, 0, "{stdout} {stderr}");
     let told: Value = serde_json::from_str(&stdout).unwrap();
-    assert_eq!((&told["complete"], &told["complete_from_log_index"]), (&true.into(), &"1".into()));
-    let done = archive_json(&Place::on_reader(&reader, &["export"], &["--to", &alone]), 0);
-    assert_eq!((&done["complete"], done["missing"].as_array().unwrap().len()), (&true.into(), 0));
-    let (live, alone) = (interchange(Path::new(&live)), interchange(Path::new(&alone)));
-    assert_eq!(targets(&live, &key).len(), 4, "every one, not only the newest");
+    assert_eq!(
+        (&told["complete"], &told["complete_from_log_index"]),
+        (&true.into(), &"1".into())
+    );
+    let done = archive_json(
+        &Place::on_reader(&reader, &["export"], &["--to", &alone]),
+        0,
+    );
+    assert_eq!(
+        (&done["complete"], done["missing"].as_array().unwrap().len()),
+        (&true.into(), 0)
+    );
+    let (live, alone) = (
+        interchange(Path::new(&live)),
+        interchange(Path::new(&alone)),
+    );
+    assert_eq!(
+        targets(&live, &key).len(),
+        4,
+        "every one, not only the newest"
+    );
     assert_eq!(targets(&live, &key), targets(&alone, &key));
     assert_eq!(live.reduce(), alone.reduce());
 }
 
-/// Imports the views as if they were Web3Signer's database; the cluster already knows all their records.
+/// Imports the views as if they were Web3Signer's database; the cluster already knows all their
+/// records.
 fn imported(place: &Place) {
     let (dev, reader) = (place.dev(), place.reader());
     let url = format!("{}?options=-csearch_path%3Dweb3signer", reader[1]);
@@ -205,7 +329,13 @@ fn imported(place: &Place) {
     asked.extend(reader[2..].iter().map(String::as_str));
     let (exit, stdout, stderr) = output(&asked);
     assert_eq!(exit, 0, "{stdout} {stderr}");
-    assert!(stdout.lines().filter(|line| line.contains("0x")).all(|line| line.contains("unchanged")), "{stdout}");
+    assert!(
+        stdout
+            .lines()
+            .filter(|line| line.contains("0x"))
+            .all(|line| line.contains("unchanged")),
+        "{stdout}"
+    );
 }
 
 /// Alters a number in one row and a word in another. Both are detected and named, then undone.
@@ -214,23 +344,48 @@ fn tampered(place: &Place) {
     let asked = Place::on_reader(&reader, &["verify"], &["--dir", &dev]);
     let change = |table: &str, what: &str| {
         let first = format!("(SELECT min(log_index) FROM consigner.{table})");
-        let set = format!("UPDATE consigner.{table} SET {what} WHERE log_index = {first} RETURNING log_index");
-        place.postgres.sql("consigner", &set).lines().next().unwrap().trim().to_owned()
+        let set = format!(
+            "UPDATE consigner.{table} SET {what} WHERE log_index = {first} RETURNING log_index"
+        );
+        place
+            .postgres
+            .sql("consigner", &set)
+            .lines()
+            .next()
+            .unwrap()
+            .trim()
+            .to_owned()
     };
     let broken = || {
         let (exit, stdout, stderr) = archive(&asked);
         assert_eq!(exit, 1, "{stdout} {stderr}");
-        assert!(stdout.contains("BROKEN") && stdout.contains("does NOT hold"), "{stdout}");
+        assert!(
+            stdout.contains("BROKEN") && stdout.contains("does NOT hold"),
+            "{stdout}"
+        );
         stdout
     };
-    change("signed_attestations", "target_epoch = target_epoch + 1000000");
+    change(
+        "signed_attestations",
+        "target_epoch = target_epoch + 1000000",
+    );
     let said = broken();
-    // Such a row consists only of its columns: the chain identifies the altered batch, and the cluster the validator.
-    assert!(said.contains("batch (") && said.contains("INVENTED") && said.contains("target epoch"), "{said}");
-    change("signed_attestations", "target_epoch = target_epoch - 1000000");
+    // Such a row consists only of its columns: the chain identifies the altered batch, and the
+    // cluster the validator.
+    assert!(
+        said.contains("batch (") && said.contains("INVENTED") && said.contains("target epoch"),
+        "{said}"
+    );
+    change(
+        "signed_attestations",
+        "target_epoch = target_epoch - 1000000",
+    );
     let index = change("key_events", "kind = kind || '!'");
     let said = broken();
-    assert!(said.contains("key_events") && said.contains(&index), "{index}: {said}");
+    assert!(
+        said.contains("key_events") && said.contains(&index),
+        "{index}: {said}"
+    );
     change("key_events", "kind = rtrim(kind, '!')");
     let (exit, stdout, stderr) = archive(&asked);
     assert_eq!(exit, 0, "{stdout} {stderr}");
@@ -240,44 +395,91 @@ fn doctored(place: &Place) {
     let (_, stdout, _) = output(&["doctor", "--dir", &place.dev(), "--json"]);
     let report: Value = serde_json::from_str(&stdout).unwrap();
     let findings = report["findings"].as_array().unwrap();
-    for id in ["tls.archive", "archive.kept", "archive.equal", "archive.lag"] {
-        let finding = findings.iter().find(|finding| finding["id"] == id).unwrap_or_else(|| panic!("{id}: {stdout}"));
+    for id in [
+        "tls.archive",
+        "archive.kept",
+        "archive.equal",
+        "archive.lag",
+    ] {
+        let finding = findings
+            .iter()
+            .find(|finding| finding["id"] == id)
+            .unwrap_or_else(|| panic!("{id}: {stdout}"));
         assert_eq!(finding["status"], "PASS", "{finding}");
     }
 }
 
-/// The database is lost. Rows that the nodes dropped after its confirmation become a gap, which is always reported and
-/// still protected.
+/// The database is lost. Rows that the nodes dropped after its confirmation become a gap, which is
+/// always reported and still protected.
 fn dropped(place: &Place, key: PublicKey) {
     let (dev, reader) = (place.dev(), place.reader());
-    place.postgres.sql("consigner", "DROP TABLE consigner.refusals CASCADE");
+    place
+        .postgres
+        .sql("consigner", "DROP TABLE consigner.refusals CASCADE");
     let (exit, stdout, stderr) = archive(&["backfill", "--dir", &dev]);
-    assert!(exit == 1 && stderr.contains("table consigner.refusals is missing; restore"), "{stdout} {stderr}");
-    place.postgres.sql("postgres", "DROP DATABASE consigner WITH (FORCE)");
+    assert!(
+        exit == 1 && stderr.contains("table consigner.refusals is missing; restore"),
+        "{stdout} {stderr}"
+    );
+    place
+        .postgres
+        .sql("postgres", "DROP DATABASE consigner WITH (FORCE)");
     sign_steps(&place.path("dev"), 5..=5);
-    place.postgres.sql("postgres", "CREATE DATABASE consigner OWNER archive_owner");
+    place
+        .postgres
+        .sql("postgres", "CREATE DATABASE consigner OWNER archive_owner");
     place.step("migrate");
     eventually("a word about what is missing", || {
         let (exit, stdout, _) = archive(&["status", "--dir", &dev]);
         (exit == 0 && stdout.contains("GAP: the rows of the log indexes 1 to")).then_some(())
     });
     let done = archive_json(&["backfill", "--dir", &dev, "--accept-gap"], 0);
-    assert_eq!(done["done"]["gaps"].as_array().unwrap().len(), 0, "it is not written twice: {done}");
+    assert_eq!(
+        done["done"]["gaps"].as_array().unwrap().len(),
+        0,
+        "it is not written twice: {done}"
+    );
     sign_steps(&place.path("dev"), 6..=6);
     place.until_archived(2);
     let (exit, stdout, stderr) = archive(&Place::on_reader(&reader, &["verify"], &["--dir", &dev]));
     assert_eq!(exit, 3, "{stdout} {stderr}");
-    assert!(stdout.contains("GAP") && stdout.contains("the live cluster agrees"), "{stdout}");
+    assert!(
+        stdout.contains("GAP") && stdout.contains("the live cluster agrees"),
+        "{stdout}"
+    );
     let alone = place.text("after.json");
-    let done = archive_json(&Place::on_reader(&reader, &["export"], &["--to", &alone]), 3);
+    let done = archive_json(
+        &Place::on_reader(&reader, &["export"], &["--to", &alone]),
+        3,
+    );
     assert_eq!(done["missing"].as_array().unwrap().len(), 1, "{done}");
     let (live, minimal) = (place.text("live.json"), place.text("minimal.json"));
-    assert_eq!(output(&["history", "export", "--dir", &dev, "--complete", "--to", &live]).0, 3, "and says so");
-    assert_eq!(output(&["history", "export", "--dir", &dev, "--to", &minimal]).0, 0);
+    assert_eq!(
+        output(&[
+            "history",
+            "export",
+            "--dir",
+            &dev,
+            "--complete",
+            "--to",
+            &live
+        ])
+        .0,
+        3,
+        "and says so"
+    );
+    assert_eq!(
+        output(&["history", "export", "--dir", &dev, "--to", &minimal]).0,
+        0
+    );
     let minimal = interchange(Path::new(&minimal));
     for file in [&live, &alone] {
         let file = interchange(Path::new(file));
-        assert_eq!(targets(&file, &key).last(), targets(&minimal, &key).last(), "nothing below the newest is open");
+        assert_eq!(
+            targets(&file, &key).last(),
+            targets(&minimal, &key).last(),
+            "nothing below the newest is open"
+        );
     }
 }
 
@@ -292,7 +494,14 @@ fn replaced(place: &Place) {
              SELECT id, 0, 1, 0, 0, chain, chain, 1
              FROM consigner.clusters, sha256('consigner archive 1'::bytea || cluster_id) AS chain WHERE adopted",
     );
-    let (exit, stdout, stderr) = archive(&Place::on_reader(&place.reader(), &["verify"], &["--dir", &place.dev()]));
-    assert!(exit == 1 && stdout.contains("REPLACED") && stdout.contains(&"2e".repeat(16)), "{stdout} {stderr}");
+    let (exit, stdout, stderr) = archive(&Place::on_reader(
+        &place.reader(),
+        &["verify"],
+        &["--dir", &place.dev()],
+    ));
+    assert!(
+        exit == 1 && stdout.contains("REPLACED") && stdout.contains(&"2e".repeat(16)),
+        "{stdout} {stderr}"
+    );
     assert!(!stdout.contains("BROKEN"), "{stdout}");
 }

@@ -1,5 +1,5 @@
-//! `consigner archive` from end to end: docs/concepts/archive.md as it is printed, against a real Postgres; and a node's own
-//! segments.
+//! `consigner archive` from end to end: docs/concepts/archive.md as it is printed, against a real
+//! Postgres; and a node's own segments.
 
 #[cfg(feature = "postgres")]
 mod clusters;
@@ -20,7 +20,8 @@ use std::time::{Duration, Instant};
 /// A machine that builds beside the test is slow.
 pub const DEADLINE: Duration = Duration::from_secs(120);
 
-/// Signs one attestation per step for the first validator, retrying while the cluster is unavailable.
+/// Signs one attestation per step for the first validator, retrying while the cluster is
+/// unavailable.
 pub fn sign_steps(dir: &Path, steps: std::ops::RangeInclusive<u64>) -> PublicKey {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async {
@@ -59,5 +60,9 @@ pub fn interchange(path: &Path) -> Interchange {
 
 /// Its distinct attestation targets for one validator.
 pub fn targets(file: &Interchange, key: &PublicKey) -> std::collections::BTreeSet<u64> {
-    file.validators()[key].attestations.iter().map(|vote| vote.target_epoch).collect()
+    file.validators()[key]
+        .attestations
+        .iter()
+        .map(|vote| vote.target_epoch)
+        .collect()
 }

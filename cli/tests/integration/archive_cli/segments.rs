@@ -24,17 +24,30 @@ fn spill(data_dir: &Path) {
     let store = Arc::new(StateStore::open(&data_dir.join("state")).unwrap().0);
     let outbox = Outbox::open(Arc::clone(&store), &data_dir.join("archive"), cluster_id).unwrap();
     let last = store.outbox_last().unwrap().expect("rows").0;
-    outbox.spill(SpillLimits { rows: 1, bytes: 1 }, last).unwrap();
+    outbox
+        .spill(SpillLimits { rows: 1, bytes: 1 }, last)
+        .unwrap();
     assert!(outbox.segment_bytes() > 0);
     drop(outbox);
-    // Not a clean stop, so the node rebuilds its state from snapshot and log, and keeps the segments.
+    // Not a clean stop, so the node rebuilds its state from snapshot and log, and keeps the
+    // segments.
     drop(store);
 }
 
 fn rows(data_dir: &str) -> usize {
-    let (exit, stdout, stderr) = archive(&["show", "--data-dir", data_dir, "--kind", "attestation", "--json"]);
+    let (exit, stdout, stderr) = archive(&[
+        "show",
+        "--data-dir",
+        data_dir,
+        "--kind",
+        "attestation",
+        "--json",
+    ]);
     assert_eq!(exit, 0, "{stderr}");
-    let rows: Vec<Value> = stdout.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let rows: Vec<Value> = stdout
+        .lines()
+        .map(|line| serde_json::from_str(line).unwrap())
+        .collect();
     rows.len()
 }
 
@@ -52,8 +65,15 @@ fn a_node_is_its_own_archive() {
     let (exit, _, stderr) = archive(&["show", "--data-dir", data_dir]);
     assert!(exit == 0 && stderr.contains("the node runs"), "{stderr}");
     let (exit, stdout, stderr) = archive(&["status", "--dir", dev_dir]);
-    assert!(exit == 0 && stdout.contains("keeps its own"), "{stdout} {stderr}");
-    assert_eq!(archive(&["backfill", "--dir", dev_dir]).0, 1, "there is no database to fill");
+    assert!(
+        exit == 0 && stdout.contains("keeps its own"),
+        "{stdout} {stderr}"
+    );
+    assert_eq!(
+        archive(&["backfill", "--dir", dev_dir]).0,
+        1,
+        "there is no database to fill"
+    );
 
     dev.signal(rustix::process::Signal::INT);
     assert!(dev.ended(END).success());
@@ -62,7 +82,16 @@ fn a_node_is_its_own_archive() {
     spill(&data);
     assert_eq!(rows(data_dir), 3, "out of segments");
     let to = work.path().join("all.json");
-    let done = archive_json(&["export", "--data-dir", data_dir, "--to", to.to_str().unwrap()], 0);
+    let done = archive_json(
+        &[
+            "export",
+            "--data-dir",
+            data_dir,
+            "--to",
+            to.to_str().unwrap(),
+        ],
+        0,
+    );
     let all = targets(&interchange(&to), &key);
     assert_eq!((&done["complete"], all.len()), (&true.into(), 3));
     let newest = *all.last().unwrap();
@@ -72,13 +101,34 @@ fn a_node_is_its_own_archive() {
     let mut dev = start_dev(&dir, &arguments);
     dev.until_ready();
     sign_steps(&dir, 4..=4);
-    assert_eq!(rows(data_dir), 3, "the fourth is in the store of the running node");
-    let done = archive_json(&["export", "--data-dir", data_dir, "--to", to.to_str().unwrap()], 3);
-    assert_eq!((&done["complete"], targets(&interchange(&to), &key).len()), (&false.into(), 3), "{done}");
+    assert_eq!(
+        rows(data_dir),
+        3,
+        "the fourth is in the store of the running node"
+    );
+    let done = archive_json(
+        &[
+            "export",
+            "--data-dir",
+            data_dir,
+            "--to",
+            to.to_str().unwrap(),
+        ],
+        3,
+    );
+    assert_eq!(
+        (&done["complete"], targets(&interchange(&to), &key).len()),
+        (&false.into(), 3),
+        "{done}"
+    );
     let told = archive_json(&["verify", "--data-dir", data_dir, "--dir", dev_dir], 0);
     let one = &told["lineages"][0];
     assert_eq!(
-        (&told["ok"], &one["live"]["missing"], &one["details"]["segments"]),
+        (
+            &told["ok"],
+            &one["live"]["missing"],
+            &one["details"]["segments"]
+        ),
         (&true.into(), &Value::Array(vec![]), &1.into())
     );
     damaged(&data, work.path());
@@ -87,33 +137,73 @@ fn a_node_is_its_own_archive() {
 /// Exports a data directory. Returns the report, and the targets of one validator.
 fn exported(data_dir: &Path, key: PublicKey, expected: i32) -> (Value, BTreeSet<u64>) {
     let to = data_dir.with_extension("json");
-    let done =
-        archive_json(&["export", "--data-dir", data_dir.to_str().unwrap(), "--to", to.to_str().unwrap()], expected);
+    let done = archive_json(
+        &[
+            "export",
+            "--data-dir",
+            data_dir.to_str().unwrap(),
+            "--to",
+            to.to_str().unwrap(),
+        ],
+        expected,
+    );
     assert_eq!(done["complete"], expected == 0, "{done}");
     (done, targets(&interchange(&to), &key))
 }
 
-/// Copies of the disk, one without its log and one without its rows: either has what the other lost.
+/// Copies of the disk, one without its log and one without its rows: either has what the other
+/// lost.
 fn lost_in_part(data: &Path, work: &Path, key: PublicKey, newest: u64) {
     let copy_without = |part: &str| {
         let copy = work.join(format!("without-{part}"));
-        assert!(need::command("cp").arg("-r").arg(data).arg(&copy).status().unwrap().success());
+        assert!(
+            need::command("cp")
+                .arg("-r")
+                .arg(data)
+                .arg(&copy)
+                .status()
+                .unwrap()
+                .success()
+        );
         std::fs::remove_dir_all(copy.join(part)).unwrap();
         copy
     };
     let (done, all) = exported(&copy_without("log"), key, 3);
     assert_eq!(all.len(), 3, "rows alone");
-    assert!(done["missing"][0].as_str().unwrap().contains("the node's state"), "{done}");
+    assert!(
+        done["missing"][0]
+            .as_str()
+            .unwrap()
+            .contains("the node's state"),
+        "{done}"
+    );
     let (done, known) = exported(&copy_without("archive"), key, 0);
-    assert_eq!(known, BTreeSet::from([newest]), "no row is left, and nothing can be signed again");
-    assert!(done["notes"][0].as_str().unwrap().contains("was last written at"), "{done}");
+    assert_eq!(
+        known,
+        BTreeSet::from([newest]),
+        "no row is left, and nothing can be signed again"
+    );
+    assert!(
+        done["notes"][0]
+            .as_str()
+            .unwrap()
+            .contains("was last written at"),
+        "{done}"
+    );
 }
 
 /// The disk of a cluster that was restored from this one has no rows for earlier signatures.
 fn restored(data: &Path, work: &Path, key: PublicKey, newest: u64) {
     let old = Source::from_survivor(data).unwrap();
-    let identity = ClusterIdentity { cluster_id: ClusterId([0x5a; 16]), ..old.identity };
-    let mut state = old.state.reborn(Rebirth { identity, data_keys: Vec::new(), keys: Vec::new() });
+    let identity = ClusterIdentity {
+        cluster_id: ClusterId([0x5a; 16]),
+        ..old.identity
+    };
+    let mut state = old.state.reborn(Rebirth {
+        identity,
+        data_keys: Vec::new(),
+        keys: Vec::new(),
+    });
     let disk = |name: &str, state: &State| {
         let data_dir = work.join(name);
         let node = NewNode {
@@ -126,12 +216,30 @@ fn restored(data: &Path, work: &Path, key: PublicKey, newest: u64) {
         data_dir
     };
     let (done, known) = exported(&disk("waiting", &state), key, 3);
-    assert_eq!(known, BTreeSet::from([newest]), "of the old cluster, which may have signed more");
-    assert!(done["missing"][0].as_str().unwrap().contains("never resumed"), "{done}");
+    assert_eq!(
+        known,
+        BTreeSet::from([newest]),
+        "of the old cluster, which may have signed more"
+    );
+    assert!(
+        done["missing"][0]
+            .as_str()
+            .unwrap()
+            .contains("never resumed"),
+        "{done}"
+    );
 
-    let floor = Floor { slot: (newest + 40) * 32, source: newest + 38, target: newest + 39 };
+    let floor = Floor {
+        slot: (newest + 40) * 32,
+        source: newest + 38,
+        target: newest + 39,
+    };
     let commands = vec![consigner_rules::Command::Resume(floor)];
-    state.apply(&CommandBatch { proposed_at_ms: 0, checkpoint: None, commands });
+    state.apply(&CommandBatch {
+        proposed_at_ms: 0,
+        checkpoint: None,
+        commands,
+    });
     let (_, known) = exported(&disk("resumed", &state), key, 0);
     assert_eq!(known, BTreeSet::from([floor.target]));
 }
@@ -144,10 +252,18 @@ fn damaged(data: &Path, work: &Path) {
     for entry in std::fs::read_dir(data.join("archive")).unwrap().flatten() {
         std::fs::copy(entry.path(), copy.join(entry.file_name())).unwrap();
         let file = entry.file_name().into_string().unwrap();
-        name = if Path::new(&file).extension().is_some_and(|end| end == "seg") { file } else { name };
+        name = if Path::new(&file).extension().is_some_and(|end| end == "seg") {
+            file
+        } else {
+            name
+        };
     }
     let copy_dir = copy.to_str().unwrap();
-    assert_eq!(archive(&["verify", "--data-dir", copy_dir]).0, 2, "it does not say whose it is");
+    assert_eq!(
+        archive(&["verify", "--data-dir", copy_dir]).0,
+        2,
+        "it does not say whose it is"
+    );
     let cluster_id = hex::encode(identity_of(data).unwrap().cluster_id);
     let asked = ["verify", "--data-dir", copy_dir, "--lineage", &cluster_id];
     assert_eq!(archive(&asked).0, 0);
@@ -157,5 +273,8 @@ fn damaged(data: &Path, work: &Path) {
     bytes[middle] ^= 1;
     std::fs::write(&path, bytes).unwrap();
     let (exit, stdout, _) = archive(&asked);
-    assert!(exit == 1 && stdout.contains("BROKEN") && stdout.contains(&name), "{stdout}");
+    assert!(
+        exit == 1 && stdout.contains("BROKEN") && stdout.contains(&name),
+        "{stdout}"
+    );
 }

@@ -1,5 +1,11 @@
 //! What the end-to-end tests share: the real binary, and requests to it.
-#![allow(dead_code, clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
+#![allow(
+    dead_code,
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    reason = "tests"
+)]
 
 use consigner_api::client::ClusterClient;
 use consigner_devnet::deployment::Deployment;
@@ -13,16 +19,19 @@ use std::process::Command;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
-/// A cluster starts in one to two seconds; a machine that builds beside it may take many times that.
+/// A cluster starts in one to two seconds; a machine that builds beside it may take many times
+/// that.
 pub const START: Duration = Duration::from_secs(120);
 
 /// A stop takes at most 15 s, but far longer on a starved machine.
 pub const STOP: Duration = Duration::from_secs(60);
 
-/// How long a node's graceful stop may take: tens of milliseconds, but far more on a loaded machine.
+/// How long a node's graceful stop may take: tens of milliseconds, but far more on a loaded
+/// machine.
 pub const END: Duration = Duration::from_secs(60);
 
-/// The binary under test: the one of this build, unless `CONSIGNER_BIN` has the absolute path of another.
+/// The binary under test: the one of this build, unless `CONSIGNER_BIN` has the absolute path of
+/// another.
 pub fn binary() -> &'static str {
     static NAMED: LazyLock<Option<String>> = LazyLock::new(|| std::env::var("CONSIGNER_BIN").ok());
     NAMED.as_deref().unwrap_or(env!("CARGO_BIN_EXE_consigner"))
@@ -52,7 +61,9 @@ pub async fn patiently(client: &ClusterClient, duty: &Duty) -> Signed {
     let until = Instant::now() + START;
     loop {
         match sign(client, duty).await {
-            Ok(Signed::Other(http::StatusCode::SERVICE_UNAVAILABLE, _)) | Err(_) if Instant::now() < until => {
+            Ok(Signed::Other(http::StatusCode::SERVICE_UNAVAILABLE, _)) | Err(_)
+                if Instant::now() < until =>
+            {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
             answer => return answer.unwrap(),
@@ -73,8 +84,16 @@ pub fn mainnet() -> Chain {
 /// An attestation of mainnet's newest fork.
 pub fn attestation(chain: &Chain, key: PublicKey, step: u64, head: u64) -> Duty {
     let target = chain.newest_fork_epoch() + 10 + step;
-    let vote = Vote { slot: chain.first_slot(target), source: target - 1, target, head };
-    Duty { public_key: key, body: chain.attestation(&vote) }
+    let vote = Vote {
+        slot: chain.first_slot(target),
+        source: target - 1,
+        target,
+        head,
+    };
+    Duty {
+        public_key: key,
+        body: chain.attestation(&vote),
+    }
 }
 
 /// Runs a command to its end; its exit code, stdout, stderr.

@@ -1,5 +1,5 @@
-//! `consigner keys take-over` and `hand-back` between a live Web3Signer database and a cluster: killed at each of their
-//! steps, while both signers are asked for the same duties.
+//! `consigner keys take-over` and `hand-back` between a live Web3Signer database and a cluster:
+//! killed at each of their steps, while both signers are asked for the same duties.
 
 use super::dev;
 use super::web3signer::{DATABASE, SCHEMA};
@@ -19,7 +19,8 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Imitates Web3Signer's slashing check, in one transaction per validator: it signs what it has inserted.
+/// Imitates Web3Signer's slashing check, in one transaction per validator: it signs what it has
+/// inserted.
 const ATTEST: &str = "
 CREATE PROCEDURE attest(source numeric, target numeric, root bytea) LANGUAGE plpgsql AS $$
 DECLARE validator integer;
@@ -67,7 +68,9 @@ type Duties = BTreeSet<(PublicKey, u64)>;
 
 impl Site {
     fn new(dir: &Path, files: &Path, postgres: Postgres) -> Self {
-        let secrets: Vec<SecretKey> = (0..5).map(|number| interop_secret(2_000 + number)).collect();
+        let secrets: Vec<SecretKey> = (0..5)
+            .map(|number| interop_secret(2_000 + number))
+            .collect();
         let write = |name: &str, text: &str| {
             let file = files.join(name);
             std::fs::write(&file, text).unwrap();
@@ -77,32 +80,72 @@ impl Site {
         std::fs::create_dir(files.join("keys")).unwrap();
         for (number, secret) in secrets.iter().enumerate() {
             let password = Password::new("correct horse battery");
-            let keystore = Keystore::encrypt(secret, &password, "m/12381/3600/0/0/0", Kdf::Pbkdf2 { c: 2 }).unwrap();
+            let keystore = Keystore::encrypt(
+                secret,
+                &password,
+                "m/12381/3600/0/0/0",
+                Kdf::Pbkdf2 { c: 2 },
+            )
+            .unwrap();
             write(&format!("keys/keystore-{number}.json"), &keystore.to_json());
         }
         let keys: Vec<PublicKey> = secrets.iter().map(SecretKey::public_key).collect();
         let chain = mainnet();
         let root = chain.network().genesis_validators_root().unwrap();
         let bytes = |bytes: &[u8]| format!("'\\x{}'", hex::encode(bytes));
-        postgres.sql("postgres", &format!("CREATE ROLE {ROLE} LOGIN PASSWORD '{PASSWORD}'"));
+        postgres.sql(
+            "postgres",
+            &format!("CREATE ROLE {ROLE} LOGIN PASSWORD '{PASSWORD}'"),
+        );
         postgres.sql("postgres", &format!("CREATE DATABASE {DATABASE}"));
         postgres.sql(DATABASE, SCHEMA);
         postgres.sql(DATABASE, ATTEST);
-        postgres.sql(DATABASE, &format!("INSERT INTO metadata VALUES (1, {})", bytes(root.as_bytes())));
+        postgres.sql(
+            DATABASE,
+            &format!(
+                "INSERT INTO metadata VALUES (1, {})",
+                bytes(root.as_bytes())
+            ),
+        );
         for key in &keys {
-            postgres.sql(DATABASE, &format!("INSERT INTO validators (public_key) VALUES ({})", bytes(key.as_bytes())));
+            postgres.sql(
+                DATABASE,
+                &format!(
+                    "INSERT INTO validators (public_key) VALUES ({})",
+                    bytes(key.as_bytes())
+                ),
+            );
         }
         let signer = deployment(dir).signer(1).unwrap().following(true);
         let text = |path: &Path| path.to_str().unwrap().to_owned();
         let from = text(&files.join("keys"));
         let password = text(&files.join("password"));
-        let source = ["--from".to_owned(), from, "--password-file".to_owned(), password];
-        Self { dir: text(dir), source, postgres, signer, chain, keys }
+        let source = [
+            "--from".to_owned(),
+            from,
+            "--password-file".to_owned(),
+            password,
+        ];
+        Self {
+            dir: text(dir),
+            source,
+            postgres,
+            signer,
+            chain,
+            keys,
+        }
     }
 
     fn command(&self, name: &str, more: &[&str]) -> Command {
         let mut command = consigner();
-        command.args(["keys", name, "--dir", &self.dir, "--web3signer-db", &self.postgres.url(ROLE, DATABASE)]);
+        command.args([
+            "keys",
+            name,
+            "--dir",
+            &self.dir,
+            "--web3signer-db",
+            &self.postgres.url(ROLE, DATABASE),
+        ]);
         for (flag, file) in [
             ("--db-ca", "ca.pem"),
             ("--db-cert", "signer.pem"),
@@ -119,11 +162,14 @@ impl Site {
     fn run(&self, name: &str, more: &[&str]) -> (i32, String) {
         let output = self.command(name, more).output().unwrap();
         let said = [output.stdout, output.stderr].concat();
-        (output.status.code().unwrap_or(-1), String::from_utf8(said).unwrap())
+        (
+            output.status.code().unwrap_or(-1),
+            String::from_utf8(said).unwrap(),
+        )
     }
 
-    /// Asks both signers concurrently to attest in an epoch with every validator. Returns the duties that the cluster
-    /// signed.
+    /// Asks both signers concurrently to attest in an epoch with every validator. Returns the
+    /// duties that the cluster signed.
     async fn attest(self: &Arc<Self>, step: u64) -> Duties {
         let target = self.target(step);
         let site = Arc::clone(self);
@@ -161,12 +207,21 @@ impl Site {
 
     /// Every validator's duty of an epoch.
     fn all(&self, step: u64) -> Duties {
-        self.keys.iter().map(|key| (*key, self.target(step))).collect()
+        self.keys
+            .iter()
+            .map(|key| (*key, self.target(step)))
+            .collect()
     }
 
-    /// Runs the command while both signers are asked for one epoch after another. Kills it after one line of output,
-    /// then after two, and so on, until it ends by itself. Returns what the cluster signed, and the next epoch.
-    async fn through_kills(self: &Arc<Self>, step: u64, name: &str, more: &[&str]) -> (Duties, u64) {
+    /// Runs the command while both signers are asked for one epoch after another. Kills it after
+    /// one line of output, then after two, and so on, until it ends by itself. Returns what the
+    /// cluster signed, and the next epoch.
+    async fn through_kills(
+        self: &Arc<Self>,
+        step: u64,
+        name: &str,
+        more: &[&str],
+    ) -> (Duties, u64) {
         let ended = Arc::new(AtomicBool::new(false));
         let stop = Arc::clone(&ended);
         let site = Arc::clone(self);
@@ -180,7 +235,12 @@ impl Site {
             (signed, step)
         });
         for lines in 1.. {
-            let mut child = self.command(name, more).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+            let mut child = self
+                .command(name, more)
+                .stdout(Stdio::null())
+                .stderr(Stdio::piped())
+                .spawn()
+                .unwrap();
             let said = BufReader::new(child.stderr.take().unwrap()).lines();
             let said: Vec<String> = said.take(lines).map(Result::unwrap).collect();
             let _over_already = child.kill();
@@ -212,13 +272,22 @@ async fn validators_move_over_and_back_through_kills_and_nobody_signs_twice() {
     let dry_run = [&source[..], &["--dry-run"]].concat();
     let (code, said) = site.run("take-over", &dry_run);
     assert_eq!(code, 1, "{said}");
-    let cure = said.lines().find_map(|line| Some(line.split_once("this once: ")?.1)).unwrap();
+    let cure = said
+        .lines()
+        .find_map(|line| Some(line.split_once("this once: ")?.1))
+        .unwrap();
     site.postgres.sql(DATABASE, cure);
     let (code, said) = site.run("take-over", &dry_run);
     assert!(code == 0 && said.contains("5 moves"), "{code} {said}");
     let (code, said) = site.run("take-over", &source);
-    assert!(code == 2 && said.contains("--yes"), "nobody can be asked: {code} {said}");
-    assert!(site.attest(1).await.is_empty() && site.signed_there().is_superset(&site.all(1)), "nothing has moved");
+    assert!(
+        code == 2 && said.contains("--yes"),
+        "nobody can be asked: {code} {said}"
+    );
+    assert!(
+        site.attest(1).await.is_empty() && site.signed_there().is_superset(&site.all(1)),
+        "nothing has moved"
+    );
 
     let (signed, step) = site.through_kills(2, "take-over", &take_over).await;
     here.extend(signed);
@@ -237,19 +306,38 @@ async fn validators_move_over_and_back_through_kills_and_nobody_signs_twice() {
     let names: Vec<String> = site.keys.iter().map(ToString::to_string).collect();
     let hand_back: Vec<&str> = names.iter().map(String::as_str).chain(["--yes"]).collect();
     let (code, said) = site.run("hand-back", &hand_back);
-    assert!(code == 1 && said.contains("may still bring it to the cluster"), "{code} {said}");
-    assert_eq!(site.attest(step + 1).await, site.all(step + 1), "they sign on here");
+    assert!(
+        code == 1 && said.contains("may still bring it to the cluster"),
+        "{code} {said}"
+    );
+    assert_eq!(
+        site.attest(step + 1).await,
+        site.all(step + 1),
+        "they sign on here"
+    );
     here.extend(site.all(step + 1));
-    site.postgres.sql(DATABASE, "UPDATE consigner_moves SET asked_at = asked_at - interval '10 minutes'");
+    site.postgres.sql(
+        DATABASE,
+        "UPDATE consigner_moves SET asked_at = asked_at - interval '10 minutes'",
+    );
 
     let (signed, step) = site.through_kills(step + 2, "hand-back", &hand_back).await;
     here.extend(signed);
     assert!(site.attest(step).await.is_empty(), "none signs here");
-    assert!(site.signed_there().is_superset(&site.all(step)), "and every one there");
+    assert!(
+        site.signed_there().is_superset(&site.all(step)),
+        "and every one there"
+    );
 
     let (code, said) = site.run("take-over", &take_over);
-    assert!(code == 0 && said.contains("5 moved"), "over once more: {code} {said}");
-    let unfinished = site.postgres.sql(DATABASE, "SELECT count(*) FROM consigner_moves WHERE off_since IS NOT NULL");
+    assert!(
+        code == 0 && said.contains("5 moved"),
+        "over once more: {code} {said}"
+    );
+    let unfinished = site.postgres.sql(
+        DATABASE,
+        "SELECT count(*) FROM consigner_moves WHERE off_since IS NOT NULL",
+    );
     assert_eq!(unfinished.trim(), "0");
     here.extend(site.attest(step + 1).await);
     assert!(here.is_superset(&site.all(step + 1)));
@@ -260,26 +348,49 @@ async fn validators_move_over_and_back_through_kills_and_nobody_signs_twice() {
 }
 
 /// Starts with all keys in the cluster. They are then switched on and off in Web3Signer by hand.
-async fn keys_that_do_not_move_get_their_history(site: &Arc<Site>, step: u64, take_over: &[&str], hand_back: &[&str]) {
-    let enable = |is_on: bool| site.postgres.sql(DATABASE, &format!("UPDATE validators SET enabled = {is_on}"));
+async fn keys_that_do_not_move_get_their_history(
+    site: &Arc<Site>,
+    step: u64,
+    take_over: &[&str],
+    hand_back: &[&str],
+) {
+    let enable = |is_on: bool| {
+        site.postgres.sql(
+            DATABASE,
+            &format!("UPDATE validators SET enabled = {is_on}"),
+        )
+    };
     let target = site.target(step);
     enable(true);
-    site.postgres.sql(DATABASE, &format!("CALL attest({}, {target}, {THEIRS})", target - 1));
+    site.postgres.sql(
+        DATABASE,
+        &format!("CALL attest({}, {target}, {THEIRS})", target - 1),
+    );
     enable(false);
 
     let (code, said) = site.run("take-over", take_over);
     assert!(code == 0 && said.contains("5 unchanged"), "{code} {said}");
-    assert!(site.attest(step).await.is_empty(), "Web3Signer has voted in this epoch");
+    assert!(
+        site.attest(step).await.is_empty(),
+        "Web3Signer has voted in this epoch"
+    );
 
     assert_eq!(site.attest(step + 1).await, site.all(step + 1));
     let mut delete = consigner();
-    delete.args(["keys", "delete", "--dir", &site.dir]).args(site.keys.iter().map(ToString::to_string));
-    delete.arg("--slashing-protection-out").arg(Path::new(&site.dir).join("deleted.json"));
+    delete
+        .args(["keys", "delete", "--dir", &site.dir])
+        .args(site.keys.iter().map(ToString::to_string));
+    delete
+        .arg("--slashing-protection-out")
+        .arg(Path::new(&site.dir).join("deleted.json"));
     assert!(delete.output().unwrap().status.success());
     enable(true);
 
     let (code, said) = site.run("hand-back", hand_back);
     assert!(code == 0 && said.contains("5 unchanged"), "{code} {said}");
     site.attest(step + 1).await;
-    assert!(site.signed_there().is_disjoint(&site.all(step + 1)), "the cluster has voted in this epoch");
+    assert!(
+        site.signed_there().is_disjoint(&site.all(step + 1)),
+        "the cluster has voted in this epoch"
+    );
 }

@@ -1,5 +1,5 @@
-//! From Web3Signer's database (schema version 12) in one command: real Postgres, TLS with client certificates, a thousand
-//! validators made by SQL.
+//! From Web3Signer's database (schema version 12) in one command: real Postgres, TLS with client
+//! certificates, a thousand validators made by SQL.
 
 use super::{assert_schema, dev, history, json_of};
 use crate::common::{attestation, deployment, mainnet, patiently};
@@ -28,8 +28,8 @@ CREATE TABLE metadata (id integer PRIMARY KEY, genesis_validators_root bytea NOT
     high_watermark_epoch numeric(20), high_watermark_slot numeric(20));
 GRANT SELECT ON ALL TABLES IN SCHEMA public TO signer;";
 
-/// Of 1,000 validators: some signed blocks, some attestations, some both, some nothing; some were pruned up to a low
-/// watermark, some raised above what they signed; some have no roots.
+/// Of 1,000 validators: some signed blocks, some attestations, some both, some nothing; some were
+/// pruned up to a low watermark, some raised above what they signed; some have no roots.
 const RECORDS: &str = "
 INSERT INTO validators (public_key, enabled)
     SELECT decode(lpad(to_hex(number), 96, '0'), 'hex'), number % 9 <> 0 FROM generate_series(1, 1000 - 3) number;
@@ -71,9 +71,17 @@ impl Import<'_> {
         let file = |name: &str| self.files.join(name).to_str().unwrap().to_owned();
         let url = format!("postgres://{ROLE}@{}:{}/{DATABASE}", self.host, self.port);
         let mut arguments = vec!["import".to_owned(), "--web3signer-db".to_owned(), url];
-        arguments.extend(["--db-ca".to_owned(), file("ca.pem"), "--db-password-file".to_owned(), file(self.password)]);
+        arguments.extend([
+            "--db-ca".to_owned(),
+            file("ca.pem"),
+            "--db-password-file".to_owned(),
+            file(self.password),
+        ]);
         if let Some(name) = self.certificate {
-            let (cert, key) = (file(&format!("{name}.pem")), file(&format!("{name}-key.pem")));
+            let (cert, key) = (
+                file(&format!("{name}.pem")),
+                file(&format!("{name}-key.pem")),
+            );
             arguments.extend(["--db-cert".to_owned(), cert, "--db-key".to_owned(), key]);
         }
         arguments
@@ -83,8 +91,14 @@ impl Import<'_> {
         let arguments = self.arguments();
         let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
         let (exit, stdout, stderr) = history(dir, &arguments);
-        assert!(exit == 1 && stderr.contains(named), "{named}: {exit} {stdout} {stderr}");
-        assert!(!stdout.contains(PASSWORD) && !stderr.contains(PASSWORD), "{stderr}");
+        assert!(
+            exit == 1 && stderr.contains(named),
+            "{named}: {exit} {stdout} {stderr}"
+        );
+        assert!(
+            !stdout.contains(PASSWORD) && !stderr.contains(PASSWORD),
+            "{stderr}"
+        );
     }
 }
 
@@ -95,9 +109,15 @@ fn expected(postgres: &Postgres) -> Marks {
     let mark = |text: &str| (!text.is_empty()).then(|| text.to_owned());
     let row = |line: &str| {
         let cells: Vec<&str> = line.split(',').collect();
-        (format!("0x{}", cells[0]), [mark(cells[1]), mark(cells[2]), mark(cells[3])])
+        (
+            format!("0x{}", cells[0]),
+            [mark(cells[1]), mark(cells[2]), mark(cells[3])],
+        )
     };
-    rows.lines().map(row).filter(|(_, marks)| marks.iter().any(Option::is_some)).collect()
+    rows.lines()
+        .map(row)
+        .filter(|(_, marks)| marks.iter().any(Option::is_some))
+        .collect()
 }
 
 fn shown(dir: &Path) -> Marks {
@@ -108,18 +128,30 @@ fn shown(dir: &Path) -> Marks {
         (text(&line["pubkey"]).unwrap(), marks)
     };
     let all = shown["data"].as_array().unwrap().iter().map(line);
-    all.filter(|(_, marks)| marks.iter().any(Option::is_some)).collect()
+    all.filter(|(_, marks)| marks.iter().any(Option::is_some))
+        .collect()
 }
 
 /// A database in which the cluster's own validators voted for target `epoch`.
 fn fill(postgres: &Postgres, keys: &[PublicKey], root: &str, epoch: u64) {
-    postgres.sql("postgres", &format!("CREATE ROLE {ROLE} LOGIN PASSWORD '{PASSWORD}'"));
+    postgres.sql(
+        "postgres",
+        &format!("CREATE ROLE {ROLE} LOGIN PASSWORD '{PASSWORD}'"),
+    );
     postgres.sql("postgres", &format!("CREATE DATABASE {DATABASE}"));
     postgres.sql(DATABASE, SCHEMA);
     postgres.sql(DATABASE, RECORDS);
     let limit = (epoch + 1000, (epoch + 1000) * 32);
     let bytes = |hexadecimal: &str| format!("'\\x{}'", hexadecimal.trim_start_matches("0x"));
-    postgres.sql(DATABASE, &format!("INSERT INTO metadata VALUES (1, {}, {}, {})", bytes(root), limit.0, limit.1));
+    postgres.sql(
+        DATABASE,
+        &format!(
+            "INSERT INTO metadata VALUES (1, {}, {}, {})",
+            bytes(root),
+            limit.0,
+            limit.1
+        ),
+    );
     for key in keys {
         let key = bytes(&key.to_string());
         postgres.sql(DATABASE, &format!(
@@ -137,13 +169,25 @@ async fn a_thousand_validators_move_over_in_one_command() {
     let (dir, files) = (dir.path(), files.path());
     let postgres = Postgres::start(files);
     let _dev = dev(dir);
-    let (chain, signer) = (mainnet(), deployment(dir).signer(1).unwrap().following(true));
+    let (chain, signer) = (
+        mainnet(),
+        deployment(dir).signer(1).unwrap().following(true),
+    );
     let keys = public_keys(&signer).await.unwrap();
     let epoch = chain.newest_fork_epoch() + 10;
-    let root = consigner_rules::Network::by_name("mainnet").unwrap().genesis_validators_root().unwrap().to_string();
+    let root = consigner_rules::Network::by_name("mainnet")
+        .unwrap()
+        .genesis_validators_root()
+        .unwrap()
+        .to_string();
     fill(&postgres, &keys, &root, epoch);
-    let right =
-        || Import { host: "localhost", port: postgres.port, files, certificate: Some(ROLE), password: "password" };
+    let right = || Import {
+        host: "localhost",
+        port: postgres.port,
+        files,
+        certificate: Some(ROLE),
+        password: "password",
+    };
 
     refusals(&postgres, dir, right);
     assert!(shown(dir).is_empty(), "what is refused changes nothing");
@@ -153,9 +197,23 @@ async fn a_thousand_validators_move_over_in_one_command() {
     let report = json_of(dir, &arguments, 3);
     let lines = report["data"].as_array().unwrap();
     let with = |status: &str| lines.iter().filter(|line| line["status"] == status).count();
-    assert_eq!((lines.len(), with("merged"), with("error")), (1000, shown(dir).len(), 0), "{}", lines[0]);
-    let warned = |text: &str| report["warnings"].as_array().unwrap().iter().any(|line| line.to_string().contains(text));
-    assert!(warned("110 validators (") && warned("disabled") && warned("no record at all"), "{report}");
+    assert_eq!(
+        (lines.len(), with("merged"), with("error")),
+        (1000, shown(dir).len(), 0),
+        "{}",
+        lines[0]
+    );
+    let warned = |text: &str| {
+        report["warnings"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .any(|line| line.to_string().contains(text))
+    };
+    assert!(
+        warned("110 validators (") && warned("disabled") && warned("no record at all"),
+        "{report}"
+    );
     let high = &report["high_watermark"];
     assert!(
         high["status"] == "error" && high["message"].to_string().contains("--high-watermark"),
@@ -166,31 +224,72 @@ async fn a_thousand_validators_move_over_in_one_command() {
 
     // A double vote against what the database says, and the next one.
     let double = attestation(&chain, keys[0], 0, 1);
-    assert!(matches!(patiently(&signer, &double).await, Signed::Refused(_)));
+    assert!(matches!(
+        patiently(&signer, &double).await,
+        Signed::Refused(_)
+    ));
     let next = attestation(&chain, keys[0], 1, 1);
-    assert!(matches!(patiently(&signer, &next).await, Signed::Signature(_)));
+    assert!(matches!(
+        patiently(&signer, &next).await,
+        Signed::Signature(_)
+    ));
 
     // Repeated, now with the high watermark, and back again as a file.
     let again = json_of(dir, &[&arguments[..], &["--high-watermark"]].concat(), 0);
-    assert!(again["data"].as_array().unwrap().iter().all(|line| line["status"] == "unchanged"));
+    assert!(
+        again["data"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .all(|line| line["status"] == "unchanged")
+    );
     assert_eq!(again["high_watermark"]["epoch"], (epoch + 1000).to_string());
     let beyond = attestation(&chain, keys[0], 1000, 1);
-    assert!(matches!(patiently(&signer, &beyond).await, Signed::Refused(_)), "it came along");
+    assert!(
+        matches!(patiently(&signer, &beyond).await, Signed::Refused(_)),
+        "it came along"
+    );
     let file = files.join("back.json");
-    assert_eq!(history(dir, &["export", "--to", file.to_str().unwrap()]).0, 0);
+    assert_eq!(
+        history(dir, &["export", "--to", file.to_str().unwrap()]).0,
+        0
+    );
     assert_schema(&std::fs::read(&file).unwrap());
 }
 
 fn refusals<'a>(postgres: &Postgres, dir: &Path, right: impl Fn() -> Import<'a>) {
-    Import { host: "127.0.0.2", ..right() }.refused(dir, "ertificate");
-    Import { certificate: None, ..right() }.refused(dir, "certificate");
-    Import { certificate: Some("other"), ..right() }.refused(dir, "authentication failed");
-    Import { password: "wrong-password", ..right() }.refused(dir, "password");
+    Import {
+        host: "127.0.0.2",
+        ..right()
+    }
+    .refused(dir, "ertificate");
+    Import {
+        certificate: None,
+        ..right()
+    }
+    .refused(dir, "certificate");
+    Import {
+        certificate: Some("other"),
+        ..right()
+    }
+    .refused(dir, "authentication failed");
+    Import {
+        password: "wrong-password",
+        ..right()
+    }
+    .refused(dir, "password");
     let port = postgres.port;
     let plain = format!("postgres://{ROLE}@localhost:{port}/{DATABASE}");
-    assert_eq!(history(dir, &["import", "--web3signer-db", &plain]).0, 2, "no --db-ca");
+    assert_eq!(
+        history(dir, &["import", "--web3signer-db", &plain]).0,
+        2,
+        "no --db-ca"
+    );
     let (exit, _, why) = history(dir, &["import", "--web3signer-db", &plain, "--db-insecure"]);
-    assert!(exit == 1 && why.contains("WARNING"), "the server refuses it, too: {why}");
+    assert!(
+        exit == 1 && why.contains("WARNING"),
+        "the server refuses it, too: {why}"
+    );
     postgres.sql(DATABASE, "UPDATE database_version SET version = 11");
     right().refused(dir, "schema version 11");
     postgres.sql(DATABASE, "UPDATE database_version SET version = 12");
@@ -201,5 +300,8 @@ fn refusals<'a>(postgres: &Postgres, dir: &Path, right: impl Fn() -> Import<'a>)
     right().refused(dir, "chain");
     postgres.sql(DATABASE, "DELETE FROM metadata");
     right().refused(dir, "no genesis validators root");
-    postgres.sql(DATABASE, "INSERT INTO metadata SELECT * FROM kept; DROP TABLE kept");
+    postgres.sql(
+        DATABASE,
+        "INSERT INTO metadata SELECT * FROM kept; DROP TABLE kept",
+    );
 }

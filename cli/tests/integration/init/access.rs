@@ -11,7 +11,9 @@ use serde_json::{Value, json};
 
 /// The status that a client gets for a voluntary exit.
 async fn exit_status(site: &Site, client: &str) -> StatusCode {
-    let public_key = public_keys(&site.client("admin", &site.host(1))).await.unwrap()[0];
+    let public_key = public_keys(&site.client("admin", &site.host(1)))
+        .await
+        .unwrap()[0];
     let randao: Value = serde_json::from_slice(&mainnet().randao(1)).unwrap();
     let body = json!({
         "type": "VOLUNTARY_EXIT",
@@ -20,7 +22,15 @@ async fn exit_status(site: &Site, client: &str) -> StatusCode {
     });
 
     let client = site.client(&format!("clients/{client}"), &site.host(1));
-    match patiently(&client, &Duty { public_key, body: body.to_string().into() }).await {
+    match patiently(
+        &client,
+        &Duty {
+            public_key,
+            body: body.to_string().into(),
+        },
+    )
+    .await
+    {
         Signed::Signature(_) => StatusCode::OK,
         Signed::Other(status, _) => status,
         refused @ (Signed::Refused(_) | Signed::Redirect(_)) => panic!("{refused:?}"),
@@ -30,7 +40,9 @@ async fn exit_status(site: &Site, client: &str) -> StatusCode {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs bash"]
 async fn exits_need_a_role_of_their_own() {
-    let site = formed_alone("", |site| drop(site.ends(0, "init client --dir cluster early")));
+    let site = formed_alone("", |site| {
+        drop(site.ends(0, "init client --dir cluster early"))
+    });
     site.assert_signs("validator", &site.host(1)).await;
     site.assert_signs("early", &site.host(1)).await;
     assert_eq!(exit_status(&site, "validator").await, StatusCode::FORBIDDEN);
@@ -38,14 +50,21 @@ async fn exits_need_a_role_of_their_own() {
     site.ends(0, "policy apply --grant validator=exits");
     assert_eq!(exit_status(&site, "validator").await, StatusCode::OK);
 
-    // Forming the cluster again, as a deployment does at each start, must not bring the first policy back.
+    // Forming the cluster again, as a deployment does at each start, must not bring the first
+    // policy back.
     site.ends(0, "policy apply --withdraw validator");
     site.ends(0, "cluster init --wait 1m");
     let withdrawn = public_keys(&site.client("clients/validator", &site.host(1))).await;
     assert_says(&withdrawn.unwrap_err().to_string(), &["403"]);
 
-    assert_says(&site.ends(1, "policy apply --withdraw admin"), &["would lock you out"]);
-    assert_says(&site.ends(2, "policy apply policy.yaml --withdraw early"), &["cannot be used with"]);
+    assert_says(
+        &site.ends(1, "policy apply --withdraw admin"),
+        &["would lock you out"],
+    );
+    assert_says(
+        &site.ends(2, "policy apply policy.yaml --withdraw early"),
+        &["cannot be used with"],
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -59,23 +78,41 @@ async fn a_cluster_without_a_policy_keeps_its_rights() {
 
     assert_says(&repeated, &["holds keys and has no policy"]);
     assert_eq!(exit_status(&site, "validator").await, StatusCode::OK);
-    assert_says(&site.ends(1, "policy apply --withdraw validator"), &["has no policy to change"]);
+    assert_says(
+        &site.ends(1, "policy apply --withdraw validator"),
+        &["has no policy to change"],
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs bash"]
 async fn no_client_is_admitted_until_an_interrupted_start_is_repeated() {
     let mut site = Site::new();
-    site.ends(0, &format!("init --to cluster --network mainnet --host {}", site.host(1)));
+    site.ends(
+        0,
+        &format!(
+            "init --to cluster --network mainnet --host {}",
+            site.host(1)
+        ),
+    );
     site.shell("sed -i 's|/var/lib/consigner|../../data|' cluster/node1/consigner.yaml");
     site.shell("grep -v ^policy: cluster/admin/profile.yaml > cluster/admin/without-policy.yaml");
     site.start("node1");
     let client = site.client("clients/validator", &site.host(1));
 
-    site.ends(0, "cluster init --profile cluster/admin/without-policy.yaml --wait 2m");
+    site.ends(
+        0,
+        "cluster init --profile cluster/admin/without-policy.yaml --wait 2m",
+    );
     let is_refusal = |error: CallError| error.to_string().contains("consigner policy apply");
-    until("a refusal that names the cure", async || public_keys(&client).await.is_err_and(is_refusal)).await;
+    until("a refusal that names the cure", async || {
+        public_keys(&client).await.is_err_and(is_refusal)
+    })
+    .await;
 
     site.ends(0, &format!("cluster init {PROFILE} --wait 2m"));
-    until("the list of keys", async || public_keys(&client).await.is_ok()).await;
+    until("the list of keys", async || {
+        public_keys(&client).await.is_ok()
+    })
+    .await;
 }

@@ -20,26 +20,36 @@ fn import_keys(site: &Site, epoch: u64) -> [PublicKey; 3] {
         let secret = interop_secret(number);
         site.write(
             &format!("keys/{number}.yaml"),
-            &format!("type: file-raw\nprivateKey: \"{}\"\n", secret.expose_hex().as_str()),
+            &format!(
+                "type: file-raw\nprivateKey: \"{}\"\n",
+                secret.expose_hex().as_str()
+            ),
         );
         secret.public_key()
     });
 
-    let vote = json!({"source_epoch": (epoch - 2).to_string(), "target_epoch": (epoch - 1).to_string()});
+    let vote =
+        json!({"source_epoch": (epoch - 2).to_string(), "target_epoch": (epoch - 1).to_string()});
     let history = json!({
         "metadata": {"interchange_format_version": "5", "genesis_validators_root": mainnet().network().genesis_validators_root()},
         "data": [{"pubkey": keys[0], "signed_blocks": [], "signed_attestations": [vote]}],
     });
     site.write("history.json", &history.to_string());
-    site.ends(0, "keys import --dir cluster --web3signer-config keys --slashing-protection history.json");
+    site.ends(
+        0,
+        "keys import --dir cluster --web3signer-config keys --slashing-protection history.json",
+    );
     keys
 }
 
-/// Asks until the attestation has this outcome, because audit lines reach the disk a moment after the answer.
+/// Asks until the attestation has this outcome, because audit lines reach the disk a moment after
+/// the answer.
 fn explained(site: &Site, key: PublicKey, slot: u64, outcome: &str) -> Value {
     eventually(&format!("the outcome {outcome}"), || {
         let output = site
-            .command(&format!("history explain --dir cluster --pubkey {key} --slot {slot} --json"))
+            .command(&format!(
+                "history explain --dir cluster --pubkey {key} --slot {slot} --json"
+            ))
             .output()
             .unwrap();
         let report: Value = serde_json::from_slice(&output.stdout).ok()?;
@@ -56,7 +66,10 @@ async fn each_fate_of_a_duty_is_explained_from_the_records_of_all_nodes() {
     let mut site = Site::new();
     site.init_three("--client teku,nimbus,exits");
     site.form_three();
-    site.ends(0, "policy apply --dir cluster --withdraw exits --grant exits=exits");
+    site.ends(
+        0,
+        "policy apply --dir cluster --withdraw exits --grant exits=exits",
+    );
 
     let chain = mainnet();
     let slot = slot_now();
@@ -64,45 +77,90 @@ async fn each_fate_of_a_duty_is_explained_from_the_records_of_all_nodes() {
     let [known, new, silent] = import_keys(&site, epoch);
     let stranger = interop_secret(3).public_key();
     let vote = async |client: &str, node: u16, public_key, head| {
-        let body = chain.attestation(&Vote { slot, source: epoch - 1, target: epoch, head });
-        patiently(&site.client(&format!("clients/{client}"), &site.host(node)), &Duty { public_key, body }).await
+        let body = chain.attestation(&Vote {
+            slot,
+            source: epoch - 1,
+            target: epoch,
+            head,
+        });
+        patiently(
+            &site.client(&format!("clients/{client}"), &site.host(node)),
+            &Duty { public_key, body },
+        )
+        .await
     };
 
-    assert!(matches!(vote("teku", 2, known, 1).await, Signed::Signature(_)));
-    assert!(matches!(vote("nimbus", 3, known, 2).await, Signed::Refused(_)));
+    assert!(matches!(
+        vote("teku", 2, known, 1).await,
+        Signed::Signature(_)
+    ));
+    assert!(matches!(
+        vote("nimbus", 3, known, 2).await,
+        Signed::Refused(_)
+    ));
     let report = explained(&site, known, slot, "signed");
-    assert_eq!((&report["duties"][0]["client"], &report["duties"][0]["node"]), (&json!("teku"), &json!(2)));
-    let text = site.ends(0, &format!("history explain --dir cluster --pubkey {known} --epoch {epoch}"));
+    assert_eq!(
+        (&report["duties"][0]["client"], &report["duties"][0]["node"]),
+        (&json!("teku"), &json!(2))
+    );
+    let text = site.ends(
+        0,
+        &format!("history explain --dir cluster --pubkey {known} --epoch {epoch}"),
+    );
     assert_says(
         &text,
-        &["Attestation: signed", "client nimbus through node 3", "It conflicts with", "Block: never asked for"],
+        &[
+            "Attestation: signed",
+            "client nimbus through node 3",
+            "It conflicts with",
+            "Block: never asked for",
+        ],
     );
 
     assert!(matches!(vote("teku", 1, new, 1).await, Signed::Refused(_)));
-    assert_says(summary(&explained(&site, new, slot, "failed")), &["the floor", "imported without a recent history"]);
+    assert_says(
+        summary(&explained(&site, new, slot, "failed")),
+        &["the floor", "imported without a recent history"],
+    );
 
     // Only the audit log of node 3 knows of these two, and the command asks node 1.
     vote("teku", 3, stranger, 1).await;
-    assert_says(summary(&explained(&site, stranger, slot, "failed")), &["node 3", "no key"]);
+    assert_says(
+        summary(&explained(&site, stranger, slot, "failed")),
+        &["node 3", "no key"],
+    );
     vote("exits", 3, stranger, 1).await;
-    assert_says(summary(&explained(&site, stranger, slot, "refused")), &["node 3", "client exits"]);
+    assert_says(
+        summary(&explained(&site, stranger, slot, "refused")),
+        &["node 3", "client exits"],
+    );
 
     explained(&site, silent, slot + 320, "not_asked");
 
-    let readiness = "audit show --config cluster/node1/consigner.yaml --operation readiness --last 1";
-    eventually("node 1 to record that it is ready", || site.ends(0, readiness).contains("DONE").then_some(()));
+    let readiness =
+        "audit show --config cluster/node1/consigner.yaml --operation readiness --last 1";
+    eventually("node 1 to record that it is ready", || {
+        site.ends(0, readiness).contains("DONE").then_some(())
+    });
     site.kill("node2");
     site.kill("node3");
-    eventually("node 1 to record the outage", || site.ends(0, readiness).contains("FAILED").then_some(()));
+    eventually("node 1 to record the outage", || {
+        site.ends(0, readiness).contains("FAILED").then_some(())
+    });
     let slot_of_outage = slot_now() + 1;
     assert_says(
-        &site.ends(1, &format!("history explain --dir cluster --pubkey {silent}")),
+        &site.ends(
+            1,
+            &format!("history explain --dir cluster --pubkey {silent}"),
+        ),
         &["consigner cluster status"],
     );
 
     // Only an outage of a third of the slot counts as the cause.
     let slot_ago = |ms: u64| chain.network().slot_at_time(now_ms() - ms).unwrap();
-    eventually("a long enough outage", || (slot_ago(4_500) >= slot_of_outage).then_some(()));
+    eventually("a long enough outage", || {
+        (slot_ago(4_500) >= slot_of_outage).then_some(())
+    });
     site.start("node2");
     site.start("node3");
     site.ends(0, "cluster status --dir cluster --wait 2min");
@@ -110,5 +168,8 @@ async fn each_fate_of_a_duty_is_explained_from_the_records_of_all_nodes() {
         summary(&explained(&site, silent, slot_of_outage, "failed")),
         &["No request arrived", "quorum", "crashed"],
     );
-    assert_says(&site.read("node1.log"), &["the node cannot sign", "a leader was elected"]);
+    assert_says(
+        &site.read("node1.log"),
+        &["the node cannot sign", "a leader was elected"],
+    );
 }

@@ -18,22 +18,61 @@ fn checked(site: &Site, command: &str, node: &str) -> Command {
 fn hosts_of_every_form_get_files_that_pass_the_checks() {
     let site = Site::new();
     let hosts = "Node1.Example.,10.0.0.2:9100,FD00::3,[fd00::4]:9200,https://e.example=203.0.113.5";
-    let said = site.ends(0, &format!("{INIT} --host {hosts} --client true,007 --balancer Signer.Example:443"));
-    assert_says(&said, &["scp -r cluster/node3 'root@[fd00::3]:'", "ssh root@node1.example sh node1/install.sh"]);
+    let said = site.ends(
+        0,
+        &format!("{INIT} --host {hosts} --client true,007 --balancer Signer.Example:443"),
+    );
+    assert_says(
+        &said,
+        &[
+            "scp -r cluster/node3 'root@[fd00::3]:'",
+            "ssh root@node1.example sh node1/install.sh",
+        ],
+    );
     for node in ["node1", "node2", "node3", "node4", "node5"] {
-        assert_says(&ended(0, &mut checked(&site, "config check", node)), &["no problem found"]);
-        assert!(site.read(&format!("cluster/{node}/consigner.yaml")).lines().count() <= 27);
+        assert_says(
+            &ended(0, &mut checked(&site, "config check", node)),
+            &["no problem found"],
+        );
+        assert!(
+            site.read(&format!("cluster/{node}/consigner.yaml"))
+                .lines()
+                .count()
+                <= 27
+        );
     }
-    let doctor =
-        |node| objections(&String::from_utf8(checked(&site, "doctor --json", node).output().unwrap().stdout).unwrap());
+    let doctor = |node| {
+        objections(
+            &String::from_utf8(
+                checked(&site, "doctor --json", node)
+                    .output()
+                    .unwrap()
+                    .stdout,
+            )
+            .unwrap(),
+        )
+    };
     assert_eq!(doctor("node5"), ["warn keys.sealer", "warn tls.revocation"]);
-    assert_eq!(doctor("node1"), ["warn keys.sealer", "warn tls.revocation", "warn access.bind"]);
-    assert_eq!(site.certificate("cluster/node1/tls/node1-api.pem").hosts, ["node1.example", "signer.example"]);
+    assert_eq!(
+        doctor("node1"),
+        [
+            "warn keys.sealer",
+            "warn tls.revocation",
+            "warn access.bind"
+        ]
+    );
+    assert_eq!(
+        site.certificate("cluster/node1/tls/node1-api.pem").hosts,
+        ["node1.example", "signer.example"]
+    );
     assert_says(
         &site.read("cluster/node5/consigner.yaml"),
         &["\"203.0.113.5:9001\"", "\"fc00::/7\", \"203.0.113.5\"]"],
     );
-    assert_says(&site.read("cluster/admin/profile.yaml"), &["4,node4,[fd00::4]:9201,https://[fd00::4]:9200"]);
+    assert_says(
+        &site.read("cluster/admin/profile.yaml"),
+        &["4,node4,[fd00::4]:9201,https://[fd00::4]:9200"],
+    );
     assert_says(
         &site.read("cluster/haproxy/haproxy.cfg"),
         &[
@@ -52,12 +91,18 @@ fn secrets_are_private_and_each_ca_signs_one_group() {
     let files = site.files("cluster");
     for (name, (mode, content)) in &files {
         let is_key = String::from_utf8_lossy(content).contains("PRIVATE KEY");
-        let is_secret = is_key || [".key", ".p12", ".password"].iter().any(|end| name.ends_with(end));
+        let is_secret = is_key
+            || [".key", ".p12", ".password"]
+                .iter()
+                .any(|end| name.ends_with(end));
         assert_eq!(*mode == 0o600, is_secret, "{name}");
         let copies = files.values().filter(|(_, other)| other == content).count();
         assert!(!is_key || copies == 1, "{name} is in two places");
     }
-    assert_eq!(site.read("cluster/node1/sealing.key"), site.read("cluster/node3/sealing.key"));
+    assert_eq!(
+        site.read("cluster/node1/sealing.key"),
+        site.read("cluster/node3/sealing.key")
+    );
     need::program("openssl");
     let script = "cd cluster
         for ca in nodes clients admins; do
@@ -79,7 +124,10 @@ fn bad_input_is_named_and_leaves_nothing() {
     for (flags, said) in [
         ("--host a,b", "1, 3, 5 or 7"),
         ("--host a,b,A", "a:9000 and a:9000 would use the same ports"),
-        ("--host localhost:9000,127.0.0.1:9002,localhost:9010", "at least 3 apart"),
+        (
+            "--host localhost:9000,127.0.0.1:9002,localhost:9010",
+            "at least 3 apart",
+        ),
         ("--host a,b,localhost", "cannot call each other"),
         ("--host a,,b", "neither a DNS name"),
         ("--host 10.0.0.256", "'10.0.0.256'"),
@@ -98,14 +146,26 @@ fn bad_input_is_named_and_leaves_nothing() {
         ("--host a --metrics-from prometheus", "--metrics-from"),
         ("--host a --days 0", "--valid-for"),
         ("--host a --aws-kms alias/a", "--aws-region"),
-        ("--host a --vault-transit https://v --vault-key k --vault-token-file none", "none cannot be read"),
+        (
+            "--host a --vault-transit https://v --vault-key k --vault-token-file none",
+            "none cannot be read",
+        ),
     ] {
         assert_says(&site.ends(2, &format!("{INIT} {flags}")), &[said]);
         assert!(!site.path("cluster").exists(), "{flags}");
     }
-    assert_says(&site.ends(2, "init --to cluster --network hodi --host a"), &["\"hodi\" is not known", "hoodi"]);
-    assert_says(&site.ends(2, "init --to cluster --network minimal --host a"), &["genesis-validators-root"]);
-    assert_says(&site.ends(2, "init renew --dir ."), &["plan.json cannot be read"]);
+    assert_says(
+        &site.ends(2, "init --to cluster --network hodi --host a"),
+        &["\"hodi\" is not known", "hoodi"],
+    );
+    assert_says(
+        &site.ends(2, "init --to cluster --network minimal --host a"),
+        &["genesis-validators-root"],
+    );
+    assert_says(
+        &site.ends(2, "init renew --dir ."),
+        &["plan.json cannot be read"],
+    );
     assert!(site.files(".").is_empty());
 }
 
@@ -116,18 +176,42 @@ fn no_key_is_ever_overwritten() {
     site.ends(0, &format!("{INIT} --host a --no-policy"));
     site.shell("mkdir cluster/node2; echo mine > cluster/node2/sealing.key");
     let before = site.files("cluster");
-    assert_says(&site.ends(2, &format!("{INIT} --host a")), &["nothing is overwritten"]);
-    assert_says(&site.ends(2, "init client --dir cluster validator"), &["is taken"]);
-    assert_says(&site.ends(2, "init node --dir cluster a"), &["the same ports"]);
-    assert_says(&site.ends(2, "init node --dir cluster b --id 1"), &["an id is used once"]);
-    assert_says(&site.ends(2, "init node --dir cluster b --replaces 5"), &["--replaces 5"]);
-    assert_says(&site.ends(2, "init node --dir cluster b --replaces 1"), &["needs a majority"]);
-    assert_says(&site.ends(1, "init node --dir cluster b"), &["node2/sealing.key cannot be written"]);
+    assert_says(
+        &site.ends(2, &format!("{INIT} --host a")),
+        &["nothing is overwritten"],
+    );
+    assert_says(
+        &site.ends(2, "init client --dir cluster validator"),
+        &["is taken"],
+    );
+    assert_says(
+        &site.ends(2, "init node --dir cluster a"),
+        &["the same ports"],
+    );
+    assert_says(
+        &site.ends(2, "init node --dir cluster b --id 1"),
+        &["an id is used once"],
+    );
+    assert_says(
+        &site.ends(2, "init node --dir cluster b --replaces 5"),
+        &["--replaces 5"],
+    );
+    assert_says(
+        &site.ends(2, "init node --dir cluster b --replaces 1"),
+        &["needs a majority"],
+    );
+    assert_says(
+        &site.ends(1, "init node --dir cluster b"),
+        &["node2/sealing.key cannot be written"],
+    );
     assert!(site.files("cluster") == before);
 
     let edited = site.read("cluster/node1/consigner.yaml") + "log: {level: debug}\n";
     site.write("cluster/node1/consigner.yaml", &edited);
-    assert_says(&site.ends(0, "init client --dir cluster teku"), &["was edited", "clients: [\"validator\", \"teku\"]"]);
+    assert_says(
+        &site.ends(0, "init client --dir cluster teku"),
+        &["was edited", "clients: [\"validator\", \"teku\"]"],
+    );
     assert_eq!(site.read("cluster/node1/consigner.yaml"), edited);
 }
 
@@ -136,16 +220,36 @@ fn no_key_is_ever_overwritten() {
 #[ignore = "needs bash"]
 fn a_named_sealer_takes_the_place_of_the_key_file() {
     for (flags, setting) in [
-        ("--aws-kms arn:aws:kms:eu-west-1:111122223333:alias/a", "region: \"eu-west-1\""),
-        ("--vault-transit http://127.0.0.1:1 --vault-key k --vault-token-file token", "token-file: vault-token"),
+        (
+            "--aws-kms arn:aws:kms:eu-west-1:111122223333:alias/a",
+            "region: \"eu-west-1\"",
+        ),
+        (
+            "--vault-transit http://127.0.0.1:1 --vault-key k --vault-token-file token",
+            "token-file: vault-token",
+        ),
     ] {
         let site = Site::new();
         site.write("token", "a-token");
-        site.ends(0, &format!("{INIT} --host 10.0.0.1 --metrics-from 10.0.0.9 {flags}"));
-        assert_says(&site.read("cluster/node1/consigner.yaml"), &[setting, "10.0.0.1:9002"]);
+        site.ends(
+            0,
+            &format!("{INIT} --host 10.0.0.1 --metrics-from 10.0.0.9 {flags}"),
+        );
+        assert_says(
+            &site.read("cluster/node1/consigner.yaml"),
+            &[setting, "10.0.0.1:9002"],
+        );
         let mut check = checked(&site, "config check", "node1");
-        assert_says(&ended(0, check.env("AWS_ENDPOINT_URL", "http://127.0.0.1:1")), &["no problem found"]);
-        assert!(!site.files("cluster").keys().any(|name| name.contains("sealing") || name.contains("credentials")));
+        assert_says(
+            &ended(0, check.env("AWS_ENDPOINT_URL", "http://127.0.0.1:1")),
+            &["no problem found"],
+        );
+        assert!(
+            !site
+                .files("cluster")
+                .keys()
+                .any(|name| name.contains("sealing") || name.contains("credentials"))
+        );
     }
 }
 
@@ -157,20 +261,41 @@ fn renewal_tells_of_a_ca_that_ends_or_is_gone() {
     let reissue_ca = |validity| {
         let key = Key::read(&site.path("cluster/ca/nodes.key")).unwrap();
         let name = site.certificate("cluster/ca/nodes.pem").name;
-        site.write("cluster/ca/nodes.pem", &Authority::create(&name, key, validity).unwrap().1);
+        site.write(
+            "cluster/ca/nodes.pem",
+            &Authority::create(&name, key, validity).unwrap().1,
+        );
     };
     reissue_ca(Validity::days(100));
-    assert_says(&site.ends(0, "init renew --dir cluster"), &["warning: the nodes' CA ends at"]);
+    assert_says(
+        &site.ends(0, "init renew --dir cluster"),
+        &["warning: the nodes' CA ends at"],
+    );
     let end = |file| site.certificate(file).not_after;
-    assert_eq!(end("cluster/node1/tls/node1-peer.pem"), end("cluster/ca/nodes.pem"));
+    assert_eq!(
+        end("cluster/node1/tls/node1-peer.pem"),
+        end("cluster/ca/nodes.pem")
+    );
 
     site.shell("rm -r cluster/clients/validator");
-    assert_says(&site.ends(3, "init renew --dir cluster"), &["client-validator gets no certificate", "4 of 5"]);
+    assert_says(
+        &site.ends(3, "init renew --dir cluster"),
+        &["client-validator gets no certificate", "4 of 5"],
+    );
 
-    reissue_ca(Validity { from: 1_000_000_000, until: 1_100_000_000 });
+    reissue_ca(Validity {
+        from: 1_000_000_000,
+        until: 1_100_000_000,
+    });
     let before = site.files("cluster/node1");
-    assert_says(&site.ends(1, "init renew --dir cluster"), &["the nodes' CA ended at 2004"]);
+    assert_says(
+        &site.ends(1, "init renew --dir cluster"),
+        &["the nodes' CA ended at 2004"],
+    );
     site.shell("cp cluster/ca/admins.key cluster/ca/nodes.key");
-    assert_says(&site.ends(1, "init renew --dir cluster"), &["nodes.key is not the key of"]);
+    assert_says(
+        &site.ends(1, "init renew --dir cluster"),
+        &["nodes.key is not the key of"],
+    );
     assert!(site.files("cluster/node1") == before);
 }

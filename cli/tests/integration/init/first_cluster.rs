@@ -6,11 +6,26 @@ use super::site::objections;
 /// Each command of a loop or a chain counts, once.
 #[test]
 fn ten_commands_are_enough() {
-    let unquoted: String = first_signature().replace("\\\n", " ").split('\'').step_by(2).collect();
-    let parts = unquoted.split(['\n', ';', '&', '|']).filter_map(|part| part.split_whitespace().next());
-    let commands: Vec<&str> = parts.filter(|word| !["for", "do", "done"].contains(word)).collect();
-    assert!(commands.len() <= 10 && commands.last() == Some(&"curl"), "{commands:?}");
-    assert_eq!(INSTALL.matches("<!-- install: ").count(), 4, "a block that no test runs");
+    let unquoted: String = first_signature()
+        .replace("\\\n", " ")
+        .split('\'')
+        .step_by(2)
+        .collect();
+    let parts = unquoted
+        .split(['\n', ';', '&', '|'])
+        .filter_map(|part| part.split_whitespace().next());
+    let commands: Vec<&str> = parts
+        .filter(|word| !["for", "do", "done"].contains(word))
+        .collect();
+    assert!(
+        commands.len() <= 10 && commands.last() == Some(&"curl"),
+        "{commands:?}"
+    );
+    assert_eq!(
+        INSTALL.matches("<!-- install: ").count(),
+        4,
+        "a block that no test runs"
+    );
 }
 
 #[test]
@@ -33,11 +48,24 @@ fn the_manual_leads_to_a_signature_through_haproxy() {
 
     let output = machines.run(&script);
 
-    assert!(output.contains(&machines.public_key), "the import does not print the key: {output}");
+    assert!(
+        output.contains(&machines.public_key),
+        "the import does not print the key: {output}"
+    );
     for file in ["first.json", "second.json"] {
         machines.assert_signed(curl.split('\'').nth(1).unwrap(), file);
     }
     let objections = objections(&machines.site.read("doctor.json"));
-    assert!(objections.iter().all(|name| name.starts_with("warn") && !name.contains("files.")), "{objections:?}");
-    assert!(machines.site.read("refused").contains("consigner.yaml differs"));
+    assert!(
+        objections
+            .iter()
+            .all(|name| name.starts_with("warn") && !name.contains("files.")),
+        "{objections:?}"
+    );
+    assert!(
+        machines
+            .site
+            .read("refused")
+            .contains("consigner.yaml differs")
+    );
 }

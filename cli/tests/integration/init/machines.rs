@@ -7,19 +7,30 @@ use consigner_rules::Network;
 use consigner_testkit::need;
 use std::path::Path;
 
-const NAMESPACES: [&str; 6] = ["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"];
+const NAMESPACES: [&str; 6] = [
+    "--net",
+    "--mount",
+    "--pid",
+    "--fork",
+    "--kill-child",
+    "--mount-proc",
+];
 
 pub const INSTALL: &str = include_str!("../../../../docs/getting-started/install.md");
 
 /// The shell block that follows the comment `<!-- MARK -->`.
 pub fn block<'a>(page: &'a str, mark: &str) -> &'a str {
-    let (_, rest) = page.split_once(&format!("<!-- {mark} -->\n```sh\n")).expect(mark);
+    let (_, rest) = page
+        .split_once(&format!("<!-- {mark} -->\n```sh\n"))
+        .expect(mark);
     rest.split_once("```").unwrap().0
 }
 
 /// The commands from nothing to a signature.
 pub fn first_signature() -> String {
-    ["install: nodes", "install: cluster", "install: sign"].map(|mark| block(INSTALL, mark)).concat()
+    ["install: nodes", "install: cluster", "install: sign"]
+        .map(|mark| block(INSTALL, mark))
+        .concat()
 }
 
 /// The last of those commands.
@@ -39,7 +50,14 @@ impl Machines {
         for program in ["haproxy", "curl", "ip", "unshare", "nsenter", "setpriv"] {
             need::program(program);
         }
-        if !need::command("unshare").args(NAMESPACES).arg("true").output().unwrap().status.success() {
+        if !need::command("unshare")
+            .args(NAMESPACES)
+            .arg("true")
+            .output()
+            .unwrap()
+            .status
+            .success()
+        {
             need::missing("namespaces", "run the full suite as root");
         }
 
@@ -47,33 +65,55 @@ impl Machines {
         site.write("consigner_0.1.0_amd64.deb", "");
         site.write("password.txt", "a password for the test");
         let files = "--out validator_keys --password-file password.txt --mnemonic-out mnemonic";
-        site.ends(0, &format!("keys generate --count 1 --kdf pbkdf2 --network hoodi {files}"));
+        site.ends(
+            0,
+            &format!("keys generate --count 1 --kdf pbkdf2 --network hoodi {files}"),
+        );
 
         let keystore: serde_json::Value =
             serde_json::from_str(&site.shell("cat validator_keys/keystore*.json")).unwrap();
-        Self { public_key: format!("0x{}", keystore["pubkey"].as_str().unwrap()), site }
+        Self {
+            public_key: format!("0x{}", keystore["pubkey"].as_str().unwrap()),
+            site,
+        }
     }
 
-    /// Runs a script on the validator client's machine, and returns its output. All machines end with it.
+    /// Runs a script on the validator client's machine, and returns its output. All machines end
+    /// with it.
     pub fn run(&self, script: &str) -> String {
         self.site.write("script", script);
 
         let source = Path::new(env!("CARGO_MANIFEST_DIR"));
         let mut machines = need::command("timeout");
-        machines.args(["-s", "KILL", "600", "unshare"]).args(NAMESPACES);
+        machines
+            .args(["-s", "KILL", "600", "unshare"])
+            .args(NAMESPACES);
         machines.arg(source.join("tests/integration/init/machines.sh"));
         machines.arg(binary()).arg(source.join("../deploy/systemd"));
-        ended(0, machines.current_dir(self.site.path("")).envs(VARIABLES).env("PUBKEY", &self.public_key))
+        ended(
+            0,
+            machines
+                .current_dir(self.site.path(""))
+                .envs(VARIABLES)
+                .env("PUBKEY", &self.public_key),
+        )
     }
 
     /// Checks that a file holds the key's signature for this request.
     pub fn assert_signed(&self, request: &str, answer_file: &str) {
         let network = Network::by_name("hoodi").unwrap();
         let chain = Chain::new(network.clone(), network.genesis_validators_root().unwrap());
-        let duty = Duty { public_key: self.public_key.parse().unwrap(), body: request.to_owned().into() };
+        let duty = Duty {
+            public_key: self.public_key.parse().unwrap(),
+            body: request.to_owned().into(),
+        };
 
         let answer: serde_json::Value = serde_json::from_str(&self.site.read(answer_file)).unwrap();
-        let signature = answer["signature"].as_str().unwrap_or_else(|| panic!("{answer}")).parse().unwrap();
+        let signature = answer["signature"]
+            .as_str()
+            .unwrap_or_else(|| panic!("{answer}"))
+            .parse()
+            .unwrap();
         assert!(chain.verify(&duty, &signature).unwrap());
     }
 }

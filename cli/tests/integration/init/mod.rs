@@ -1,4 +1,5 @@
-//! `consigner init` and `cluster init`: the files, clusters that run on them, and the manual's first cluster.
+//! `consigner init` and `cluster init`: the files, clusters that run on them, and the manual's
+//! first cluster.
 
 mod access;
 mod credentials;

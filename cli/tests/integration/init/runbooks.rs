@@ -1,4 +1,5 @@
-//! The runbooks as they stand, one after another on one cluster behind HAProxy, while a client signs.
+//! The runbooks as they stand, one after another on one cluster behind HAProxy, while a client
+//! signs.
 
 use super::machines::{Machines, block, curl_for_a_signature, first_signature};
 use super::site::assert_says;
@@ -45,14 +46,18 @@ is_refused() {
 
 /// All commands of a runbook, in their order.
 fn commands(page: &str) -> String {
-    let marks = page.lines().filter_map(|line| line.strip_prefix("<!-- ")?.strip_suffix(" -->"));
+    let marks = page
+        .lines()
+        .filter_map(|line| line.strip_prefix("<!-- ")?.strip_suffix(" -->"));
     marks.map(|mark| block(page, mark)).collect()
 }
 
-/// Runs commands while a validator client signs with its own copy of its folder. A duty that it cannot get signed in three
-/// seconds is lost.
+/// Runs commands while a validator client signs with its own copy of its folder. A duty that it
+/// cannot get signed in three seconds is lost.
 fn while_a_client_signs(commands: &str) -> String {
-    let duty = curl_for_a_signature().replace("--retry 60", "--retry 3").replace("cluster/clients/validator", "client");
+    let duty = curl_for_a_signature()
+        .replace("--retry 60", "--retry 3")
+        .replace("cluster/clients/validator", "client");
     format!(
         "rm -rf client done
         cp -r cluster/clients/validator client
@@ -127,8 +132,17 @@ fn the_runbooks_lose_no_duty() {
     let output = machines.run(&script.concat());
 
     let duties = machines.site.read("duties");
-    assert!(duties.contains("signed") && !duties.contains("lost"), "{duties}{output}");
+    assert!(
+        duties.contains("signed") && !duties.contains("lost"),
+        "{duties}{output}"
+    );
     assert_says(&machines.site.read("explained"), &["Attestation: "]);
-    machines.assert_signed(&machines.site.read("exit-request.json"), "exit-signature.json");
-    machines.assert_signed(curl_for_a_signature().split('\'').nth(1).unwrap(), "restored.json");
+    machines.assert_signed(
+        &machines.site.read("exit-request.json"),
+        "exit-signature.json",
+    );
+    machines.assert_signed(
+        curl_for_a_signature().split('\'').nth(1).unwrap(),
+        "restored.json",
+    );
 }

@@ -37,7 +37,11 @@ pub struct Site {
 
 impl Site {
     pub fn new() -> Self {
-        Self { processes: BTreeMap::new(), dir: tempfile::tempdir().unwrap(), base_port: reserve_nodes(5) }
+        Self {
+            processes: BTreeMap::new(),
+            dir: tempfile::tempdir().unwrap(),
+            base_port: reserve_nodes(5),
+        }
     }
 
     pub fn path(&self, file: &str) -> PathBuf {
@@ -75,29 +79,50 @@ impl Site {
 
     #[track_caller]
     pub fn shell(&self, script: &str) -> String {
-        ended(0, need::command("bash").args(["-euc", script]).current_dir(&self.dir))
+        ended(
+            0,
+            need::command("bash")
+                .args(["-euc", script])
+                .current_dir(&self.dir),
+        )
     }
 
     pub fn spawn(&mut self, name: &str, command: &mut Command) {
         let log = File::create(self.path(&format!("{name}.log"))).unwrap();
-        let child = command.stdout(log.try_clone().unwrap()).stderr(log).spawn().map(Process).unwrap();
-        assert!(self.processes.insert(name.to_owned(), child).is_none(), "{name} runs twice");
+        let child = command
+            .stdout(log.try_clone().unwrap())
+            .stderr(log)
+            .spawn()
+            .map(Process)
+            .unwrap();
+        assert!(
+            self.processes.insert(name.to_owned(), child).is_none(),
+            "{name} runs twice"
+        );
     }
 
     pub fn start(&mut self, node: &str) {
-        self.spawn(node, &mut self.command(&format!("run --config cluster/{node}/consigner.yaml")));
+        self.spawn(
+            node,
+            &mut self.command(&format!("run --config cluster/{node}/consigner.yaml")),
+        );
     }
 
     /// Writes the directory of three nodes on mainnet, with these further flags.
     pub fn init_three(&self, flags: &str) {
         let hosts = [1, 2, 3].map(|place| self.host(place)).join(",");
-        self.ends(0, &format!("init --to cluster --network mainnet --host {hosts} {flags}"));
+        self.ends(
+            0,
+            &format!("init --to cluster --network mainnet --host {hosts} {flags}"),
+        );
     }
 
     /// Starts those nodes, and waits until they are a cluster.
     pub fn form_three(&mut self) {
         wait_for_room();
-        ["node1", "node2", "node3"].into_iter().for_each(|node| self.start(node));
+        ["node1", "node2", "node3"]
+            .into_iter()
+            .for_each(|node| self.start(node));
         self.ends(0, "cluster init --dir cluster --wait 2min");
         self.ends(0, "cluster status --dir cluster --wait 2min");
     }
@@ -110,17 +135,33 @@ impl Site {
 
     /// A caller with the certificate of this folder, and no open connection.
     pub fn client(&self, folder: &str, host: &str) -> ClusterClient {
-        let [ca, cert, key] = ["ca", "cert", "key"].map(|file| self.path(&format!("cluster/{folder}/{file}.pem")));
-        ClusterClient::new(vec![format!("https://{host}")], &ClientTls { cert, key, ca }, 1).unwrap()
+        let [ca, cert, key] =
+            ["ca", "cert", "key"].map(|file| self.path(&format!("cluster/{folder}/{file}.pem")));
+        ClusterClient::new(
+            vec![format!("https://{host}")],
+            &ClientTls { cert, key, ca },
+            1,
+        )
+        .unwrap()
     }
 
     pub async fn assert_signs(&self, client: &str, host: &str) {
         let client = self.client(&format!("clients/{client}"), host);
-        until("a key", async || public_keys(&client).await.is_ok_and(|keys| !keys.is_empty())).await;
+        until("a key", async || {
+            public_keys(&client)
+                .await
+                .is_ok_and(|keys| !keys.is_empty())
+        })
+        .await;
         let chain = mainnet();
-        let duty = Duty { public_key: public_keys(&client).await.unwrap()[0], body: chain.randao(1) };
+        let duty = Duty {
+            public_key: public_keys(&client).await.unwrap()[0],
+            body: chain.randao(1),
+        };
         let answer = patiently(&client, &duty).await;
-        let Signed::Signature(signature) = answer else { panic!("{answer:?}") };
+        let Signed::Signature(signature) = answer else {
+            panic!("{answer:?}")
+        };
         assert!(chain.verify(&duty, &signature).unwrap());
     }
 
@@ -132,9 +173,15 @@ impl Site {
     pub fn files(&self, dir: &str) -> BTreeMap<String, (u32, Vec<u8>)> {
         let file = |name: &str| {
             let mode = self.path(name).metadata().unwrap().permissions().mode() & 0o777;
-            (name.to_owned(), (mode, std::fs::read(self.path(name)).unwrap()))
+            (
+                name.to_owned(),
+                (mode, std::fs::read(self.path(name)).unwrap()),
+            )
         };
-        self.shell(&format!("find {dir} -type f")).lines().map(file).collect()
+        self.shell(&format!("find {dir} -type f"))
+            .lines()
+            .map(file)
+            .collect()
     }
 }
 
@@ -142,7 +189,12 @@ impl Site {
 pub fn ended(code: i32, command: &mut Command) -> String {
     let output = command.output().unwrap();
     let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-    assert_eq!(output.status.code(), Some(code), "{:?}: {said}", command.get_args());
+    assert_eq!(
+        output.status.code(),
+        Some(code),
+        "{:?}: {said}",
+        command.get_args()
+    );
     said
 }
 
@@ -155,10 +207,14 @@ pub fn assert_says(said: &str, parts: &[&str]) {
 
 /// The checks in `doctor --json` that warn or fail, but for those of the machine.
 pub fn objections(report: &str) -> Vec<String> {
-    let report: serde_json::Value = serde_json::from_str(report).unwrap_or_else(|_| panic!("{report}"));
-    let text = |finding: &serde_json::Value, field: &str| finding[field].as_str().unwrap().to_lowercase();
+    let report: serde_json::Value =
+        serde_json::from_str(report).unwrap_or_else(|_| panic!("{report}"));
+    let text =
+        |finding: &serde_json::Value, field: &str| finding[field].as_str().unwrap().to_lowercase();
     let findings = report["findings"].as_array().unwrap().iter();
-    let objected = findings.filter(|finding| matches!(text(finding, "status").as_str(), "warn" | "fail"));
-    let named = objected.map(|finding| format!("{} {}", text(finding, "status"), text(finding, "id")));
+    let objected =
+        findings.filter(|finding| matches!(text(finding, "status").as_str(), "warn" | "fail"));
+    let named =
+        objected.map(|finding| format!("{} {}", text(finding, "status"), text(finding, "id")));
     named.filter(|name| !name.contains(" host.")).collect()
 }

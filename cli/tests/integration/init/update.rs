@@ -17,7 +17,10 @@ fn initialised() -> Site {
 fn shared_settings_and_files_reach_present_future_and_restored_nodes() {
     let site = initialised();
     let plain = site.read("cluster/node1/consigner.yaml");
-    site.write("cluster/shared.yaml", "limits: {identity: {burst: 77777}}\n");
+    site.write(
+        "cluster/shared.yaml",
+        "limits: {identity: {burst: 77777}}\n",
+    );
     std::fs::create_dir(site.path("cluster/shared")).unwrap();
     site.write("cluster/shared/db.password", "secret");
 
@@ -26,16 +29,26 @@ fn shared_settings_and_files_reach_present_future_and_restored_nodes() {
     site.ends(0, "init restore --dir cluster --to restored");
 
     for folder in ["cluster/node1", "cluster/node4", "restored/node4"] {
-        assert_says(&site.read(&format!("{folder}/consigner.yaml")), &["77777", "5000"]);
+        assert_says(
+            &site.read(&format!("{folder}/consigner.yaml")),
+            &["77777", "5000"],
+        );
         assert_eq!(site.read(&format!("{folder}/shared/db.password")), "secret");
 
         let check = format!("config check --config {folder}/consigner.yaml");
-        let output = site.command(&check).env("CONSIGNER_NODE_DATA_DIR", site.path("data")).output().unwrap();
+        let output = site
+            .command(&check)
+            .env("CONSIGNER_NODE_DATA_DIR", site.path("data"))
+            .output()
+            .unwrap();
         assert!(output.status.success(), "{output:?}");
     }
 
     std::fs::remove_file(site.path("cluster/shared.yaml")).unwrap();
-    assert_says(&site.ends(2, UPDATE), &["the nodes would lose its settings"]);
+    assert_says(
+        &site.ends(2, UPDATE),
+        &["the nodes would lose its settings"],
+    );
 
     site.write("cluster/shared.yaml", "");
     site.ends(0, UPDATE);
@@ -52,8 +65,14 @@ fn a_wrong_setting_is_named_and_changes_nothing() {
         ("raft: {heartbeat: 10s}", "raft.heartbeat"),
         ("node: {id: 1}", "node.id: `consigner init` chooses it"),
         ("api: {clients: [teku]}", "lacks the client validator"),
-        ("api: {host-allowlist: [a, c, localhost]}", "lacks the host b"),
-        ("api: {host-allowlist: [a, b, c]}", "lacks the host localhost"),
+        (
+            "api: {host-allowlist: [a, c, localhost]}",
+            "lacks the host b",
+        ),
+        (
+            "api: {host-allowlist: [a, b, c]}",
+            "lacks the host localhost",
+        ),
         ("[1]", "a mapping"),
         ("a: [", "shared.yaml:"),
     ] {
@@ -68,11 +87,19 @@ fn nodes_have_a_keyholder_until_its_address_is_taken_away() {
     let site = initialised();
     let keyholder = || {
         let settings = config::gather(&site.path("cluster/node1/consigner.yaml"), [], &[]);
-        config::resolve(&settings).unwrap().config.keys.keyholder.map(|keyholder| keyholder.address)
+        config::resolve(&settings)
+            .unwrap()
+            .config
+            .keys
+            .keyholder
+            .map(|keyholder| keyholder.address)
     };
     assert_eq!(keyholder(), Some(KeyholderAddress::Child));
 
-    site.write("cluster/shared.yaml", "keys: {keyholder: {address: null}}\n");
+    site.write(
+        "cluster/shared.yaml",
+        "keys: {keyholder: {address: null}}\n",
+    );
     site.ends(0, UPDATE);
 
     assert_eq!(keyholder(), None);
@@ -81,7 +108,10 @@ fn nodes_have_a_keyholder_until_its_address_is_taken_away() {
 #[test]
 fn a_heading_without_lines_deletes_nothing() {
     let site = initialised();
-    site.write("cluster/shared.yaml", "api:\n  ip-allowlist:\n  tls:\n  # crl: []\nlimits:\nkeys:\n  keyholder:\n");
+    site.write(
+        "cluster/shared.yaml",
+        "api:\n  ip-allowlist:\n  tls:\n  # crl: []\nlimits:\nkeys:\n  keyholder:\n",
+    );
 
     site.ends(0, UPDATE);
 
@@ -93,38 +123,62 @@ fn a_heading_without_lines_deletes_nothing() {
 #[test]
 fn a_master_key_is_not_overwritten_and_a_replaced_one_may_be_destroyed() {
     let site = initialised();
-    site.write("cluster/shared.yaml", "keys: {sealer: {local: {key-file: shared/master.key}}}\n");
+    site.write(
+        "cluster/shared.yaml",
+        "keys: {sealer: {local: {key-file: shared/master.key}}}\n",
+    );
     std::fs::create_dir(site.path("cluster/shared")).unwrap();
     site.write("cluster/shared/master.key", "in use");
     site.ends(0, UPDATE);
 
     site.write("cluster/shared/master.key", "another");
-    assert_says(&site.ends(2, UPDATE), &["shared/master.key is a master key"]);
+    assert_says(
+        &site.ends(2, UPDATE),
+        &["shared/master.key is a master key"],
+    );
     assert_eq!(site.read("cluster/node1/shared/master.key"), "in use");
 
     site.write("cluster/shared/master.key", "in use");
     std::fs::remove_file(site.path("cluster/sealing.key")).unwrap();
     site.ends(0, "init node --dir cluster d");
-    assert_says(&site.ends(2, "init restore --dir cluster --to cluster/inner"), &["name a directory beside it"]);
+    assert_says(
+        &site.ends(2, "init restore --dir cluster --to cluster/inner"),
+        &["name a directory beside it"],
+    );
     site.ends(0, "init restore --dir cluster --to cluster/../restored");
     assert!(!site.path("restored/node1/credentials.conf").exists());
 }
 
 #[test]
 fn a_retired_name_comes_back_in_no_file_and_no_printed_step() {
-    for (flags, file) in [("", "admin/policy.yaml"), ("--no-policy", "node2/consigner.yaml")] {
+    for (flags, file) in [
+        ("", "admin/policy.yaml"),
+        ("--no-policy", "node2/consigner.yaml"),
+    ] {
         let site = Site::new();
         site.ends(0, &format!("init --to cluster --network hoodi --host a --client leaked,good --admin first {flags}"));
-        assert_says(&site.ends(2, &format!("{UPDATE} --retire first")), &["would leave no administrator"]);
+        assert_says(
+            &site.ends(2, &format!("{UPDATE} --retire first")),
+            &["would leave no administrator"],
+        );
         site.ends(0, "init admin --dir cluster second");
 
         site.ends(0, &format!("{UPDATE} --retire leaked,first"));
 
-        assert_says(&site.ends(0, "init node --dir cluster b"), &["--profile cluster/admins/second/profile.yaml"]);
+        assert_says(
+            &site.ends(0, "init node --dir cluster b"),
+            &["--profile cluster/admins/second/profile.yaml"],
+        );
         let text = site.read(&format!("cluster/{file}"));
         assert_says(&text, &["good", "second"]);
-        assert!(!text.contains("leaked") && !text.contains("\"first\""), "{text}");
-        assert_says(&site.ends(2, "init client --dir cluster leaked"), &["is taken"]);
+        assert!(
+            !text.contains("leaked") && !text.contains("\"first\""),
+            "{text}"
+        );
+        assert_says(
+            &site.ends(2, "init client --dir cluster leaked"),
+            &["is taken"],
+        );
         assert_says(&site.ends(0, "init renew --dir cluster"), &["7 of 7"]);
     }
 }
@@ -140,7 +194,10 @@ fn an_edited_file_stays_until_it_is_deleted() {
         assert_says(&site.ends(3, UPDATE), &["node2/consigner.yaml was edited"]);
         assert_eq!(site.read("cluster/node2/consigner.yaml"), edited);
     }
-    assert_says(&site.ends(0, "init restore --dir cluster --to restored"), &["node2/consigner.yaml was edited"]);
+    assert_says(
+        &site.ends(0, "init restore --dir cluster --to restored"),
+        &["node2/consigner.yaml was edited"],
+    );
 
     std::fs::remove_file(site.path("cluster/node2/consigner.yaml")).unwrap();
     site.ends(0, UPDATE);
@@ -151,19 +208,35 @@ fn an_edited_file_stays_until_it_is_deleted() {
 fn a_removed_node_leaves_every_file_and_frees_its_host_but_not_its_id() {
     let site = initialised();
     site.ends(0, "init admin --dir cluster second");
-    assert_says(&site.ends(2, &format!("{UPDATE} --remove 4")), &["no node has had this id"]);
-    assert_says(&site.ends(2, &format!("{UPDATE} --remove 1,2,3")), &["would leave no node"]);
+    assert_says(
+        &site.ends(2, &format!("{UPDATE} --remove 4")),
+        &["no node has had this id"],
+    );
+    assert_says(
+        &site.ends(2, &format!("{UPDATE} --remove 1,2,3")),
+        &["would leave no node"],
+    );
 
     for _repeated in 0..2 {
-        assert_says(&site.ends(0, &format!("{UPDATE} --remove 3")), &["cluster remove", "--id 3"]);
+        assert_says(
+            &site.ends(0, &format!("{UPDATE} --remove 3")),
+            &["cluster remove", "--id 3"],
+        );
     }
 
-    for file in ["haproxy/haproxy.cfg", "admin/profile.yaml", "admins/second/profile.yaml"] {
+    for file in [
+        "haproxy/haproxy.cfg",
+        "admin/profile.yaml",
+        "admins/second/profile.yaml",
+    ] {
         let text = site.read(&format!("cluster/{file}"));
         assert!(text.contains("node2") && !text.contains("node3"), "{text}");
     }
     assert_says(&site.ends(0, "init renew --dir cluster"), &["8 of 8"]);
-    assert_says(&site.ends(0, "init node --dir cluster c"), &["cluster add --id 4"]);
+    assert_says(
+        &site.ends(0, "init node --dir cluster c"),
+        &["cluster add --id 4"],
+    );
 }
 
 #[test]
@@ -177,16 +250,23 @@ fn a_restored_directory_keeps_the_credentials_and_nothing_of_the_old_cluster() {
     site.ends(0, "init restore --dir cluster --to restored");
 
     assert!(site.files("cluster") == before);
-    assert_eq!(site.shell(&format!("grep -rl {} restored || true", plan["cluster_id"])), "");
-    let differences =
-        site.shell("LC_ALL=C diff -rq cluster restored | grep -v consigner.yaml | cut -d' ' -f2- || true");
+    assert_eq!(
+        site.shell(&format!("grep -rl {} restored || true", plan["cluster_id"])),
+        ""
+    );
+    let differences = site.shell(
+        "LC_ALL=C diff -rq cluster restored | grep -v consigner.yaml | cut -d' ' -f2- || true",
+    );
     let expected = "cluster/haproxy/haproxy.cfg and restored/haproxy/haproxy.cfg differ
 in cluster/node1: data
 in cluster/node2: join-token
 cluster/plan.json and restored/plan.json differ
 ";
     assert_eq!(differences, expected);
-    assert_says(&site.ends(2, "init restore --dir cluster --to restored"), &["nothing is overwritten"]);
+    assert_says(
+        &site.ends(2, "init restore --dir cluster --to restored"),
+        &["nothing is overwritten"],
+    );
 }
 
 #[test]
@@ -194,45 +274,89 @@ fn each_new_master_key_has_a_file_of_its_own_and_a_restore_has_all_older_ones() 
     let site = initialised();
     let new_key = format!("{UPDATE} --new-master-key");
     assert_says(&site.ends(0, &new_key), &["keys rewrap"]);
-    assert_says(&site.ends(2, &new_key), &["the change to shared/master-2.key is not finished"]);
+    assert_says(
+        &site.ends(2, &new_key),
+        &["the change to shared/master-2.key is not finished"],
+    );
     assert!(site.path("cluster/not-restarted").exists());
 
     // As --drop-old-master-keys leaves it, which needs a running cluster.
-    let mut plan: serde_json::Value = serde_json::from_str(&site.read("cluster/plan.json")).unwrap();
+    let mut plan: serde_json::Value =
+        serde_json::from_str(&site.read("cluster/plan.json")).unwrap();
     plan["master_keys"] = serde_json::json!(["shared/master-2.key"]);
     site.write("cluster/plan.json", &plan.to_string());
-    (1..=3).for_each(|id| std::fs::remove_file(site.path(&format!("cluster/node{id}/consigner.yaml"))).unwrap());
+    (1..=3).for_each(|id| {
+        std::fs::remove_file(site.path(&format!("cluster/node{id}/consigner.yaml"))).unwrap()
+    });
 
     site.ends(0, &new_key);
-    assert_eq!(site.read("cluster/node3/shared/master-3.key"), site.read("cluster/shared/master-3.key"));
-    assert_ne!(site.read("cluster/shared/master-2.key"), site.read("cluster/shared/master-3.key"));
-    assert!(!site.read("cluster/node3/consigner.yaml").contains("sealing.key"));
+    assert_eq!(
+        site.read("cluster/node3/shared/master-3.key"),
+        site.read("cluster/shared/master-3.key")
+    );
+    assert_ne!(
+        site.read("cluster/shared/master-2.key"),
+        site.read("cluster/shared/master-3.key")
+    );
+    assert!(
+        !site
+            .read("cluster/node3/consigner.yaml")
+            .contains("sealing.key")
+    );
 
     site.ends(0, "init restore --dir cluster --to restored");
     let files = r#"key-file: shared/master-3.key, previous-key-files: ["shared/master-2.key", "sealing.key"]"#;
     assert_says(&site.read("restored/node3/consigner.yaml"), &[files]);
-    assert_eq!(site.read("restored/node3/sealing.key"), site.read("cluster/sealing.key"));
+    assert_eq!(
+        site.read("restored/node3/sealing.key"),
+        site.read("cluster/sealing.key")
+    );
 
     std::fs::remove_file(site.path("cluster/shared/master-3.key")).unwrap();
-    for command in [UPDATE, "init node --dir cluster d", "init restore --dir cluster --to again"] {
-        assert_says(&site.ends(2, command), &["cluster/shared/master-3.key is missing"]);
+    for command in [
+        UPDATE,
+        "init node --dir cluster d",
+        "init restore --dir cluster --to again",
+    ] {
+        assert_says(
+            &site.ends(2, command),
+            &["cluster/shared/master-3.key is missing"],
+        );
     }
 
-    site.write("cluster/shared.yaml", "keys: {sealer: {local: {key-file: shared/own.key}}}\n");
-    assert_says(&site.ends(2, &format!("{UPDATE} --new-master-key")), &["change keys.sealer in shared.yaml"]);
+    site.write(
+        "cluster/shared.yaml",
+        "keys: {sealer: {local: {key-file: shared/own.key}}}\n",
+    );
+    assert_says(
+        &site.ends(2, &format!("{UPDATE} --new-master-key")),
+        &["change keys.sealer in shared.yaml"],
+    );
 }
 
 #[test]
 fn an_administrator_with_a_limited_role_never_takes_the_operators_place() {
     let site = initialised();
-    assert_says(&site.ends(0, "init admin --dir cluster nightly --role backup"), &["--grant nightly=backup"]);
-    assert_says(&site.ends(2, &format!("{UPDATE} --retire admin")), &["would leave no administrator"]);
+    assert_says(
+        &site.ends(0, "init admin --dir cluster nightly --role backup"),
+        &["--grant nightly=backup"],
+    );
+    assert_says(
+        &site.ends(2, &format!("{UPDATE} --retire admin")),
+        &["would leave no administrator"],
+    );
 
     site.ends(0, "init admin --dir cluster second");
     site.ends(0, &format!("{UPDATE} --retire admin"));
 
-    assert_says(&site.read("cluster/hand-out.sh"), &["--profile admins/second/profile.yaml"]);
-    assert_says(&site.read("cluster/admin/policy.yaml"), &["roles: [backup]"]);
+    assert_says(
+        &site.read("cluster/hand-out.sh"),
+        &["--profile admins/second/profile.yaml"],
+    );
+    assert_says(
+        &site.read("cluster/admin/policy.yaml"),
+        &["roles: [backup]"],
+    );
 }
 
 #[test]
@@ -245,15 +369,24 @@ fn a_comment_does_not_hand_access_to_the_policy() {
     assert_says(&site.ends(2, &retire), &["would leave api.clients empty"]);
 
     site.write("cluster/shared.yaml", "api: {clients: [\"@policy\"]}\n");
-    assert_says(&site.ends(0, &retire), &["make sure that the cluster has a policy"]);
+    assert_says(
+        &site.ends(0, &retire),
+        &["make sure that the cluster has a policy"],
+    );
 }
 
 #[test]
 fn commands_that_cannot_use_the_directory_say_what_they_need() {
     let site = initialised();
 
-    assert_says(&site.ends(2, "connect --dir cluster"), &["cluster/clients/NAME"]);
-    assert_says(&site.ends(2, "audit show --dir cluster"), &["--config /etc/consigner/consigner.yaml"]);
+    assert_says(
+        &site.ends(2, "connect --dir cluster"),
+        &["cluster/clients/NAME"],
+    );
+    assert_says(
+        &site.ends(2, "audit show --dir cluster"),
+        &["--config /etc/consigner/consigner.yaml"],
+    );
 }
 
 #[test]
@@ -261,7 +394,10 @@ fn commands_that_cannot_use_the_directory_say_what_they_need() {
 fn a_directory_of_the_last_release_takes_every_command() {
     need::program("xz");
     let site = Site::new();
-    site.shell(&format!("tar -xJf '{}/tests/released/babbffb0.init.tar.xz'", env!("CARGO_MANIFEST_DIR")));
+    site.shell(&format!(
+        "tar -xJf '{}/tests/released/babbffb0.init.tar.xz'",
+        env!("CARGO_MANIFEST_DIR")
+    ));
     let config = site.read("cluster/node1/consigner.yaml");
     let master_key = site.read("cluster/sealing.key");
 
@@ -269,7 +405,10 @@ fn a_directory_of_the_last_release_takes_every_command() {
     assert_eq!(site.read("cluster/node1/consigner.yaml"), config);
 
     // That release wrote other lines for a host with a name.
-    assert_says(&site.ends(3, UPDATE), &["haproxy.cfg was edited or written by another version"]);
+    assert_says(
+        &site.ends(3, UPDATE),
+        &["haproxy.cfg was edited or written by another version"],
+    );
     std::fs::remove_file(site.path("cluster/haproxy/haproxy.cfg")).unwrap();
     site.ends(0, UPDATE);
 
@@ -278,6 +417,9 @@ fn a_directory_of_the_last_release_takes_every_command() {
     site.ends(0, &format!("{UPDATE} --new-master-key"));
     site.ends(0, "init restore --dir cluster --to restored");
 
-    assert_says(&site.read("restored/node4/consigner.yaml"), &[r#"clients: ["validator", "teku"]"#, "master-2.key"]);
+    assert_says(
+        &site.read("restored/node4/consigner.yaml"),
+        &[r#"clients: ["validator", "teku"]"#, "master-2.key"],
+    );
     assert_eq!(site.read("restored/node4/sealing.key"), master_key);
 }

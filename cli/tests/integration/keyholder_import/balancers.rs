@@ -14,7 +14,9 @@ pub async fn by_connection(addresses: Vec<String>) -> String {
         for address in addresses.iter().cycle() {
             let (mut stream, _) = listener.accept().await.unwrap();
             let mut node = TcpStream::connect(address).await.unwrap();
-            tokio::spawn(async move { tokio::io::copy_bidirectional(&mut stream, &mut node).await });
+            tokio::spawn(
+                async move { tokio::io::copy_bidirectional(&mut stream, &mut node).await },
+            );
         }
     });
     url
@@ -34,11 +36,17 @@ impl ByRequest {
     pub async fn to(nodes: Vec<ClusterClient>, hides_keyholder: bool) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let balancer = Self { url, hides_keyholder, ..Self::default() };
+        let balancer = Self {
+            url,
+            hides_keyholder,
+            ..Self::default()
+        };
         let serving = balancer.clone();
         tokio::spawn(async move {
             for node in nodes.iter().cycle() {
-                serving.forward(listener.accept().await.unwrap().0, node).await;
+                serving
+                    .forward(listener.accept().await.unwrap().0, node)
+                    .await;
             }
         });
         balancer
@@ -48,20 +56,43 @@ impl ByRequest {
         let mut stream = BufReader::new(stream);
         let mut head = String::new();
         while !head.ends_with("\r\n\r\n") {
-            stream.read_line(&mut head).await.ok().filter(|read| *read > 0)?;
+            stream
+                .read_line(&mut head)
+                .await
+                .ok()
+                .filter(|read| *read > 0)?;
         }
         let (method, rest) = head.split_once(' ')?;
         let (path, _) = rest.split_once(' ')?;
-        let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+        let length = head
+            .lines()
+            .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
         let mut body = vec![0; length.unwrap_or_default()];
         stream.read_exact(&mut body).await.ok()?;
         if method == "POST" {
-            self.posted.lock().unwrap().push(String::from_utf8(body.clone()).unwrap());
+            self.posted
+                .lock()
+                .unwrap()
+                .push(String::from_utf8(body.clone()).unwrap());
         }
-        let path = if self.hides_keyholder { path.replace("keyholder", "unknown") } else { path.to_owned() };
-        let answer = node.call(method.parse().ok()?, &path, &[], body.into(), START).await.ok()?.response;
+        let path = if self.hides_keyholder {
+            path.replace("keyholder", "unknown")
+        } else {
+            path.to_owned()
+        };
+        let answer = node
+            .call(method.parse().ok()?, &path, &[], body.into(), START)
+            .await
+            .ok()?
+            .response;
         let length = answer.body.len();
-        let head = format!("HTTP/1.1 {}\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n", answer.status);
-        stream.write_all(&[head.as_bytes(), &answer.body].concat()).await.ok()
+        let head = format!(
+            "HTTP/1.1 {}\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n",
+            answer.status
+        );
+        stream
+            .write_all(&[head.as_bytes(), &answer.body].concat())
+            .await
+            .ok()
     }
 }

@@ -1,4 +1,5 @@
-//! What operators send to keyholders, and whom they verify first: imports, `keyholder unlock`, and `doctor`.
+//! What operators send to keyholders, and whom they verify first: imports, `keyholder unlock`, and
+//! `doctor`.
 
 mod balancers;
 mod site;
@@ -23,25 +24,40 @@ fn secrets(indexes: Range<u64>) -> Vec<SecretKey> {
 
 /// One field of each item of an answer's list.
 fn column(report: &Value, field: &str) -> Value {
-    report["data"].as_array().unwrap().iter().map(|line| line[field].clone()).collect()
+    report["data"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|line| line[field].clone())
+        .collect()
 }
 
 /// The statuses of `keys.keyholder`, and its reasons.
 fn doctor(site: &Site, urls: &[String], flags: &[&str]) -> (Vec<String>, String) {
     let (_, report, said) = site.run(urls, &[&["doctor", "--json"], flags].concat());
-    let findings = report["findings"].as_array().unwrap_or_else(|| panic!("{said}"));
-    let ours = findings.iter().filter(|finding| finding["id"] == "keys.keyholder");
+    let findings = report["findings"]
+        .as_array()
+        .unwrap_or_else(|| panic!("{said}"));
+    let ours = findings
+        .iter()
+        .filter(|finding| finding["id"] == "keys.keyholder");
     let text = |finding: &Value, field| finding[field].as_str().unwrap().to_owned();
-    ours.map(|finding| (text(finding, "status"), text(finding, "reason"))).unzip()
+    ours.map(|finding| (text(finding, "status"), text(finding, "reason")))
+        .unzip()
 }
 
 async fn assert_signs(site: &Site, node: u16, secret: &SecretKey) {
     let chain = mainnet();
     // Unlike an attestation, it does not wait for the floor of a new key.
-    let duty =
-        Duty { public_key: secret.public_key(), body: chain.randao(chain.first_slot(chain.newest_fork_epoch())) };
+    let duty = Duty {
+        public_key: secret.public_key(),
+        body: chain.randao(chain.first_slot(chain.newest_fork_epoch())),
+    };
     let signed = patiently(&site.client(node), &duty).await;
-    assert!(matches!(&signed, Signed::Signature(signature) if chain.verify(&duty, signature).unwrap()), "{signed:?}");
+    assert!(
+        matches!(&signed, Signed::Signature(signature) if chain.verify(&duty, signature).unwrap()),
+        "{signed:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -55,20 +71,51 @@ async fn enclaves_are_unlocked_and_take_secrets_that_no_node_sees() {
     let named = ["--pcr0", &pcr0, "--root-ca", &root];
     let balancer = [balancers::by_connection([1, 2, 3].map(|id| site.address(id, 0)).into()).await];
     let unlock = |site: &Site, file: &str| {
-        site.run(&balancer, &[&["keyholder", "unlock", "--json", "--key-file", &site.path(file)], &named[..]].concat())
+        site.run(
+            &balancer,
+            &[
+                &[
+                    "keyholder",
+                    "unlock",
+                    "--json",
+                    "--key-file",
+                    &site.path(file),
+                ],
+                &named[..],
+            ]
+            .concat(),
+        )
     };
     let import = |site: &Site, urls: &[String], indexes: Range<u64>| {
         let files = site.key_files(&format!("keys{}", indexes.start), &secrets(indexes.clone()));
-        let (code, report, said) =
-            site.run(urls, &[&["keys", "import", "--json", "--web3signer-config", &files], &named[..]].concat());
-        assert_eq!((code, &report["encryption"]), (0, &json!("attested")), "{said}");
+        let (code, report, said) = site.run(
+            urls,
+            &[
+                &["keys", "import", "--json", "--web3signer-config", &files],
+                &named[..],
+            ]
+            .concat(),
+        );
+        assert_eq!(
+            (code, &report["encryption"]),
+            (0, &json!("attested")),
+            "{said}"
+        );
         assert_eq!(report["imported"], indexes.count(), "{said}");
     };
 
     let (code, report, said) = unlock(&site, "other.key");
-    assert_eq!((code, column(&report, "own_master_key")), (1, json!([null, false, false])), "{said}");
+    assert_eq!(
+        (code, column(&report, "own_master_key")),
+        (1, json!([null, false, false])),
+        "{said}"
+    );
     let (code, report, said) = unlock(&site, "sealing.key");
-    assert_eq!((code, column(&report, "status")), (0, json!(["skipped", "unlocked", "unlocked"])), "{said}");
+    assert_eq!(
+        (code, column(&report, "status")),
+        (0, json!(["skipped", "unlocked", "unlocked"])),
+        "{said}"
+    );
     assert_eq!(column(&report, "own_master_key"), json!([null, true, true]));
     site.audit_with(2, "keyholder_unlock");
 
@@ -77,8 +124,14 @@ async fn enclaves_are_unlocked_and_take_secrets_that_no_node_sees() {
     import(&site, std::slice::from_ref(&seen.url), 0..3);
     let posted = seen.posted.lock().unwrap().concat();
     for secret in secrets(0..3) {
-        assert!(posted.contains(&secret.public_key().to_string()), "{posted}");
-        assert!(!posted.contains(secret.expose_hex().trim_start_matches("0x")), "{posted}");
+        assert!(
+            posted.contains(&secret.public_key().to_string()),
+            "{posted}"
+        );
+        assert!(
+            !posted.contains(secret.expose_hex().trim_start_matches("0x")),
+            "{posted}"
+        );
     }
     import(&site, &balancer, 3..5);
     for node in 1..=3 {
@@ -87,20 +140,39 @@ async fn enclaves_are_unlocked_and_take_secrets_that_no_node_sees() {
     let all = [1, 2, 3].map(|id| site.url(id));
     let (statuses, reasons) = doctor(&site, &all, &named);
     assert_eq!(statuses, ["FAIL", "PASS", "PASS"], "{reasons}");
-    assert!(reasons.contains(&format!("PCR0 {pcr0}")) && reasons.contains("holds 5 keys"), "{reasons}");
-    assert_eq!(doctor(&site, &all, &["--root-ca", &root]).0, ["FAIL", "WARN", "WARN"]);
+    assert!(
+        reasons.contains(&format!("PCR0 {pcr0}")) && reasons.contains("holds 5 keys"),
+        "{reasons}"
+    );
+    assert_eq!(
+        doctor(&site, &all, &["--root-ca", &root]).0,
+        ["FAIL", "WARN", "WARN"]
+    );
 
     site.stop_keyholder(2).await;
     assert_eq!(doctor(&site, &all, &[]).0, ["SKIP", "FAIL", "WARN"]);
     let (_, _, said) = site.run(&all, &["cluster", "status"]);
     assert!(said.contains("no keyholder: "), "{said}");
-    let page = site.client(1).call(http::Method::GET, path::STATUS_PAGE, &[], bytes::Bytes::new(), START).await;
+    let page = site
+        .client(1)
+        .call(
+            http::Method::GET,
+            path::STATUS_PAGE,
+            &[],
+            bytes::Bytes::new(),
+            START,
+        )
+        .await;
     assert!(String::from_utf8_lossy(&page.unwrap().response.body).contains("no keyholder: "));
     import(&site, &all, 5..6);
 
     site.start_keyholder(2, Some(IMAGE)).await;
     let (_, report, said) = unlock(&site, "sealing.key");
-    assert_eq!(column(&report, "keys_open"), json!([null, true, true]), "{said}");
+    assert_eq!(
+        column(&report, "keys_open"),
+        json!([null, true, true]),
+        "{said}"
+    );
     assert_eq!(column(&report, "keys"), json!([null, 6, 6]), "{said}");
     assert_signs(&site, 2, &interop_secret(5)).await;
 }
@@ -111,7 +183,12 @@ async fn nothing_is_sent_to_a_node_that_is_not_attested_as_expected() {
     // The node itself expects nothing of its keyholder, like one that was taken over.
     let mut site = Site::start(&[APART]);
     site.initialise().await;
-    let [pcr0, pcr8, other, root] = [hex::encode(IMAGE), hex::encode(SIGNER), "bb".repeat(48), site.path("root.pem")];
+    let [pcr0, pcr8, other, root] = [
+        hex::encode(IMAGE),
+        hex::encode(SIGNER),
+        "bb".repeat(48),
+        site.path("root.pem"),
+    ];
     let named = ["--pcr0", &pcr0, "--root-ca", &root];
     let seen = ByRequest::to(vec![site.client(1)], false).await;
     let earlier = ByRequest::to(vec![site.client(1)], true).await;
@@ -119,32 +196,62 @@ async fn nothing_is_sent_to_a_node_that_is_not_attested_as_expected() {
     let chain = mainnet().network().genesis_validators_root().unwrap();
     let history = site.write("history.json", &Interchange::new(chain).to_json());
     let key_file = site.path("sealing.key");
-    let import = ["keys", "import", "--web3signer-config", &files, "--slashing-protection", &history];
+    let import = [
+        "keys",
+        "import",
+        "--web3signer-config",
+        &files,
+        "--slashing-protection",
+        &history,
+    ];
     let unlock = ["keyholder", "unlock", "--key-file", &key_file];
     let refused = |site: &Site, through: &ByRequest, flags: &[&str], why: &str| {
         for command in [&import[..], &unlock] {
-            let (code, _, said) = site.run(std::slice::from_ref(&through.url), &[command, flags].concat());
-            assert!(code == 1 && said.contains(why), "{command:?} {flags:?}: {code}: {said}");
+            let (code, _, said) = site.run(
+                std::slice::from_ref(&through.url),
+                &[command, flags].concat(),
+            );
+            assert!(
+                code == 1 && said.contains(why),
+                "{command:?} {flags:?}: {code}: {said}"
+            );
         }
         assert_eq!(*through.posted.lock().unwrap(), Vec::<String>::new());
     };
     let fails = |site: &Site, flags: &[&str], why: &str| {
         refused(site, &seen, flags, why);
         let (statuses, reasons) = doctor(site, &[site.url(1)], flags);
-        assert!(statuses == ["FAIL"] && reasons.contains(why), "{statuses:?}: {reasons}");
+        assert!(
+            statuses == ["FAIL"] && reasons.contains(why),
+            "{statuses:?}: {reasons}"
+        );
     };
 
     let device = site.start_keyholder(1, Some(IMAGE)).await.unwrap();
-    fails(&site, &["--pcr0", &other, "--root-ca", &root], &format!("PCR0 is {pcr0}"));
-    fails(&site, &["--pcr0", &pcr0, "--pcr8", &other, "--root-ca", &root], &format!("PCR8 is {pcr8}"));
+    fails(
+        &site,
+        &["--pcr0", &other, "--root-ca", &root],
+        &format!("PCR0 is {pcr0}"),
+    );
+    fails(
+        &site,
+        &["--pcr0", &pcr0, "--pcr8", &other, "--root-ca", &root],
+        &format!("PCR8 is {pcr8}"),
+    );
     fails(&site, &["--pcr0", &pcr0], "trusted root CA");
     refused(
         &site,
         &seen,
         &[],
-        &format!("PCR0 {pcr0}, PCR3 {}, PCR8 {pcr8}, and no measurement is named", "03".repeat(48)),
+        &format!(
+            "PCR0 {pcr0}, PCR3 {}, PCR8 {pcr8}, and no measurement is named",
+            "03".repeat(48)
+        ),
     );
-    let (code, _, said) = site.run(&[site.url(1)], &[&unlock[..], &["--pcr8", &pcr8, "--root-ca", &root]].concat());
+    let (code, _, said) = site.run(
+        &[site.url(1)],
+        &[&unlock[..], &["--pcr8", &pcr8, "--root-ca", &root]].concat(),
+    );
     assert!(code == 2 && said.contains("PCR8 alone"), "{code}: {said}");
     refused(&site, &earlier, &named, "has no keyholder");
     device.set_clock_offset_ms(-3_600_000);
@@ -156,19 +263,48 @@ async fn nothing_is_sent_to_a_node_that_is_not_attested_as_expected() {
     fails(&site, &named, "no attestation document");
 
     let access = "ca: certs/ca.pem\ncert: certs/admin.pem\nkey: certs/admin-key.pem";
-    let plain = site.write("plain.yaml", &format!("endpoint: {}\n{access}\n", site.url(1)));
-    let strict = site.write("strict.yaml", &format!("endpoint: {}\n{access}\npcr0: [{other}, {pcr0}]\n", site.url(1)));
+    let plain = site.write(
+        "plain.yaml",
+        &format!("endpoint: {}\n{access}\n", site.url(1)),
+    );
+    let strict = site.write(
+        "strict.yaml",
+        &format!(
+            "endpoint: {}\n{access}\npcr0: [{other}, {pcr0}]\n",
+            site.url(1)
+        ),
+    );
     for (profile, variable) in [(&plain, pcr0.as_str()), (&strict, "")] {
-        let ended =
-            consigner().args(import).args(["--profile", profile]).env("CONSIGNER_PCR0", variable).output().unwrap();
-        assert!(String::from_utf8_lossy(&ended.stderr).contains("no attestation document"), "{ended:?}");
+        let ended = consigner()
+            .args(import)
+            .args(["--profile", profile])
+            .env("CONSIGNER_PCR0", variable)
+            .output()
+            .unwrap();
+        assert!(
+            String::from_utf8_lossy(&ended.stderr).contains("no attestation document"),
+            "{ended:?}"
+        );
     }
     let password = site.write("password", "a long enough password");
     let [out, mnemonic] = [site.path("new"), site.path("mnemonic")];
-    let generate = ["keys", "generate", "--count", "1", "--network", "mainnet", "--import", "--out", &out];
+    let generate = [
+        "keys",
+        "generate",
+        "--count",
+        "1",
+        "--network",
+        "mainnet",
+        "--import",
+        "--out",
+        &out,
+    ];
     let more = ["--password-file", &password, "--mnemonic-out", &mnemonic];
     let (code, _, said) = site.run(&[site.url(1)], &[&generate[..], &more, &named].concat());
-    assert!(code == 1 && said.contains("nothing was generated") && !std::fs::exists(mnemonic).unwrap(), "{said}");
+    assert!(
+        code == 1 && said.contains("nothing was generated") && !std::fs::exists(mnemonic).unwrap(),
+        "{said}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -178,7 +314,14 @@ async fn a_process_takes_parcels_that_are_for_it_and_fit_their_keys() {
     site.start_keyholder(1, None).await;
     let node = [site.url(1)];
     let unlock = |site: &Site, file: &str, flags: &[&str]| {
-        site.run(&node, &[&["keyholder", "unlock", "--key-file", &site.path(file)], flags].concat())
+        site.run(
+            &node,
+            &[
+                &["keyholder", "unlock", "--key-file", &site.path(file)],
+                flags,
+            ]
+            .concat(),
+        )
     };
     // There is no cluster yet.
     let (code, _, said) = unlock(&site, "sealing.key", &[]);
@@ -186,42 +329,97 @@ async fn a_process_takes_parcels_that_are_for_it_and_fit_their_keys() {
     let (code, _, said) = unlock(&site, "sealing.key", &["--unattested"]);
     assert!(code == 0 && said.contains("is its own"), "{said}");
     site.initialise().await;
-    let (code, _, said) =
-        site.run(&node, &["keys", "import", "--web3signer-config", &site.key_files("keys", &secrets(0..1))]);
-    assert!(code == 0 && said.contains("encrypted to the node's keyholder, which is not attested"), "{said}");
+    let (code, _, said) = site.run(
+        &node,
+        &[
+            "keys",
+            "import",
+            "--web3signer-config",
+            &site.key_files("keys", &secrets(0..1)),
+        ],
+    );
+    assert!(
+        code == 0 && said.contains("encrypted to the node's keyholder, which is not attested"),
+        "{said}"
+    );
     assert_eq!(doctor(&site, &node, &[]).0, ["PASS"]);
 
     let client = site.client(1);
-    let own = keyholder::show(&client).await.unwrap().report.unwrap().identity.unwrap().recipient;
+    let own = keyholder::show(&client)
+        .await
+        .unwrap()
+        .report
+        .unwrap()
+        .identity
+        .unwrap()
+        .recipient;
     let key = |index| interop_secret(index).public_key();
     let send = async |recipient: Recipient, pairs: &[(u64, u64)]| {
         let item = |&(named, secret): &(u64, u64)| {
-            let parcel = Parcel::of_secret(&key(named), &interop_secret(secret), &recipient).unwrap();
+            let parcel =
+                Parcel::of_secret(&key(named), &interop_secret(secret), &recipient).unwrap();
             json!({"pubkey": key(named), "parcel": ParcelText::from(parcel)})
         };
         let mut keys: Vec<Value> = pairs.iter().map(item).collect();
         keys.push(json!({"pubkey": key(9), "parcel": "00".repeat(5 << 20)}));
         let request = json!({"keys": [], "encrypted": {"recipient": recipient, "keys": keys}});
-        client.post::<Data<KeyStatus>>(path::KEYS_IMPORT, &request).await
+        client
+            .post::<Data<KeyStatus>>(path::KEYS_IMPORT, &request)
+            .await
     };
     let misdirected = send(ParcelKey::generate().unwrap().recipient(), &[(1, 1)]).await;
-    assert!(matches!(misdirected, Err(CallError::Status { status, .. }) if status == 421), "{misdirected:?}");
+    assert!(
+        matches!(misdirected, Err(CallError::Status { status, .. }) if status == 421),
+        "{misdirected:?}"
+    );
     let answers = send(own, &[(2, 3), (4, 4)]).await.unwrap().data;
-    let statuses: Vec<&str> = answers.iter().map(|answer| answer.status.as_str()).collect();
+    let statuses: Vec<&str> = answers
+        .iter()
+        .map(|answer| answer.status.as_str())
+        .collect();
     assert_eq!(statuses, ["error", "imported", "error"], "{answers:?}");
-    assert!(!site.audit_with(1, &key(4).to_string()).contains(&key(1).to_string()));
-    let plain = keys::import(&client, &[&interop_secret(5)], None, None, &[], None).await.unwrap();
+    assert!(
+        !site
+            .audit_with(1, &key(4).to_string())
+            .contains(&key(1).to_string())
+    );
+    let plain = keys::import(&client, &[&interop_secret(5)], None, None, &[], None)
+        .await
+        .unwrap();
     assert_eq!(plain[0].status, "imported");
 
     site.start_keyholder(1, None).await;
-    until("closed keys", async || keys::list(&client).await.unwrap().iter().all(|key| !key.open)).await;
+    until("closed keys", async || {
+        keys::list(&client)
+            .await
+            .unwrap()
+            .iter()
+            .all(|key| !key.open)
+    })
+    .await;
     let (code, _, said) = unlock(&site, "other.key", &["--unattested"]);
-    assert!(code == 1 && said.contains("nothing was sent: the key file is master key"), "{said}");
+    assert!(
+        code == 1 && said.contains("nothing was sent: the key file is master key"),
+        "{said}"
+    );
     let (code, _, said) = unlock(&site, "sealing.key", &["--unattested"]);
-    assert!(code == 0 && said.contains("is its own; all 3 keys are open"), "{said}");
+    assert!(
+        code == 0 && said.contains("is its own; all 3 keys are open"),
+        "{said}"
+    );
     assert_signs(&site, 1, &interop_secret(4)).await;
 
     let config = site.path("node1/config.yaml");
-    let (code, _, said) = output(&["cluster", "restore", "--config", &config, "--survivor", &site.path("node1/data")]);
-    assert!(code == 2 && said.contains("CONSIGNER_KEYS_SEALER_LOCAL_KEY_FILE=FILE"), "{said}");
+    let (code, _, said) = output(&[
+        "cluster",
+        "restore",
+        "--config",
+        &config,
+        "--survivor",
+        &site.path("node1/data"),
+    ]);
+    assert!(
+        code == 2 && said.contains("CONSIGNER_KEYS_SEALER_LOCAL_KEY_FILE=FILE"),
+        "{said}"
+    );
 }

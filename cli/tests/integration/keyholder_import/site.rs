@@ -20,7 +20,8 @@ use std::process::Stdio;
 pub const IMAGE: Pcr = [0xa0; 48];
 pub const SIGNER: Pcr = [0xa8; 48];
 
-/// What a node's `keys` are: in a keyholder that gets its key file from the operator, or in the node itself.
+/// What a node's `keys` are: in a keyholder that gets its key file from the operator, or in the
+/// node itself.
 pub const APART: &str = "{keyholder: {address: ./keyholder.sock}}";
 pub const WITHIN: &str = "{sealer: {local: {key-file: ../sealing.key}}}";
 
@@ -38,13 +39,26 @@ impl Site {
         let count = u16::try_from(keys.len()).unwrap();
         let work = tempfile::tempdir().unwrap();
         let root = TestRoot::new().unwrap();
-        let mut site = Self { nodes: Vec::new(), keyholders: BTreeMap::new(), root, port: reserve_nodes(count), work };
-        site.certificates().ensure(["node1", "node2", "node3"].into_iter()).unwrap();
+        let mut site = Self {
+            nodes: Vec::new(),
+            keyholders: BTreeMap::new(),
+            root,
+            port: reserve_nodes(count),
+            work,
+        };
+        site.certificates()
+            .ensure(["node1", "node2", "node3"].into_iter())
+            .unwrap();
         for name in ["sealing.key", "other.key"] {
             LocalSealer::create_key_file(site.path(name).as_ref()).unwrap();
         }
-        let digest = MasterKey::from_key_file(site.path("sealing.key").as_ref()).unwrap().digest();
-        site.write("image.json", &json!({"key-file-digest": digest}).to_string());
+        let digest = MasterKey::from_key_file(site.path("sealing.key").as_ref())
+            .unwrap()
+            .digest();
+        site.write(
+            "image.json",
+            &json!({"key-file-digest": digest}).to_string(),
+        );
         site.write("root.pem", &site.root.pem());
         for (id, keys) in (1..).zip(keys) {
             site.start_node(id, keys);
@@ -65,7 +79,10 @@ impl Site {
         let config = self.write(&format!("node{id}/config.yaml"), &config);
         let log = std::fs::File::create(self.path(&format!("node{id}/log"))).unwrap();
         let mut command = consigner();
-        command.args(["run", "--config", &config]).stdout(log.try_clone().unwrap()).stderr(log);
+        command
+            .args(["run", "--config", &config])
+            .stdout(log.try_clone().unwrap())
+            .stderr(log);
         self.nodes.push(Process(command.spawn().unwrap()));
     }
 
@@ -73,15 +90,26 @@ impl Site {
     pub async fn initialise(&self) {
         let ids = (1..).take(self.nodes.len());
         for id in ids.clone() {
-            until("a node that answers", async || keyholder::show(&self.client(id)).await.is_ok()).await;
+            until("a node that answers", async || {
+                keyholder::show(&self.client(id)).await.is_ok()
+            })
+            .await;
         }
-        let members: Vec<String> = ids.map(|id| format!("--member={id},node{id},{}", self.address(id, 1))).collect();
-        let arguments: Vec<&str> = ["cluster", "init"].into_iter().chain(members.iter().map(String::as_str)).collect();
+        let members: Vec<String> = ids
+            .map(|id| format!("--member={id},node{id},{}", self.address(id, 1)))
+            .collect();
+        let arguments: Vec<&str> = ["cluster", "init"]
+            .into_iter()
+            .chain(members.iter().map(String::as_str))
+            .collect();
         let (code, _, said) = self.run(&[self.url(1)], &arguments);
         assert_eq!(code, 0, "{said}");
         for id in (1..).take(self.nodes.len()) {
             let client = self.client(id);
-            until("a member", async || consigner_api::client::keys::list(&client).await.is_ok()).await;
+            until("a member", async || {
+                consigner_api::client::keys::list(&client).await.is_ok()
+            })
+            .await;
         }
     }
 
@@ -90,13 +118,33 @@ impl Site {
         self.stop_keyholder(id).await;
         let file = |name: &str| self.path(&format!("node{id}/{name}"));
         let device = image.map(|pcr0| TestNsm::new(&self.root, pcr0, SIGNER).unwrap());
-        let serving = device.as_ref().map(|device| device.serve(file("nsm").as_ref()).unwrap());
+        let serving = device
+            .as_ref()
+            .map(|device| device.serve(file("nsm").as_ref()).unwrap());
         let mut command = consigner();
-        command.args(["keyholder", "run", "--listen", &file("keyholder.sock"), "--watermarks", &file("watermarks")]);
+        command.args([
+            "keyholder",
+            "run",
+            "--listen",
+            &file("keyholder.sock"),
+            "--watermarks",
+            &file("watermarks"),
+        ]);
         if device.is_some() {
-            command.args(["--nsm", &file("nsm"), "--settings", &self.path("image.json")]);
+            command.args([
+                "--nsm",
+                &file("nsm"),
+                "--settings",
+                &self.path("image.json"),
+            ]);
         }
-        self.keyholders.insert(id, (Process(command.stdin(Stdio::null()).spawn().unwrap()), serving));
+        self.keyholders.insert(
+            id,
+            (
+                Process(command.stdin(Stdio::null()).spawn().unwrap()),
+                serving,
+            ),
+        );
         self.until_connected(id, true).await;
         device
     }
@@ -108,8 +156,20 @@ impl Site {
 
     async fn until_connected(&self, id: u16, is_wanted: bool) {
         let client = self.client(id);
-        let is_connected = async || Some(keyholder::show(&client).await.ok()?.report?.identity.is_some());
-        until("a change of the keyholder", async || is_connected().await == Some(is_wanted)).await;
+        let is_connected = async || {
+            Some(
+                keyholder::show(&client)
+                    .await
+                    .ok()?
+                    .report?
+                    .identity
+                    .is_some(),
+            )
+        };
+        until("a change of the keyholder", async || {
+            is_connected().await == Some(is_wanted)
+        })
+        .await;
     }
 
     pub fn path(&self, name: &str) -> String {
@@ -126,7 +186,10 @@ impl Site {
     /// A new directory of Web3Signer's key files.
     pub fn key_files(&self, name: &str, secrets: &[SecretKey]) -> String {
         for (index, secret) in secrets.iter().enumerate() {
-            let text = format!("type: file-raw\nprivateKey: \"{}\"\n", secret.expose_hex().as_str());
+            let text = format!(
+                "type: file-raw\nprivateKey: \"{}\"\n",
+                secret.expose_hex().as_str()
+            );
             self.write(&format!("{name}/{index}.yaml"), &text);
         }
         self.path(name)
@@ -145,9 +208,11 @@ impl Site {
         self.deployment(&[self.url(id)]).admin().unwrap()
     }
 
-    /// Runs a command with these endpoints; its exit code, its JSON if any, and all that it printed.
+    /// Runs a command with these endpoints; its exit code, its JSON if any, and all that it
+    /// printed.
     pub fn run(&self, urls: &[String], arguments: &[&str]) -> (i32, Value, String) {
-        // `--dir` also takes an endpoint without TLS, and `doctor` would read the configurations there.
+        // `--dir` also takes an endpoint without TLS, and `doctor` would read the configurations
+        // there.
         let [endpoints, dir, ca, cert, key] = [
             urls.join(","),
             self.path(""),
@@ -159,17 +224,32 @@ impl Site {
             self.deployment(urls).write(self.work.path()).unwrap();
             vec!["--dir", &dir]
         } else {
-            vec!["--endpoint", &endpoints, "--ca", &ca, "--cert", &cert, "--key", &key]
+            vec![
+                "--endpoint",
+                &endpoints,
+                "--ca",
+                &ca,
+                "--cert",
+                &cert,
+                "--key",
+                &key,
+            ]
         };
         let (code, stdout, stderr) = output(&[arguments, &access].concat());
-        (code, serde_json::from_str(&stdout).unwrap_or_default(), stdout + &stderr)
+        (
+            code,
+            serde_json::from_str(&stdout).unwrap_or_default(),
+            stdout + &stderr,
+        )
     }
 
     /// Waits until the node's audit has these words, and returns all of it.
     pub fn audit_with(&self, id: u16, words: &str) -> String {
         let config = self.path(&format!("node{id}/config.yaml"));
         let read = || Some(output(&["audit", "show", "--config", &config, "--json"]).1);
-        eventually("a line in the audit", || read().filter(|text| text.contains(words)))
+        eventually("a line in the audit", || {
+            read().filter(|text| text.contains(words))
+        })
     }
 
     fn certificates(&self) -> CertificateDir {
@@ -201,8 +281,12 @@ impl Drop for Site {
     #[expect(clippy::print_stderr, reason = "a failed test explains itself")]
     fn drop(&mut self) {
         for id in (1..=self.nodes.len()).filter(|_| std::thread::panicking()) {
-            let log = std::fs::read_to_string(self.path(&format!("node{id}/log"))).unwrap_or_default();
-            let own: Vec<&str> = log.lines().filter(|line| !line.contains(" openraft::")).collect();
+            let log =
+                std::fs::read_to_string(self.path(&format!("node{id}/log"))).unwrap_or_default();
+            let own: Vec<&str> = log
+                .lines()
+                .filter(|line| !line.contains(" openraft::"))
+                .collect();
             eprintln!("the log of node {id}:\n{}", own.join("\n"));
         }
     }

@@ -7,10 +7,17 @@ use consigner_keys::keystore::{Keystore, Password};
 const WORDS: &str = "legal winner thank year wave sausage worth useful legal winner thank yellow";
 
 fn key_of(passphrase: &str, index: u32) -> String {
-    Mnemonic::parse(WORDS).unwrap().seed(passphrase).validator(index).unwrap().public_key().to_string()
+    Mnemonic::parse(WORDS)
+        .unwrap()
+        .seed(passphrase)
+        .validator(index)
+        .unwrap()
+        .public_key()
+        .to_string()
 }
 
-/// Generates one key in `out`. Returns the exit code, the key's line of the report, and the messages.
+/// Generates one key in `out`. Returns the exit code, the key's line of the report, and the
+/// messages.
 fn generate(
     files: &Files,
     out: &str,
@@ -21,12 +28,32 @@ fn generate(
     let password = files.write("password", password);
     let passphrase = files.write("passphrase", passphrase);
     let out = files.path(out).display().to_string();
-    let mut arguments = vec!["keys", "generate", "--count=1", "--network=hoodi", "--kdf=pbkdf2", "--json"];
+    let mut arguments = vec![
+        "keys",
+        "generate",
+        "--count=1",
+        "--network=hoodi",
+        "--kdf=pbkdf2",
+        "--json",
+    ];
     arguments.extend(["--out", &out, "--password-file", &password]);
-    arguments.extend(["--mnemonic-file", &mnemonic, "--mnemonic-passphrase-file", &passphrase]);
+    arguments.extend([
+        "--mnemonic-file",
+        &mnemonic,
+        "--mnemonic-passphrase-file",
+        &passphrase,
+    ]);
     arguments.extend(more);
     let (code, stdout, stderr) = output(&arguments);
-    (code, if code == 0 { json(&stdout)["data"][0].clone() } else { serde_json::Value::Null }, stderr)
+    (
+        code,
+        if code == 0 {
+            json(&stdout)["data"][0].clone()
+        } else {
+            serde_json::Value::Null
+        },
+        stderr,
+    )
 }
 
 #[test]
@@ -39,27 +66,61 @@ fn a_marked_passphrase_never_makes_other_keys_silently() {
 
     let (_, made, said) = generate(&files, "new", marked, &[]);
     assert_eq!(made["pubkey"], typed, "{said}");
-    assert!(said.contains(&typed[..18]) && said.contains(&saved(0)[..18]) && said.contains("read as typed"), "{said}");
-    let keystore = Keystore::parse(&std::fs::read(made["keystore"].as_str().unwrap()).unwrap()).unwrap();
+    assert!(
+        said.contains(&typed[..18])
+            && said.contains(&saved(0)[..18])
+            && said.contains("read as typed"),
+        "{said}"
+    );
+    let keystore =
+        Keystore::parse(&std::fs::read(made["keystore"].as_str().unwrap()).unwrap()).unwrap();
     keystore.decrypt(&Password::new(PASSWORD)).unwrap();
 
     let work = tempfile::tempdir().unwrap();
     let _dev = dev(work.path(), 1, &[]);
     let cluster = work.path().to_str().unwrap();
-    let (_, made, said) =
-        generate(&files, "old", marked, &["--mnemonic-passphrase-as=saved", "--import", "--dir", cluster]);
+    let (_, made, said) = generate(
+        &files,
+        "old",
+        marked,
+        &[
+            "--mnemonic-passphrase-as=saved",
+            "--import",
+            "--dir",
+            cluster,
+        ],
+    );
     assert_eq!(made["pubkey"], saved(0), "{said}");
-    for (out, more) in [("old", vec!["--start-index=1"]), ("other", vec!["--start-index=1", "--dir", cluster])] {
+    for (out, more) in [
+        ("old", vec!["--start-index=1"]),
+        ("other", vec!["--start-index=1", "--dir", cluster]),
+    ] {
         let (_, made, said) = generate(&files, out, marked, &more);
-        assert!(made["pubkey"] == saved(1) && said.contains("read as saved, like the keys that exist"), "{said}");
+        assert!(
+            made["pubkey"] == saved(1) && said.contains("read as saved, like the keys that exist"),
+            "{said}"
+        );
     }
-    let (code, _, said) = generate(&files, "new", marked, &["--start-index=1", "--dir", cluster]);
+    let (code, _, said) = generate(
+        &files,
+        "new",
+        marked,
+        &["--start-index=1", "--dir", cluster],
+    );
     assert!(code == 1 && said.contains("keys of both exist"), "{said}");
 
     let retyped = (PASSWORD, "open sesame\n");
     let (code, _, said) = generate(&files, "old", retyped, &["--start-index=2"]);
-    assert!(code == 1 && said.contains("--mnemonic-passphrase-as marked"), "{said}");
-    let (_, made, said) = generate(&files, "old", retyped, &["--start-index=2", "--mnemonic-passphrase-as=marked"]);
+    assert!(
+        code == 1 && said.contains("--mnemonic-passphrase-as marked"),
+        "{said}"
+    );
+    let (_, made, said) = generate(
+        &files,
+        "old",
+        retyped,
+        &["--start-index=2", "--mnemonic-passphrase-as=marked"],
+    );
     assert_eq!(made["pubkey"], saved(2), "{said}");
 }
 
@@ -73,7 +134,11 @@ fn runs_in_the_same_second_keep_their_files_apart() {
         std::fs::write(out.join(format!("deposit_data-{time}.json")), "[]").unwrap();
     }
     let (code, _, said) = generate(&files, "out", (PASSWORD, "open sesame"), &[]);
-    assert_eq!((code, std::fs::read_dir(&out).unwrap().count()), (0, 62), "{said}");
+    assert_eq!(
+        (code, std::fs::read_dir(&out).unwrap().count()),
+        (0, 62),
+        "{said}"
+    );
 }
 
 #[test]
@@ -82,8 +147,16 @@ fn nothing_is_made_of_a_file_with_a_second_line() {
     let two_lines = "correct horse battery\nsince May\n";
     for secrets in [(two_lines, "open sesame"), (PASSWORD, two_lines)] {
         let (code, _, said) = generate(&files, "new", secrets, &[]);
-        assert!(code == 2 && said.contains("line 2 is not empty") && !files.path("new").exists(), "{said}");
+        assert!(
+            code == 2 && said.contains("line 2 is not empty") && !files.path("new").exists(),
+            "{said}"
+        );
     }
-    let (_, made, said) = generate(&files, "new", (PASSWORD, two_lines), &["--mnemonic-passphrase-as=saved"]);
+    let (_, made, said) = generate(
+        &files,
+        "new",
+        (PASSWORD, two_lines),
+        &["--mnemonic-passphrase-as=saved"],
+    );
     assert_eq!(made["pubkey"], key_of(two_lines.trim_end(), 0), "{said}");
 }

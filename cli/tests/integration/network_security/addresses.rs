@@ -19,9 +19,13 @@ async fn connect_from(source: &str, to: &str) -> std::io::Result<TcpStream> {
 
 /// Whether the server closes the connection before it sends anything.
 async fn is_closed_at_once(source: &str, to: &str, said: &[u8]) -> bool {
-    let Ok(mut stream) = connect_from(source, to).await else { return true };
+    let Ok(mut stream) = connect_from(source, to).await else {
+        return true;
+    };
     let _closed_already = stream.write_all(said).await;
-    let read = tokio::time::timeout(TIMEOUT, stream.read(&mut [0; 1])).await.expect("neither closed nor answered");
+    let read = tokio::time::timeout(TIMEOUT, stream.read(&mut [0; 1]))
+        .await
+        .expect("neither closed nor answered");
     !matches!(read, Ok(1))
 }
 
@@ -34,15 +38,37 @@ async fn who_calls_from_elsewhere_is_closed_before_the_handshake() {
     let client = site.api_client(&site.identity("client"));
     assert_eq!(upcheck(&client).await, Some(StatusCode::OK));
     let metrics = site.deployment().nodes[0].metrics_url.clone();
-    let metrics = metrics.trim_start_matches("http://").trim_end_matches("/metrics");
+    let metrics = metrics
+        .trim_start_matches("http://")
+        .trim_end_matches("/metrics");
     let peer = site.deployment().nodes[0].peer_addr.clone();
-    for (address, listener) in [(site.api().as_str(), "api"), (metrics, "metrics"), (peer.as_str(), "peer")] {
-        assert!(is_closed_at_once("127.0.0.2", address, b"").await, "{listener}");
-        let audited = ["audit", "connection", "refused", "127.0.0.2", listener, "address not allowed"];
-        until("the refusal is audited", async || !site.lines_with(&audited).is_empty()).await;
+    for (address, listener) in [
+        (site.api().as_str(), "api"),
+        (metrics, "metrics"),
+        (peer.as_str(), "peer"),
+    ] {
+        assert!(
+            is_closed_at_once("127.0.0.2", address, b"").await,
+            "{listener}"
+        );
+        let audited = [
+            "audit",
+            "connection",
+            "refused",
+            "127.0.0.2",
+            listener,
+            "address not allowed",
+        ];
+        until("the refusal is audited", async || {
+            !site.lines_with(&audited).is_empty()
+        })
+        .await;
     }
     let counted = "consigner_door_address_refused_total{door=\"api\"}";
-    until("it is counted once", async || site.metric(counted).await.as_deref() == Some("1")).await;
+    until("it is counted once", async || {
+        site.metric(counted).await.as_deref() == Some("1")
+    })
+    .await;
 }
 
 const POLICY: &str = "\
@@ -62,9 +88,15 @@ async fn a_policy_narrows_each_listener_by_what_is_served_there_also_after_a_res
     site.start(&overlay);
     let token_listener = format!("127.0.0.1:{listener}");
     let metrics = site.deployment().nodes[0].metrics_url.clone();
-    let metrics = metrics.trim_start_matches("http://").trim_end_matches("/metrics").to_owned();
+    let metrics = metrics
+        .trim_start_matches("http://")
+        .trim_end_matches("/metrics")
+        .to_owned();
     let request = b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
-    assert!(!is_closed_at_once("127.0.0.1", &metrics, request).await, "nothing is narrowed yet");
+    assert!(
+        !is_closed_at_once("127.0.0.1", &metrics, request).await,
+        "nothing is narrowed yet"
+    );
 
     let (applied, said) = apply(&site.api_client(&site.identity("admin")), POLICY).await;
     assert_eq!(applied, StatusCode::OK, "{said}");
@@ -72,7 +104,10 @@ async fn a_policy_narrows_each_listener_by_what_is_served_there_also_after_a_res
         for address in [&metrics, &token_listener] {
             let closed = async || is_closed_at_once("127.0.0.1", address, request).await;
             until("the policy's list is kept", closed).await;
-            assert!(!is_closed_at_once("127.0.0.9", &metrics, request).await, "{start}");
+            assert!(
+                !is_closed_at_once("127.0.0.9", &metrics, request).await,
+                "{start}"
+            );
         }
         // Administrators are let in from everywhere, and they come through this port, too.
         let upcheck = upcheck(&site.api_client(&site.identity("admin"))).await;
@@ -103,33 +138,91 @@ async fn behind_a_balancer_it_is_the_client_that_counts() {
     let mut site = Site::new();
     site.start("api: {ip-allowlist: [127.0.0.1, 127.0.0.4], balancers: [127.0.0.3]}\n");
     let client = site.identity("client");
-    assert_eq!(upcheck(&site.api_client(&client)).await, Some(StatusCode::OK), "without a balancer, without a header");
+    assert_eq!(
+        upcheck(&site.api_client(&client)).await,
+        Some(StatusCode::OK),
+        "without a balancer, without a header"
+    );
     let header = b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c\x7f\0\0\x01\x7f\0\0\x01\x30\x39\x23\x28";
     let api = site.api();
-    assert!(is_closed_at_once("127.0.0.3", &api, b"\x16\x03\x01").await, "a balancer without a header");
-    assert!(is_closed_at_once("127.0.0.4", &api, header).await, "a header from somebody else");
+    assert!(
+        is_closed_at_once("127.0.0.3", &api, b"\x16\x03\x01").await,
+        "a balancer without a header"
+    );
+    assert!(
+        is_closed_at_once("127.0.0.4", &api, header).await,
+        "a header from somebody else"
+    );
 
     let haproxy = need::program("haproxy");
     let curl = need::program("curl");
     let balancer = start_balancer(&haproxy, &site);
-    assert_eq!(upcheck(&site.client(&client, balancer.port)).await, Some(StatusCode::OK));
-    // As somebody who may not administrate, from two addresses: one that is allowed, one that is not.
-    let url = format!("https://127.0.0.1:{}/admin/v1/cluster/status", balancer.port);
+    assert_eq!(
+        upcheck(&site.client(&client, balancer.port)).await,
+        Some(StatusCode::OK)
+    );
+    // As somebody who may not administrate, from two addresses: one that is allowed, one that is
+    // not.
+    let url = format!(
+        "https://127.0.0.1:{}/admin/v1/cluster/status",
+        balancer.port
+    );
     let from = |source: &str| {
         let text = |path: &std::path::Path| path.to_str().unwrap().to_owned();
         let (cert, key, ca) = (text(&client.cert), text(&client.key), text(&client.ca));
-        let write =
-            ["--silent", "--noproxy", "*", "--max-time", "60", "--write-out", "%{http_code}", "--output", "/dev/null"];
-        let more = ["--interface", source, "--cert", &cert, "--key", &key, "--cacert", &ca, &url];
+        let write = [
+            "--silent",
+            "--noproxy",
+            "*",
+            "--max-time",
+            "60",
+            "--write-out",
+            "%{http_code}",
+            "--output",
+            "/dev/null",
+        ];
+        let more = [
+            "--interface",
+            source,
+            "--cert",
+            &cert,
+            "--key",
+            &key,
+            "--cacert",
+            &ca,
+            &url,
+        ];
         ran(&curl, &[&write[..], &more].concat())
     };
     let (_, status, said) = from("127.0.0.4");
     assert_eq!(status, "403", "{said}");
-    let audited = ["audit", "admin_access", "refused", "127.0.0.4", "dev-client"];
-    until("the client behind the balancer is named", async || !site.lines_with(&audited).is_empty()).await;
-    assert!(site.lines_with(&["audit", "admin_access", "127.0.0.3"]).is_empty(), "not the balancer");
+    let audited = [
+        "audit",
+        "admin_access",
+        "refused",
+        "127.0.0.4",
+        "dev-client",
+    ];
+    until("the client behind the balancer is named", async || {
+        !site.lines_with(&audited).is_empty()
+    })
+    .await;
+    assert!(
+        site.lines_with(&["audit", "admin_access", "127.0.0.3"])
+            .is_empty(),
+        "not the balancer"
+    );
     let (reached, status, _) = from("127.0.0.5");
     assert!(!reached && status == "000", "{status}");
-    let audited = ["audit", "connection", "refused", "127.0.0.5", "address not allowed"];
-    until("an address behind the balancer is refused", async || !site.lines_with(&audited).is_empty()).await;
+    let audited = [
+        "audit",
+        "connection",
+        "refused",
+        "127.0.0.5",
+        "address not allowed",
+    ];
+    until("an address behind the balancer is refused", async || {
+        !site.lines_with(&audited).is_empty()
+    })
+    .await;
 }

@@ -20,9 +20,21 @@ keys: {sealer: {local: {key-file: sealing.key}}}
 
 /// A bad TLS section of the API, the key that is reported, and a part of the message.
 const TLS: &[(&str, &str, &str)] = &[
-    ("{cert: certs/node1.pem, key: certs/client-key.pem, client-ca: certs/ca.pem}", "api.tls.cert", "does not match"),
-    ("{cert: gone.pem, key: certs/node1-key.pem, client-ca: certs/ca.pem}", "api.tls.cert", "gone.pem cannot be read"),
-    ("{cert: certs/node1.pem, key: certs/node1-key.pem, client-ca: garbage}", "api.tls.client-ca", "no certificate in"),
+    (
+        "{cert: certs/node1.pem, key: certs/client-key.pem, client-ca: certs/ca.pem}",
+        "api.tls.cert",
+        "does not match",
+    ),
+    (
+        "{cert: gone.pem, key: certs/node1-key.pem, client-ca: certs/ca.pem}",
+        "api.tls.cert",
+        "gone.pem cannot be read",
+    ),
+    (
+        "{cert: certs/node1.pem, key: certs/node1-key.pem, client-ca: garbage}",
+        "api.tls.client-ca",
+        "no certificate in",
+    ),
     (
         "{cert: certs/node1.pem, key: certs/node1-key.pem, client-ca: certs/client.pem}",
         "api.tls.client-ca",
@@ -38,7 +50,11 @@ const TLS: &[(&str, &str, &str)] = &[
         "api.tls.known-clients",
         "gone cannot be read",
     ),
-    ("{cert: certs/node1.pem, key: certs/node1-key.pem, known-clients: garbage}", "api.tls.known-clients", "line 1: "),
+    (
+        "{cert: certs/node1.pem, key: certs/node1-key.pem, known-clients: garbage}",
+        "api.tls.known-clients",
+        "line 1: ",
+    ),
     (
         "{cert: certs/node1.pem, key: certs/node1-key.pem, client-ca: certs/ca.pem, crl: [garbage]}",
         "api.tls.crl",
@@ -58,11 +74,31 @@ const TLS: &[(&str, &str, &str)] = &[
 
 /// Further sections, likewise.
 const SECTIONS: &[(&str, &str, &str)] = &[
-    ("token-door: {listen: 127.0.0.1:9000}", "token-door.listen", "is taken by api.listen"),
-    ("admin: {listen: 127.0.0.1:9003, tls: {client-ca: garbage}}", "admin.tls.client-ca", "no certificate in"),
-    ("oauth: {issuer: \"https://idp\", audience: a, jwks-file: gone}", "oauth.jwks-file", "gone cannot be read"),
-    ("oauth: {issuer: \"https://idp\", audience: a, jwks-file: garbage}", "oauth.jwks-file", "garbage: not a JWK set"),
-    ("oauth: {issuer: \"https://idp\", jwks-file: garbage}", "oauth.audience", "another service"),
+    (
+        "token-door: {listen: 127.0.0.1:9000}",
+        "token-door.listen",
+        "is taken by api.listen",
+    ),
+    (
+        "admin: {listen: 127.0.0.1:9003, tls: {client-ca: garbage}}",
+        "admin.tls.client-ca",
+        "no certificate in",
+    ),
+    (
+        "oauth: {issuer: \"https://idp\", audience: a, jwks-file: gone}",
+        "oauth.jwks-file",
+        "gone cannot be read",
+    ),
+    (
+        "oauth: {issuer: \"https://idp\", audience: a, jwks-file: garbage}",
+        "oauth.jwks-file",
+        "garbage: not a JWK set",
+    ),
+    (
+        "oauth: {issuer: \"https://idp\", jwks-file: garbage}",
+        "oauth.audience",
+        "another service",
+    ),
 ];
 
 pub struct Place {
@@ -98,7 +134,9 @@ impl Place {
     fn is_said(&self, text: &str, key: &str, what: &str) {
         let said = self.refused(text);
         let file = self.file.display().to_string();
-        let is_it = |line: &str| line.contains(&file) && line.contains(&format!("{key}: ")) && line.contains(what);
+        let is_it = |line: &str| {
+            line.contains(&file) && line.contains(&format!("{key}: ")) && line.contains(what)
+        };
         assert!(said.lines().any(is_it), "{key}, {what}: {said}");
     }
 }
@@ -125,13 +163,33 @@ fn a_bad_file_stops_the_start_with_its_key_and_the_reason() {
 fn a_wrong_password_stops_the_start_and_is_not_repeated() {
     let openssl = need::program("openssl");
     let place = Place::new();
-    let (cert, key) = (place.site.certificates().cert("node1"), place.site.certificates().key("node1"));
+    let (cert, key) = (
+        place.site.certificates().cert("node1"),
+        place.site.certificates().key("node1"),
+    );
     let file = place.site.path("store.p12");
     let [cert, key, store] = [&cert, &key, &file].map(|path| path.to_str().unwrap());
-    let arguments = ["pkcs12", "-export", "-in", cert, "-inkey", key, "-out", store, "-passout", "pass:another"];
+    let arguments = [
+        "pkcs12",
+        "-export",
+        "-in",
+        cert,
+        "-inkey",
+        key,
+        "-out",
+        store,
+        "-passout",
+        "pass:another",
+    ];
     assert!(ran(&openssl, &arguments).0);
     let tls = "{pkcs12: store.p12, pkcs12-password-file: password, client-ca: certs/ca.pem}";
-    let text = CONFIG.replace("{cert: certs/node1.pem, key: certs/node1-key.pem, client-ca: certs/ca.pem}", tls);
+    let text = CONFIG.replace(
+        "{cert: certs/node1.pem, key: certs/node1-key.pem, client-ca: certs/ca.pem}",
+        tls,
+    );
     place.is_said(&text, "api.tls.pkcs12", "store.p12 cannot be used");
-    assert!(!place.refused(&text).contains("secret"), "the password is not told");
+    assert!(
+        !place.refused(&text).contains("secret"),
+        "the password is not told"
+    );
 }

@@ -35,7 +35,11 @@ pub struct Site {
 impl Site {
     /// Creates the certificates, but starts nothing.
     pub fn new() -> Self {
-        let site = Self { work: tempfile::tempdir().unwrap(), base_port: reserve_nodes(1), dev: None };
+        let site = Self {
+            work: tempfile::tempdir().unwrap(),
+            base_port: reserve_nodes(1),
+            dev: None,
+        };
         site.certificates().ensure(["node1"].into_iter()).unwrap();
         site
     }
@@ -53,7 +57,13 @@ impl Site {
     pub fn write(&self, name: &str, content: impl AsRef<[u8]>) -> PathBuf {
         let (path, new) = (self.path(name), self.path(&format!("{name}.new")));
         let mut options = std::fs::OpenOptions::new();
-        let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(&new).unwrap();
+        let mut file = options
+            .write(true)
+            .create(true)
+            .truncate(true)
+            .mode(0o600)
+            .open(&new)
+            .unwrap();
         std::io::Write::write_all(&mut file, content.as_ref()).unwrap();
         std::fs::rename(new, &path).unwrap();
         path
@@ -68,7 +78,15 @@ impl Site {
     pub fn start(&mut self, overlay: &str) {
         let overlay = self.write("overlay.yaml", overlay);
         let port = self.base_port.to_string();
-        let arguments = ["--nodes", "1", "--base-port", &port, "--validators", "1", "--config-overlay"];
+        let arguments = [
+            "--nodes",
+            "1",
+            "--base-port",
+            &port,
+            "--validators",
+            "1",
+            "--config-overlay",
+        ];
         let mut arguments = arguments.to_vec();
         arguments.push(overlay.to_str().unwrap());
         let mut dev = start_dev(self.work.path(), &arguments);
@@ -88,7 +106,11 @@ impl Site {
 
     /// Tells the node to read its files again.
     pub fn hang_up(&self) {
-        let pid = std::fs::read_to_string(self.path("node1/pid")).unwrap().trim().parse().unwrap();
+        let pid = std::fs::read_to_string(self.path("node1/pid"))
+            .unwrap()
+            .trim()
+            .parse()
+            .unwrap();
         consigner_devnet::dev::signal_pid(pid, Signal::HUP);
     }
 
@@ -107,7 +129,8 @@ impl Site {
         format!("127.0.0.1:{}", self.base_port)
     }
 
-    /// A client of this port with this identity; every call on a connection of its own unless it kept one.
+    /// A client of this port with this identity; every call on a connection of its own unless it
+    /// kept one.
     pub fn client(&self, identity: &ClientTls, port: u16) -> ClusterClient {
         ClusterClient::new(vec![format!("https://127.0.0.1:{port}")], identity, 1).unwrap()
     }
@@ -119,19 +142,31 @@ impl Site {
     /// The identity of `dev`: `client` or `admin`.
     pub fn identity(&self, stem: &str) -> ClientTls {
         let certificates = self.certificates();
-        ClientTls { cert: certificates.cert(stem), key: certificates.key(stem), ca: certificates.cert("ca") }
+        ClientTls {
+            cert: certificates.cert(stem),
+            key: certificates.key(stem),
+            ca: certificates.cert("ca"),
+        }
     }
 
     /// The value of the metric line with this prefix.
     pub async fn metric(&self, line: &str) -> Option<String> {
         let client = consigner_net::HttpsClient::new(
-            consigner_net::tls::client_config(&self.identity("client"), consigner_net::tls::ALPN_API).unwrap(),
+            consigner_net::tls::client_config(
+                &self.identity("client"),
+                consigner_net::tls::ALPN_API,
+            )
+            .unwrap(),
             1,
         );
         let url = self.deployment().nodes[0].metrics_url.clone();
-        let answer = client.request(Method::GET, &url, &[], Bytes::new(), CALL).await.unwrap();
+        let answer = client
+            .request(Method::GET, &url, &[], Bytes::new(), CALL)
+            .await
+            .unwrap();
         let text = String::from_utf8(answer.body.to_vec()).unwrap();
-        text.lines().find_map(|found| found.strip_prefix(line).map(|rest| rest.trim().to_owned()))
+        text.lines()
+            .find_map(|found| found.strip_prefix(line).map(|rest| rest.trim().to_owned()))
     }
 }
 
@@ -144,8 +179,15 @@ pub async fn upcheck(client: &ClusterClient) -> Option<StatusCode> {
 pub async fn post(client: &ClusterClient, path: &str, body: &Value) -> (StatusCode, Value) {
     let headers = [(CONTENT_TYPE, HeaderValue::from_static("application/json"))];
     let body = Bytes::from(serde_json::to_vec(body).unwrap());
-    let answer = client.call(Method::POST, path, &headers, body, CALL * 3).await.unwrap().response;
-    (answer.status, serde_json::from_slice(&answer.body).unwrap_or(Value::Null))
+    let answer = client
+        .call(Method::POST, path, &headers, body, CALL * 3)
+        .await
+        .unwrap()
+        .response;
+    (
+        answer.status,
+        serde_json::from_slice(&answer.body).unwrap_or(Value::Null),
+    )
 }
 
 /// Applies a policy.
@@ -164,8 +206,13 @@ pub struct Authority {
 impl Authority {
     /// The CA of `dev`, by its key.
     pub fn of_dev(site: &Site) -> Self {
-        let issuer = pki::Authority::open("Consigner development CA", &site.certificates().key("ca"));
-        Self { issuer, servers_ca: site.certificates().cert("ca"), dir: site.path("certs") }
+        let issuer =
+            pki::Authority::open("Consigner development CA", &site.certificates().key("ca"));
+        Self {
+            issuer,
+            servers_ca: site.certificates().cert("ca"),
+            dir: site.path("certs"),
+        }
     }
 
     /// Another one, whose certificate is `certs/NAME.pem`.
@@ -173,7 +220,11 @@ impl Authority {
         let dir = site.path("certs");
         let issuer = pki::Authority::new(name);
         issuer.write(&dir, name);
-        Self { issuer, servers_ca: site.certificates().cert("ca"), dir }
+        Self {
+            issuer,
+            servers_ca: site.certificates().cert("ca"),
+            dir,
+        }
     }
 
     /// A client's certificate with this serial number, in files of this stem.
@@ -185,9 +236,21 @@ impl Authority {
     }
 
     /// A certificate for every use and no host, unless `change` says otherwise.
-    pub fn issue(&self, stem: &str, name: &str, change: impl FnOnce(&mut CertificateParams)) -> ClientTls {
-        let Identity { cert, key } = self.issuer.issue_with(&Subject::named(name), change).write(&self.dir, stem);
-        ClientTls { cert, key, ca: self.servers_ca.clone() }
+    pub fn issue(
+        &self,
+        stem: &str,
+        name: &str,
+        change: impl FnOnce(&mut CertificateParams),
+    ) -> ClientTls {
+        let Identity { cert, key } = self
+            .issuer
+            .issue_with(&Subject::named(name), change)
+            .write(&self.dir, stem);
+        ClientTls {
+            cert,
+            key,
+            ca: self.servers_ca.clone(),
+        }
     }
 
     /// A list that revokes these, as PEM.
@@ -198,8 +261,15 @@ impl Authority {
 
 /// Runs an external program; returns whether it succeeded, stdout and stderr.
 pub fn ran(program: &Path, arguments: &[&str]) -> (bool, String, String) {
-    let output = command(program).args(arguments).stdin(std::process::Stdio::null()).output();
+    let output = command(program)
+        .args(arguments)
+        .stdin(std::process::Stdio::null())
+        .output();
     let output = output.unwrap();
     let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
-    (output.status.success(), text(output.stdout), text(output.stderr))
+    (
+        output.status.success(),
+        text(output.stdout),
+        text(output.stderr),
+    )
 }

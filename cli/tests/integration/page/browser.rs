@@ -43,25 +43,58 @@ pub struct Browser {
 
 impl Browser {
     pub fn start() -> Self {
-        let found = ["chromium", "chromium-browser", "google-chrome"].into_iter().find_map(need::find_program);
-        let program = need::require("chromium", found, "it is not on PATH; .ci/install installs it");
+        let found = ["chromium", "chromium-browser", "google-chrome"]
+            .into_iter()
+            .find_map(need::find_program);
+        let program = need::require(
+            "chromium",
+            found,
+            "it is not on PATH; .ci/install installs it",
+        );
         let profile = tempfile::tempdir().unwrap();
         let mut command = command("/bin/sh");
         // Chromium reads commands from descriptor 3 and answers on 4.
-        command.args(["-c", r#"exec "$0" "$@" 3<&0 4>&1 </dev/null >/dev/null 2>&1"#]).arg(program);
+        command
+            .args([
+                "-c",
+                r#"exec "$0" "$@" 3<&0 4>&1 </dev/null >/dev/null 2>&1"#,
+            ])
+            .arg(program);
         command.arg(format!("--user-data-dir={}", profile.path().display()));
-        command.args(rustix::process::geteuid().is_root().then_some("--no-sandbox")).args(FLAGS);
+        command
+            .args(
+                rustix::process::geteuid()
+                    .is_root()
+                    .then_some("--no-sandbox"),
+            )
+            .args(FLAGS);
         command.env("HOME", profile.path()).process_group(0);
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        let mut child = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
         let stdout = BufReader::new(child.stdout.take().unwrap());
         let (sender, messages) = channel();
         std::thread::spawn(move || {
-            let mut read = stdout.split(0).map_while(|message| serde_json::from_slice(&message.ok()?).ok());
+            let mut read = stdout
+                .split(0)
+                .map_while(|message| serde_json::from_slice(&message.ok()?).ok());
             read.try_for_each(|message| sender.send(message))
         });
-        let mut browser = Self { child, messages, calls: 0, session: None, events: Vec::new(), _profile: profile };
+        let mut browser = Self {
+            child,
+            messages,
+            calls: 0,
+            session: None,
+            events: Vec::new(),
+            _profile: profile,
+        };
         let tab = browser.call("Target.createTarget", json!({"url": "about:blank"}));
-        let attached = browser.call("Target.attachToTarget", json!({"targetId": tab["targetId"], "flatten": true}));
+        let attached = browser.call(
+            "Target.attachToTarget",
+            json!({"targetId": tab["targetId"], "flatten": true}),
+        );
         browser.session = attached["sessionId"].as_str().map(str::to_owned);
         for domain in ["Page", "Runtime", "Log", "Network"] {
             browser.call(&format!("{domain}.enable"), json!({}));
@@ -76,9 +109,17 @@ impl Browser {
         if let Some(session) = &self.session {
             call["sessionId"] = json!(session);
         }
-        self.child.stdin.as_mut().unwrap().write_all(format!("{call}\0").as_bytes()).unwrap();
+        self.child
+            .stdin
+            .as_mut()
+            .unwrap()
+            .write_all(format!("{call}\0").as_bytes())
+            .unwrap();
         loop {
-            let mut message = self.messages.recv_timeout(START).unwrap_or_else(|why| panic!("{method}: {why}"));
+            let mut message = self
+                .messages
+                .recv_timeout(START)
+                .unwrap_or_else(|why| panic!("{method}: {why}"));
             if message["id"] == self.calls {
                 assert_eq!(message["error"], Value::Null, "{method}");
                 return message["result"].take();
@@ -89,24 +130,37 @@ impl Browser {
 
     /// The value of an expression in the page. It works with the page's own scripts off, too.
     pub fn eval(&mut self, expression: &str) -> Value {
-        let mut answer = self.call("Runtime.evaluate", json!({"expression": expression, "returnByValue": true}));
+        let mut answer = self.call(
+            "Runtime.evaluate",
+            json!({"expression": expression, "returnByValue": true}),
+        );
         assert_eq!(answer["exceptionDetails"], Value::Null, "{expression}");
         answer["result"]["value"].take()
     }
 
     /// The visible text of the first element that matches.
     pub fn text(&mut self, selector: &str) -> String {
-        self.eval(&format!("document.querySelector({selector:?})?.innerText ?? ''")).as_str().unwrap().to_owned()
+        self.eval(&format!(
+            "document.querySelector({selector:?})?.innerText ?? ''"
+        ))
+        .as_str()
+        .unwrap()
+        .to_owned()
     }
 
     /// Waits until an element has this text, without loading the page again.
     pub fn until_text(&mut self, selector: &str, expected: &str) {
-        eventually(&format!("{selector}: {expected}"), || self.text(selector).contains(expected).then_some(()));
+        eventually(&format!("{selector}: {expected}"), || {
+            self.text(selector).contains(expected).then_some(())
+        });
     }
 
     /// Loads a page, and forgets what happened before.
     pub fn open(&mut self, url: &str, with_scripts: bool) {
-        self.call("Emulation.setScriptExecutionDisabled", json!({"value": !with_scripts}));
+        self.call(
+            "Emulation.setScriptExecutionDisabled",
+            json!({"value": !with_scripts}),
+        );
         self.events.clear();
         let begun = self.call("Page.navigate", json!({"url": url}));
         assert_eq!(begun["errorText"], Value::Null);
@@ -122,7 +176,10 @@ impl Browser {
     }
 
     fn until_loaded(&mut self, is_awaited: impl Fn(&Value) -> bool) {
-        while !self.params("Page.lifecycleEvent").any(|step| step["name"] == "load" && is_awaited(&step["loaderId"])) {
+        while !self
+            .params("Page.lifecycleEvent")
+            .any(|step| step["name"] == "load" && is_awaited(&step["loaderId"]))
+        {
             self.events.push(self.messages.recv_timeout(START).unwrap());
         }
     }
@@ -130,7 +187,8 @@ impl Browser {
     pub fn show_on(&mut self, (width, height): (u64, u64), scheme: &str) {
         // Painting a wall screen without a GPU takes seconds, and only a picture needs it.
         let scale = if screenshots().is_some() { 1.0 } else { 0.25 };
-        let screen = json!({"width": width, "height": height, "deviceScaleFactor": scale, "mobile": false});
+        let screen =
+            json!({"width": width, "height": height, "deviceScaleFactor": scale, "mobile": false});
         self.call("Emulation.setDeviceMetricsOverride", screen);
         self.call(
             "Emulation.setEmulatedMedia",
@@ -151,25 +209,44 @@ impl Browser {
     /// Role and name of each node that assistive technology is shown.
     pub fn accessibility_tree(&mut self) -> Vec<(String, String)> {
         let tree = self.call("Accessibility.getFullAXTree", json!({}));
-        let shown = tree["nodes"].as_array().unwrap().iter().filter(|node| node["ignored"] == false);
+        let shown = tree["nodes"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .filter(|node| node["ignored"] == false);
         let text = |value: &Value| value["value"].as_str().unwrap_or_default().to_owned();
-        shown.map(|node| (text(&node["role"]), text(&node["name"]))).collect()
+        shown
+            .map(|node| (text(&node["role"]), text(&node["name"])))
+            .collect()
     }
 
-    /// Console messages, exceptions and violations of the content security policy since the page was opened.
+    /// Console messages, exceptions and violations of the content security policy since the page
+    /// was opened.
     pub fn complaints(&self) -> Vec<&Value> {
-        let kinds = ["Log.entryAdded", "Runtime.exceptionThrown", "Runtime.consoleAPICalled"];
-        kinds.into_iter().flat_map(|kind| self.params(kind)).collect()
+        let kinds = [
+            "Log.entryAdded",
+            "Runtime.exceptionThrown",
+            "Runtime.consoleAPICalled",
+        ];
+        kinds
+            .into_iter()
+            .flat_map(|kind| self.params(kind))
+            .collect()
     }
 
     /// What the page has fetched since it was opened.
     pub fn requests(&self) -> Vec<&str> {
-        let urls = self.params("Network.requestWillBeSent").filter_map(|sent| sent["request"]["url"].as_str());
+        let urls = self
+            .params("Network.requestWillBeSent")
+            .filter_map(|sent| sent["request"]["url"].as_str());
         urls.filter(|url| !url.starts_with("data:")).collect()
     }
 
     fn params<'a>(&'a self, method: &'a str) -> impl Iterator<Item = &'a Value> {
-        self.events.iter().filter(move |event| event["method"] == method).map(|event| &event["params"])
+        self.events
+            .iter()
+            .filter(move |event| event["method"] == method)
+            .map(|event| &event["params"])
     }
 }
 

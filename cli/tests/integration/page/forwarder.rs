@@ -31,7 +31,11 @@ impl Forwarder {
     }
 }
 
-async fn forward(mut stream: TcpStream, node: ClusterClient, log: Arc<Mutex<Vec<String>>>) -> Option<()> {
+async fn forward(
+    mut stream: TcpStream,
+    node: ClusterClient,
+    log: Arc<Mutex<Vec<String>>>,
+) -> Option<()> {
     let mut lines = BufReader::new(&mut stream).lines();
     let first = lines.next_line().await.ok()??;
     let (method, rest) = first.split_once(' ')?;
@@ -41,9 +45,25 @@ async fn forward(mut stream: TcpStream, node: ClusterClient, log: Arc<Mutex<Vec<
         headers.push((name.parse().ok()?, value.parse().ok()?));
     }
     headers.retain(|(name, _)| !["host", "connection", "content-length"].contains(&name.as_str()));
-    let answer = node.call(method.parse().ok()?, path, &headers, Bytes::new(), START).await.ok()?.response;
-    log.lock().unwrap().push(format!("{method} {path} {}", answer.status.as_u16()));
-    let fields = answer.headers.iter().map(|(name, value)| format!("{name}: {}\r\n", value.to_str().unwrap()));
-    let head = format!("HTTP/1.1 {}\r\nconnection: close\r\n{}\r\n", answer.status, fields.collect::<String>());
-    stream.write_all(&[head.as_bytes(), &answer.body].concat()).await.ok()
+    let answer = node
+        .call(method.parse().ok()?, path, &headers, Bytes::new(), START)
+        .await
+        .ok()?
+        .response;
+    log.lock()
+        .unwrap()
+        .push(format!("{method} {path} {}", answer.status.as_u16()));
+    let fields = answer
+        .headers
+        .iter()
+        .map(|(name, value)| format!("{name}: {}\r\n", value.to_str().unwrap()));
+    let head = format!(
+        "HTTP/1.1 {}\r\nconnection: close\r\n{}\r\n",
+        answer.status,
+        fields.collect::<String>()
+    );
+    stream
+        .write_all(&[head.as_bytes(), &answer.body].concat())
+        .await
+        .ok()
 }

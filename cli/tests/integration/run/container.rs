@@ -1,4 +1,5 @@
-//! What a container or systemd gives a node: probes without a certificate, shared secrets, little memory to lock.
+//! What a container or systemd gives a node: probes without a certificate, shared secrets, little
+//! memory to lock.
 
 use super::cluster_of_one;
 use crate::common::{self, consigner, output};
@@ -19,9 +20,15 @@ pub fn health(config: &Path, flags: &[&str]) -> (i32, String, String) {
 
 /// A whole HTTP response of the metrics listener.
 fn get(metrics_url: &str, path: &str, host: &str) -> String {
-    let address = metrics_url.trim_start_matches("http://").trim_end_matches("/metrics");
+    let address = metrics_url
+        .trim_start_matches("http://")
+        .trim_end_matches("/metrics");
     let mut stream = std::net::TcpStream::connect(address).unwrap();
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n").unwrap();
+    write!(
+        stream,
+        "GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n"
+    )
+    .unwrap();
     let mut response = String::new();
     stream.read_to_string(&mut response).unwrap();
     response
@@ -36,20 +43,37 @@ fn a_node_without_a_quorum_is_live_but_not_ready() {
     let nodes = common::deployment(dir.path()).nodes;
     let url = &nodes[0].metrics_url;
     let config = dir.path().join("node1/config.yaml");
-    let until_health =
-        |code: i32| eventually("a change of health", || Some(health(&config, &[])).filter(|said| said.0 == code));
+    let until_health = |code: i32| {
+        eventually("a change of health", || {
+            Some(health(&config, &[])).filter(|said| said.0 == code)
+        })
+    };
     assert_eq!(until_health(0).1, "ready\n");
     // The kubelet sends the pod's address as the host.
-    eventually("a probe", || get(url, "/ready", "10.1.2.3").starts_with("HTTP/1.1 200").then_some(()));
+    eventually("a probe", || {
+        get(url, "/ready", "10.1.2.3")
+            .starts_with("HTTP/1.1 200")
+            .then_some(())
+    });
     assert!(get(url, "/metrics", "10.1.2.3").starts_with("HTTP/1.1 403"));
 
-    nodes[1..].iter().for_each(|node| signal_pid(node.pid, Signal::STOP));
+    nodes[1..]
+        .iter()
+        .for_each(|node| signal_pid(node.pid, Signal::STOP));
     let (_, _, said) = until_health(1);
     let foreign = get(url, "/ready", "10.1.2.3");
     let live = output(&["health", "--live", "--url", url]);
-    nodes[1..].iter().for_each(|node| signal_pid(node.pid, Signal::CONT));
-    assert!(said.contains("not ready: ") && (said.contains("quorum") || said.contains("leader")), "{said}");
-    assert!(foreign.starts_with("HTTP/1.1 503") && foreign.contains("metrics.host-allowlist"), "{foreign}");
+    nodes[1..]
+        .iter()
+        .for_each(|node| signal_pid(node.pid, Signal::CONT));
+    assert!(
+        said.contains("not ready: ") && (said.contains("quorum") || said.contains("leader")),
+        "{said}"
+    );
+    assert!(
+        foreign.starts_with("HTTP/1.1 503") && foreign.contains("metrics.host-allowlist"),
+        "{foreign}"
+    );
     assert_eq!((live.0, live.1.as_str()), (0, "live\n"));
     until_health(0);
 
@@ -59,19 +83,38 @@ fn a_node_without_a_quorum_is_live_but_not_ready() {
     assert_eq!(health(&dir.path().join("missing.yaml"), &[]).0, 1);
 }
 
-/// Starts the node of [`cluster_of_one`] with a memlock limit. Returns its metrics once it is ready, and its log.
+/// Starts the node of [`cluster_of_one`] with a memlock limit. Returns its metrics once it is
+/// ready, and its log.
 fn run_with_memlock(dir: &Path, bytes: usize) -> (String, String) {
     let config = dir.join("node1/config.yaml");
     let log = dir.join("limited.log");
     let mut command = need::command("prlimit");
     command.arg(format!("--memlock={bytes}"));
     if rustix::process::geteuid().is_root() {
-        command.args(["setpriv", "--inh-caps=-ipc_lock", "--bounding-set=-ipc_lock"]);
+        command.args([
+            "setpriv",
+            "--inh-caps=-ipc_lock",
+            "--bounding-set=-ipc_lock",
+        ]);
     }
-    command.arg(consigner().get_program()).args(["run", "--config"]).arg(&config);
-    let _node = Process(command.stderr(std::fs::File::create(&log).unwrap()).spawn().unwrap());
-    eventually("a ready node", || (health(&config, &[]).0 == 0).then_some(()));
-    let metrics = get(&common::deployment(dir).nodes[0].metrics_url, "/metrics", "localhost");
+    command
+        .arg(consigner().get_program())
+        .args(["run", "--config"])
+        .arg(&config);
+    let _node = Process(
+        command
+            .stderr(std::fs::File::create(&log).unwrap())
+            .spawn()
+            .unwrap(),
+    );
+    eventually("a ready node", || {
+        (health(&config, &[]).0 == 0).then_some(())
+    });
+    let metrics = get(
+        &common::deployment(dir).nodes[0].metrics_url,
+        "/metrics",
+        "localhost",
+    );
     (metrics, std::fs::read_to_string(&log).unwrap())
 }
 
@@ -81,10 +124,19 @@ fn keys_fit_into_sixteen_locked_pages_and_none_is_a_warning() {
     let dir = tempfile::tempdir().unwrap();
     cluster_of_one(dir.path());
     // With pages of 4 KiB this is 64 KiB, the smallest default of a container runtime.
-    let (metrics, log) = run_with_memlock(dir.path(), usize::try_from(consigner_keys::locked_bytes(0, 16)).unwrap());
-    assert!(metrics.contains("consigner_key_memory_locked 1") && !log.contains("memlock"), "{log}");
+    let (metrics, log) = run_with_memlock(
+        dir.path(),
+        usize::try_from(consigner_keys::locked_bytes(0, 16)).unwrap(),
+    );
+    assert!(
+        metrics.contains("consigner_key_memory_locked 1") && !log.contains("memlock"),
+        "{log}"
+    );
     let (metrics, log) = run_with_memlock(dir.path(), 0);
-    assert!(metrics.contains("consigner_key_memory_locked 0") && log.contains("memlock limit is 0 KiB"), "{log}");
+    assert!(
+        metrics.contains("consigner_key_memory_locked 0") && log.contains("memlock limit is 0 KiB"),
+        "{log}"
+    );
 }
 
 #[test]
@@ -93,11 +145,19 @@ fn a_credential_stands_in_only_for_the_sealing_key_of_its_name() {
     cluster_of_one(dir.path());
     let credentials = dir.path().join("credentials");
     std::fs::create_dir(&credentials).unwrap();
-    std::fs::rename(dir.path().join("sealing.key"), credentials.join("sealing.key")).unwrap();
+    std::fs::rename(
+        dir.path().join("sealing.key"),
+        credentials.join("sealing.key"),
+    )
+    .unwrap();
     let starts_with_key = |name: &str| {
         let mut command = consigner();
-        command.args(["config", "check", "--config"]).arg(dir.path().join("node1/config.yaml"));
-        command.env("CREDENTIALS_DIRECTORY", &credentials).env("CONSIGNER_KEYS_SEALER_LOCAL_KEY_FILE", name);
+        command
+            .args(["config", "check", "--config"])
+            .arg(dir.path().join("node1/config.yaml"));
+        command
+            .env("CREDENTIALS_DIRECTORY", &credentials)
+            .env("CONSIGNER_KEYS_SEALER_LOCAL_KEY_FILE", name);
         command.output().unwrap().status.success()
     };
     assert!(starts_with_key("sealing.key"));
@@ -106,11 +166,26 @@ fn a_credential_stands_in_only_for_the_sealing_key_of_its_name() {
 
 /// The access control list that systemd puts on a credential of root: one user may read it.
 fn credential_acl(uid: u32) -> Vec<u8> {
-    let entries =
-        [(0x01_u16, 4_u16, u32::MAX), (0x02, 4, uid), (0x04, 0, u32::MAX), (0x10, 4, u32::MAX), (0x20, 0, u32::MAX)];
-    let entry =
-        |(tag, bits, id): (u16, u16, u32)| [&tag.to_le_bytes()[..], &bits.to_le_bytes(), &id.to_le_bytes()].concat();
-    2_u32.to_le_bytes().into_iter().chain(entries.into_iter().flat_map(entry)).collect()
+    let entries = [
+        (0x01_u16, 4_u16, u32::MAX),
+        (0x02, 4, uid),
+        (0x04, 0, u32::MAX),
+        (0x10, 4, u32::MAX),
+        (0x20, 0, u32::MAX),
+    ];
+    let entry = |(tag, bits, id): (u16, u16, u32)| {
+        [
+            &tag.to_le_bytes()[..],
+            &bits.to_le_bytes(),
+            &id.to_le_bytes(),
+        ]
+        .concat()
+    };
+    2_u32
+        .to_le_bytes()
+        .into_iter()
+        .chain(entries.into_iter().flat_map(entry))
+        .collect()
 }
 
 #[test]
@@ -122,8 +197,22 @@ fn the_sealing_key_may_be_shared_with_the_node_alone() {
     cluster_of_one(dir.path());
     // The build directory may be closed to other users.
     let binary = dir.path().join("consigner");
-    assert!(need::command("cp").arg(consigner().get_program()).arg(&binary).status().unwrap().success());
-    assert!(need::command("chown").args(["-R", &format!("{NODE}:{NODE}")]).arg(dir.path()).status().unwrap().success());
+    assert!(
+        need::command("cp")
+            .arg(consigner().get_program())
+            .arg(&binary)
+            .status()
+            .unwrap()
+            .success()
+    );
+    assert!(
+        need::command("chown")
+            .args(["-R", &format!("{NODE}:{NODE}")])
+            .arg(dir.path())
+            .status()
+            .unwrap()
+            .success()
+    );
     let key = dir.path().join("sealing.key");
     let share = |group: u32, mode: u32| {
         std::os::unix::fs::chown(&key, Some(0), Some(group)).unwrap();
@@ -132,23 +221,51 @@ fn the_sealing_key_may_be_shared_with_the_node_alone() {
     let check = || {
         use std::os::unix::process::CommandExt as _;
         let mut command = command(&binary);
-        command.uid(NODE).gid(NODE).args(["config", "check", "--config"]).arg(dir.path().join("node1/config.yaml"));
+        command
+            .uid(NODE)
+            .gid(NODE)
+            .args(["config", "check", "--config"])
+            .arg(dir.path().join("node1/config.yaml"));
         let output = command.output().unwrap();
-        (output.status.success(), String::from_utf8(output.stderr).unwrap())
+        (
+            output.status.success(),
+            String::from_utf8(output.stderr).unwrap(),
+        )
     };
     share(NODE, 0o440);
     let (passes, said) = check();
     assert!(passes, "{said}");
     let config = dir.path().join("node1/config.yaml");
-    let as_root = |user| output(&["config", "check", "--config", config.to_str().unwrap(), "--user", user]).0;
+    let as_root = |user| {
+        output(&[
+            "config",
+            "check",
+            "--config",
+            config.to_str().unwrap(),
+            "--user",
+            user,
+        ])
+        .0
+    };
     assert_eq!(["54321:54321", "root"].map(as_root), [0, 2]);
     share(NODE, 0o444);
     let (passes, said) = check();
-    assert!(!passes && said.contains("sealing.key has mode 444"), "{said}");
+    assert!(
+        !passes && said.contains("sealing.key has mode 444"),
+        "{said}"
+    );
     share(0, 0o400);
     let flags = rustix::fs::XattrFlags::empty();
-    if let Err(error) = rustix::fs::setxattr(&key, "system.posix_acl_access", &credential_acl(NODE), flags) {
-        need::missing("acl", format!("this file system has no access control lists: {error}"));
+    if let Err(error) = rustix::fs::setxattr(
+        &key,
+        "system.posix_acl_access",
+        &credential_acl(NODE),
+        flags,
+    ) {
+        need::missing(
+            "acl",
+            format!("this file system has no access control lists: {error}"),
+        );
     }
     let (passes, said) = check();
     assert!(passes, "{said}");

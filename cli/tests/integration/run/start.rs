@@ -10,11 +10,24 @@ use std::path::Path;
 
 fn run(config: &Path, log: &Path, flags: &[&str]) -> Process {
     let log = std::fs::File::create(log).unwrap();
-    Process(consigner().args(["run", "--config"]).arg(config).args(flags).stderr(log).spawn().unwrap())
+    Process(
+        consigner()
+            .args(["run", "--config"])
+            .arg(config)
+            .args(flags)
+            .stderr(log)
+            .spawn()
+            .unwrap(),
+    )
 }
 
 fn until_logged(log: &Path, words: &str) {
-    eventually(words, || std::fs::read_to_string(log).unwrap().contains(words).then_some(()));
+    eventually(words, || {
+        std::fs::read_to_string(log)
+            .unwrap()
+            .contains(words)
+            .then_some(())
+    });
 }
 
 #[test]
@@ -25,15 +38,24 @@ fn a_start_that_hangs_says_where_and_is_ended_but_not_one_that_waits_for_its_clu
     let config = dir.path().join("node1/config.yaml");
     let log = dir.path().join("log");
     // Opening a pipe that nobody writes blocks like a dead mount.
-    let pipe = dir.path().join("node1/data/snapshots/00000000000000000099.snapshot");
+    let pipe = dir
+        .path()
+        .join("node1/data/snapshots/00000000000000000099.snapshot");
     let pipe_too = dir.path().join("network.yaml");
-    assert!(need::command("mkfifo").args([&pipe, &pipe_too]).status().unwrap().success());
+    assert!(
+        need::command("mkfifo")
+            .args([&pipe, &pipe_too])
+            .status()
+            .unwrap()
+            .success()
+    );
 
     let hung = run(&config, &log, &[]);
     until_logged(&log, "starting: checking the snapshots");
     let code = eventually("the phase in `health`", || {
         let (code, _, said) = health(&config, &[]);
-        said.contains("not ready: the node is starting: checking the snapshots").then_some(code)
+        said.contains("not ready: the node is starting: checking the snapshots")
+            .then_some(code)
     });
     assert_eq!(code, 1);
     drop(hung);
@@ -49,16 +71,43 @@ fn a_start_that_hangs_says_where_and_is_ended_but_not_one_that_waits_for_its_clu
     // A whole timeout passes for all.
     let mut hung = run(&config, &log, &["--node-start-timeout", "5s"]);
     let early_log = dir.path().join("early-log");
-    let mut early = run(&config, &early_log, &["--node-start-timeout", "5s", "--network", pipe_too.to_str().unwrap()]);
-    assert_eq!(eventually("the end of the preflight", || early.0.try_wait().unwrap()).code(), Some(1));
+    let mut early = run(
+        &config,
+        &early_log,
+        &[
+            "--node-start-timeout",
+            "5s",
+            "--network",
+            pipe_too.to_str().unwrap(),
+        ],
+    );
+    assert_eq!(
+        eventually("the end of the preflight", || early.0.try_wait().unwrap()).code(),
+        Some(1)
+    );
     let said = std::fs::read_to_string(&early_log).unwrap();
-    assert!(said.contains("no progress for 5s while reading the files that the configuration names"), "{said}");
-    assert_eq!(eventually("the end of the start", || hung.0.try_wait().unwrap()).code(), Some(1));
+    assert!(
+        said.contains("no progress for 5s while reading the files that the configuration names"),
+        "{said}"
+    );
+    assert_eq!(
+        eventually("the end of the start", || hung.0.try_wait().unwrap()).code(),
+        Some(1)
+    );
     let said = std::fs::read_to_string(&log).unwrap();
-    for part in ["no progress for 5s while checking the snapshots", "data/snapshots", "node.start-timeout"] {
+    for part in [
+        "no progress for 5s while checking the snapshots",
+        "data/snapshots",
+        "node.start-timeout",
+    ] {
         assert!(said.contains(part), "{part} in {said}");
     }
-    assert_eq!(waiting.0.try_wait().unwrap(), None, "{}", std::fs::read_to_string(&other_log).unwrap());
+    assert_eq!(
+        waiting.0.try_wait().unwrap(),
+        None,
+        "{}",
+        std::fs::read_to_string(&other_log).unwrap()
+    );
     assert_eq!(health(&other_config, &["--live"]).0, 0);
 
     std::fs::remove_file(pipe).unwrap();

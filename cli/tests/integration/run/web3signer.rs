@@ -21,12 +21,23 @@ fn command_line(port: u16, hosts: &str) -> Vec<String> {
 
 fn convert(flags: &[&str], line: &[String]) -> (i32, String, String) {
     let line: Vec<&str> = line.iter().map(String::as_str).collect();
-    output(&[&["config", "from-web3signer"], flags, &["--", "/opt/web3signer/bin/web3signer"], &line].concat())
+    output(
+        &[
+            &["config", "from-web3signer"],
+            flags,
+            &["--", "/opt/web3signer/bin/web3signer"],
+            &line,
+        ]
+        .concat(),
+    )
 }
 
 /// The command in the notes that has this prefix.
 fn step<'n>(notes: &'n str, beginning: &str) -> Vec<&'n str> {
-    let command = notes.split('`').find(|part| part.starts_with(beginning)).unwrap_or_else(|| panic!("{notes}"));
+    let command = notes
+        .split('`')
+        .find(|part| part.starts_with(beginning))
+        .unwrap_or_else(|| panic!("{notes}"));
     command.split(' ').skip(1).collect()
 }
 
@@ -36,7 +47,11 @@ fn what_is_written_starts_by_its_own_steps_and_beside_the_old_command_line() {
     for hosts in ["*", "signer.example"] {
         let dir = tempfile::tempdir().unwrap();
         let keys = tempfile::tempdir().unwrap();
-        let mut key = tempfile::Builder::new().prefix("key").suffix(".yaml").tempfile_in(&keys).unwrap();
+        let mut key = tempfile::Builder::new()
+            .prefix("key")
+            .suffix(".yaml")
+            .tempfile_in(&keys)
+            .unwrap();
         write!(key, "type: file-raw\nprivateKey: \"0x{}\"", "11".repeat(32)).unwrap();
         let mut line = command_line(reserve_nodes(1), hosts);
         line.insert(0, format!("--key-store-path={}", keys.path().display()));
@@ -44,26 +59,44 @@ fn what_is_written_starts_by_its_own_steps_and_beside_the_old_command_line() {
         let (code, yaml, notes) = convert(&["--to", dir.path().to_str().unwrap()], &line);
         assert_eq!(code, 0, "{notes}");
         assert!(!notes.contains("mend this"), "{notes}");
-        assert_eq!(std::fs::read_to_string(dir.path().join("consigner.yaml")).unwrap(), yaml);
+        assert_eq!(
+            std::fs::read_to_string(dir.path().join("consigner.yaml")).unwrap(),
+            yaml
+        );
         let log = dir.path().join("log");
         let mut run = consigner();
-        run.args(step(&notes, "consigner run")).env("CONSIGNER_DISK_STOP_PERCENT", "99");
+        run.args(step(&notes, "consigner run"))
+            .env("CONSIGNER_DISK_STOP_PERCENT", "99");
         if hosts == "*" {
             run.args(&line);
         }
-        let _node = Process(run.stderr(std::fs::File::create(&log).unwrap()).spawn().unwrap());
+        let _node = Process(
+            run.stderr(std::fs::File::create(&log).unwrap())
+                .spawn()
+                .unwrap(),
+        );
         let init = step(&notes, "consigner cluster init");
         eventually("a cluster", || (output(&init).0 == 0).then_some(()));
         let read = || std::fs::read_to_string(&log).unwrap();
         let warning = "consigner keys take-over --web3signer-db postgres://USER@db:5432/w3s";
         assert!(yaml.contains(warning), "{yaml}");
-        eventually("the warning", || (hosts != "*" || read().contains(warning)).then_some(()));
+        eventually("the warning", || {
+            (hosts != "*" || read().contains(warning)).then_some(())
+        });
 
         // Neither start enables the key.
-        assert!(notes.contains(&format!("--web3signer-config {} --web3signer-db", keys.path().display())), "{notes}");
+        assert!(
+            notes.contains(&format!(
+                "--web3signer-config {} --web3signer-db",
+                keys.path().display()
+            )),
+            "{notes}"
+        );
         assert!(!yaml.contains("source:"), "{yaml}");
         let waiting = "its history is still in Web3Signer's database";
-        eventually("the key to wait", || (hosts != "*" || read().contains(waiting)).then_some(()));
+        eventually("the key to wait", || {
+            (hosts != "*" || read().contains(waiting)).then_some(())
+        });
         assert!(![yaml, notes, read()].concat().contains(PASSWORD));
     }
 }
@@ -75,18 +108,26 @@ fn what_was_printed_gets_its_files_and_nothing_is_overwritten() {
     let file = dir.path().join("consigner.yaml");
     let line = command_line(9000, "localhost");
     let (code, yaml, notes) = convert(&[], &line);
-    assert!(code == 0 && notes.contains("--to DIR") && yaml.contains("127.0.0.1:9001"), "{yaml}{notes}");
+    assert!(
+        code == 0 && notes.contains("--to DIR") && yaml.contains("127.0.0.1:9001"),
+        "{yaml}{notes}"
+    );
     std::fs::write(&file, &yaml).unwrap();
     assert_eq!(convert(&to, &line).0, 0);
     let (code, _, stderr) = output(&["config", "check", "--config", file.to_str().unwrap()]);
     assert_eq!(code, 0, "{stderr}");
 
-    let kept =
-        || ["consigner.yaml", "master.key", "certs/ca.pem"].map(|name| std::fs::read(dir.path().join(name)).unwrap());
+    let kept = || {
+        ["consigner.yaml", "master.key", "certs/ca.pem"]
+            .map(|name| std::fs::read(dir.path().join(name)).unwrap())
+    };
     let before = kept();
     assert_eq!(convert(&to, &line).0, 0);
     let (code, stdout, stderr) = convert(&to, &command_line(9500, "localhost"));
-    assert!(code == 2 && stdout.is_empty() && stderr.contains("is there already"), "{stderr}");
+    assert!(
+        code == 2 && stdout.is_empty() && stderr.contains("is there already"),
+        "{stderr}"
+    );
     assert_eq!(kept(), before);
 
     // Only if the machine has a file system in memory.
@@ -95,7 +136,14 @@ fn what_was_printed_gets_its_files_and_nothing_is_overwritten() {
         && let Ok(memory) = tempfile::tempdir_in(Path::new("/dev/shm"))
     {
         let data = memory.path().join("data");
-        let run = ["run", "--dry-run", "--config", file.to_str().unwrap(), "--node-data-dir", data.to_str().unwrap()];
+        let run = [
+            "run",
+            "--dry-run",
+            "--config",
+            file.to_str().unwrap(),
+            "--node-data-dir",
+            data.to_str().unwrap(),
+        ];
         let (code, _, stderr) = output(&run);
         assert!(code == 0 && stderr.contains("lies in memory"), "{stderr}");
     }
@@ -105,13 +153,28 @@ fn what_was_printed_gets_its_files_and_nothing_is_overwritten() {
 fn what_starts_no_node_names_our_counterpart() {
     for (line, counterpart) in [
         ("eth2 --network hoodi", "consigner config from-web3signer"),
-        ("--logging=INFO eth2 --slashing-protection-db-url=x export --to f", "consigner history export"),
+        (
+            "--logging=INFO eth2 --slashing-protection-db-url=x export --to f",
+            "consigner history export",
+        ),
         ("eth2 import --from f", "consigner history import"),
-        ("run eth2 watermark-repair --epoch 1 --slot 32", "consigner history watermark"),
-        ("--key-store-path=k eth1 --chain-id 1", "only validators' keys"),
-        ("config from-web3signer -- eth2 --netwrok=hoodi", "did you mean --network?"),
+        (
+            "run eth2 watermark-repair --epoch 1 --slot 32",
+            "consigner history watermark",
+        ),
+        (
+            "--key-store-path=k eth1 --chain-id 1",
+            "only validators' keys",
+        ),
+        (
+            "config from-web3signer -- eth2 --netwrok=hoodi",
+            "did you mean --network?",
+        ),
     ] {
         let (code, stdout, stderr) = output(&line.split(' ').collect::<Vec<_>>());
-        assert!(code == 2 && stdout.is_empty() && stderr.contains(counterpart), "{line}: {code}: {stderr}");
+        assert!(
+            code == 2 && stdout.is_empty() && stderr.contains(counterpart),
+            "{line}: {code}: {stderr}"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Runs the same slots on a cluster, on one with keyholders or of another program, and on Postgres, for one table.
+//! Runs the same slots on a cluster, on one with keyholders or of another program, and on Postgres,
+//! for one table.
 //!
 //! The sides take turns slot by slot, so that noise on the machine hits all alike.
 
@@ -37,7 +38,8 @@ const KILLS: usize = 10;
 /// Keys in a batch: a slot of [`VALIDATORS`] then makes one request to each node.
 const BATCH: usize = 128;
 
-/// Unmeasured slots of each side. Postgres plans a statement anew for its first five uses on a connection.
+/// Unmeasured slots of each side. Postgres plans a statement anew for its first five uses on a
+/// connection.
 const WARM_UP_SLOTS: u64 = 2;
 
 /// A cluster on loopback that takes longer to answer does not run.
@@ -77,7 +79,13 @@ enum Target {
 
 impl Side {
     fn new(name: impl Into<String>, title: impl Into<String>, target: Target) -> Self {
-        Self { name: name.into(), title: title.into(), target, measured: Measured::default(), slot_cost: None }
+        Self {
+            name: name.into(),
+            title: title.into(),
+            target,
+            measured: Measured::default(),
+            slot_cost: None,
+        }
     }
 }
 
@@ -100,8 +108,8 @@ impl Target {
     }
 }
 
-/// Uses the cluster in `options.dir` if it runs, and starts everything else in a temporary directory. Leaves nothing
-/// behind, after an error or a signal too. `say` gets the progress.
+/// Uses the cluster in `options.dir` if it runs, and starts everything else in a temporary
+/// directory. Leaves nothing behind, after an error or a signal too. `say` gets the progress.
 pub async fn run(options: &BenchOptions, others: &Others, say: fn(&str)) -> Result<Comparison> {
     let catch = |kind| signal(kind).context("signals cannot be caught");
     let mut interrupt = catch(SignalKind::interrupt())?;
@@ -120,76 +128,149 @@ pub async fn run(options: &BenchOptions, others: &Others, say: fn(&str)) -> Resu
     compared.unwrap_or_else(|| Err(Error::new("the comparison was interrupted")))
 }
 
-async fn compare(options: &BenchOptions, others: &Others, scratch: &mut Scratch, say: fn(&str)) -> Result<Comparison> {
+async fn compare(
+    options: &BenchOptions,
+    others: &Others,
+    scratch: &mut Scratch,
+    say: fn(&str),
+) -> Result<Comparison> {
     let running = running(&options.dir).await;
-    let mut setup = Setup { options, scratch, say, nodes: running.as_ref().map_or(NODES, |found| found.nodes.len()) };
+    let mut setup = Setup {
+        options,
+        scratch,
+        say,
+        nodes: running.as_ref().map_or(NODES, |found| found.nodes.len()),
+    };
     #[cfg(feature = "postgres")]
-    let installation = others.postgres.then(server::Installation::find).transpose()?;
+    let installation = others
+        .postgres
+        .then(server::Installation::find)
+        .transpose()?;
     if others.postgres && !cfg!(feature = "postgres") {
         bail!("--compare-postgres: this program was built without Postgres (feature `postgres`)");
     }
     let program = std::env::current_exe()?;
     let ours = if running.is_some() {
-        say(&format!("using the cluster that runs in {}", options.dir.display()));
+        say(&format!(
+            "using the cluster that runs in {}",
+            options.dir.display()
+        ));
         Cluster::open(&options.dir, options.validators, options.connections).await?
     } else {
-        setup.cluster(&program, "cluster", options.validators.unwrap_or(VALIDATORS).max(1), false).await?
+        setup
+            .cluster(
+                &program,
+                "cluster",
+                options.validators.unwrap_or(VALIDATORS).max(1),
+                false,
+            )
+            .await?
     };
     let validators = ours.keys().len();
     let mut clusters = vec![ours];
     if others.keyholder {
-        clusters.push(setup.cluster(&program, "twin", validators, !clusters[OURS].has_keyholders()).await?);
+        clusters.push(
+            setup
+                .cluster(
+                    &program,
+                    "twin",
+                    validators,
+                    !clusters[OURS].has_keyholders(),
+                )
+                .await?,
+        );
     }
     let loads = loads(options);
     let slots = WARM_UP_SLOTS + options.slots + u64::from(others.real_slots.unwrap_or(0));
     for cluster in &clusters {
-        cluster.warm_up(slots.saturating_mul(loads.len() as u64)).await;
+        cluster
+            .warm_up(slots.saturating_mul(loads.len() as u64))
+            .await;
     }
-    let mut sides: Vec<Side> = loads.iter().flat_map(|load| load.sides(&clusters)).collect();
+    let mut sides: Vec<Side> = loads
+        .iter()
+        .flat_map(|load| load.sides(&clusters))
+        .collect();
     let twins = if others.keyholder { sides.len() } else { 0 };
     if let Some(program) = &others.against {
         let cluster = setup.cluster(program, "against", validators, false).await?;
         cluster.warm_up(slots).await;
-        let shape = Shape { distinct_roots: options.distinct_roots, batch: None };
-        sides.push(Side::new("against", table::title_of(program), Target::Cluster(clusters.len(), shape)));
+        let shape = Shape {
+            distinct_roots: options.distinct_roots,
+            batch: None,
+        };
+        sides.push(Side::new(
+            "against",
+            table::title_of(program),
+            Target::Cluster(clusters.len(), shape),
+        ));
         clusters.push(cluster);
     }
     #[cfg(feature = "postgres")]
     let postgres = match &installation {
-        Some(installation) => Some(setup.databases(installation, validators, &mut sides).await?),
+        Some(installation) => Some(
+            setup
+                .databases(installation, validators, &mut sides)
+                .await?,
+        ),
         None => None,
     };
     #[cfg(not(feature = "postgres"))]
     let postgres: Option<PostgresSetup> = None;
 
-    say(&format!("measuring {} slots on each of {} sides", options.slots, sides.len()));
+    say(&format!(
+        "measuring {} slots on each of {} sides",
+        options.slots,
+        sides.len()
+    ));
     take_turns(&mut clusters, &mut sides, WARM_UP_SLOTS).await?;
-    sides.iter_mut().for_each(|side| side.measured = Measured::default());
+    sides
+        .iter_mut()
+        .for_each(|side| side.measured = Measured::default());
     let before = cpu::CoreTime::now();
     let plain_us = take_turns(&mut clusters, &mut sides, options.slots).await?;
     let steal_percent = cpu::CoreTime::now().steal_percent(before);
 
     if let Some(slots) = others.real_slots {
-        say(&format!("measuring {slots} idle slots and {slots} with duties, in real time"));
+        say(&format!(
+            "measuring {slots} idle slots and {slots} with duties, in real time"
+        ));
         real_time::measure(&mut clusters, &mut sides, slots).await?;
     }
 
-    let kills = options.kills.unwrap_or(if running.is_some() { 0 } else { KILLS });
+    let kills = options
+        .kills
+        .unwrap_or(if running.is_some() { 0 } else { KILLS });
     if kills > 0 {
         say(&format!("killing the leader {kills} times"));
     }
     let kills = Kills::of(clusters[OURS].kill_leaders(kills).await?);
 
-    let single = BenchOptions { batch: None, ..options.clone() };
-    let report = |side: &Side, kills| report::put_together(&single, validators, &side.measured, &plain_us, None, kills);
+    let single = BenchOptions {
+        batch: None,
+        ..options.clone()
+    };
+    let report = |side: &Side, kills| {
+        report::put_together(&single, validators, &side.measured, &plain_us, None, kills)
+    };
     let column = |side: &Side| {
         let column = Column::new(&side.name, &side.title, &report(side, None), &side.measured);
         column.with_slot_cost(side.slot_cost.as_ref(), report::median(&plain_us))
     };
-    let in_memory = is_in_memory(setup.scratch.path()) || (running.is_some() && is_in_memory(&options.dir));
-    let comparison =
-        Sides::new(setup.nodes, sides.iter().map(column).collect(), twins, postgres, in_memory, steal_percent);
-    Ok(Comparison { report: report(&sides[0], kills), comparison })
+    let in_memory =
+        is_in_memory(setup.scratch.path()) || (running.is_some() && is_in_memory(&options.dir));
+    let comparison = Sides::new(
+        setup.nodes,
+        sides.iter().map(column).collect(),
+        twins,
+        postgres,
+        in_memory,
+        steal_percent,
+    );
+    Ok(Comparison {
+        report: report(&sides[0], kills),
+        comparison,
+    })
 }
 
 /// A way to ask.
@@ -207,8 +288,16 @@ impl Load {
             let target = Target::Cluster(number, *shape);
             match (number, cluster.has_keyholders()) {
                 (OURS, _) => Side::new(*name, title, target),
-                (_, true) => Side::new(format!("{name}_keyholder"), format!("{title}, keyholder"), target),
-                (_, false) => Side::new(format!("{name}_no_keyholder"), format!("{title}, no keyholder"), target),
+                (_, true) => Side::new(
+                    format!("{name}_keyholder"),
+                    format!("{title}, keyholder"),
+                    target,
+                ),
+                (_, false) => Side::new(
+                    format!("{name}_no_keyholder"),
+                    format!("{title}, no keyholder"),
+                    target,
+                ),
             }
         };
         clusters.iter().enumerate().map(side).collect()
@@ -220,15 +309,25 @@ fn loads(options: &BenchOptions) -> Vec<Load> {
     let load = |name, title: &str, distinct_roots, batch| Load {
         name,
         title: title.to_owned(),
-        shape: Shape { distinct_roots, batch },
+        shape: Shape {
+            distinct_roots,
+            batch,
+        },
     };
-    let mut loads =
-        vec![load("one_head", "one head", false, None), load("distinct_roots", "all roots distinct", true, None)];
+    let mut loads = vec![
+        load("one_head", "one head", false, None),
+        load("distinct_roots", "all roots distinct", true, None),
+    ];
     if options.distinct_roots {
         loads.reverse();
     }
     let size = options.batch.unwrap_or(BATCH);
-    loads.push(load("batches", &format!("batches of {size}"), false, Some(size)));
+    loads.push(load(
+        "batches",
+        &format!("batches of {size}"),
+        false,
+        Some(size),
+    ));
     loads
 }
 
@@ -251,7 +350,9 @@ async fn take_turns(clusters: &mut [Cluster], sides: &mut [Side], slots: u64) ->
         let is_on_it = |side: &&mut Side| side.target.cluster() == Some(number);
         let on_it: Vec<&mut Side> = sides.iter_mut().filter(is_on_it).collect();
         let parts = u32::try_from(on_it.len())?;
-        on_it.into_iter().for_each(|side| side.measured.add_flushes(&flushes, parts));
+        on_it
+            .into_iter()
+            .for_each(|side| side.measured.add_flushes(&flushes, parts));
     }
     Ok(plain_us)
 }
@@ -273,17 +374,35 @@ struct Setup<'s> {
 
 impl Setup<'_> {
     /// Runs `PROGRAM dev` until it is ready.
-    async fn cluster(&mut self, program: &Path, name: &str, validators: usize, keyholder: bool) -> Result<Cluster> {
+    async fn cluster(
+        &mut self,
+        program: &Path,
+        name: &str,
+        validators: usize,
+        keyholder: bool,
+    ) -> Result<Cluster> {
         let dir = self.scratch.path().join(name);
         let nodes = self.nodes;
-        (self.say)(&format!("starting {} with {validators} validators in {}", program.display(), dir.display()));
+        (self.say)(&format!(
+            "starting {} with {validators} validators in {}",
+            program.display(),
+            dir.display()
+        ));
         let port = free_ports(u16::try_from(nodes)? * 10)?;
         let mut dev = Command::new(program);
-        dev.args(["dev", "--nodes", &nodes.to_string(), "--validators", &validators.to_string()]);
-        dev.args(["--base-port", &port.to_string(), "--dir"]).arg(&dir);
+        dev.args([
+            "dev",
+            "--nodes",
+            &nodes.to_string(),
+            "--validators",
+            &validators.to_string(),
+        ]);
+        dev.args(["--base-port", &port.to_string(), "--dir"])
+            .arg(&dir);
         dev.args(keyholder.then_some("--keyholder"));
         let dev = self.scratch.spawn(dev, Signal::TERM)?;
-        dev.until(async |dev| dev.output().lines().any(|line| line.starts_with("ready"))).await?;
+        dev.until(async |dev| dev.output().lines().any(|line| line.starts_with("ready")))
+            .await?;
         Cluster::open(&dir, Some(validators), self.options.connections).await
     }
 
@@ -296,16 +415,34 @@ impl Setup<'_> {
         sides: &mut Vec<Side>,
     ) -> Result<PostgresSetup> {
         let version = installation.version().await?;
-        (self.say)(&format!("starting Postgres {version} in {}", self.scratch.path().display()));
+        (self.say)(&format!(
+            "starting Postgres {version} in {}",
+            self.scratch.path().display()
+        ));
         let in_flight = self.nodes * self.options.connections;
         let mut start = async |synchronous| {
-            postgres::Database::start(installation, self.scratch, synchronous, validators, in_flight).await
+            postgres::Database::start(
+                installation,
+                self.scratch,
+                synchronous,
+                validators,
+                in_flight,
+            )
+            .await
         };
         let alone = start(false).await?;
         let replicated = start(true).await?;
         let connections = alone.connections();
         sides.push(Side::new("postgres", "Postgres", Target::Postgres(alone)));
-        sides.push(Side::new("postgres_standby", "Postgres, synchronous standby", Target::Postgres(replicated)));
-        Ok(PostgresSetup { version, connections, history_epochs: postgres::HISTORY.count() })
+        sides.push(Side::new(
+            "postgres_standby",
+            "Postgres, synchronous standby",
+            Target::Postgres(replicated),
+        ));
+        Ok(PostgresSetup {
+            version,
+            connections,
+            history_epochs: postgres::HISTORY.count(),
+        })
     }
 }

@@ -13,8 +13,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;
 
-/// The target epochs that every validator has voted for. Each check reads them all, and Web3Signer keeps 250 or more,
-/// so this favours Postgres.
+/// The target epochs that every validator has voted for. Each check reads them all, and Web3Signer
+/// keeps 250 or more, so this favours Postgres.
 pub const HISTORY: Range<i64> = 400_000..400_032;
 
 /// The most connections; requests beyond them wait, as in a signer's pool.
@@ -34,7 +34,8 @@ pub struct Database {
 }
 
 impl Database {
-    /// Starts a server with a history, and its standby if `synchronous`. Fails unless it refuses slashable votes.
+    /// Starts a server with a history, and its standby if `synchronous`. Fails unless it refuses
+    /// slashable votes.
     pub async fn start(
         installation: &Installation,
         scratch: &mut Scratch,
@@ -48,15 +49,27 @@ impl Database {
         protection::create(&primary.db, spare + 1, &HISTORY).await?;
         let mut meters = vec![Meter::start(primary.pid, true)?];
         if synchronous {
-            meters.push(Meter::start(installation.start_standby(scratch, &primary).await?, true)?);
+            meters.push(Meter::start(
+                installation.start_standby(scratch, &primary).await?,
+                true,
+            )?);
         }
         check_refusals(&mut Protection::connect(&primary.db).await?, spare).await?;
         let mut pool = Vec::new();
         // No connection is left cold by a small burst.
-        for _ in 0..in_flight.min(POOL_MAX).min(share(validators, 0, SLOTS_PER_ROUND).count()) {
+        for _ in 0..in_flight
+            .min(POOL_MAX)
+            .min(share(validators, 0, SLOTS_PER_ROUND).count())
+        {
             pool.push(Mutex::new(Protection::connect(&primary.db).await?));
         }
-        Ok(Self { pool: pool.into(), validators, in_flight, played: 0, meters })
+        Ok(Self {
+            pool: pool.into(),
+            validators,
+            in_flight,
+            played: 0,
+            meters,
+        })
     }
 
     /// The size of the pool.
@@ -73,8 +86,17 @@ impl Database {
     pub async fn play(&mut self, measured: &mut Measured) -> Result<()> {
         let target = HISTORY.end + i64::try_from(self.played / SLOTS_PER_ROUND)?;
         let root = [self.played.to_le_bytes()[0]; 32];
-        let vote = |position| Ok(Attestation { validator: i32::try_from(position)?, source: target - 1, target, root });
-        let votes = share(self.validators, self.played, SLOTS_PER_ROUND).map(vote).collect::<Result<Vec<_>>>()?;
+        let vote = |position| {
+            Ok(Attestation {
+                validator: i32::try_from(position)?,
+                source: target - 1,
+                target,
+                root,
+            })
+        };
+        let votes = share(self.validators, self.played, SLOTS_PER_ROUND)
+            .map(vote)
+            .collect::<Result<Vec<_>>>()?;
         self.played += 1;
         let count = votes.len();
         let pool = self.pool.clone();
@@ -85,10 +107,14 @@ impl Database {
         };
         // As for the cluster, the time between slots does not count.
         laps(&mut self.meters)?;
-        let burst = tokio::time::timeout(BURST_TIMEOUT, concurrently(self.in_flight, count, attest)).await;
+        let burst =
+            tokio::time::timeout(BURST_TIMEOUT, concurrently(self.in_flight, count, attest)).await;
         let (answers, elapsed) = burst.context("Postgres does not answer")?;
         let cpu = settle(&mut self.meters).await?;
-        let mut tally = Tally { elapsed, ..Tally::default() };
+        let mut tally = Tally {
+            elapsed,
+            ..Tally::default()
+        };
         for Timed { took, answer, .. } in answers {
             let verdict = answer.context("Postgres")?;
             if verdict != Verdict::Allowed {
@@ -112,9 +138,18 @@ async fn check_refusals(protection: &mut Protection, validator: i32) -> Result<(
         (start, end, 1, Verdict::Surrounds),
         (start - 2, start - 1, 1, Verdict::OutOfRange),
     ] {
-        let verdict = protection.attest(&Attestation { validator, source, target, root: [head; 32] }).await?;
+        let verdict = protection
+            .attest(&Attestation {
+                validator,
+                source,
+                target,
+                root: [head; 32],
+            })
+            .await?;
         if verdict != expected {
-            bail!("Postgres judged the vote from epoch {source} to {target} as {verdict:?}, not {expected:?}");
+            bail!(
+                "Postgres judged the vote from epoch {source} to {target} as {verdict:?}, not {expected:?}"
+            );
         }
     }
     Ok(())

@@ -1,4 +1,5 @@
-//! What a whole slot costs. Unlike a burst, it includes the heartbeats and timers of servers that wait.
+//! What a whole slot costs. Unlike a burst, it includes the heartbeats and timers of servers that
+//! wait.
 
 use super::{Side, Target};
 use crate::bench::slot::{Cluster, Measured};
@@ -19,13 +20,22 @@ pub(super) struct SlotCost {
     pub measured: Measured,
 }
 
-/// Measures so many slots without requests, and then as many with duties. All sides run at the same time.
-pub(super) async fn measure(clusters: &mut [Cluster], sides: &mut [Side], slots: u32) -> Result<()> {
+/// Measures so many slots without requests, and then as many with duties. All sides run at the same
+/// time.
+pub(super) async fn measure(
+    clusters: &mut [Cluster],
+    sides: &mut [Side],
+    slots: u32,
+) -> Result<()> {
     // Sides that share a cluster cannot be told apart, so only the first is measured.
     let mut seen = BTreeSet::new();
     let mut sides: Vec<(&mut Side, SlotCost)> = sides
         .iter_mut()
-        .filter(|side| side.target.cluster().is_none_or(|number| seen.insert(number)))
+        .filter(|side| {
+            side.target
+                .cluster()
+                .is_none_or(|number| seen.insert(number))
+        })
         .map(|side| (side, SlotCost::default()))
         .collect();
 
@@ -51,7 +61,10 @@ pub(super) async fn measure(clusters: &mut [Cluster], sides: &mut [Side], slots:
     Ok(())
 }
 
-fn cpu_times(clusters: &mut [Cluster], sides: &mut [(&mut Side, SlotCost)]) -> Result<Vec<Duration>> {
+fn cpu_times(
+    clusters: &mut [Cluster],
+    sides: &mut [(&mut Side, SlotCost)],
+) -> Result<Vec<Duration>> {
     let cpu_time = |(side, _): &mut (&mut Side, SlotCost)| match &mut side.target {
         Target::Cluster(number, _) => clusters[*number].cpu_time(),
         #[cfg(feature = "postgres")]

@@ -54,11 +54,21 @@ impl Scratch {
             other if parent.is_dir() && !suits(&parent) && suits(other) => other.to_owned(),
             _ => parent,
         };
-        let made = tempfile::Builder::new().prefix("consigner-bench-").tempdir_in(&parent);
-        let dir = made.with_context(|| format!("no directory can be made in {} (set TMPDIR)", parent.display()))?;
+        let made = tempfile::Builder::new()
+            .prefix("consigner-bench-")
+            .tempdir_in(&parent);
+        let dir = made.with_context(|| {
+            format!(
+                "no directory can be made in {} (set TMPDIR)",
+                parent.display()
+            )
+        })?;
         // Under root, Postgres runs as another user.
         std::fs::set_permissions(dir.path(), Permissions::from_mode(0o711))?;
-        Ok(Self { dir, processes: Vec::new() })
+        Ok(Self {
+            dir,
+            processes: Vec::new(),
+        })
     }
 
     /// The directory.
@@ -68,28 +78,50 @@ impl Scratch {
 
     /// Starts a process whose output goes to a file, and which `stop` ends with all its children.
     pub fn spawn(&mut self, mut command: Command, stop: Signal) -> Result<&mut Process> {
-        let name = Path::new(command.as_std().get_program()).display().to_string();
+        let name = Path::new(command.as_std().get_program())
+            .display()
+            .to_string();
         let number = self.processes.len();
         let log = self.path().join(format!("{number}.log"));
-        let file = File::create(&log).with_context(|| format!("{} cannot be written", log.display()))?;
-        command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file).process_group(0);
-        let child = command.spawn().with_context(|| format!("{name} cannot be started"))?;
+        let file =
+            File::create(&log).with_context(|| format!("{} cannot be written", log.display()))?;
+        command
+            .stdin(Stdio::null())
+            .stdout(file.try_clone()?)
+            .stderr(file)
+            .process_group(0);
+        let child = command
+            .spawn()
+            .with_context(|| format!("{name} cannot be started"))?;
         let guard = child.id().and_then(|pid| guard(pid, stop));
-        self.processes.push(Process { name, child, log, stop, guard });
+        self.processes.push(Process {
+            name,
+            child,
+            log,
+            stop,
+            guard,
+        });
         Ok(&mut self.processes[number])
     }
 
     /// Stops all processes and removes the directory.
     pub async fn close(mut self) -> Result<()> {
-        self.processes.iter().for_each(|process| process.signal(process.stop));
+        self.processes
+            .iter()
+            .for_each(|process| process.signal(process.stop));
         for process in &mut self.processes {
-            if tokio::time::timeout(STOP_TIMEOUT, process.wait()).await.is_err() {
+            if tokio::time::timeout(STOP_TIMEOUT, process.wait())
+                .await
+                .is_err()
+            {
                 process.signal(Signal::KILL);
                 let _reaped = process.wait().await;
             }
         }
         let path = self.path().to_owned();
-        self.dir.close().with_context(|| format!("{} cannot be removed", path.display()))
+        self.dir
+            .close()
+            .with_context(|| format!("{} cannot be removed", path.display()))
     }
 }
 
@@ -123,7 +155,10 @@ impl Process {
                 return Err(self.failure(&format!("ended with {status}")));
             }
             if begun.elapsed() > START_TIMEOUT {
-                return Err(self.failure(&format!("was not ready within {} s", START_TIMEOUT.as_secs())));
+                return Err(self.failure(&format!(
+                    "was not ready within {} s",
+                    START_TIMEOUT.as_secs()
+                )));
             }
             tokio::time::sleep(POLL).await;
         }
@@ -133,10 +168,18 @@ impl Process {
     /// An error that quotes its last lines.
     pub fn failure(&self, what: &str) -> Error {
         let output = self.output();
-        let lines: Vec<&str> = output.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+        let lines: Vec<&str> = output
+            .lines()
+            .map(str::trim)
+            .filter(|line| !line.is_empty())
+            .collect();
         match &lines[lines.len().saturating_sub(LAST_LINES)..] {
             [] => Error::new(format!("{} {what}, and printed nothing", self.name)),
-            last => Error::new(format!("{} {what}: {}", self.name, last.join("; ").replace(char::is_control, " "))),
+            last => Error::new(format!(
+                "{} {what}: {}",
+                self.name,
+                last.join("; ").replace(char::is_control, " ")
+            )),
         }
     }
 
@@ -150,8 +193,16 @@ impl Process {
 /// `None` on a machine without a shell.
 fn guard(pid: u32, stop: Signal) -> Option<Child> {
     let mut shell = Command::new("/bin/sh");
-    shell.arg("-c").arg(format!("read -r _; kill -{} {pid}", stop.as_raw()));
-    shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).process_group(0).spawn().ok()
+    shell
+        .arg("-c")
+        .arg(format!("read -r _; kill -{} {pid}", stop.as_raw()));
+    shell
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .process_group(0)
+        .spawn()
+        .ok()
 }
 
 /// Whether fsync in this directory reaches no disk.
@@ -161,9 +212,16 @@ pub fn is_in_memory(dir: &Path) -> bool {
 
 /// Whether a directory is on a disk, and the user of Postgres can reach it.
 fn suits(dir: &Path) -> bool {
-    let is_open = |dir: &Path| dir.metadata().is_ok_and(|found| found.permissions().mode() & 0o001 != 0);
-    let is_reached = dir.canonicalize().is_ok_and(|dir| !geteuid().is_root() || dir.ancestors().all(is_open));
-    is_reached && !is_in_memory(dir) && rustix::fs::access(dir, rustix::fs::Access::WRITE_OK).is_ok()
+    let is_open = |dir: &Path| {
+        dir.metadata()
+            .is_ok_and(|found| found.permissions().mode() & 0o001 != 0)
+    };
+    let is_reached = dir
+        .canonicalize()
+        .is_ok_and(|dir| !geteuid().is_root() || dir.ancestors().all(is_open));
+    is_reached
+        && !is_in_memory(dir)
+        && rustix::fs::access(dir, rustix::fs::Access::WRITE_OK).is_ok()
 }
 
 /// The first of `count` consecutive ports that are free on loopback now.
@@ -171,9 +229,14 @@ pub fn free_ports(count: u16) -> Result<u16> {
     for _ in 0..100 {
         let random = getrandom::u32().map_err(std::io::Error::from)? as u16;
         let first = PORTS.start + random % (PORTS.end - PORTS.start);
-        if (first..first + count).all(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()) {
+        if (first..first + count).all(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok())
+        {
             return Ok(first);
         }
     }
-    bail!("127.0.0.1 has no {count} free ports in a row between {} and {}", PORTS.start, PORTS.end);
+    bail!(
+        "127.0.0.1 has no {count} free ports in a row between {} and {}",
+        PORTS.start,
+        PORTS.end
+    );
 }

@@ -45,24 +45,41 @@ impl Installation {
     /// Looks in `PATH`, then for the newest version where Debian and Red Hat put them.
     pub fn find() -> Result<Self> {
         let path = std::env::var_os("PATH").unwrap_or_default();
-        let mut places =
-            std::env::split_paths(&path).chain(versions("/usr/lib/postgresql", "")).chain(versions("/usr", "pgsql-"));
+        let mut places = std::env::split_paths(&path)
+            .chain(versions("/usr/lib/postgresql", ""))
+            .chain(versions("/usr", "pgsql-"));
         let bin = places.find(|bin| PROGRAMS.iter().all(|program| bin.join(program).is_file())).context(
             "--compare-postgres needs initdb, postgres and pg_basebackup: install the Postgres server (Debian: \
              postgresql), or add their directory to PATH",
         )?;
-        Ok(Self { bin: std::path::absolute(bin)?, owner: geteuid().is_root().then(unprivileged).transpose()? })
+        Ok(Self {
+            bin: std::path::absolute(bin)?,
+            owner: geteuid().is_root().then(unprivileged).transpose()?,
+        })
     }
 
     /// Such as `15.8`.
     pub async fn version(&self) -> Result<String> {
-        let printed = Command::new(self.bin.join("postgres")).arg("--version").output().await?.stdout;
-        Ok(String::from_utf8_lossy(&printed).split_whitespace().nth(2).unwrap_or_default().to_owned())
+        let printed = Command::new(self.bin.join("postgres"))
+            .arg("--version")
+            .output()
+            .await?
+            .stdout;
+        Ok(String::from_utf8_lossy(&printed)
+            .split_whitespace()
+            .nth(2)
+            .unwrap_or_default()
+            .to_owned())
     }
 
-    /// Creates and starts a server. If it is `synchronous`, commits wait for [`Self::start_standby`].
+    /// Creates and starts a server. If it is `synchronous`, commits wait for
+    /// [`Self::start_standby`].
     pub async fn start(&self, scratch: &mut Scratch, synchronous: bool) -> Result<Primary> {
-        let dir = scratch.path().join(if synchronous { "postgres-with-standby" } else { "postgres" });
+        let dir = scratch.path().join(if synchronous {
+            "postgres-with-standby"
+        } else {
+            "postgres"
+        });
         let mut random = Root([0; 32]);
         getrandom::fill(&mut random.0).map_err(std::io::Error::from)?;
         let password = random.to_string();
@@ -74,11 +91,23 @@ impl Installation {
             files::replace(file, password.as_bytes(), files::SECRET)?;
         }
         if let Some((user, group)) = self.owner {
-            [&password_file, &dir].into_iter().try_for_each(|path| chown(path, Some(user), Some(group)))?;
+            [&password_file, &dir]
+                .into_iter()
+                .try_for_each(|path| chown(path, Some(user), Some(group)))?;
         }
         let data = dir.join("primary");
         let mut initdb = self.command("initdb", &data);
-        initdb.args(["-U", ROLE, "-A", "scram-sha-256", "-E", "UTF8", "--locale=C", "--no-sync", "--pwfile"]);
+        initdb.args([
+            "-U",
+            ROLE,
+            "-A",
+            "scram-sha-256",
+            "-E",
+            "UTF8",
+            "--locale=C",
+            "--no-sync",
+            "--pwfile",
+        ]);
         initdb.arg(&password_file);
         run(scratch, initdb).await?;
         let port = free_ports(1)?;
@@ -90,28 +119,60 @@ impl Installation {
             deadline: CONNECT_TIMEOUT,
         };
         // By its own log: if somebody else took the port meanwhile, it is not ours to call.
-        server.until(async |server| server.output().contains("ready to accept connections")).await?;
-        Ok(Primary { db, pid: server.pid().context("Postgres ended")?, dir, port, password })
+        server
+            .until(async |server| server.output().contains("ready to accept connections"))
+            .await?;
+        Ok(Primary {
+            db,
+            pid: server.pid().context("Postgres ended")?,
+            dir,
+            port,
+            password,
+        })
     }
 
-    /// Copies a synchronous primary, starts the copy, and returns its process id once commits wait for it.
+    /// Copies a synchronous primary, starts the copy, and returns its process id once commits wait
+    /// for it.
     pub async fn start_standby(&self, scratch: &mut Scratch, primary: &Primary) -> Result<u32> {
         let data = primary.dir.join("standby");
         let mut copy = self.command("pg_basebackup", &data);
-        copy.args(["-h", "127.0.0.1", "-p", &primary.port.to_string(), "-U", ROLE])
-            .env("PGPASSWORD", &primary.password);
+        copy.args([
+            "-h",
+            "127.0.0.1",
+            "-p",
+            &primary.port.to_string(),
+            "-U",
+            ROLE,
+        ])
+        .env("PGPASSWORD", &primary.password);
         copy.args(["--write-recovery-conf", "--checkpoint=fast"]);
         run(scratch, copy).await?;
         let standby = self.serve(scratch, &data, free_ports(1)?, "")?;
-        standby.until(async |_| has_synchronous_standby(&primary.db).await.unwrap_or(false)).await?;
+        standby
+            .until(async |_| has_synchronous_standby(&primary.db).await.unwrap_or(false))
+            .await?;
         standby.pid().context("the standby ended")
     }
 
-    fn serve<'s>(&self, scratch: &'s mut Scratch, data: &Path, port: u16, standbys: &str) -> Result<&'s mut Process> {
+    fn serve<'s>(
+        &self,
+        scratch: &'s mut Scratch,
+        data: &Path,
+        port: u16,
+        standbys: &str,
+    ) -> Result<&'s mut Process> {
         let mut postgres = self.command("postgres", data);
-        postgres.args(["-h", "127.0.0.1", "-p", &port.to_string(), "--unix_socket_directories="]);
+        postgres.args([
+            "-h",
+            "127.0.0.1",
+            "-p",
+            &port.to_string(),
+            "--unix_socket_directories=",
+        ]);
         // Some distributions send the log to files.
-        postgres.arg("--logging_collector=off").arg(format!("--synchronous_standby_names={standbys}"));
+        postgres
+            .arg("--logging_collector=off")
+            .arg(format!("--synchronous_standby_names={standbys}"));
         // An immediate shutdown: the data is thrown away.
         scratch.spawn(postgres, Signal::QUIT)
     }
@@ -120,7 +181,9 @@ impl Installation {
         let mut command = Command::new(self.bin.join(program));
         command.arg("-D").arg(data).current_dir("/");
         // They are meant for the user's own databases.
-        for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"PG")) {
+        for (name, _) in
+            std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"PG"))
+        {
             command.env_remove(name);
         }
         if let Some((user, group)) = self.owner {
@@ -134,22 +197,38 @@ impl Installation {
 async fn run(scratch: &mut Scratch, tool: Command) -> Result<()> {
     let tool = scratch.spawn(tool, Signal::TERM)?;
     let status = tool.wait().await?;
-    if status.success() { Ok(()) } else { Err(tool.failure(&format!("ended with {status}"))) }
+    if status.success() {
+        Ok(())
+    } else {
+        Err(tool.failure(&format!("ended with {status}")))
+    }
 }
 
 /// `PARENT/PREFIX<version>/bin`, newest first.
 fn versions(parent: &str, prefix: &str) -> Vec<PathBuf> {
     let versioned = |entry: std::fs::DirEntry| {
-        let version: u32 = entry.file_name().to_str()?.strip_prefix(prefix)?.parse().ok()?;
+        let version: u32 = entry
+            .file_name()
+            .to_str()?
+            .strip_prefix(prefix)?
+            .parse()
+            .ok()?;
         Some((version, entry.path().join("bin")))
     };
-    let mut found: Vec<_> = std::fs::read_dir(parent).into_iter().flatten().flatten().filter_map(versioned).collect();
+    let mut found: Vec<_> = std::fs::read_dir(parent)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .filter_map(versioned)
+        .collect();
     found.sort();
     found.into_iter().rev().map(|(_, bin)| bin).collect()
 }
 
 fn unprivileged() -> Result<(u32, u32)> {
-    let user = ["postgres", "nobody"].into_iter().find_map(|name| User::parse(name).ok());
+    let user = ["postgres", "nobody"]
+        .into_iter()
+        .find_map(|name| User::parse(name).ok());
     let ids = user.and_then(|user| Some((user.reader.uid, *user.reader.groups.first()?)));
     ids.context("Postgres does not run as root, and there is no user postgres or nobody: run this as another user")
 }

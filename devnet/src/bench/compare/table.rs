@@ -40,7 +40,8 @@ pub(super) struct Column {
     name: String,
     title: String,
     attestation: Option<Duty>,
-    /// The median of each slot's p99. The p99 of all attestations is that of the worst slot or two, and varies more.
+    /// The median of each slot's p99. The p99 of all attestations is that of the worst slot or two,
+    /// and varies more.
     median_slot_p99_us: f64,
     cpu_us_per_attestation: f64,
     /// The part of it that keyholders used.
@@ -102,17 +103,39 @@ pub(super) struct PostgresSetup {
 type Row = (&'static str, fn(&Column) -> Option<String>);
 
 const ROWS: [Row; 11] = [
-    ("CPU per attestation, all servers, µs", |column| Some(format!("{:.0}", column.cpu_us_per_attestation))),
-    ("in plain BLS signatures", |column| Some(format!("{:.2}", column.attestation_ratio))),
-    ("of it in keyholders, µs", |column| Some(format!("{:.0}", column.keyholder_cpu_us_per_attestation?))),
-    ("CPU per signature of any duty, µs", |column| Some(format!("{:.0}", column.cpu_us_per_signature?))),
-    ("of it in keyholders, µs", |column| Some(format!("{:.0}", column.keyholder_cpu_us_per_signature?))),
-    ("an idle slot of 12 s, in plain BLS signatures", |column| Some(format!("{:.0}", column.real_slot?.idle_ratio))),
-    ("a slot of 12 s with its duties", |column| Some(format!("{:.0}", column.real_slot?.with_duties_ratio))),
-    ("attestations per second", |column| Some(format!("{:.0}", column.attestation.as_ref()?.per_second))),
-    ("attestation p50/p99, ms", |column| column.attestation.as_ref().map(latencies)),
-    ("p99 of the median slot, ms", |column| Some(milliseconds(column.median_slot_p99_us))),
-    ("block p50/p99, ms", |column| column.block.as_ref().map(latencies)),
+    ("CPU per attestation, all servers, µs", |column| {
+        Some(format!("{:.0}", column.cpu_us_per_attestation))
+    }),
+    ("in plain BLS signatures", |column| {
+        Some(format!("{:.2}", column.attestation_ratio))
+    }),
+    ("of it in keyholders, µs", |column| {
+        Some(format!("{:.0}", column.keyholder_cpu_us_per_attestation?))
+    }),
+    ("CPU per signature of any duty, µs", |column| {
+        Some(format!("{:.0}", column.cpu_us_per_signature?))
+    }),
+    ("of it in keyholders, µs", |column| {
+        Some(format!("{:.0}", column.keyholder_cpu_us_per_signature?))
+    }),
+    ("an idle slot of 12 s, in plain BLS signatures", |column| {
+        Some(format!("{:.0}", column.real_slot?.idle_ratio))
+    }),
+    ("a slot of 12 s with its duties", |column| {
+        Some(format!("{:.0}", column.real_slot?.with_duties_ratio))
+    }),
+    ("attestations per second", |column| {
+        Some(format!("{:.0}", column.attestation.as_ref()?.per_second))
+    }),
+    ("attestation p50/p99, ms", |column| {
+        column.attestation.as_ref().map(latencies)
+    }),
+    ("p99 of the median slot, ms", |column| {
+        Some(milliseconds(column.median_slot_p99_us))
+    }),
+    ("block p50/p99, ms", |column| {
+        column.block.as_ref().map(latencies)
+    }),
 ];
 
 impl Column {
@@ -130,7 +153,10 @@ impl Column {
             block: report.duties.get("block").cloned(),
             real_slot: None,
             errors: report.errors,
-            first_error: report.duties.values().find_map(|duty| duty.first_error.clone()),
+            first_error: report
+                .duties
+                .values()
+                .find_map(|duty| duty.first_error.clone()),
         }
     }
 
@@ -138,7 +164,10 @@ impl Column {
         let Some(cost) = cost else { return self };
 
         let ratio = |cpu: Duration| cpu.as_secs_f64() * 1e6 / plain_bls_us;
-        self.real_slot = Some(RealSlot { idle_ratio: ratio(cost.idle), with_duties_ratio: ratio(cost.with_duties) });
+        self.real_slot = Some(RealSlot {
+            idle_ratio: ratio(cost.idle),
+            with_duties_ratio: ratio(cost.with_duties),
+        });
 
         for tally in cost.measured.tallies.values() {
             self.errors += tally.errors;
@@ -151,7 +180,11 @@ impl Column {
     fn over(&self, other: &Self) -> Option<Ratios> {
         Some(Ratios {
             p99_ratio: self.attestation.as_ref()?.p99_us as f64
-                / other.attestation.as_ref().filter(|duty| duty.count > 0)?.p99_us as f64,
+                / other
+                    .attestation
+                    .as_ref()
+                    .filter(|duty| duty.count > 0)?
+                    .p99_us as f64,
             median_slot_p99_ratio: self.median_slot_p99_us / other.median_slot_p99_us,
             cpu_ratio: self.cpu_us_per_attestation / other.cpu_us_per_attestation,
         })
@@ -160,12 +193,17 @@ impl Column {
 
 impl KeyholderCost {
     fn of([ours, twin]: &[Column; 2]) -> Option<Self> {
-        let [without, with] = if twin.keyholder_cpu_us_per_attestation.is_some() { [ours, twin] } else { [twin, ours] };
+        let [without, with] = if twin.keyholder_cpu_us_per_attestation.is_some() {
+            [ours, twin]
+        } else {
+            [twin, ours]
+        };
         Some(Self {
             name: ours.name.clone(),
             title: ours.title.clone(),
             added_cpu_us: with.cpu_us_per_attestation - without.cpu_us_per_attestation,
-            added_p50_us: with.attestation.as_ref()?.p50_us as f64 - without.attestation.as_ref()?.p50_us as f64,
+            added_p50_us: with.attestation.as_ref()?.p50_us as f64
+                - without.attestation.as_ref()?.p50_us as f64,
             ratios: with.over(without)?,
         })
     }
@@ -181,10 +219,27 @@ impl Sides {
         in_memory: bool,
         steal_percent: u64,
     ) -> Self {
-        let against = columns.iter().find(|column| column.name == "against").and_then(|other| columns[0].over(other));
+        let against = columns
+            .iter()
+            .find(|column| column.name == "against")
+            .and_then(|other| columns[0].over(other));
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let keyholder = columns[..twins].as_chunks().0.iter().filter_map(KeyholderCost::of).collect();
-        Self { cores, nodes, in_memory, steal_percent, columns, against, keyholder, postgres }
+        let keyholder = columns[..twins]
+            .as_chunks()
+            .0
+            .iter()
+            .filter_map(KeyholderCost::of)
+            .collect();
+        Self {
+            cores,
+            nodes,
+            in_memory,
+            steal_percent,
+            columns,
+            against,
+            keyholder,
+            postgres,
+        }
     }
 }
 
@@ -192,16 +247,34 @@ impl Comparison {
     /// Failed requests in all columns.
     #[must_use]
     pub fn errors(&self) -> u64 {
-        self.comparison.columns.iter().map(|column| column.errors).sum()
+        self.comparison
+            .columns
+            .iter()
+            .map(|column| column.errors)
+            .sum()
     }
 
     /// The table, with its conditions above and what it leaves out below.
     #[must_use]
     pub fn markdown(&self) -> String {
-        let Report { validators, slots, connections_per_node, plain_bls_us, .. } = self.report;
-        let Sides { cores, nodes, columns, .. } = &self.comparison;
+        let Report {
+            validators,
+            slots,
+            connections_per_node,
+            plain_bls_us,
+            ..
+        } = self.report;
+        let Sides {
+            cores,
+            nodes,
+            columns,
+            ..
+        } = &self.comparison;
         let line = |label: &str, cell: &dyn Fn(&Column) -> String| {
-            format!("| {label} | {} |", columns.iter().map(cell).collect::<Vec<_>>().join(" | "))
+            format!(
+                "| {label} | {} |",
+                columns.iter().map(cell).collect::<Vec<_>>().join(" | ")
+            )
         };
         let mut lines = vec![
             format!(
@@ -211,29 +284,60 @@ impl Comparison {
             line("", &|column| column.title.clone()),
             format!("|{}", "---|".repeat(columns.len() + 1)),
         ];
-        let rows = ROWS.iter().filter(|(_, cell)| columns.iter().any(|column| cell(column).is_some()));
-        lines.extend(rows.map(|(label, cell)| line(label, &|column| cell(column).unwrap_or_else(|| "-".to_owned()))));
+        let rows = ROWS
+            .iter()
+            .filter(|(_, cell)| columns.iter().any(|column| cell(column).is_some()));
+        lines.extend(rows.map(|(label, cell)| {
+            line(label, &|column| {
+                cell(column).unwrap_or_else(|| "-".to_owned())
+            })
+        }));
         lines.extend(self.notes().iter().map(|note| format!("\n{note}")));
         lines.join("\n")
     }
 
     fn notes(&self) -> Vec<String> {
-        let Sides { columns, against, keyholder, postgres, in_memory, steal_percent, .. } = &self.comparison;
+        let Sides {
+            columns,
+            against,
+            keyholder,
+            postgres,
+            in_memory,
+            steal_percent,
+            ..
+        } = &self.comparison;
         let mut notes = Vec::new();
-        if let Some(PostgresSetup { version, connections, history_epochs }) = postgres {
+        if let Some(PostgresSetup {
+            version,
+            connections,
+            history_epochs,
+        }) = postgres
+        {
             notes.push(format!(
                 "Postgres {version} runs only Web3Signer's slashing transaction, on {connections} connections and \
                  {history_epochs} epochs of history: its figures hold no signature, TLS, HTTP or JVM."
             ));
         }
-        if let Some(Ratios { p99_ratio, median_slot_p99_ratio, cpu_ratio }) = against {
+        if let Some(Ratios {
+            p99_ratio,
+            median_slot_p99_ratio,
+            cpu_ratio,
+        }) = against
+        {
             notes.push(format!(
                 "Against the other program ({}): {p99_ratio:.2} of its attestation p99 ({median_slot_p99_ratio:.2} \
                  in the median slot), and {cpu_ratio:.2} of its CPU.",
                 columns[0].title
             ));
         }
-        for KeyholderCost { title, added_cpu_us, added_p50_us, ratios, .. } in keyholder {
+        for KeyholderCost {
+            title,
+            added_cpu_us,
+            added_p50_us,
+            ratios,
+            ..
+        } in keyholder
+        {
             notes.push(format!(
                 "With a keyholder ({title}): {added_cpu_us:+.0} µs of CPU per attestation ({:.2} times), {:+.1} ms at \
                  p50, and {:.2} times the p99 ({:.2} in the median slot).",
@@ -243,14 +347,23 @@ impl Comparison {
                 ratios.median_slot_p99_ratio
             ));
         }
-        if let Some(Kills { count, median_ms, max_ms, .. }) = &self.report.kills {
+        if let Some(Kills {
+            count,
+            median_ms,
+            max_ms,
+            ..
+        }) = &self.report.kills
+        {
             notes.push(format!(
                 "From killing the leader to the next signature: {median_ms:.0} ms (median; at most {max_ms:.0} ms in \
                  {count} kills)."
             ));
         }
         if *in_memory {
-            notes.push("The data lay in memory, where fsync is free: choose a disk with TMPDIR and --dir.".to_owned());
+            notes.push(
+                "The data lay in memory, where fsync is free: choose a disk with TMPDIR and --dir."
+                    .to_owned(),
+            );
         }
         if *steal_percent > 0 {
             notes.push(format!(
@@ -258,7 +371,13 @@ impl Comparison {
                  figures, but not that of a plain signature."
             ));
         }
-        for Column { title, errors, first_error, .. } in columns.iter().filter(|column| column.errors > 0) {
+        for Column {
+            title,
+            errors,
+            first_error,
+            ..
+        } in columns.iter().filter(|column| column.errors > 0)
+        {
             notes.push(format!(
                 "{title}: {errors} requests failed, the first with {}",
                 code(first_error.as_deref().unwrap_or_default())
@@ -275,11 +394,21 @@ pub(super) fn title_of(program: &Path) -> String {
 
 /// Foreign text as a code span that ends neither itself, its cell nor its line.
 fn code(text: &str) -> String {
-    format!("`{}`", text.replace(|letter: char| letter.is_control() || "`|".contains(letter), "?"))
+    format!(
+        "`{}`",
+        text.replace(
+            |letter: char| letter.is_control() || "`|".contains(letter),
+            "?"
+        )
+    )
 }
 
 fn latencies(duty: &Duty) -> String {
-    format!("{}/{}", milliseconds(duty.p50_us as f64), milliseconds(duty.p99_us as f64))
+    format!(
+        "{}/{}",
+        milliseconds(duty.p50_us as f64),
+        milliseconds(duty.p99_us as f64)
+    )
 }
 
 fn milliseconds(microseconds: f64) -> String {

@@ -1,8 +1,8 @@
 use super::{DepositMessage, Version};
 use consigner_rules::{PublicKey, Root, Signature};
 
-/// A published Holesky deposit, made by another tool and accepted by the launchpad: ChorusOne/eth-staking-smith issue
-/// 42.
+/// A published Holesky deposit, made by another tool and accepted by the launchpad:
+/// ChorusOne/eth-staking-smith issue 42.
 #[test]
 fn a_published_deposit_has_the_same_roots() {
     let message = DepositMessage {
@@ -18,9 +18,23 @@ fn a_published_deposit_has_the_same_roots() {
         .parse()
         .unwrap();
     let root = |bytes| hex::encode(bytes);
-    assert_eq!(root(message.root()), "e57d682ff895155f6e15b2475d971f10c3cbe073243628ef255b3d75571ddfb1");
-    assert_eq!(root(message.data_root(&signature)), "2599953ec1fb9b9b1587960bc0100f1eddc648a07b459cb02b0c63bbd4518f24");
+    assert_eq!(
+        root(message.root()),
+        "e57d682ff895155f6e15b2475d971f10c3cbe073243628ef255b3d75571ddfb1"
+    );
+    assert_eq!(
+        root(message.data_root(&signature)),
+        "2599953ec1fb9b9b1587960bc0100f1eddc648a07b459cb02b0c63bbd4518f24"
+    );
     let holesky = Version([1, 1, 0x70, 0]);
-    assert!(crate::verify(&message.public_key, &message.signing_root(holesky), &signature));
-    assert!(!crate::verify(&message.public_key, &message.signing_root(Version([0; 4])), &signature));
+    assert!(crate::verify(
+        &message.public_key,
+        &message.signing_root(holesky),
+        &signature
+    ));
+    assert!(!crate::verify(
+        &message.public_key,
+        &message.signing_root(Version([0; 4])),
+        &signature
+    ));
 }

@@ -8,7 +8,13 @@ fn art() -> String {
 }
 
 fn seed(words: &str, passphrase: &str) -> String {
-    hex::encode(Mnemonic::parse(words).unwrap().seed(passphrase).0.as_slice())
+    hex::encode(
+        Mnemonic::parse(words)
+            .unwrap()
+            .seed(passphrase)
+            .0
+            .as_slice(),
+    )
 }
 
 #[test]
@@ -64,17 +70,25 @@ fn number(decimal: &str) -> [u8; 32] {
 #[ignore = "needs the test vectors"]
 fn the_vectors_of_eip_2333() {
     let files = vectors::load("eip2333");
-    let cases: Vec<Value> = files.into_iter().flat_map(|(_, file)| file.as_array().unwrap().clone()).collect();
+    let cases: Vec<Value> = files
+        .into_iter()
+        .flat_map(|(_, file)| file.as_array().unwrap().clone())
+        .collect();
     assert!(cases.len() >= 4);
     for case in cases {
         let text = |name: &str| vectors::text(&case, &format!("/{name}")).to_owned();
         let seed = hex::decode(&text("seed")[2..]).unwrap();
         let master = SecretKey::derive_master(&seed).unwrap();
         assert_eq!(*master.to_bytes(), number(&text("master_SK")));
-        let child = master.derive_child(text("child_index").parse().unwrap()).unwrap();
+        let child = master
+            .derive_child(text("child_index").parse().unwrap())
+            .unwrap();
         assert_eq!(*child.to_bytes(), number(&text("child_SK")));
     }
-    assert!(SecretKey::derive_master(&[7; 31]).is_none(), "EIP-2333 wants at least 32 bytes");
+    assert!(
+        SecretKey::derive_master(&[7; 31]).is_none(),
+        "EIP-2333 wants at least 32 bytes"
+    );
 }
 
 #[test]
@@ -87,18 +101,35 @@ fn words_are_read_as_people_write_them_down() {
         numbered.clone(),
         each(&|at| format!("{:02}){}\u{a0}", at + 1, words[at].to_uppercase())),
         // Two columns.
-        each(&|at| format!("{} {}\t", at / 2 + at % 2 * 6 + 1, words[at / 2 + at % 2 * 6])),
+        each(&|at| {
+            format!(
+                "{} {}\t",
+                at / 2 + at % 2 * 6 + 1,
+                words[at / 2 + at % 2 * 6]
+            )
+        }),
         each(&|at| format!("{:.4} ", words[at])),
         format!("{words:?}"),
         words.join(","),
         format!("mnemonic: {plain}\u{200b}\n"),
     ] {
-        assert_eq!(Mnemonic::parse(&text).unwrap().words().as_str(), plain, "{text}");
+        assert_eq!(
+            Mnemonic::parse(&text).unwrap().words().as_str(),
+            plain,
+            "{text}"
+        );
     }
     for (from, to, position) in [("7. ", "", 7), ("7. ", "6. ", 6), ("12. ", "13. ", 12)] {
-        let refusal = Mnemonic::parse(&numbered.replace(from, to)).unwrap_err().to_string();
-        assert!(refusal.contains(&format!("not exactly one has the number {position}:")), "{refusal}");
+        let refusal = Mnemonic::parse(&numbered.replace(from, to))
+            .unwrap_err()
+            .to_string();
+        assert!(
+            refusal.contains(&format!("not exactly one has the number {position}:")),
+            "{refusal}"
+        );
     }
-    let refusal = Mnemonic::parse(&plain.replace("sausage", "sau")).unwrap_err().to_string();
+    let refusal = Mnemonic::parse(&plain.replace("sausage", "sau"))
+        .unwrap_err()
+        .to_string();
     assert!(refusal.starts_with("word 6 "), "{refusal}");
 }

@@ -1,7 +1,9 @@
-//! A client of one AWS service in one region, rebuilt whenever its credentials expire or are refused.
+//! A client of one AWS service in one region, rebuilt whenever its credentials expire or are
+//! refused.
 //!
-//! The SDK reads profiles once and caches even their errors, so only a new client sees rotated keys or a fixed profile.
-//! Credentials are fetched before the call, with their own deadline, so that their failure is not blamed on the service.
+//! The SDK reads profiles once and caches even their errors, so only a new client sees rotated keys
+//! or a fixed profile. Credentials are fetched before the call, with their own deadline, so that
+//! their failure is not blamed on the service.
 
 use super::super::failure::{CallError, Failure};
 use super::super::guard::{ATTEMPT_DEADLINE, Call, Guard, Workload};
@@ -19,18 +21,20 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// The timeout for reading profiles and asking the instance for its region, which gets no answer outside AWS.
+/// The timeout for reading profiles and asking the instance for its region, which gets no answer
+/// outside AWS.
 const REGION_DEADLINE: Duration = Duration::from_secs(10);
 /// How long calls wait for credentials; a `credential_process` may need seconds.
 const CREDENTIALS_DEADLINE: Duration = Duration::from_secs(20);
-/// The SDK never ends a `credential_process` that hangs, so the next one is started only after this time.
+/// The SDK never ends a `credential_process` that hangs, so the next one is started only after this
+/// time.
 const ABANDONED_AFTER: Duration = Duration::from_secs(300);
 /// Credentials are replaced this long before they expire, so that they outlast a call.
 const EXPIRY_MARGIN: Duration = Duration::from_secs(60);
 /// Credentials that do not expire are read again after this time, as the SDK does.
 const LIFE_DEFAULT: Duration = Duration::from_secs(900);
-/// A client, or the failure to build one, is kept at least this long, so thousands of secrets do not each start a
-/// process.
+/// A client, or the failure to build one, is kept at least this long, so thousands of secrets do
+/// not each start a process.
 const LIFE_MIN: Duration = Duration::from_secs(1);
 /// A denial with credentials this fresh means a missing permission.
 const TRUSTED_FOR: Duration = Duration::from_secs(5);
@@ -75,12 +79,25 @@ impl<C: Clone + Send + Sync + 'static> Connection<C> {
     ) -> Self {
         let endpoint = match &config.endpoint {
             None => format!("{title} of region {region}"),
-            Some(endpoint) if config.region.as_ref().is_none_or(|own| own == region) => endpoint.clone(),
+            Some(endpoint) if config.region.as_ref().is_none_or(|own| own == region) => {
+                endpoint.clone()
+            }
             Some(endpoint) => format!("{endpoint} (asked for region {region})"),
         };
         let guard = Guard::new(service, &endpoint, ATTEMPT_DEADLINE, workload);
-        let config = AwsConfig { region: Some(region.to_owned()), ..config.clone() };
-        Self { config, region: region.to_owned(), endpoint, credentials, make, guard, build: Mutex::new(None) }
+        let config = AwsConfig {
+            region: Some(region.to_owned()),
+            ..config.clone()
+        };
+        Self {
+            config,
+            region: region.to_owned(),
+            endpoint,
+            credentials,
+            make,
+            guard,
+            build: Mutex::new(None),
+        }
     }
 
     pub(crate) fn region(&self) -> &str {
@@ -93,7 +110,11 @@ impl<C: Clone + Send + Sync + 'static> Connection<C> {
     }
 
     /// Makes a call, and once more with new credentials if older ones are refused.
-    pub(crate) async fn call<T, E, F>(&self, call: Call<'_>, attempt: impl Fn(C) -> F) -> Result<T, CallError>
+    pub(crate) async fn call<T, E, F>(
+        &self,
+        call: Call<'_>,
+        attempt: impl Fn(C) -> F,
+    ) -> Result<T, CallError>
     where
         F: Future<Output = Result<T, SdkError<E, HttpResponse>>>,
         E: ProvideErrorMetadata + std::error::Error + 'static,
@@ -101,7 +122,8 @@ impl<C: Clone + Send + Sync + 'static> Connection<C> {
         self.call_checked(call, attempt, Ok).await
     }
 
-    /// As [`Self::call`], but a response that `check` rejects counts as a failed call in the metrics.
+    /// As [`Self::call`], but a response that `check` rejects counts as a failed call in the
+    /// metrics.
     pub(crate) async fn call_checked<T, U, E, F>(
         &self,
         call: Call<'_>,
@@ -118,7 +140,9 @@ impl<C: Clone + Send + Sync + 'static> Connection<C> {
             let build = self.current();
             is_fresh |= build.began >= began;
             let client = match timeout_at(build.began + CREDENTIALS_DEADLINE, build.outcome).await {
-                Ok(built) => built.client.map_err(|why| errors::no_credentials(call, why))?,
+                Ok(built) => built
+                    .client
+                    .map_err(|why| errors::no_credentials(call, why))?,
                 Err(_) => return Err(errors::credentials_late(call, CREDENTIALS_DEADLINE)),
             };
             let checked = || async {
@@ -161,9 +185,18 @@ impl<C: Clone + Send + Sync + 'static> Connection<C> {
                 Err(why) => Built::new(Err(why), SystemTime::now()),
             }
         }));
-        let abandoned = || Built::new(Err("the search was abandoned".to_owned()), SystemTime::now());
-        let outcome = task.map(move |ended| ended.ok().and_then(Result::ok).unwrap_or_else(abandoned));
-        Build { began: Instant::now(), outcome: outcome.boxed().shared() }
+        let abandoned = || {
+            Built::new(
+                Err("the search was abandoned".to_owned()),
+                SystemTime::now(),
+            )
+        };
+        let outcome =
+            task.map(move |ended| ended.ok().and_then(Result::ok).unwrap_or_else(abandoned));
+        Build {
+            began: Instant::now(),
+            outcome: outcome.boxed().shared(),
+        }
     }
 
     fn build(&self) -> MutexGuard<'_, Option<Build<C>>> {
@@ -173,7 +206,10 @@ impl<C: Clone + Send + Sync + 'static> Connection<C> {
 
 impl<C> Built<C> {
     fn new(client: Result<C, String>, until: SystemTime) -> Self {
-        Self { client, until: until.max(SystemTime::now() + LIFE_MIN) }
+        Self {
+            client,
+            until: until.max(SystemTime::now() + LIFE_MIN),
+        }
     }
 }
 
@@ -192,7 +228,9 @@ impl AwsConfig {
     /// Reads the environment and the shared configuration files.
     async fn load(&self) -> SdkConfig {
         // Retries and timeout are for STS and SSO: one hanging request must not block every call.
-        let timeouts = TimeoutConfig::builder().operation_attempt_timeout(ATTEMPT_DEADLINE).build();
+        let timeouts = TimeoutConfig::builder()
+            .operation_attempt_timeout(ATTEMPT_DEADLINE)
+            .build();
         let mut loader = aws_config::defaults(BehaviorVersion::v2026_01_12())
             .http_client(http_client::new())
             .retry_config(RetryConfig::standard())
@@ -211,14 +249,32 @@ impl AwsConfig {
 }
 
 /// A configuration with resolved credentials, and when to replace them.
-async fn with_credentials(config: &AwsConfig, given: Option<Credentials>) -> Result<(SdkConfig, SystemTime), String> {
+async fn with_credentials(
+    config: &AwsConfig,
+    given: Option<Credentials>,
+) -> Result<(SdkConfig, SystemTime), String> {
     let loaded = config.load().await;
-    let provider = given.map(SharedCredentialsProvider::new).or_else(|| loaded.credentials_provider());
+    let provider = given
+        .map(SharedCredentialsProvider::new)
+        .or_else(|| loaded.credentials_provider());
     let provider = provider.ok_or("no provider of credentials")?;
-    let credentials = provider.provide_credentials().await.map_err(|error| errors::with_causes(&error))?;
-    let until = credentials.expiry().map_or_else(|| SystemTime::now() + LIFE_DEFAULT, |end| end - EXPIRY_MARGIN);
+    let credentials = provider
+        .provide_credentials()
+        .await
+        .map_err(|error| errors::with_causes(&error))?;
+    let until = credentials.expiry().map_or_else(
+        || SystemTime::now() + LIFE_DEFAULT,
+        |end| end - EXPIRY_MARGIN,
+    );
     // The guard handles timeouts and retries for the service itself.
-    let loaded =
-        loaded.into_builder().retry_config(RetryConfig::disabled()).timeout_config(TimeoutConfig::builder().build());
-    Ok((loaded.credentials_provider(SharedCredentialsProvider::new(credentials)).build(), until))
+    let loaded = loaded
+        .into_builder()
+        .retry_config(RetryConfig::disabled())
+        .timeout_config(TimeoutConfig::builder().build());
+    Ok((
+        loaded
+            .credentials_provider(SharedCredentialsProvider::new(credentials))
+            .build(),
+        until,
+    ))
 }

@@ -12,15 +12,22 @@ const CAUSE_CHARACTERS_MAX: usize = 800;
 
 const NO_CREDENTIALS: &str = "no valid AWS credentials in the standard chain: environment, profile, web identity \
                               (IRSA), container role, instance role";
-const HOP_LIMIT: &str = "a container on EC2 reaches the instance role only with a metadata hop limit of 2";
+const HOP_LIMIT: &str =
+    "a container on EC2 reaches the instance role only with a metadata hop limit of 2";
 
 /// The service's error code, such as `AccessDeniedException`.
 pub(crate) fn code<E: ProvideErrorMetadata>(error: &SdkError<E, HttpResponse>) -> Option<&str> {
-    error.as_service_error().and_then(ProvideErrorMetadata::code)
+    error
+        .as_service_error()
+        .and_then(ProvideErrorMetadata::code)
 }
 
 /// Converts an SDK error. The name of the call is its IAM action.
-pub(super) fn failed<E>(call: Call<'_>, endpoint: &str, error: &SdkError<E, HttpResponse>) -> CallError
+pub(super) fn failed<E>(
+    call: Call<'_>,
+    endpoint: &str,
+    error: &SdkError<E, HttpResponse>,
+) -> CallError
 where
     E: ProvideErrorMetadata + Error + 'static,
 {
@@ -30,7 +37,9 @@ where
                        its key store may be disconnected"
             .to_owned();
     }
-    failed.retry_after = error.raw_response().and_then(|response| retry_after(response.headers().get("retry-after")?));
+    failed.retry_after = error
+        .raw_response()
+        .and_then(|response| retry_after(response.headers().get("retry-after")?));
     failed
 }
 
@@ -39,8 +48,12 @@ pub(super) fn no_credentials(call: Call<'_>, why: String) -> CallError {
     let hint = if why.contains("external process") {
         "the profile's credential_process failed; does it run as this user, and inside the service's sandbox?"
             .to_owned()
-    } else if ["SSO", "/sso/", "Session token"].iter().any(|word| why.contains(word)) {
-        "the profile's SSO session gives no credentials; run `aws sso login` as this user".to_owned()
+    } else if ["SSO", "/sso/", "Session token"]
+        .iter()
+        .any(|word| why.contains(word))
+    {
+        "the profile's SSO session gives no credentials; run `aws sso login` as this user"
+            .to_owned()
     } else if why.contains("communicate with IMDS") {
         format!("{NO_CREDENTIALS}; {HOP_LIMIT}")
     } else {
@@ -52,16 +65,26 @@ pub(super) fn no_credentials(call: Call<'_>, why: String) -> CallError {
 /// The error for a credential chain that timed out.
 pub(super) fn credentials_late(call: Call<'_>, deadline: Duration) -> CallError {
     let seconds = deadline.as_secs();
-    let hint = format!("no AWS credentials within {seconds} s: credential_process, STS or SSO hangs; {HOP_LIMIT}");
+    let hint = format!(
+        "no AWS credentials within {seconds} s: credential_process, STS or SSO hangs; {HOP_LIMIT}"
+    );
     call.failed(Failure::Unauthenticated, hint, None)
 }
 
 /// A failure with the hint that fits it.
-pub(crate) fn failed_with(call: Call<'_>, endpoint: &str, failure: Failure, cause: String) -> CallError {
+pub(crate) fn failed_with(
+    call: Call<'_>,
+    endpoint: &str,
+    failure: Failure,
+    cause: String,
+) -> CallError {
     let reach = format!("is {endpoint} up, and reachable from this node?");
     let hint = match failure {
         Failure::Denied => {
-            format!("allow the IAM action {} on this resource to this node's role or user", call.name)
+            format!(
+                "allow the IAM action {} on this resource to this node's role or user",
+                call.name
+            )
         }
         Failure::Unauthenticated => format!("{NO_CREDENTIALS}; is the clock right?"),
         Failure::Disabled => "enable the key, or cancel its deletion".to_owned(),
@@ -78,15 +101,20 @@ pub(crate) fn failed_with(call: Call<'_>, endpoint: &str, failure: Failure, caus
     call.failed(failure, hint, Some(cause))
 }
 
-fn classify<E: ProvideErrorMetadata + Error + 'static>(error: &SdkError<E, HttpResponse>) -> Failure {
+fn classify<E: ProvideErrorMetadata + Error + 'static>(
+    error: &SdkError<E, HttpResponse>,
+) -> Failure {
     match error {
         SdkError::TimeoutError(_) => Failure::TimedOut(ATTEMPT_DEADLINE),
-        SdkError::DispatchFailure(failure) if failure.is_timeout() => Failure::TimedOut(ATTEMPT_DEADLINE),
+        SdkError::DispatchFailure(failure) if failure.is_timeout() => {
+            Failure::TimedOut(ATTEMPT_DEADLINE)
+        }
         SdkError::DispatchFailure(_) => Failure::Unreachable,
         SdkError::ResponseError(_) => by_status(error).unwrap_or(Failure::Malformed),
         SdkError::ServiceError(_) => {
             let code = code(error).and_then(by_code);
-            code.or_else(|| by_status(error)).unwrap_or(Failure::Refused)
+            code.or_else(|| by_status(error))
+                .unwrap_or(Failure::Refused)
         }
         // Variants that later SDK versions add count as a request that could not be made.
         SdkError::ConstructionFailure(_) | _ => Failure::Refused,
@@ -139,14 +167,21 @@ fn by_status<E>(error: &SdkError<E, HttpResponse>) -> Option<Failure> {
     }
 }
 
-/// Code and message of the service, or the chain of causes. Never `Debug`: that would hold the response's body.
+/// Code and message of the service, or the chain of causes. Never `Debug`: that would hold the
+/// response's body.
 fn cause<E: ProvideErrorMetadata + Error + 'static>(error: &SdkError<E, HttpResponse>) -> String {
     let text = match error.as_service_error() {
         Some(service) => {
-            format!("{}: {}", service.code().unwrap_or("no code"), service.message().unwrap_or("no message"))
+            format!(
+                "{}: {}",
+                service.code().unwrap_or("no code"),
+                service.message().unwrap_or("no message")
+            )
         }
         // The parser's error may quote the body.
-        None if matches!(error, SdkError::ResponseError(_)) => "the response could not be read".to_owned(),
+        None if matches!(error, SdkError::ResponseError(_)) => {
+            "the response could not be read".to_owned()
+        }
         None => with_causes(error),
     };
     printable(&text, CAUSE_CHARACTERS_MAX)
@@ -157,6 +192,9 @@ pub(super) fn with_causes(error: &dyn Error) -> String {
     let text = consigner_base::error::one_line(error);
     // The chain and each of its providers put this prefix before every reason.
     let text = text.replace("an error occurred while loading credentials: ", "");
-    let text = text.replace("the credential provider was not enabled: ", "").replace("\n  ", "; ").replace(":;", ":");
+    let text = text
+        .replace("the credential provider was not enabled: ", "")
+        .replace("\n  ", "; ")
+        .replace(":;", ":");
     printable(&text, CAUSE_CHARACTERS_MAX)
 }

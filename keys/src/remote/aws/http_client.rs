@@ -1,7 +1,7 @@
 //! Sends the SDK's requests through a [`Transport`].
 //!
-//! The SDK's own client reads the CAs once in the life of a process, and spends its whole deadline on a slow lookup or on
-//! a host's first address.
+//! The SDK's own client reads the CAs once in the life of a process, and spends its whole deadline
+//! on a slow lookup or on a host's first address.
 
 use crate::remote::transport::{SendError, Transport};
 use aws_sdk_kms::config::http::{HttpRequest, HttpResponse};
@@ -40,7 +40,10 @@ struct Connector {
 impl Connector {
     fn transport(&self, url: &reqwest::Url) -> Result<Arc<Transport>, String> {
         let origin = url.origin().ascii_serialization();
-        let mut transports = self.transports.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut transports = self
+            .transports
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         if let Some(transport) = transports.get(&origin) {
             return Ok(Arc::clone(transport));
         }
@@ -52,7 +55,11 @@ impl Connector {
                 builder = builder.connect_timeout(limit);
             }
             // Plain HTTP must work on a machine without any CA.
-            Ok(if is_plain { builder.tls_certs_only([]) } else { builder })
+            Ok(if is_plain {
+                builder.tls_certs_only([])
+            } else {
+                builder
+            })
         });
         let transport = Arc::new(transport.map_err(|error| error.to_string())?);
         transports.insert(origin, Arc::clone(&transport));
@@ -62,9 +69,18 @@ impl Connector {
     async fn exchange(self, signed: HttpRequest) -> Result<HttpResponse, BoxError> {
         let mut request = reqwest::Request::new(signed.method().parse()?, signed.uri().parse()?);
         for (name, value) in signed.headers() {
-            request.headers_mut().append(name.parse::<HeaderName>()?, value.parse()?);
+            request
+                .headers_mut()
+                .append(name.parse::<HeaderName>()?, value.parse()?);
         }
-        *request.body_mut() = Some(signed.body().bytes().ok_or("the request is a stream")?.to_vec().into());
+        *request.body_mut() = Some(
+            signed
+                .body()
+                .bytes()
+                .ok_or("the request is a stream")?
+                .to_vec()
+                .into(),
+        );
         *request.timeout_mut() = self.read_timeout;
 
         let transport = self.transport(request.url())?;
@@ -73,8 +89,10 @@ impl Connector {
         let headers = std::mem::take(received.headers_mut());
         let body = received.bytes().await.map_err(SendError::from)?;
 
-        // As a stream: the SDK would write a body of plain bytes into its trace log, secrets included.
-        let mut response = HttpResponse::new(status, SdkBody::from_body_1_x(reqwest::Body::from(body)));
+        // As a stream: the SDK would write a body of plain bytes into its trace log, secrets
+        // included.
+        let mut response =
+            HttpResponse::new(status, SdkBody::from_body_1_x(reqwest::Body::from(body)));
         *response.headers_mut() = headers.try_into()?;
         Ok(response)
     }
@@ -85,8 +103,14 @@ impl HttpConnector for Connector {
         let exchange = self.clone().exchange(request);
         HttpConnectorFuture::new(async {
             exchange.await.map_err(|error| {
-                let is_timeout = error.downcast_ref().is_some_and(|error: &SendError| error.is_timeout);
-                if is_timeout { ConnectorError::timeout(error) } else { ConnectorError::io(error) }
+                let is_timeout = error
+                    .downcast_ref()
+                    .is_some_and(|error: &SendError| error.is_timeout);
+                if is_timeout {
+                    ConnectorError::timeout(error)
+                } else {
+                    ConnectorError::io(error)
+                }
             })
         })
     }

@@ -1,4 +1,5 @@
-//! An HTTP client for the SDK that has the keyholder make the TLS connection, and only carries its bytes.
+//! An HTTP client for the SDK that has the keyholder make the TLS connection, and only carries its
+//! bytes.
 
 use crate::keyholder::kms::{NODE_HEADERS, Progress, SignedDecrypt};
 use crate::keyholder::{Answer, Keyholder, KeyholderError, Request};
@@ -19,10 +20,13 @@ use tokio::sync::{mpsc, oneshot};
 const PIECE_BYTES: usize = 16 * 1024;
 
 /// A signed request of the SDK, and where its response goes.
-type Exchange = (HttpRequest, oneshot::Sender<Result<HttpResponse, ConnectorError>>);
+type Exchange = (
+    HttpRequest,
+    oneshot::Sender<Result<HttpResponse, ConnectorError>>,
+);
 
-/// Runs the one `Decrypt` that `send` makes with the given client. If KMS answers with 200, the data key is open in the
-/// keyholder and the SDK gets an empty response.
+/// Runs the one `Decrypt` that `send` makes with the given client. If KMS answers with 200, the
+/// data key is open in the keyholder and the SDK gets an empty response.
 pub(crate) async fn through<F: Future>(
     keyholder: &Keyholder,
     cluster_id: ClusterId,
@@ -31,14 +35,23 @@ pub(crate) async fn through<F: Future>(
 ) -> Result<F::Output, KeyholderError> {
     // The SDK's client cannot borrow the keyholder, so it hands its request over.
     let (connector, mut exchanges) = mpsc::channel(1);
-    let mut sent = Box::pin(send(http_client_fn(move |_, _| SharedHttpConnector::new(Handing(connector.clone())))));
+    let mut sent = Box::pin(send(http_client_fn(move |_, _| {
+        SharedHttpConnector::new(Handing(connector.clone()))
+    })));
     let (request, respond) = tokio::select! {
         outcome = &mut sent => return Ok(outcome),
         Some(exchange) = exchanges.recv() => exchange,
     };
-    let headers = NODE_HEADERS.iter().filter_map(|&name| Some((name.into(), request.headers().get(name)?.into())));
+    let headers = NODE_HEADERS
+        .iter()
+        .filter_map(|&name| Some((name.into(), request.headers().get(name)?.into())));
     let body = String::from_utf8_lossy(request.body().bytes().unwrap_or_default()).into_owned();
-    let signed = SignedDecrypt { cluster_id, data_key, headers: headers.collect(), body };
+    let signed = SignedDecrypt {
+        cluster_id,
+        data_key,
+        headers: headers.collect(),
+        body,
+    };
     let response = match relay(keyholder, request.uri(), signed).await {
         Ok(response) => Ok(response),
         Err(Broken::Network(error)) => Err(ConnectorError::io(error.into())),
@@ -57,7 +70,11 @@ impl HttpConnector for Handing {
         let (respond, response) = oneshot::channel();
         // If it is not taken, the wait below fails.
         drop(self.0.try_send((request, respond)));
-        HttpConnectorFuture::new(async { response.await.map_err(|error| ConnectorError::other(error.into(), None))? })
+        HttpConnectorFuture::new(async {
+            response
+                .await
+                .map_err(|error| ConnectorError::other(error.into(), None))?
+        })
     }
 }
 
@@ -70,7 +87,11 @@ enum Broken {
 }
 
 /// The keyholder limits the bytes, and the caller the time.
-async fn relay(keyholder: &Keyholder, url: &str, signed: SignedDecrypt) -> Result<HttpResponse, Broken> {
+async fn relay(
+    keyholder: &Keyholder,
+    url: &str,
+    signed: SignedDecrypt,
+) -> Result<HttpResponse, Broken> {
     let mut socket = connect(url, &Matcher::from_env()).await?;
     let mut request = Request::CallKms(signed);
     loop {
@@ -92,7 +113,10 @@ async fn relay(keyholder: &Keyholder, url: &str, signed: SignedDecrypt) -> Resul
 }
 
 fn response(status: u16, body: String) -> Result<HttpResponse, Broken> {
-    Ok(HttpResponse::new(status.try_into().map_err(io::Error::other)?, body.into()))
+    Ok(HttpResponse::new(
+        status.try_into().map_err(io::Error::other)?,
+        body.into(),
+    ))
 }
 
 /// Connects to an endpoint, through a proxy if one is set for it.
@@ -100,24 +124,42 @@ async fn connect(url: &str, proxies: &Matcher) -> io::Result<TcpStream> {
     let endpoint = url.parse().map_err(io::Error::other)?;
     let proxy = proxies.intercept(&endpoint);
     let (Some("https"), Some(host)) = (endpoint.scheme_str(), endpoint.host()) else {
-        return Err(io::Error::other("an enclave calls KMS only over TLS; give an endpoint with https://"));
+        return Err(io::Error::other(
+            "an enclave calls KMS only over TLS; give an endpoint with https://",
+        ));
     };
     let address = format!("{host}:{}", endpoint.port_u16().unwrap_or(443));
-    let Some(proxy) = proxy else { return dial::tcp(&address).await };
+    let Some(proxy) = proxy else {
+        return dial::tcp(&address).await;
+    };
     let (Some("http"), Some(host)) = (proxy.uri().scheme_str(), proxy.uri().host()) else {
-        return Err(io::Error::other("an enclave's call to KMS needs an HTTPS_PROXY with http://, or NO_PROXY"));
+        return Err(io::Error::other(
+            "an enclave's call to KMS needs an HTTPS_PROXY with http://, or NO_PROXY",
+        ));
     };
     let mut socket = dial::tcp(&format!("{host}:{}", proxy.uri().port_u16().unwrap_or(80))).await?;
     let login = proxy.basic_auth().and_then(|value| value.to_str().ok());
-    let login = login.map(|value| format!("Proxy-Authorization: {value}\r\n")).unwrap_or_default();
-    socket.write_all(format!("CONNECT {address} HTTP/1.1\r\nHost: {address}\r\n{login}\r\n").as_bytes()).await?;
+    let login = login
+        .map(|value| format!("Proxy-Authorization: {value}\r\n"))
+        .unwrap_or_default();
+    socket
+        .write_all(
+            format!("CONNECT {address} HTTP/1.1\r\nHost: {address}\r\n{login}\r\n").as_bytes(),
+        )
+        .await?;
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") && head.len() < PIECE_BYTES {
         head.push(socket.read_u8().await?);
     }
-    match String::from_utf8_lossy(&head).split_whitespace().nth(1).and_then(|status| status.parse().ok()) {
+    match String::from_utf8_lossy(&head)
+        .split_whitespace()
+        .nth(1)
+        .and_then(|status| status.parse().ok())
+    {
         Some(200..=299_u16) => Ok(socket),
-        Some(status) => Err(io::Error::other(format!("HTTPS_PROXY refuses a tunnel to {address} with {status}"))),
+        Some(status) => Err(io::Error::other(format!(
+            "HTTPS_PROXY refuses a tunnel to {address} with {status}"
+        ))),
         None => Err(io::Error::other("HTTPS_PROXY does not answer in HTTP")),
     }
 }
@@ -130,7 +172,9 @@ mod tests {
     #[tokio::test]
     async fn a_proxy_is_asked_for_a_tunnel() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let proxies = Matcher::builder().https(format!("http://a:b@{}", listener.local_addr().unwrap())).build();
+        let proxies = Matcher::builder()
+            .https(format!("http://a:b@{}", listener.local_addr().unwrap()))
+            .build();
         let asked = "CONNECT [::1]:443 HTTP/1.1\r\nHost: [::1]:443\r\nProxy-Authorization: Basic YTpi\r\n\r\n";
         let through = async |response: &str| {
             let proxy = async {
@@ -142,8 +186,28 @@ mod tests {
             };
             tokio::join!(connect("https://[::1]/", &proxies), proxy).0
         };
-        assert_eq!(through("HTTP/1.1 200 OK\r\n\r\nx").await.unwrap().read_u8().await.unwrap(), b'x');
-        assert!(through("HTTP/1.1 407 Who\r\n\r\n").await.unwrap_err().to_string().ends_with("with 407"));
-        assert!(connect("http://[::1]/", &proxies).await.unwrap_err().to_string().contains("https://"));
+        assert_eq!(
+            through("HTTP/1.1 200 OK\r\n\r\nx")
+                .await
+                .unwrap()
+                .read_u8()
+                .await
+                .unwrap(),
+            b'x'
+        );
+        assert!(
+            through("HTTP/1.1 407 Who\r\n\r\n")
+                .await
+                .unwrap_err()
+                .to_string()
+                .ends_with("with 407")
+        );
+        assert!(
+            connect("http://[::1]/", &proxies)
+                .await
+                .unwrap_err()
+                .to_string()
+                .contains("https://")
+        );
     }
 }

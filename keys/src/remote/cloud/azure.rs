@@ -11,28 +11,51 @@ use std::path::PathBuf;
 const AUTHORITY: &str = "https://login.microsoftonline.com";
 /// The Instance Metadata Service of a virtual machine.
 const METADATA_SERVICE: &str = "http://169.254.169.254";
-/// The domains of vaults, the public cloud first. They are also the resources that tokens are requested for.
-pub(crate) const DOMAINS: [&str; 3] = ["vault.azure.net", "vault.azure.cn", "vault.usgovcloudapi.net"];
+/// The domains of vaults, the public cloud first. They are also the resources that tokens are
+/// requested for.
+pub(crate) const DOMAINS: [&str; 3] = [
+    "vault.azure.net",
+    "vault.azure.cn",
+    "vault.usgovcloudapi.net",
+];
 const TOKEN_FILE: &str = "AZURE_FEDERATED_TOKEN_FILE";
 
 /// Describes the vault and its login. Reads the login's files, but makes no request.
 pub(crate) fn service(vault: &AzureVault, variables: Variables<'_>) -> Result<Service, Error> {
-    let usual = format!("https://{}.{}", request::name("name of the vault", &vault.name, "-")?, DOMAINS[0]);
-    let address = request::address("endpoint of the vault", vault.endpoint.as_ref().unwrap_or(&usual))?;
+    let usual = format!(
+        "https://{}.{}",
+        request::name("name of the vault", &vault.name, "-")?,
+        DOMAINS[0]
+    );
+    let address = request::address(
+        "endpoint of the vault",
+        vault.endpoint.as_ref().unwrap_or(&usual),
+    )?;
     let host = address.host_str().unwrap_or_default();
-    let domain = DOMAINS.into_iter().find(|domain| host.ends_with(domain)).unwrap_or(DOMAINS[0]);
-    let identity = Identity { vault, variables, resource: format!("https://{domain}") };
+    let domain = DOMAINS
+        .into_iter()
+        .find(|domain| host.ends_with(domain))
+        .unwrap_or(DOMAINS[0]);
+    let identity = Identity {
+        vault,
+        variables,
+        resource: format!("https://{domain}"),
+    };
     let login = match vault.auth_mode {
         AzureAuthMode::ClientSecret => identity.by_client_secret(),
         AzureAuthMode::WorkloadIdentity => identity.of_workload(),
-        // As in Azure's SDKs, and therefore in Web3Signer, a pod's workload identity serves as its managed identity.
-        AzureAuthMode::SystemAssignedManagedIdentity | AzureAuthMode::UserAssignedManagedIdentity
+        // As in Azure's SDKs, and therefore in Web3Signer, a pod's workload identity serves as its
+        // managed identity.
+        AzureAuthMode::SystemAssignedManagedIdentity
+        | AzureAuthMode::UserAssignedManagedIdentity
             if variables(TOKEN_FILE).is_some() =>
         {
             identity.of_workload()
         }
         AzureAuthMode::SystemAssignedManagedIdentity => identity.managed(None),
-        AzureAuthMode::UserAssignedManagedIdentity => identity.managed(Some(&identity.client_id()?)),
+        AzureAuthMode::UserAssignedManagedIdentity => {
+            identity.managed(Some(&identity.client_id()?))
+        }
     };
     Ok(Service {
         label: "azure-vault",
@@ -52,24 +75,34 @@ struct Identity<'a> {
 
 impl Identity<'_> {
     fn by_client_secret(&self) -> Result<Login, Error> {
-        let of_variable = || (self.variables)("AZURE_CLIENT_SECRET").map(|text| ClientSecret::Text(text.into()));
+        let of_variable =
+            || (self.variables)("AZURE_CLIENT_SECRET").map(|text| ClientSecret::Text(text.into()));
         let secret = self.vault.client_secret.clone().or_else(of_variable);
         let ways = "client-secret-file (clientSecret in a key file) or AZURE_CLIENT_SECRET, or another auth-mode";
         let secret: MakeSecret = match secret.ok_or_else(|| missing("client secret", ways))? {
             ClientSecret::Text(text) => Box::new(move || Ok(text.clone())),
             ClientSecret::File(path) => from_file("client secret file", path)?,
         };
-        let hint =
-            "check tenant id and client id, and that the client secret is the secret's value and has not expired";
+        let hint = "check tenant id and client id, and that the client secret is the secret's value and has not expired";
         self.at_authority(Vec::new(), ("client_secret", secret), hint)
     }
 
     fn of_workload(&self) -> Result<Login, Error> {
         let ways = format!("{TOKEN_FILE}, as the label azure.workload.identity/use of a pod does");
         let path = (self.variables)(TOKEN_FILE).ok_or_else(|| missing("federated token", &ways))?;
-        let kind = ("client_assertion_type", "urn:ietf:params:oauth:client-assertion-type:jwt-bearer".to_owned());
+        let kind = (
+            "client_assertion_type",
+            "urn:ietf:params:oauth:client-assertion-type:jwt-bearer".to_owned(),
+        );
         let hint = "the identity needs a federated credential for the issuer and service account of this pod";
-        self.at_authority(vec![kind], ("client_assertion", from_file("federated token file", path.into())?), hint)
+        self.at_authority(
+            vec![kind],
+            (
+                "client_assertion",
+                from_file("federated token file", path.into())?,
+            ),
+            hint,
+        )
     }
 
     //= Microsoft identity platform, "OAuth 2.0 client credentials flow".
@@ -79,36 +112,87 @@ impl Identity<'_> {
         (secret_field, secret): (&'static str, MakeSecret),
         hint: &str,
     ) -> Result<Login, Error> {
-        let tenant = self.vault.tenant_id.clone().or_else(|| (self.variables)("AZURE_TENANT_ID"));
-        let tenant =
-            tenant.ok_or_else(|| missing("tenant id", "tenant-id (tenantId in a key file) or AZURE_TENANT_ID"))?;
-        let authority = self.vault.authority.clone().or_else(|| (self.variables)("AZURE_AUTHORITY_HOST"));
+        let tenant = self
+            .vault
+            .tenant_id
+            .clone()
+            .or_else(|| (self.variables)("AZURE_TENANT_ID"));
+        let tenant = tenant.ok_or_else(|| {
+            missing(
+                "tenant id",
+                "tenant-id (tenantId in a key file) or AZURE_TENANT_ID",
+            )
+        })?;
+        let authority = self
+            .vault
+            .authority
+            .clone()
+            .or_else(|| (self.variables)("AZURE_AUTHORITY_HOST"));
         let authority = authority.unwrap_or_else(|| AUTHORITY.to_owned());
         // Some of Azure's SDKs take a bare host.
-        let authority = if authority.contains("://") { authority } else { format!("https://{authority}") };
-        let authority = request::address("authorityHostOverride or AZURE_AUTHORITY_HOST", &authority)?;
-        let url = http::join(&authority, &[request::name("tenant id", &tenant, "-.")?, "oauth2", "v2.0", "token"], &[]);
+        let authority = if authority.contains("://") {
+            authority
+        } else {
+            format!("https://{authority}")
+        };
+        let authority =
+            request::address("authorityHostOverride or AZURE_AUTHORITY_HOST", &authority)?;
+        let url = http::join(
+            &authority,
+            &[
+                request::name("tenant id", &tenant, "-.")?,
+                "oauth2",
+                "v2.0",
+                "token",
+            ],
+            &[],
+        );
         fields.push(("grant_type", "client_credentials".to_owned()));
         fields.push(("client_id", self.client_id()?));
         fields.push(("scope", format!("{}/.default", self.resource)));
-        Ok(Login { url, credential: Credential::Form { fields, secret_field, secret }, hint: hint.to_owned() })
+        Ok(Login {
+            url,
+            credential: Credential::Form {
+                fields,
+                secret_field,
+                secret,
+            },
+            hint: hint.to_owned(),
+        })
     }
 
     //= Azure, "Use managed identities on a virtual machine to acquire an access token", and the same for App Service.
     fn managed(&self, client_id: Option<&str>) -> Result<Login, Error> {
         let url = |base: Url, path: &[&str], version| {
-            let mut query = vec![("api-version", version), ("resource", self.resource.as_str())];
+            let mut query = vec![
+                ("api-version", version),
+                ("resource", self.resource.as_str()),
+            ];
             query.extend(client_id.map(|id| ("client_id", id)));
             http::join(&base, path, &query)
         };
         let hint = "does this node run in Azure, with this managed identity assigned? If not, use another auth-mode";
-        let (url, credential) = match ((self.variables)("IDENTITY_ENDPOINT"), (self.variables)("IDENTITY_HEADER")) {
+        let (url, credential) = match (
+            (self.variables)("IDENTITY_ENDPOINT"),
+            (self.variables)("IDENTITY_HEADER"),
+        ) {
             (Some(endpoint), Some(header)) => (
-                url(request::metadata_address("IDENTITY_ENDPOINT", &endpoint)?, &[], "2019-08-01"),
-                Credential::Header { name: "x-identity-header", value: header.into(), is_secret: true },
+                url(
+                    request::metadata_address("IDENTITY_ENDPOINT", &endpoint)?,
+                    &[],
+                    "2019-08-01",
+                ),
+                Credential::Header {
+                    name: "x-identity-header",
+                    value: header.into(),
+                    is_secret: true,
+                },
             ),
             (Some(_), None) => {
-                return Err(missing("IDENTITY_HEADER", "it beside IDENTITY_ENDPOINT; Azure Arc is not supported"));
+                return Err(missing(
+                    "IDENTITY_HEADER",
+                    "it beside IDENTITY_ENDPOINT; Azure Arc is not supported",
+                ));
             }
             (None, _) => {
                 let what = "AZURE_POD_IDENTITY_AUTHORITY_HOST";
@@ -127,12 +211,25 @@ impl Identity<'_> {
                 )
             }
         };
-        Ok(Login { url, credential, hint: hint.to_owned() })
+        Ok(Login {
+            url,
+            credential,
+            hint: hint.to_owned(),
+        })
     }
 
     fn client_id(&self) -> Result<String, Error> {
-        let id = self.vault.client_id.clone().or_else(|| (self.variables)("AZURE_CLIENT_ID"));
-        id.ok_or_else(|| missing("client id", "client-id (clientId in a key file) or AZURE_CLIENT_ID"))
+        let id = self
+            .vault
+            .client_id
+            .clone()
+            .or_else(|| (self.variables)("AZURE_CLIENT_ID"));
+        id.ok_or_else(|| {
+            missing(
+                "client id",
+                "client-id (clientId in a key file) or AZURE_CLIENT_ID",
+            )
+        })
     }
 }
 
@@ -151,7 +248,11 @@ mod tests {
     use super::*;
 
     /// The addresses of vault and login as text, or the error.
-    fn addresses(auth_mode: AzureAuthMode, endpoint: Option<&str>, variables: &[(&str, &str)]) -> String {
+    fn addresses(
+        auth_mode: AzureAuthMode,
+        endpoint: Option<&str>,
+        variables: &[(&str, &str)],
+    ) -> String {
         let vault = AzureVault {
             name: "keys".to_owned(),
             authority: None,
@@ -163,27 +264,47 @@ mod tests {
             client_secret: None,
             timeout: std::time::Duration::MAX,
         };
-        let variable =
-            |name: &str| variables.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned());
-        service(&vault, &variable)
-            .map_or_else(|error| error.to_string(), |it| format!("{} {}", it.address, it.login.url))
+        let variable = |name: &str| {
+            variables
+                .iter()
+                .find(|(key, _)| *key == name)
+                .map(|(_, value)| (*value).to_owned())
+        };
+        service(&vault, &variable).map_or_else(
+            |error| error.to_string(),
+            |it| format!("{} {}", it.address, it.login.url),
+        )
     }
 
     #[test]
     fn the_usual_addresses_are_azures() {
-        let application = [("AZURE_CLIENT_SECRET", "s"), ("AZURE_TENANT_ID", "t"), ("AZURE_CLIENT_ID", "c")];
+        let application = [
+            ("AZURE_CLIENT_SECRET", "s"),
+            ("AZURE_TENANT_ID", "t"),
+            ("AZURE_CLIENT_ID", "c"),
+        ];
         assert_eq!(
             addresses(AzureAuthMode::ClientSecret, None, &application),
             "https://keys.vault.azure.net/ https://login.microsoftonline.com/t/oauth2/v2.0/token"
         );
         assert_eq!(
-            addresses(AzureAuthMode::UserAssignedManagedIdentity, Some("https://keys.vault.azure.cn"), &application),
+            addresses(
+                AzureAuthMode::UserAssignedManagedIdentity,
+                Some("https://keys.vault.azure.cn"),
+                &application
+            ),
             "https://keys.vault.azure.cn/ http://169.254.169.254/metadata/identity/oauth2/token\
              ?api-version=2018-02-01&resource=https%3A%2F%2Fvault.azure.cn&client_id=c"
         );
-        for (given, lacking) in ["client secret", "tenant id", "client id"].into_iter().enumerate() {
+        for (given, lacking) in ["client secret", "tenant id", "client id"]
+            .into_iter()
+            .enumerate()
+        {
             let said = addresses(AzureAuthMode::ClientSecret, None, &application[..given]);
-            assert!(said.starts_with(&format!("{lacking}: missing; set ")), "{said}");
+            assert!(
+                said.starts_with(&format!("{lacking}: missing; set ")),
+                "{said}"
+            );
         }
     }
 }

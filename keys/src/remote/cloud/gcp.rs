@@ -28,13 +28,19 @@ const FILE: &str = "credentials file of Google Cloud";
 //= Google AIP-4110, "Application Default Credentials": the order of the places.
 pub(crate) fn service(project: &GcpProject, variables: Variables<'_>) -> Result<Service, Error> {
     request::name("project id", &project.id, "-.:")?;
-    let address = request::address("endpoint of Secret Manager", project.endpoint.as_deref().unwrap_or(ENDPOINT))?;
+    let address = request::address(
+        "endpoint of Secret Manager",
+        project.endpoint.as_deref().unwrap_or(ENDPOINT),
+    )?;
     let mut headers = HeaderMap::new();
     let named = variables("GOOGLE_APPLICATION_CREDENTIALS").map(PathBuf::from);
     let login = match named.or_else(|| gcloud_file(variables)) {
         Some(path) => {
             let credentials = Credentials::read(&path)?;
-            let paying = credentials.quota_project_id.as_deref().and_then(|id| HeaderValue::from_str(id).ok());
+            let paying = credentials
+                .quota_project_id
+                .as_deref()
+                .and_then(|id| HeaderValue::from_str(id).ok());
             if let Some(paying) = paying {
                 headers.insert("x-goog-user-project", paying);
             }
@@ -42,23 +48,54 @@ pub(crate) fn service(project: &GcpProject, variables: Variables<'_>) -> Result<
         }
         None => of_machine(variables)?,
     };
-    Ok(Service { label: "gcp-secrets", address, ca: None, login, headers, deadline: DEADLINE })
+    Ok(Service {
+        label: "gcp-secrets",
+        address,
+        ca: None,
+        login,
+        headers,
+        deadline: DEADLINE,
+    })
 }
 
 /// The file that `gcloud auth application-default login` writes.
 fn gcloud_file(variables: Variables<'_>) -> Option<PathBuf> {
     let below_home = || Some(Path::new(&variables("HOME")?).join(".config/gcloud"));
-    let folder = variables("CLOUDSDK_CONFIG").map(PathBuf::from).or_else(below_home)?;
+    let folder = variables("CLOUDSDK_CONFIG")
+        .map(PathBuf::from)
+        .or_else(below_home)?;
     Some(folder.join("application_default_credentials.json")).filter(|path| path.exists())
 }
 
 fn of_machine(variables: Variables<'_>) -> Result<Login, Error> {
     let what = "GCE_METADATA_HOST";
     let host = variables(what).unwrap_or_else(|| GOOGLE_METADATA_HOST.to_owned());
-    let server = request::metadata_address(what, &if host.contains("://") { host } else { format!("http://{host}") })?;
+    let server = request::metadata_address(
+        what,
+        &if host.contains("://") {
+            host
+        } else {
+            format!("http://{host}")
+        },
+    )?;
     Ok(Login {
-        url: http::join(&server, &["computeMetadata", "v1", "instance", "service-accounts", "default", "token"], &[]),
-        credential: Credential::Header { name: "metadata-flavor", value: "Google".to_owned().into(), is_secret: false },
+        url: http::join(
+            &server,
+            &[
+                "computeMetadata",
+                "v1",
+                "instance",
+                "service-accounts",
+                "default",
+                "token",
+            ],
+            &[],
+        ),
+        credential: Credential::Header {
+            name: "metadata-flavor",
+            value: "Google".to_owned().into(),
+            is_secret: false,
+        },
         hint: "does this node run in Google Cloud, with a service account attached? If not, set \
                GOOGLE_APPLICATION_CREDENTIALS"
             .to_owned(),
@@ -83,10 +120,18 @@ struct Credentials {
 
 impl Credentials {
     fn read(path: &Path) -> Result<Self, Error> {
-        let text = consigner_base::text::decode(&files::bytes(FILE, path)?).map_err(|why| unusable(path, why))?;
+        let text = consigner_base::text::decode(&files::bytes(FILE, path)?)
+            .map_err(|why| unusable(path, why))?;
         // The parser's reason may quote a secret.
-        serde_json::from_str(&text)
-            .map_err(|error| unusable(path, format!("line {} is not the JSON that Google hands out", error.line())))
+        serde_json::from_str(&text).map_err(|error| {
+            unusable(
+                path,
+                format!(
+                    "line {} is not the JSON that Google hands out",
+                    error.line()
+                ),
+            )
+        })
     }
 
     fn login(self, path: &Path) -> Result<Login, Error> {
@@ -96,22 +141,48 @@ impl Credentials {
         let (credential, hint) = match self.kind.ok_or_else(|| missing("type"))?.as_str() {
             "service_account" => {
                 let email = self.client_email.ok_or_else(|| missing("client_email"))?;
-                let key = rsa_key(path, &self.private_key.ok_or_else(|| missing("private_key"))?)?;
-                let fields = vec![("grant_type", "urn:ietf:params:oauth:grant-type:jwt-bearer".to_owned())];
+                let key = rsa_key(
+                    path,
+                    &self.private_key.ok_or_else(|| missing("private_key"))?,
+                )?;
+                let fields = vec![(
+                    "grant_type",
+                    "urn:ietf:params:oauth:grant-type:jwt-bearer".to_owned(),
+                )];
                 let secret = assertions(key, self.private_key_id, email, token_uri);
                 let hint = "is its key deleted, its service account disabled, or the clock of this node wrong?";
-                (Credential::Form { fields, secret_field: "assertion", secret }, hint)
+                (
+                    Credential::Form {
+                        fields,
+                        secret_field: "assertion",
+                        secret,
+                    },
+                    hint,
+                )
             }
             "authorized_user" => {
                 let token = self.refresh_token.ok_or_else(|| missing("refresh_token"))?;
                 let fields = vec![
                     ("grant_type", "refresh_token".to_owned()),
-                    ("client_id", self.client_id.ok_or_else(|| missing("client_id"))?),
-                    ("client_secret", self.client_secret.ok_or_else(|| missing("client_secret"))?),
+                    (
+                        "client_id",
+                        self.client_id.ok_or_else(|| missing("client_id"))?,
+                    ),
+                    (
+                        "client_secret",
+                        self.client_secret.ok_or_else(|| missing("client_secret"))?,
+                    ),
                 ];
                 let secret = Box::new(move || Ok(token.clone()));
                 let hint = "renew it with `gcloud auth application-default login`";
-                (Credential::Form { fields, secret_field: "refresh_token", secret }, hint)
+                (
+                    Credential::Form {
+                        fields,
+                        secret_field: "refresh_token",
+                        secret,
+                    },
+                    hint,
+                )
             }
             other => {
                 let why = format!(
@@ -122,27 +193,58 @@ impl Credentials {
                 return Err(unusable(path, why));
             }
         };
-        Ok(Login { url, credential, hint: format!("{}: {hint}", path.display()) })
+        Ok(Login {
+            url,
+            credential,
+            hint: format!("{}: {hint}", path.display()),
+        })
     }
 }
 
 fn rsa_key(path: &Path, pem: &SecretText) -> Result<RsaKeyPair, Error> {
-    let wrong = || unusable(path, "private_key is not an RSA key in PEM; create a new key for the service account");
-    let der = Zeroizing::new(consigner_base::pem::private_key_in(path, pem.0.as_bytes()).map_err(|_| wrong())?);
-    RsaKeyPair::from_pkcs8(der.secret_der()).or_else(|_| RsaKeyPair::from_der(der.secret_der())).map_err(|_| wrong())
+    let wrong = || {
+        unusable(
+            path,
+            "private_key is not an RSA key in PEM; create a new key for the service account",
+        )
+    };
+    let der = Zeroizing::new(
+        consigner_base::pem::private_key_in(path, pem.0.as_bytes()).map_err(|_| wrong())?,
+    );
+    RsaKeyPair::from_pkcs8(der.secret_der())
+        .or_else(|_| RsaKeyPair::from_der(der.secret_der()))
+        .map_err(|_| wrong())
 }
 
 //= Google, "Using OAuth 2.0 for Server to Server Applications": header and claims of the JWT.
-fn assertions(key: RsaKeyPair, key_id: Option<String>, email: String, audience: String) -> MakeSecret {
+fn assertions(
+    key: RsaKeyPair,
+    key_id: Option<String>,
+    email: String,
+    audience: String,
+) -> MakeSecret {
     let header = json!({"alg": "RS256", "typ": "JWT", "kid": key_id.unwrap_or_default()});
     Box::new(move || {
         let now = consigner_base::time::now_secs();
         let claims = json!({"iss": email, "scope": SCOPE, "aud": audience, "iat": now, "exp": now + ASSERTION_SECONDS});
-        let signed = [&header, &claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
+        let signed = [&header, &claims]
+            .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()))
+            .join(".");
         let mut signature = Zeroizing::new(vec![0; key.public_modulus_len()]);
-        key.sign(&RSA_PKCS1_SHA256, &SystemRandom::new(), signed.as_bytes(), &mut signature)
-            .map_err(|_| Error::new(format!("{FILE}: private_key does not sign")))?;
-        Ok([signed.as_str(), ".", &Zeroizing::new(URL_SAFE_NO_PAD.encode(&signature))].concat().into())
+        key.sign(
+            &RSA_PKCS1_SHA256,
+            &SystemRandom::new(),
+            signed.as_bytes(),
+            &mut signature,
+        )
+        .map_err(|_| Error::new(format!("{FILE}: private_key does not sign")))?;
+        Ok([
+            signed.as_str(),
+            ".",
+            &Zeroizing::new(URL_SAFE_NO_PAD.encode(&signature)),
+        ]
+        .concat()
+        .into())
     })
 }
 
@@ -154,7 +256,8 @@ fn unusable(path: &Path, why: impl std::fmt::Display) -> Error {
 mod tests {
     use super::*;
 
-    /// The addresses of service and login as text, or the error, with this content as gcloud's file.
+    /// The addresses of service and login as text, or the error, with this content as gcloud's
+    /// file.
     fn addresses(file: Option<&str>) -> String {
         let home = tempfile::tempdir().unwrap();
         let folder = home.path().join(".config/gcloud");
@@ -162,9 +265,17 @@ mod tests {
         if let Some(file) = file {
             std::fs::write(folder.join("application_default_credentials.json"), file).unwrap();
         }
-        let project = GcpProject { id: "p".to_owned(), endpoint: None };
-        let service = service(&project, &|name| (name == "HOME").then(|| home.path().display().to_string()));
-        service.map_or_else(|error| error.to_string(), |it| format!("{} {}", it.address, it.login.url))
+        let project = GcpProject {
+            id: "p".to_owned(),
+            endpoint: None,
+        };
+        let service = service(&project, &|name| {
+            (name == "HOME").then(|| home.path().display().to_string())
+        });
+        service.map_or_else(
+            |error| error.to_string(),
+            |it| format!("{} {}", it.address, it.login.url),
+        )
     }
 
     #[test]
@@ -182,14 +293,31 @@ mod tests {
     #[test]
     fn credentials_that_cannot_be_used_say_why() {
         for (file, why) in [
-            (r#"{"type": "external_account"}"#, "type \"external_account\" is not supported; use service_account"),
-            (r#"{"type": "service_account", "client_email": "e"}"#, "private_key is missing"),
-            (r#"{"type": "service_account", "client_email": "e", "private_key": "s3cret"}"#, "not an RSA key"),
-            (r#"{"type": "authorized_user", "token_uri": "http://a.example"}"#, "token_uri: \"http://a.example\""),
+            (
+                r#"{"type": "external_account"}"#,
+                "type \"external_account\" is not supported; use service_account",
+            ),
+            (
+                r#"{"type": "service_account", "client_email": "e"}"#,
+                "private_key is missing",
+            ),
+            (
+                r#"{"type": "service_account", "client_email": "e", "private_key": "s3cret"}"#,
+                "not an RSA key",
+            ),
+            (
+                r#"{"type": "authorized_user", "token_uri": "http://a.example"}"#,
+                "token_uri: \"http://a.example\"",
+            ),
             ("\n\"s3cret\"", "line 2 is not the JSON"),
         ] {
             let said = addresses(Some(file));
-            assert!(said.contains("credentials.json: ") && said.contains(why) && !said.contains("s3cret"), "{said}");
+            assert!(
+                said.contains("credentials.json: ")
+                    && said.contains(why)
+                    && !said.contains("s3cret"),
+                "{said}"
+            );
         }
     }
 }

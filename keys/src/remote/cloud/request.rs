@@ -34,8 +34,13 @@ pub(super) fn address(what: &str, text: &str) -> Result<Url, Error> {
 
 /// The address of a machine's metadata service, which speaks plain HTTP on a link-local address.
 pub(super) fn metadata_address(what: &str, text: &str) -> Result<Url, Error> {
-    let is_link_local = |host: &str| host.parse().is_ok_and(|address: Ipv4Addr| address.is_link_local());
-    checked(what, text, |host| is_link_local(host) || host == GOOGLE_METADATA_HOST)
+    let is_link_local = |host: &str| {
+        host.parse()
+            .is_ok_and(|address: Ipv4Addr| address.is_link_local())
+    };
+    checked(what, text, |host| {
+        is_link_local(host) || host == GOOGLE_METADATA_HOST
+    })
 }
 
 fn checked(what: &str, text: &str, may_be_plain: impl Fn(&str) -> bool) -> Result<Url, Error> {
@@ -43,20 +48,25 @@ fn checked(what: &str, text: &str, may_be_plain: impl Fn(&str) -> bool) -> Resul
     if text.contains(['@', '?']) {
         bail!("{what}: an address with a password or a query does not fit; {ALLOWED}");
     }
-    let is_local = |url: &Url| http::is_loopback(url) || may_be_plain(url.host_str().unwrap_or_default());
+    let is_local =
+        |url: &Url| http::is_loopback(url) || may_be_plain(url.host_str().unwrap_or_default());
     match Url::parse(text) {
         Ok(url) if url.scheme() == "https" || (url.scheme() == "http" && is_local(&url)) => Ok(url),
         Ok(_) | Err(_) => bail!("{what}: {text:?} does not fit; {ALLOWED}"),
     }
 }
 
-/// Checks a name that becomes part of a URL: only letters, digits and these `marks`, and no leading dot.
+/// Checks a name that becomes part of a URL: only letters, digits and these `marks`, and no leading
+/// dot.
 pub(crate) fn name<'t>(what: &str, text: &'t str, marks: &str) -> Result<&'t str, Error> {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || marks.contains(c);
     if (1..=255).contains(&text.len()) && text.chars().all(is_plain) && !text.starts_with('.') {
         return Ok(text);
     }
-    bail!("{what}: \"{:.80}\" does not fit; allowed are letters, digits and {marks}", text.escape_debug().to_string())
+    bail!(
+        "{what}: \"{:.80}\" does not fit; allowed are letters, digits and {marks}",
+        text.escape_debug().to_string()
+    )
 }
 
 /// A client for one server.
@@ -72,8 +82,16 @@ pub(super) fn client(server: &Url, ca: Option<PathBuf>) -> Result<Transport, Err
 
 fn authorities(path: &Path) -> Result<Vec<Certificate>, Error> {
     let bundle = pem::certificates(path).map_err(|error| files::pem_error("CA file", error))?;
-    let malformed = |_| Error::new(format!("{} is not a CA file: a certificate is malformed", path.display()));
-    bundle.iter().map(|der| Certificate::from_der(der).map_err(malformed)).collect()
+    let malformed = |_| {
+        Error::new(format!(
+            "{} is not a CA file: a certificate is malformed",
+            path.display()
+        ))
+    };
+    bundle
+        .iter()
+        .map(|der| Certificate::from_der(der).map_err(malformed))
+        .collect()
 }
 
 /// A header value that logs leave out. `None` if it is not one line of text.
@@ -111,12 +129,32 @@ pub(super) async fn send<T: DeserializeOwned>(
 /// Understands the error formats of Azure, Google and OAuth.
 fn classify(refusal: &Refusal, secret: Option<&SecretText>) -> RequestError {
     let Refusal { status, body, .. } = refusal;
-    let fields =
-        ["/error", "/error/code", "/error/status", "/error/innererror/code", "/error/message", "/error_description"];
-    let messages: Vec<&str> = fields.iter().filter_map(|field| body.pointer(field)?.as_str()).collect();
-    let mentions = |words: &[&str]| messages.iter().any(|text| words.iter().any(|word| text.contains(word)));
+    let fields = [
+        "/error",
+        "/error/code",
+        "/error/status",
+        "/error/innererror/code",
+        "/error/message",
+        "/error_description",
+    ];
+    let messages: Vec<&str> = fields
+        .iter()
+        .filter_map(|field| body.pointer(field)?.as_str())
+        .collect();
+    let mentions = |words: &[&str]| {
+        messages
+            .iter()
+            .any(|text| words.iter().any(|word| text.contains(word)))
+    };
     let failure = match status {
-        400 | 403 if mentions(&["SecretDisabled", "a disabled secret", "DISABLED state", "DESTROYED state"]) => {
+        400 | 403
+            if mentions(&[
+                "SecretDisabled",
+                "a disabled secret",
+                "DISABLED state",
+                "DESTROYED state",
+            ]) =>
+        {
             Failure::Disabled
         }
         // 410: Azure's metadata service while it is updated.
@@ -133,7 +171,9 @@ fn classify(refusal: &Refusal, secret: Option<&SecretText>) -> RequestError {
     }
     // A server may quote the request.
     if let Some(SecretText(secret)) = secret.filter(|secret| !secret.0.is_empty()) {
-        cause = cause.replace(secret.as_str(), "(hidden)").replace(form_encoded(secret).as_str(), "(hidden)");
+        cause = cause
+            .replace(secret.as_str(), "(hidden)")
+            .replace(form_encoded(secret).as_str(), "(hidden)");
     }
     refusal.error(failure, &cause)
 }
@@ -144,15 +184,34 @@ mod tests {
 
     #[test]
     fn plain_http_stays_on_this_machine() {
-        for good in
-            ["https://a.example", "https://a.example:8443/", "http://127.0.0.1:1", "http://[::1]", "http://localhost"]
-        {
+        for good in [
+            "https://a.example",
+            "https://a.example:8443/",
+            "http://127.0.0.1:1",
+            "http://[::1]",
+            "http://localhost",
+        ] {
             assert!(address("a", good).is_ok(), "{good}");
         }
-        for bad in ["http://a.example", "http://localhost.example", "http://10.0.0.1", "a.example", "ftp://localhost"] {
-            assert!(address("a", bad).is_err() && metadata_address("a", bad).is_err(), "{bad}");
+        for bad in [
+            "http://a.example",
+            "http://localhost.example",
+            "http://10.0.0.1",
+            "a.example",
+            "ftp://localhost",
+        ] {
+            assert!(
+                address("a", bad).is_err() && metadata_address("a", bad).is_err(),
+                "{bad}"
+            );
         }
-        assert!(address("a", "http://169.254.0.1").is_err() && metadata_address("a", "http://169.254.0.1").is_ok());
-        assert!(address("a", "https://me:word@a.example").is_err_and(|error| !error.to_string().contains("me:word")));
+        assert!(
+            address("a", "http://169.254.0.1").is_err()
+                && metadata_address("a", "http://169.254.0.1").is_ok()
+        );
+        assert!(
+            address("a", "https://me:word@a.example")
+                .is_err_and(|error| !error.to_string().contains("me:word"))
+        );
     }
 }

@@ -43,19 +43,33 @@ pub(super) type MakeSecret = Box<dyn Fn() -> Result<SecretText, Error> + Send + 
 /// The credential that a login presents.
 pub(super) enum Credential {
     /// A form of OAuth 2: its plain fields, and the one with the secret.
-    Form { fields: Vec<(&'static str, String)>, secret_field: &'static str, secret: MakeSecret },
+    Form {
+        fields: Vec<(&'static str, String)>,
+        secret_field: &'static str,
+        secret: MakeSecret,
+    },
     /// A header for the metadata service of this machine.
-    Header { name: &'static str, value: SecretText, is_secret: bool },
+    Header {
+        name: &'static str,
+        value: SecretText,
+        is_secret: bool,
+    },
 }
 
 impl Credential {
     /// What a failure means if it is that of a login.
     fn interpret(&self, failure: Failure) -> Failure {
         match (self, failure) {
-            // A metadata service fails for a minute while it starts or is updated, and Azure's answers 404 until a new
-            // identity has reached it. Both are waited out like a quota.
+            // A metadata service fails for a minute while it starts or is updated, and Azure's
+            // answers 404 until a new identity has reached it. Both are waited out like a quota.
             (Self::Header { .. }, Failure::Service)
-            | (Self::Header { name: AZURE_METADATA_HEADER, .. }, Failure::NotFound) => Failure::Throttled,
+            | (
+                Self::Header {
+                    name: AZURE_METADATA_HEADER,
+                    ..
+                },
+                Failure::NotFound,
+            ) => Failure::Throttled,
             (_, Failure::Refused | Failure::Denied | Failure::NotFound) => Failure::Unauthenticated,
             _ => failure,
         }
@@ -102,7 +116,8 @@ struct Token {
     text: SecretText,
     header: HeaderValue,
     renew_at: Instant,
-    /// Set while a replacement for a rejected token has never been accepted: a third token would fare no better.
+    /// Set while a replacement for a rejected token has never been accepted: a third token would
+    /// fare no better.
     is_unverified: AtomicBool,
 }
 
@@ -111,17 +126,28 @@ impl Session {
     pub(crate) fn new(service: Service) -> Result<Self, Error> {
         let client = request::client(&service.address, service.ca.clone())?;
         let login_client = request::client(&service.login.url, service.ca.clone())?;
-        let [address, login] = [&service.address, &service.login.url].map(|url| url.origin().ascii_serialization());
+        let [address, login] =
+            [&service.address, &service.login.url].map(|url| url.origin().ascii_serialization());
         let endpoint = format!("{address} (with its login at {login})");
         let guard = Guard::new(service.label, endpoint, service.deadline, Workload::Bulk);
-        Ok(Self { service, client, login_client, guard, state: LoginState::LoggedOut.into() })
+        Ok(Self {
+            service,
+            client,
+            login_client,
+            guard,
+            state: LoginState::LoggedOut.into(),
+        })
     }
 
     /// Refuses to send this machine's token anywhere but to the vendor's `domains` or to loopback.
     /// Whoever can add one key file must not gain access to all other keys.
     pub(crate) fn check_vendor(&self, domains: &[&str]) -> Result<(), Error> {
         let host = self.address().host_str().unwrap_or_default();
-        if http::is_loopback(self.address()) || domains.iter().any(|domain| host.ends_with(&format!(".{domain}"))) {
+        if http::is_loopback(self.address())
+            || domains
+                .iter()
+                .any(|domain| host.ends_with(&format!(".{domain}")))
+        {
             return Ok(());
         }
         bail!(
@@ -143,7 +169,9 @@ impl Session {
         url: &Url,
         remedies: &Hints<'_>,
     ) -> Result<T, CallError> {
-        self.guard.call(call, || self.attempt(call, url, remedies)).await
+        self.guard
+            .call(call, || self.attempt(call, url, remedies))
+            .await
     }
 
     async fn attempt<T: DeserializeOwned>(
@@ -160,12 +188,21 @@ impl Session {
         }
         answer.map_err(|error| {
             let hints = [
-                (Failure::Unauthenticated, "a new token is refused too: is the identity of the right tenant or cloud?"),
+                (
+                    Failure::Unauthenticated,
+                    "a new token is refused too: is the identity of the right tenant or cloud?",
+                ),
                 (Failure::Denied, remedies.denied),
                 (Failure::NotFound, remedies.not_found),
-                (Failure::Disabled, "enable its latest version, or leave the secret out"),
+                (
+                    Failure::Disabled,
+                    "enable its latest version, or leave the secret out",
+                ),
             ];
-            let hint = hints.iter().find(|(failure, _)| *failure == error.failure).map_or("", |(_, hint)| hint);
+            let hint = hints
+                .iter()
+                .find(|(failure, _)| *failure == error.failure)
+                .map_or("", |(_, hint)| hint);
             call_error(error, call, self.address(), hint)
         })
     }
@@ -173,7 +210,9 @@ impl Session {
     async fn send<T: DeserializeOwned>(&self, url: &Url, token: &Token) -> Result<T, RequestError> {
         let mut request = Request::new(Method::GET, url.clone());
         request.headers_mut().clone_from(&self.service.headers);
-        request.headers_mut().insert(AUTHORIZATION, token.header.clone());
+        request
+            .headers_mut()
+            .insert(AUTHORIZATION, token.header.clone());
 
         let answer = request::send(&self.client, request, Some(&token.text)).await;
         if !is_rejected(&answer) {
@@ -183,7 +222,11 @@ impl Session {
     }
 
     /// The cached token, or a new one if that is about to expire or is the `rejected` one.
-    async fn token(&self, call: Call<'_>, rejected: Option<&Arc<Token>>) -> Result<Arc<Token>, CallError> {
+    async fn token(
+        &self,
+        call: Call<'_>,
+        rejected: Option<&Arc<Token>>,
+    ) -> Result<Arc<Token>, CallError> {
         let mut state = self.state.lock().await;
         let is_good = |token| rejected.is_none_or(|rejected| !Arc::ptr_eq(rejected, token));
         let error = match &*state {
@@ -205,11 +248,23 @@ impl Session {
                 }
             }
         };
-        let Login { url, credential, hint } = &self.service.login;
+        let Login {
+            url,
+            credential,
+            hint,
+        } = &self.service.login;
         // If no metadata service answers, the login method is probably wrong, so the hint applies.
-        let is_helpful = !error.failure.is_retryable() || matches!(credential, Credential::Header { .. });
+        let is_helpful =
+            !error.failure.is_retryable() || matches!(credential, Credential::Header { .. });
         let error = call_error(error, call, url, if is_helpful { hint } else { "" });
-        Err(CallError { call: format!("login at {}: {}", url.origin().ascii_serialization(), call.name), ..error })
+        Err(CallError {
+            call: format!(
+                "login at {}: {}",
+                url.origin().ascii_serialization(),
+                call.name
+            ),
+            ..error
+        })
     }
 
     async fn log_in(&self, is_unverified: bool) -> Result<Arc<Token>, RequestError> {
@@ -222,33 +277,59 @@ impl Session {
         let renew_at = began + response.useful_life(now_secs());
         let text = response.access_token;
         let header = request::secret_header(&["Bearer ", &text.0]).filter(|_| !text.0.is_empty());
-        let header =
-            header.ok_or_else(|| RequestError::new(Failure::Malformed, "the token is not one line of text"))?;
-        Ok(Arc::new(Token { text, header, renew_at, is_unverified: is_unverified.into() }))
+        let header = header.ok_or_else(|| {
+            RequestError::new(Failure::Malformed, "the token is not one line of text")
+        })?;
+        Ok(Arc::new(Token {
+            text,
+            header,
+            renew_at,
+            is_unverified: is_unverified.into(),
+        }))
     }
 
     async fn ask_for_token(&self) -> Result<TokenResponse, RequestError> {
-        let Login { url, credential, .. } = &self.service.login;
+        let Login {
+            url, credential, ..
+        } = &self.service.login;
         match credential {
-            Credential::Header { name, value, is_secret } => {
+            Credential::Header {
+                name,
+                value,
+                is_secret,
+            } => {
                 let header = request::secret_header(&[&value.0]);
-                let header =
-                    header.ok_or_else(|| RequestError::new(Failure::Refused, &format!("{name} is not one line")))?;
+                let header = header.ok_or_else(|| {
+                    RequestError::new(Failure::Refused, &format!("{name} is not one line"))
+                })?;
 
                 let mut request = Request::new(Method::GET, url.clone());
                 request.headers_mut().insert(*name, header);
                 request::send(&self.login_client, request, is_secret.then_some(value)).await
             }
-            Credential::Form { fields, secret_field, secret } => {
-                let secret = secret().map_err(|error| RequestError::new(Failure::Refused, &error.to_string()))?;
-                let plain = fields.iter().map(|(name, value)| format!("{name}={}&", *request::form_encoded(value)));
-                let form =
-                    [plain.collect::<String>().as_str(), secret_field, "=", &request::form_encoded(&secret.0)].concat();
+            Credential::Form {
+                fields,
+                secret_field,
+                secret,
+            } => {
+                let secret = secret()
+                    .map_err(|error| RequestError::new(Failure::Refused, &error.to_string()))?;
+                let plain = fields
+                    .iter()
+                    .map(|(name, value)| format!("{name}={}&", *request::form_encoded(value)));
+                let form = [
+                    plain.collect::<String>().as_str(),
+                    secret_field,
+                    "=",
+                    &request::form_encoded(&secret.0),
+                ]
+                .concat();
 
                 let mut request = Request::new(Method::POST, url.clone());
-                request
-                    .headers_mut()
-                    .insert(CONTENT_TYPE, HeaderValue::from_static("application/x-www-form-urlencoded"));
+                request.headers_mut().insert(
+                    CONTENT_TYPE,
+                    HeaderValue::from_static("application/x-www-form-urlencoded"),
+                );
                 *request.body_mut() = Some(form.into());
                 request::send(&self.login_client, request, Some(&secret)).await
             }
@@ -260,7 +341,9 @@ impl Session {
 fn call_error(error: RequestError, call: Call<'_>, server: &Url, hint: &str) -> CallError {
     let server = server.origin().ascii_serialization();
     let hint = if error.failure == Failure::Unreachable && hint.is_empty() {
-        format!("is {server} right, reachable from this node, and its CA the system's or in SSL_CERT_FILE?")
+        format!(
+            "is {server} right, reachable from this node, and its CA the system's or in SSL_CERT_FILE?"
+        )
     } else if error.failure == Failure::Malformed {
         format!("is {server} the right service, and is no proxy in the way?")
     } else {
@@ -270,7 +353,9 @@ fn call_error(error: RequestError, call: Call<'_>, server: &Url, hint: &str) -> 
 }
 
 fn is_rejected<T>(answer: &Result<T, RequestError>) -> bool {
-    answer.as_ref().is_err_and(|error| error.failure == Failure::Unauthenticated)
+    answer
+        .as_ref()
+        .is_err_and(|error| error.failure == Failure::Unauthenticated)
 }
 
 /// A whole number, which both vendors write with or without quotes.
@@ -292,8 +377,11 @@ struct TokenResponse {
 impl TokenResponse {
     /// How long the token is used.
     fn useful_life(&self, now: u64) -> Duration {
-        let seconds = number(&self.expires_in).or_else(|| Some(number(&self.expires_on)?.saturating_sub(now)));
-        let life = seconds.map_or(LIFETIME_MAX, Duration::from_secs).min(LIFETIME_MAX);
+        let seconds = number(&self.expires_in)
+            .or_else(|| Some(number(&self.expires_on)?.saturating_sub(now)));
+        let life = seconds
+            .map_or(LIFETIME_MAX, Duration::from_secs)
+            .min(LIFETIME_MAX);
         life - RENEWAL_MARGIN.min(life / 2)
     }
 }
@@ -308,11 +396,23 @@ mod tests {
         for (name, failure, meaning) in [
             (AZURE_METADATA_HEADER, Failure::Service, Failure::Throttled),
             (AZURE_METADATA_HEADER, Failure::NotFound, Failure::Throttled),
-            (AZURE_METADATA_HEADER, Failure::Refused, Failure::Unauthenticated),
+            (
+                AZURE_METADATA_HEADER,
+                Failure::Refused,
+                Failure::Unauthenticated,
+            ),
             ("metadata-flavor", Failure::Service, Failure::Throttled),
-            ("metadata-flavor", Failure::NotFound, Failure::Unauthenticated),
+            (
+                "metadata-flavor",
+                Failure::NotFound,
+                Failure::Unauthenticated,
+            ),
         ] {
-            let credential = Credential::Header { name, value: String::new().into(), is_secret: false };
+            let credential = Credential::Header {
+                name,
+                value: String::new().into(),
+                is_secret: false,
+            };
             assert_eq!(credential.interpret(failure), meaning, "{name}: {failure}");
         }
     }
@@ -327,7 +427,11 @@ mod tests {
             (json!(u64::MAX), Value::Null, 3300),
             (Value::Null, Value::Null, 3300),
         ] {
-            let response = TokenResponse { access_token: String::new().into(), expires_in, expires_on };
+            let response = TokenResponse {
+                access_token: String::new().into(),
+                expires_in,
+                expires_on,
+            };
             assert_eq!(response.useful_life(1000), Duration::from_secs(seconds));
         }
     }

@@ -1,7 +1,8 @@
 //! Sends requests to a Vault server.
 //!
-//! vaultrs builds the requests, and they are sent here. Its own client needs the system's CAs and trusts them beside the
-//! configured ones, follows redirects anywhere, hides `Retry-After`, and insists on fields that servers leave out.
+//! vaultrs builds the requests, and they are sent here. Its own client needs the system's CAs and
+//! trusts them beside the configured ones, follows redirects anywhere, hides `Retry-After`, and
+//! insists on fields that servers leave out.
 
 use super::errors;
 use super::pinned::Pins;
@@ -63,15 +64,29 @@ pub(super) struct Client {
 
 impl Client {
     /// Reads the CA file, and the client certificate if that is the way to log in.
-    pub(super) fn new(config: &VaultConfig, pins: Option<&Pins>, deadline: Duration) -> Result<Self, Error> {
+    pub(super) fn new(
+        config: &VaultConfig,
+        pins: Option<&Pins>,
+        deadline: Duration,
+    ) -> Result<Self, Error> {
         let identity = if let VaultAuth::Certificate { cert, key, .. } = &config.auth {
             Some((cert.clone(), key.clone()))
         } else {
             None
         };
         let namespace = config.namespace.clone();
-        let headers = EndpointMiddleware { token: String::new(), version: "v1".to_owned(), wrap: None, namespace };
-        Ok(Self { http: http_client(config, pins, identity)?, address: config.address.clone(), headers, deadline })
+        let headers = EndpointMiddleware {
+            token: String::new(),
+            version: "v1".to_owned(),
+            wrap: None,
+            namespace,
+        };
+        Ok(Self {
+            http: http_client(config, pins, identity)?,
+            address: config.address.clone(),
+            headers,
+            deadline,
+        })
     }
 
     /// The token must be printable: vaultrs panics on one that does not fit into a header.
@@ -86,7 +101,9 @@ impl Client {
         permission: Permission<'_>,
         endpoint: impl Endpoint,
     ) -> Result<T, CallError> {
-        self.exchange(call, endpoint).await?.map_err(|refusal| self.refused(call, permission, &refusal))
+        self.exchange(call, endpoint)
+            .await?
+            .map_err(|refusal| self.refused(call, permission, &refusal))
     }
 
     /// As [`Self::send`], but leaves a refusal to the caller.
@@ -96,27 +113,45 @@ impl Client {
         endpoint: impl Endpoint,
     ) -> Result<Result<T, Refusal>, CallError> {
         let request = self.request(endpoint);
-        let request = request
-            .map_err(|error| RequestError::new(Failure::Refused, &error.to_string()).for_call(call, String::new()))?;
-        http::send(&self.http, request, ANSWER_BYTES_MAX, Failure::TimedOut(self.deadline)).await.map_err(|error| {
+        let request = request.map_err(|error| {
+            RequestError::new(Failure::Refused, &error.to_string()).for_call(call, String::new())
+        })?;
+        http::send(
+            &self.http,
+            request,
+            ANSWER_BYTES_MAX,
+            Failure::TimedOut(self.deadline),
+        )
+        .await
+        .map_err(|error| {
             let hint = if error.failure == Failure::Malformed {
                 String::new()
             } else {
-                format!("is {} up, reachable from this node, and its certificate of the right CA?", self.address)
+                format!(
+                    "is {} up, reachable from this node, and its certificate of the right CA?",
+                    self.address
+                )
             };
             error.for_call(call, hint)
         })
     }
 
     fn request(&self, endpoint: impl Endpoint) -> Result<Request, Error> {
-        let mut request = endpoint.with_middleware(&self.headers).request(&self.address)?;
+        let mut request = endpoint
+            .with_middleware(&self.headers)
+            .request(&self.address)?;
         if let Some(token) = request.headers_mut().get_mut("x-vault-token") {
             token.set_sensitive(true);
         }
         Ok(Request::try_from(request)?)
     }
 
-    pub(super) fn refused(&self, call: Call<'_>, permission: Permission<'_>, refusal: &Refusal) -> CallError {
+    pub(super) fn refused(
+        &self,
+        call: Call<'_>,
+        permission: Permission<'_>,
+        refusal: &Refusal,
+    ) -> CallError {
         let (path, capability) = permission.path_and_capability();
         let error = errors::classify(refusal);
         let hint = errors::hint(error.failure, refusal, &self.address, path, capability);
@@ -132,14 +167,20 @@ impl Drop for Client {
 
 /// Checks the address, the namespace and the CA file. Credentials may appear later.
 pub(super) fn check(config: &VaultConfig, pins: Option<&Pins>) -> Result<(), Error> {
-    let Ok(url) = Url::parse(&config.address) else { bail!("Vault address: not a URL") };
+    let Ok(url) = Url::parse(&config.address) else {
+        bail!("Vault address: not a URL")
+    };
     if !matches!(url.scheme(), "https" | "http") || url.host_str().is_none() {
         bail!("Vault address: neither https://host:port nor http://host:port");
     }
     if !matches!(url.path(), "" | "/") || url.query().is_some() || !url.username().is_empty() {
         bail!("Vault address: more than scheme, host and port");
     }
-    if config.namespace.as_ref().is_some_and(|namespace| !namespace.bytes().all(|byte| byte.is_ascii_graphic())) {
+    if config
+        .namespace
+        .as_ref()
+        .is_some_and(|namespace| !namespace.bytes().all(|byte| byte.is_ascii_graphic()))
+    {
         bail!("Vault namespace: not printable ASCII");
     }
     if url.scheme() == "http" && !http::is_loopback(&url) {
@@ -161,7 +202,8 @@ fn http_client(
         let builder = builder.redirect(redirects(secure));
         let trust = match &pins {
             Some(pins) => Trust::Pins(pins.clone()),
-            // Without TLS no CA is needed, and a machine without any would refuse to build the client.
+            // Without TLS no CA is needed, and a machine without any would refuse to build the
+            // client.
             None if !secure && ca.is_none() => return Ok(builder.tls_certs_only([])),
             None => Trust::authorities(ca.as_deref())?,
         };
@@ -172,7 +214,8 @@ fn http_client(
 /// As Vault's own client: never from https to http.
 fn redirects(secure: bool) -> Policy {
     Policy::custom(move |attempt| {
-        if attempt.previous().len() > REDIRECTS_MAX || (secure && attempt.url().scheme() != "https") {
+        if attempt.previous().len() > REDIRECTS_MAX || (secure && attempt.url().scheme() != "https")
+        {
             attempt.stop()
         } else {
             attempt.follow()

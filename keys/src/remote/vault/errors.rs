@@ -15,7 +15,10 @@ fn messages(refusal: &Refusal) -> Option<Vec<&str>> {
 
 /// Whether an error message contains one of these phrases.
 pub(crate) fn mentions(refusal: &Refusal, phrases: &[&str]) -> bool {
-    messages(refusal).into_iter().flatten().any(|text| phrases.iter().any(|phrase| text.contains(phrase)))
+    messages(refusal)
+        .into_iter()
+        .flatten()
+        .any(|text| phrases.iter().any(|phrase| text.contains(phrase)))
 }
 
 /// Whether the latest version of a KV secret was deleted: a 404 with that version's metadata.
@@ -53,22 +56,35 @@ pub(super) fn classify(refusal: &Refusal) -> RequestError {
 }
 
 /// `path` and `capability` are what a policy would have to grant.
-pub(super) fn hint(failure: Failure, refusal: &Refusal, address: &str, path: &str, capability: &str) -> String {
+pub(super) fn hint(
+    failure: Failure,
+    refusal: &Refusal,
+    address: &str,
+    path: &str,
+    capability: &str,
+) -> String {
     match failure {
         Failure::Denied => {
-            format!("the token needs a policy with: path \"{path}\" {{ capabilities = [\"{capability}\"] }}")
+            format!(
+                "the token needs a policy with: path \"{path}\" {{ capabilities = [\"{capability}\"] }}"
+            )
         }
         Failure::Sealed => format!("unseal the Vault at {address}"),
         Failure::NotFound if mentions(refusal, NO_KEY) => {
             "the transit engine has no key of this name; are name and namespace right?".to_owned()
         }
         Failure::NotFound if is_empty(refusal) => format!("there is no secret at {path}"),
-        Failure::NotFound => format!("is {path} right, in this namespace, and is its engine mounted?"),
+        Failure::NotFound => {
+            format!("is {path} right, in this namespace, and is its engine mounted?")
+        }
         Failure::Disabled if mentions(refusal, SOFT_DELETED) => {
-            "the key is soft-deleted; restore it: bao write -f MOUNT/keys/NAME/soft-delete-restore".to_owned()
+            "the key is soft-deleted; restore it: bao write -f MOUNT/keys/NAME/soft-delete-restore"
+                .to_owned()
         }
         Failure::Disabled => "min_decryption_version of the key excludes this record".to_owned(),
-        Failure::Lagging => "a standby lags behind, or Vault was restored from before the key's rotation".to_owned(),
+        Failure::Lagging => {
+            "a standby lags behind, or Vault was restored from before the key's rotation".to_owned()
+        }
         Failure::Throttled => format!("raise the rate limit quota of {address}"),
         Failure::Unauthenticated => "the login or its token is not accepted".to_owned(),
         Failure::Unreachable

@@ -47,7 +47,12 @@ impl Lease {
         let duration = Duration::from_secs(seconds);
         let now = Instant::now();
         let renew_at = now + (duration * 2 / 3).max(RENEWAL_INTERVAL_MIN);
-        (seconds > 0).then_some(Self { duration, renew_at, expires: now + duration, renewable })
+        (seconds > 0).then_some(Self {
+            duration,
+            renew_at,
+            expires: now + duration,
+            renewable,
+        })
     }
 
     /// Puts off the next renewal. Returns false if the token has expired.
@@ -56,12 +61,16 @@ impl Lease {
         if now >= self.expires {
             return false;
         }
-        self.renew_at = now + POSTPONED_FOR.min((self.expires - now) / 2).max(RENEWAL_INTERVAL_MIN);
+        self.renew_at = now
+            + POSTPONED_FOR
+                .min((self.expires - now) / 2)
+                .max(RENEWAL_INTERVAL_MIN);
         true
     }
 }
 
-/// The response to a login or a renewal. The type of vaultrs requires fields that servers leave out.
+/// The response to a login or a renewal. The type of vaultrs requires fields that servers leave
+/// out.
 #[derive(Deserialize)]
 pub(super) struct Grant {
     pub(super) auth: GrantedToken,

@@ -16,5 +16,7 @@ pub(crate) use session::Session;
 pub(crate) fn is_path(text: &str) -> bool {
     !text.is_empty()
         && !text.chars().any(char::is_control)
-        && text.split('/').all(|segment| !matches!(segment, "" | "." | ".."))
+        && text
+            .split('/')
+            .all(|segment| !matches!(segment, "" | "." | ".."))
 }

@@ -1,7 +1,8 @@
 //! A login at a Vault server that is kept alive.
 //!
-//! A token is renewed after two thirds of its lease, and replaced when it expires or is refused. A background task does
-//! this while nobody calls. Opening a session waits for no request, so that a node starts while Vault is down.
+//! A token is renewed after two thirds of its lease, and replaced when it expires or is refused. A
+//! background task does this while nobody calls. Opening a session waits for no request, so that a
+//! node starts while Vault is down.
 
 use super::client::{self, Client, Data, Permission};
 use super::login::{CertificateLogin, Grant, GrantedToken, Lease, Login, Lookup};
@@ -41,7 +42,8 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// Checks the configuration and spawns the background task. With `pins`, the server is trusted by fingerprint.
+    /// Checks the configuration and spawns the background task. With `pins`, the server is trusted
+    /// by fingerprint.
     pub(crate) fn open(
         config: VaultConfig,
         pins: Option<Pins>,
@@ -52,7 +54,14 @@ impl Session {
         client::check(&config, pins.as_ref())?;
         let guard = Guard::new(service, &config.address, deadline, workload);
         let (changed, changes) = watch::channel(());
-        let session = Arc::new(Self { config, pins, guard, deadline, login: Mutex::new(None), changed });
+        let session = Arc::new(Self {
+            config,
+            pins,
+            guard,
+            deadline,
+            login: Mutex::new(None),
+            changed,
+        });
         tokio::spawn(keep_alive(Arc::downgrade(&session), changes));
         Ok(session)
     }
@@ -61,8 +70,8 @@ impl Session {
         &self.config
     }
 
-    /// The `data` of the response; `None` for a refusal that `is_absent` accepts as an answer. `request` makes
-    /// the request of each attempt.
+    /// The `data` of the response; `None` for a refusal that `is_absent` accepts as an answer.
+    /// `request` makes the request of each attempt.
     pub(crate) async fn call<T: DeserializeOwned, E: Endpoint>(
         &self,
         call: Call<'_>,
@@ -79,19 +88,29 @@ impl Session {
             }
         };
         let login = self.login().await?;
-        match self.guard.call(call, || attempt(Arc::clone(&login.client))).await {
+        match self
+            .guard
+            .call(call, || attempt(Arc::clone(&login.client)))
+            .await
+        {
             // Vault answers a revoked token and a missing permission alike.
             Err(error) if error.failure == Failure::Denied && login.may_be_revoked() => {}
             result => return result,
         }
-        self.login.lock().await.take_if(|current| Arc::ptr_eq(&current.client, &login.client));
+        self.login
+            .lock()
+            .await
+            .take_if(|current| Arc::ptr_eq(&current.client, &login.client));
         let login = self.login().await?;
-        self.guard.call(call, || attempt(Arc::clone(&login.client))).await.map_err(|mut error| {
-            if login.confirmed.is_none() && error.failure == Failure::Denied {
-                error.hint = format!("the token is expired or revoked, or {}", error.hint);
-            }
-            error
-        })
+        self.guard
+            .call(call, || attempt(Arc::clone(&login.client)))
+            .await
+            .map_err(|mut error| {
+                if login.confirmed.is_none() && error.failure == Failure::Denied {
+                    error.hint = format!("the token is expired or revoked, or {}", error.hint);
+                }
+                error
+            })
     }
 
     /// The current login, renewed if that is due, or a new one.
@@ -127,11 +146,22 @@ impl Session {
 
     /// Returns whether the lease was extended.
     async fn renew(&self, login: &mut Login, before: Lease) -> bool {
-        let call = Call { name: "vault:auth/token/renew-self", key: "the token" };
-        let attempt = || grant(&login.client, call, "auth/token/renew-self", RenewTokenSelfRequest::default());
+        let call = Call {
+            name: "vault:auth/token/renew-self",
+            key: "the token",
+        };
+        let attempt = || {
+            grant(
+                &login.client,
+                call,
+                "auth/token/renew-self",
+                RenewTokenSelfRequest::default(),
+            )
+        };
         match self.guard.call(call, attempt).await {
             Ok(auth) => {
-                // Near its maximum TTL a token gets ever shorter leases; a new login is better then.
+                // Near its maximum TTL a token gets ever shorter leases; a new login is better
+                // then.
                 let renewable = Duration::from_secs(auth.lease_duration) >= before.duration / 2;
                 login.lease = Lease::new(auth.lease_duration, renewable);
                 self.changed.send_replace(());
@@ -146,14 +176,27 @@ impl Session {
 
     /// Credential files are read for each login, so that they can be rotated.
     async fn log_in(&self) -> Result<Login, CallError> {
-        let read = |name, what, path| files::text(what, path).map_err(|error| self.no_credentials(name, &error));
+        let read = |name, what, path| {
+            files::text(what, path).map_err(|error| self.no_credentials(name, &error))
+        };
         match &self.config.auth {
-            VaultAuth::Token { file: Some(file) } => self.use_token(read(LOOKUP, "Vault token", file)?).await,
+            VaultAuth::Token { file: Some(file) } => {
+                self.use_token(read(LOOKUP, "Vault token", file)?).await
+            }
             VaultAuth::Token { file: None } => {
-                self.use_token(std::env::var("VAULT_TOKEN").map(Zeroizing::new).unwrap_or_default()).await
+                self.use_token(
+                    std::env::var("VAULT_TOKEN")
+                        .map(Zeroizing::new)
+                        .unwrap_or_default(),
+                )
+                .await
             }
             VaultAuth::TokenText(token) => self.use_token(token.clone()).await,
-            VaultAuth::AppRole { mount, role_id_file, secret_id_file } => {
+            VaultAuth::AppRole {
+                mount,
+                role_id_file,
+                secret_id_file,
+            } => {
                 let name = "vault:auth/approle/login";
                 let role_id = read(name, "AppRole role id", role_id_file)?;
                 let secret_id = read(name, "AppRole secret id", secret_id_file)?;
@@ -164,35 +207,63 @@ impl Session {
                 };
                 self.request_token(name, mount, request).await
             }
-            VaultAuth::Kubernetes { mount, role, jwt_file } => {
+            VaultAuth::Kubernetes {
+                mount,
+                role,
+                jwt_file,
+            } => {
                 let name = "vault:auth/kubernetes/login";
                 let jwt = read(name, "service account token", jwt_file)?;
-                let request =
-                    || LoginWithKubernetesRequest { mount: mount.clone(), role: role.clone(), jwt: jwt.to_string() };
+                let request = || LoginWithKubernetesRequest {
+                    mount: mount.clone(),
+                    role: role.clone(),
+                    jwt: jwt.to_string(),
+                };
                 self.request_token(name, mount, request).await
             }
             VaultAuth::Certificate { mount, role, .. } => {
                 let role = role.as_deref().unwrap_or_default();
-                self.request_token("vault:auth/cert/login", mount, || CertificateLogin { mount, role }).await
+                self.request_token("vault:auth/cert/login", mount, || CertificateLogin {
+                    mount,
+                    role,
+                })
+                .await
             }
         }
     }
 
     /// Takes an existing token and looks up its lease.
     async fn use_token(&self, token: Zeroizing<String>) -> Result<Login, CallError> {
-        let call = Call { name: LOOKUP, key: "the token" };
+        let call = Call {
+            name: LOOKUP,
+            key: "the token",
+        };
         if token.is_empty() || !is_printable(&token) {
             let hint = "no token: set VAULT_TOKEN or a token file, one line of printable text";
             return Err(call.failed(Failure::Unauthenticated, hint, None));
         }
         let client = Arc::new(self.client(LOOKUP)?.with_token(&token));
-        let attempt = || client.send(call, Permission::Read("auth/token/lookup-self"), LookupTokenSelfRequest {});
+        let attempt = || {
+            client.send(
+                call,
+                Permission::Read("auth/token/lookup-self"),
+                LookupTokenSelfRequest {},
+            )
+        };
         match self.guard.call(call, attempt).await {
-            Ok(Data { data: Lookup { ttl, renewable } }) => {
-                Ok(Login { client, confirmed: Some(Instant::now()), lease: Lease::new(ttl, renewable == Some(true)) })
-            }
+            Ok(Data {
+                data: Lookup { ttl, renewable },
+            }) => Ok(Login {
+                client,
+                confirmed: Some(Instant::now()),
+                lease: Lease::new(ttl, renewable == Some(true)),
+            }),
             // A token without the policy `default` cannot look itself up, but may be valid.
-            Err(error) if error.failure == Failure::Denied => Ok(Login { client, confirmed: None, lease: None }),
+            Err(error) if error.failure == Failure::Denied => Ok(Login {
+                client,
+                confirmed: None,
+                lease: None,
+            }),
             Err(error) => Err(error),
         }
     }
@@ -206,7 +277,11 @@ impl Session {
         let path = format!("auth/{mount}");
         let call = Call { name, key: &path };
         let client = self.client(name)?;
-        let attempt = || async { grant(&client, call, &path, request()).await.map_err(as_unauthenticated) };
+        let attempt = || async {
+            grant(&client, call, &path, request())
+                .await
+                .map_err(as_unauthenticated)
+        };
         let auth = self.guard.call(call, attempt).await?;
         Ok(Login {
             lease: Lease::new(auth.lease_duration, auth.renewable),
@@ -216,12 +291,17 @@ impl Session {
     }
 
     fn client(&self, name: &'static str) -> Result<Client, CallError> {
-        Client::new(&self.config, self.pins.as_ref(), self.deadline).map_err(|error| self.no_credentials(name, &error))
+        Client::new(&self.config, self.pins.as_ref(), self.deadline)
+            .map_err(|error| self.no_credentials(name, &error))
     }
 
     /// A missing file may appear later, so this is a failed call and not a configuration error.
     fn no_credentials(&self, name: &'static str, error: &Error) -> CallError {
-        Call { name, key: &self.config.address }.failed(Failure::Unauthenticated, error.to_string(), None)
+        Call {
+            name,
+            key: &self.config.address,
+        }
+        .failed(Failure::Unauthenticated, error.to_string(), None)
     }
 }
 
@@ -232,7 +312,9 @@ async fn keep_alive(session: Weak<Session>, mut changes: watch::Receiver<()>) {
         let wake_at = match session.login().await {
             Ok(login) => {
                 retry.reset();
-                login.lease.map_or_else(|| Instant::now() + IDLE, |lease| lease.renew_at)
+                login
+                    .lease
+                    .map_or_else(|| Instant::now() + IDLE, |lease| lease.renew_at)
             }
             Err(error) => {
                 tracing::warn!(%error, "no login at Vault; trying again");
@@ -245,10 +327,19 @@ async fn keep_alive(session: Weak<Session>, mut changes: watch::Receiver<()>) {
 }
 
 /// Sends a login or a renewal.
-async fn grant(client: &Client, call: Call<'_>, path: &str, request: impl Endpoint) -> Result<GrantedToken, CallError> {
+async fn grant(
+    client: &Client,
+    call: Call<'_>,
+    path: &str,
+    request: impl Endpoint,
+) -> Result<GrantedToken, CallError> {
     let Grant { auth } = client.send(call, Permission::Update(path), request).await?;
     if !is_printable(auth.client_token.expose()) {
-        return Err(call.failed(Failure::Malformed, "", Some("the token is not printable text".to_owned())));
+        return Err(call.failed(
+            Failure::Malformed,
+            "",
+            Some("the token is not printable text".to_owned()),
+        ));
     }
     Ok(auth)
 }
@@ -262,7 +353,8 @@ fn is_printable(token: &str) -> bool {
 fn as_unauthenticated(mut error: CallError) -> CallError {
     if matches!(error.failure, Failure::Denied | Failure::Refused) {
         error.failure = Failure::Unauthenticated;
-        "is the role, secret or token right, not expired and not used up?".clone_into(&mut error.hint);
+        "is the role, secret or token right, not expired and not used up?"
+            .clone_into(&mut error.hint);
     }
     error
 }

@@ -11,7 +11,9 @@ use rustls::crypto::{WebPkiSupportedAlgorithms, aws_lc_rs, verify_tls13_signatur
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use rustls::{
+    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -34,36 +36,76 @@ impl Trust {
         let mut roots = RootCertStore::empty();
         let (_, malformed) = roots.add_parsable_certificates(certificates.iter().cloned());
         if let Some(path) = file.filter(|_| malformed > 0) {
-            bail!("{} is not a {what}: a certificate is malformed", path.display());
+            bail!(
+                "{} is not a {what}: a certificate is malformed",
+                path.display()
+            );
         }
         if roots.is_empty() {
-            bail!("Vault client: this system has no CA certificates; name the server's CA (ca, --vault-ca)");
+            bail!(
+                "Vault client: this system has no CA certificates; name the server's CA (ca, --vault-ca)"
+            );
         }
         Ok(Self::Authorities(certificates, roots))
     }
 }
 
 /// `identity` names the files of the client certificate and its key.
-pub(super) fn config(trust: Trust, identity: Option<&(PathBuf, PathBuf)>) -> error::Result<ClientConfig> {
+pub(super) fn config(
+    trust: Trust,
+    identity: Option<&(PathBuf, PathBuf)>,
+) -> error::Result<ClientConfig> {
     let provider = Arc::new(aws_lc_rs::default_provider());
-    let verifier = Verifier { trust, algorithms: provider.signature_verification_algorithms };
-    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().context("TLS")?;
-    let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
-    let Some((cert, key)) = identity else { return Ok(builder.with_no_client_auth()) };
+    let verifier = Verifier {
+        trust,
+        algorithms: provider.signature_verification_algorithms,
+    };
+    let builder = ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .context("TLS")?;
+    let builder = builder
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(verifier));
+    let Some((cert, key)) = identity else {
+        return Ok(builder.with_no_client_auth());
+    };
 
     let what = "private key for Vault";
-    let private = pem::private_key_in(key, &files::bytes(what, key)?).map_err(|error| pem_error(what, error))?;
-    let Ok(private) = builder.crypto_provider().key_provider.load_private_key(private) else {
-        bail!("{}: this kind of key cannot be used; make one with RSA 2048 or P-256", key.display());
+    let private = pem::private_key_in(key, &files::bytes(what, key)?)
+        .map_err(|error| pem_error(what, error))?;
+    let Ok(private) = builder
+        .crypto_provider()
+        .key_provider
+        .load_private_key(private)
+    else {
+        bail!(
+            "{}: this kind of key cannot be used; make one with RSA 2048 or P-256",
+            key.display()
+        );
     };
     let what = "client certificate for Vault";
-    let chain = pem::certificates_in(cert, &files::bytes(what, cert)?).map_err(|error| pem_error(what, error))?;
+    let chain = pem::certificates_in(cert, &files::bytes(what, cert)?)
+        .map_err(|error| pem_error(what, error))?;
 
-    // rustls's own comparison would refuse a certificate of version 1, which is for the server to judge.
-    if chain.first().and_then(|leaf| PublicKey::of(leaf)).map(|public| public.info) != private.public_key() {
-        bail!("the first certificate of {} is not for the key {}; name a pair", cert.display(), key.display());
+    // rustls's own comparison would refuse a certificate of version 1, which is for the server to
+    // judge.
+    if chain
+        .first()
+        .and_then(|leaf| PublicKey::of(leaf))
+        .map(|public| public.info)
+        != private.public_key()
+    {
+        bail!(
+            "the first certificate of {} is not for the key {}; name a pair",
+            cert.display(),
+            key.display()
+        );
     }
-    Ok(builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(CertifiedKey::new(chain, private)))))
+    Ok(
+        builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(CertifiedKey::new(
+            chain, private,
+        )))),
+    )
 }
 
 #[derive(Debug)]
@@ -88,9 +130,15 @@ impl ServerCertVerifier for Verifier {
         };
 
         let parsed = ParsedCertificate::try_from(leaf)?;
-        match verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, self.algorithms.all) {
-            // `openssl req -x509` marks a self-signed certificate as a CA, and Vault's own client takes it. Its dates
-            // have been checked by now.
+        match verify_server_cert_signed_by_trust_anchor(
+            &parsed,
+            roots,
+            intermediates,
+            now,
+            self.algorithms.all,
+        ) {
+            // `openssl req -x509` marks a self-signed certificate as a CA, and Vault's own client
+            // takes it. Its dates have been checked by now.
             Err(Error::InvalidCertificate(CertificateError::Other(fault)))
                 if fault.0.downcast_ref() == Some(&webpki::Error::CaUsedAsEndEntity)
                     && trusted.iter().any(|trusted| trusted == leaf) => {}
@@ -106,9 +154,18 @@ impl ServerCertVerifier for Verifier {
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         let key = PublicKey::of(certificate).ok_or(CertificateError::BadEncoding)?;
-        let scheme = self.algorithms.mapping.iter().find(|(scheme, _)| *scheme == signed.scheme);
-        let is_valid = scheme.is_some_and(|(_, algorithms)| key.has_signed(message, signed.signature(), algorithms));
-        if is_valid { Ok(HandshakeSignatureValid::assertion()) } else { Err(CertificateError::BadSignature.into()) }
+        let scheme = self
+            .algorithms
+            .mapping
+            .iter()
+            .find(|(scheme, _)| *scheme == signed.scheme);
+        let is_valid = scheme
+            .is_some_and(|(_, algorithms)| key.has_signed(message, signed.signature(), algorithms));
+        if is_valid {
+            Ok(HandshakeSignatureValid::assertion())
+        } else {
+            Err(CertificateError::BadSignature.into())
+        }
     }
 
     fn verify_tls13_signature(
@@ -143,9 +200,20 @@ mod tests {
         std::fs::write(&file, valid.pem() + &expired.pem()).unwrap();
 
         let algorithms = aws_lc_rs::default_provider().signature_verification_algorithms;
-        let verifier = Verifier { trust: Trust::authorities(Some(file.path())).unwrap(), algorithms };
+        let verifier = Verifier {
+            trust: Trust::authorities(Some(file.path())).unwrap(),
+            algorithms,
+        };
         let accepts = |server: &Certificate, host: &str| {
-            verifier.verify_server_cert(server.der(), &[], &host.try_into().unwrap(), &[], UnixTime::now()).is_ok()
+            verifier
+                .verify_server_cert(
+                    server.der(),
+                    &[],
+                    &host.try_into().unwrap(),
+                    &[],
+                    UnixTime::now(),
+                )
+                .is_ok()
         };
 
         assert!(accepts(&valid, "vault"));

@@ -6,13 +6,15 @@ use base64::engine::general_purpose::STANDARD;
 
 /// The content of a Prysm wallet in a keystore.
 fn wallet(private_keys: &[String], public_keys: &[String]) -> Candidate {
-    let payload = serde_json::json!({"private_keys": private_keys, "public_keys": public_keys}).to_string();
+    let payload =
+        serde_json::json!({"private_keys": private_keys, "public_keys": public_keys}).to_string();
     encrypted(payload.as_bytes())
 }
 
 fn encrypted(payload: &[u8]) -> Candidate {
     let password = Password::new("p");
-    let keystore = Box::new(Keystore::encrypt_payload(payload, &password, Kdf::Pbkdf2 { c: 1 }).unwrap());
+    let keystore =
+        Box::new(Keystore::encrypt_payload(payload, &password, Kdf::Pbkdf2 { c: 1 }).unwrap());
     Candidate::new("wallet", None, Material::Wallet { keystore, password })
 }
 
@@ -30,7 +32,11 @@ async fn every_key_of_a_wallet_is_a_result_of_its_own() {
         shown(&loaded),
         [
             "wallet: secret",
-            &format!("wallet: the source names {} but holds the key of {}", public_key(1), public_key(0)),
+            &format!(
+                "wallet: the source names {} but holds the key of {}",
+                public_key(1),
+                public_key(0)
+            ),
             "wallet: the decrypted Prysm wallet is not usable: a private key is not 32 bytes of base64",
             "wallet: the decrypted Prysm wallet is not usable: a public key is not 48 bytes of base64",
         ]
@@ -38,10 +44,18 @@ async fn every_key_of_a_wallet_is_a_result_of_its_own() {
     for (candidate, reason) in [
         (wallet(&[], &[]), "it holds no key"),
         (wallet(&[one], &[]), "1 private keys, but 0 public keys"),
-        (encrypted(&[7; 32]), "not a list of private_keys and public_keys (line 1 column 1)"),
+        (
+            encrypted(&[7; 32]),
+            "not a list of private_keys and public_keys (line 1 column 1)",
+        ),
     ] {
         let loaded = load(candidate).await;
-        assert_eq!(shown(&loaded), [format!("wallet: the decrypted Prysm wallet is not usable: {reason}")]);
+        assert_eq!(
+            shown(&loaded),
+            [format!(
+                "wallet: the decrypted Prysm wallet is not usable: {reason}"
+            )]
+        );
     }
 }
 

@@ -1,5 +1,5 @@
-//! Azure Key Vault and GCP Secret Manager as sources. The client runs in a child process whose environment points every
-//! login at the mock; the parent runs the mock and checks its requests.
+//! Azure Key Vault and GCP Secret Manager as sources. The client runs in a child process whose
+//! environment points every login at the mock; the parent runs the mock and checks its requests.
 
 mod mock;
 
@@ -8,7 +8,8 @@ use consigner_keys::DecryptPool;
 use consigner_keys::development::interop_secret;
 use consigner_keys::remote::{AzureAuthMode, AzureVault, ClientSecret, GcpProject};
 use consigner_keys::source::{
-    AzureVaultSource, Candidate, GcpSecretsSource, KeyConfigSource, Loading, Outcome, SourceError, fetcher,
+    AzureVaultSource, Candidate, GcpSecretsSource, KeyConfigSource, Loading, Outcome, SourceError,
+    fetcher,
 };
 use consigner_testkit::process::in_child;
 use mock::{CLIENT_SECRET, TOKEN, is_login, reply};
@@ -57,17 +58,32 @@ fn azure(address: &str) -> AzureVaultSource {
         client_secret: None,
         timeout: AzureVault::TIMEOUT_DEFAULT,
     };
-    AzureVaultSource { vault, tags: vec![("env".to_owned(), "prod".to_owned()), ("team".to_owned(), "a".to_owned())] }
+    AzureVaultSource {
+        vault,
+        tags: vec![
+            ("env".to_owned(), "prod".to_owned()),
+            ("team".to_owned(), "a".to_owned()),
+        ],
+    }
 }
 
 fn gcp(address: &str) -> GcpSecretsSource {
-    let project = GcpProject { id: "project".to_owned(), endpoint: Some(address.to_owned()) };
-    GcpSecretsSource { project, filter: Some("labels.env=prod AND labels.team=a".to_owned()) }
+    let project = GcpProject {
+        id: "project".to_owned(),
+        endpoint: Some(address.to_owned()),
+    };
+    GcpSecretsSource {
+        project,
+        filter: Some("labels.env=prod AND labels.team=a".to_owned()),
+    }
 }
 
 /// An error with its cause; no secret may be in it.
 fn told(error: &SourceError) -> String {
-    let text = format!("{error}: {}", error.source().map(ToString::to_string).unwrap_or_default());
+    let text = format!(
+        "{error}: {}",
+        error.source().map(ToString::to_string).unwrap_or_default()
+    );
     for secret in ["s3cret", TOKEN, &mock::key(7)] {
         assert!(!format!("{text} {error:?}").contains(secret), "{text}");
     }
@@ -77,20 +93,44 @@ fn told(error: &SourceError) -> String {
 
 /// Requires one line for each key or failure, with these words in it.
 async fn expect(candidates: Vec<Candidate>, expected: &[(&str, &str)]) {
-    let mut loading = Loading::new(candidates, DecryptPool::default(), Some(fetcher()), |_| false);
+    let mut loading = Loading::new(candidates, DecryptPool::default(), Some(fetcher()), |_| {
+        false
+    });
     let mut loaded = Vec::new();
     while let Some(one) = loading.next().await {
         loaded.push(one);
     }
-    assert_eq!(loaded.len(), expected.len(), "{:?}", loaded.iter().map(|one| &one.origin).collect::<Vec<_>>());
+    assert_eq!(
+        loaded.len(),
+        expected.len(),
+        "{:?}",
+        loaded.iter().map(|one| &one.origin).collect::<Vec<_>>()
+    );
     for (one, (origin, words)) in loaded.iter().zip(expected) {
-        let index = (0..8).find(|index| one.public_key == Some(interop_secret(*index).public_key()));
-        let what =
-            if let Outcome::Failed(error) = &one.outcome { told(error) } else { format!("key {}", index.unwrap()) };
-        let is_read_again = matches!(&one.outcome, Outcome::Failed(SourceError::Remote { is_transient: true, .. }));
+        let index =
+            (0..8).find(|index| one.public_key == Some(interop_secret(*index).public_key()));
+        let what = if let Outcome::Failed(error) = &one.outcome {
+            told(error)
+        } else {
+            format!("key {}", index.unwrap())
+        };
+        let is_read_again = matches!(
+            &one.outcome,
+            Outcome::Failed(SourceError::Remote {
+                is_transient: true,
+                ..
+            })
+        );
         assert!(is_read_again || *origin != "disabled", "{what}");
-        let what = one.warnings.iter().fold(what, |what, warning| format!("{what}; {warning}"));
-        assert!(one.origin.ends_with(origin) && what.contains(words), "{}: {what}", one.origin);
+        let what = one
+            .warnings
+            .iter()
+            .fold(what, |what, warning| format!("{what}; {warning}"));
+        assert!(
+            one.origin.ends_with(origin) && what.contains(words),
+            "{}: {what}",
+            one.origin
+        );
     }
 }
 
@@ -98,7 +138,11 @@ async fn expect(candidates: Vec<Candidate>, expected: &[(&str, &str)]) {
 async fn a_vault_is_read_page_by_page_with_one_login() {
     let mock = healthy();
     let Some(address) = child(&mock, &[]) else {
-        assert!(mock.requests().iter().all(|request| !request.path.contains("untagged")));
+        assert!(
+            mock.requests()
+                .iter()
+                .all(|request| !request.path.contains("untagged"))
+        );
         return assert_eq!(logins(&mock).len(), 1);
     };
     let expected = [
@@ -112,7 +156,11 @@ async fn a_vault_is_read_page_by_page_with_one_login() {
         ("expired", "key 6; the secret expired has expired"),
         ("damaged", "makes no sense"),
     ];
-    expect(azure(&address).read(&HashSet::new()).await.unwrap(), &expected).await;
+    expect(
+        azure(&address).read(&HashSet::new()).await.unwrap(),
+        &expected,
+    )
+    .await;
 }
 
 #[tokio::test]
@@ -132,7 +180,11 @@ async fn a_project_is_read_page_by_page_with_one_login() {
         ("expired", "key 6"),
         ("damaged", "CRC32C"),
     ];
-    expect(gcp(&address).read(&HashSet::new()).await.unwrap(), &expected).await;
+    expect(
+        gcp(&address).read(&HashSet::new()).await.unwrap(),
+        &expected,
+    )
+    .await;
 }
 
 #[tokio::test]
@@ -141,10 +193,16 @@ async fn key_files_share_their_logins_also_a_refused_one() {
     let Some(address) = child(&mock, &[]) else {
         return assert_eq!(logins(&mock).len(), 3);
     };
-    let azure =
-        |secret| format!("azure-secret\nvaultName: v\ntenantId: tenant\nclientId: client\nclientSecret: '{secret}'");
-    let [right, wrong, gcp] =
-        [azure(CLIENT_SECRET), azure("s3cret/wrong"), "gcp-secret\nprojectId: project".to_owned()];
+    let azure = |secret| {
+        format!(
+            "azure-secret\nvaultName: v\ntenantId: tenant\nclientId: client\nclientSecret: '{secret}'"
+        )
+    };
+    let [right, wrong, gcp] = [
+        azure(CLIENT_SECRET),
+        azure("s3cret/wrong"),
+        "gcp-secret\nprojectId: project".to_owned(),
+    ];
     let documents = [
         (&right, "one", "key 1"),
         (&right, "untagged", "key 4"),
@@ -155,11 +213,16 @@ async fn key_files_share_their_logins_also_a_refused_one() {
         (&gcp, "windows", "key 5"),
         (&gcp, "absent", "does the secret have a version"),
     ];
-    let text =
-        documents.map(|(kind, name, _)| format!("type: {kind}\nsecretName: {name}\nendpointOverride: {address}\n"));
+    let text = documents.map(|(kind, name, _)| {
+        format!("type: {kind}\nsecretName: {name}\nendpointOverride: {address}\n")
+    });
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("keys.yaml"), text.join("---\n")).unwrap();
-    let candidates = KeyConfigSource { directory: folder.path().to_owned() }.read().unwrap();
+    let candidates = KeyConfigSource {
+        directory: folder.path().to_owned(),
+    }
+    .read()
+    .unwrap();
     expect(candidates, &documents.map(|(_, name, words)| (name, words))).await;
 }
 
@@ -176,14 +239,34 @@ async fn a_key_file_takes_only_its_own_credentials_to_an_address_of_its_choice()
     // The mock again, by a name that does not count as this machine.
     let foreign = address.replace("http://127.0.0.1", "https://0.0.0.0");
     let documents = [
-        (format!("{azure}\nendpointOverride: {foreign}"), "would get this machine's token"),
-        (format!("{gcp}\nendpointOverride: {foreign}"), "would get this machine's token"),
-        (format!("{azure}\n{own_login}"), "needs clientSecret in the same file"),
-        (format!("{azure}\n{own_login}\nclientSecret: '{CLIENT_SECRET}'"), "key 1"),
+        (
+            format!("{azure}\nendpointOverride: {foreign}"),
+            "would get this machine's token",
+        ),
+        (
+            format!("{gcp}\nendpointOverride: {foreign}"),
+            "would get this machine's token",
+        ),
+        (
+            format!("{azure}\n{own_login}"),
+            "needs clientSecret in the same file",
+        ),
+        (
+            format!("{azure}\n{own_login}\nclientSecret: '{CLIENT_SECRET}'"),
+            "key 1",
+        ),
     ];
     let folder = tempfile::tempdir().unwrap();
-    std::fs::write(folder.path().join("keys.yaml"), documents.clone().map(|(text, _)| text).join("\n---\n")).unwrap();
-    let candidates = KeyConfigSource { directory: folder.path().to_owned() }.read().unwrap();
+    std::fs::write(
+        folder.path().join("keys.yaml"),
+        documents.clone().map(|(text, _)| text).join("\n---\n"),
+    )
+    .unwrap();
+    let candidates = KeyConfigSource {
+        directory: folder.path().to_owned(),
+    }
+    .read()
+    .unwrap();
     expect(candidates, &documents.map(|(_, words)| ("one", words))).await;
 }
 
@@ -191,21 +274,37 @@ async fn a_key_file_takes_only_its_own_credentials_to_an_address_of_its_choice()
 async fn every_login_of_azure_is_as_microsoft_describes_it() {
     let mock = healthy();
     let folder = tempfile::tempdir().unwrap();
-    let [secret, federated] = [("secret", CLIENT_SECRET), ("federated", "federated")].map(|(name, text)| {
-        std::fs::write(folder.path().join(name), format!("{text}\r\n")).unwrap();
-        folder.path().join(name).display().to_string()
-    });
+    let [secret, federated] =
+        [("secret", CLIENT_SECRET), ("federated", "federated")].map(|(name, text)| {
+            std::fs::write(folder.path().join(name), format!("{text}\r\n")).unwrap();
+            folder.path().join(name).display().to_string()
+        });
     let app_service = format!("{}/msi/token", mock.address());
     let in_pod = [("AZURE_FEDERATED_TOKEN_FILE", federated.as_str())];
     for (mode, variables, asked) in [
-        ("CLIENT_SECRET", &[("AZURE_CLIENT_SECRET", "other"), ("SECRET_FILE", &secret)][..], "client_secret="),
+        (
+            "CLIENT_SECRET",
+            &[("AZURE_CLIENT_SECRET", "other"), ("SECRET_FILE", &secret)][..],
+            "client_secret=",
+        ),
         ("workload-identity", &in_pod, "client_assertion="),
-        ("USER_ASSIGNED_MANAGED_IDENTITY", &in_pod, "client_assertion="),
-        ("USER_ASSIGNED_MANAGED_IDENTITY", &[], "vault.azure.net&client_id=client "),
+        (
+            "USER_ASSIGNED_MANAGED_IDENTITY",
+            &in_pod,
+            "client_assertion=",
+        ),
+        (
+            "USER_ASSIGNED_MANAGED_IDENTITY",
+            &[],
+            "vault.azure.net&client_id=client ",
+        ),
         ("SYSTEM_ASSIGNED_MANAGED_IDENTITY", &[], "vault.azure.net "),
         (
             "SYSTEM_ASSIGNED_MANAGED_IDENTITY",
-            &[("IDENTITY_ENDPOINT", &app_service), ("IDENTITY_HEADER", "header")],
+            &[
+                ("IDENTITY_ENDPOINT", &app_service),
+                ("IDENTITY_HEADER", "header"),
+            ],
             "/msi/",
         ),
     ] {
@@ -213,11 +312,15 @@ async fn every_login_of_azure_is_as_microsoft_describes_it() {
         if let Some(address) = child(&mock, &variables) {
             let mut source = azure(&address);
             source.vault.auth_mode = AzureAuthMode::named(&std::env::var("MODE").unwrap()).unwrap();
-            source.vault.client_secret = std::env::var_os("SECRET_FILE").map(|file| ClientSecret::File(file.into()));
+            source.vault.client_secret =
+                std::env::var_os("SECRET_FILE").map(|file| ClientSecret::File(file.into()));
             return assert_eq!(source.read(&HashSet::new()).await.unwrap().len(), 9);
         }
         let login = logins(&mock).pop().unwrap();
-        assert!(format!("{} {}", login.path, login.body).contains(asked), "{mode}: {login:?}");
+        assert!(
+            format!("{} {}", login.path, login.body).contains(asked),
+            "{mode}: {login:?}"
+        );
     }
 }
 
@@ -239,12 +342,21 @@ async fn both_kinds_of_googles_credential_files_log_in() {
     for (mut credentials, asked) in [(account, "assertion="), (user, "refresh_token=")] {
         credentials["token_uri"] = json!(format!("{}/token", mock.address()));
         std::fs::write(&path, credentials.to_string()).unwrap();
-        if let Some(address) = child(&mock, &[("GOOGLE_APPLICATION_CREDENTIALS", path.to_str().unwrap())]) {
+        if let Some(address) = child(
+            &mock,
+            &[("GOOGLE_APPLICATION_CREDENTIALS", path.to_str().unwrap())],
+        ) {
             return assert_eq!(gcp(&address).read(&HashSet::new()).await.unwrap().len(), 9);
         }
         assert!(logins(&mock).pop().unwrap().body.contains(asked));
     }
-    assert!(mock.requests().pop().unwrap().headers.contains(&"x-goog-user-project: paying".to_owned()));
+    assert!(
+        mock.requests()
+            .pop()
+            .unwrap()
+            .headers
+            .contains(&"x-goog-user-project: paying".to_owned())
+    );
 }
 
 #[tokio::test]
@@ -253,14 +365,22 @@ async fn throttling_an_outage_and_a_revoked_token_are_outlasted() {
     let mock = Fake::start(move |number, request| match number {
         0 => Reply::Text(503, "away".to_owned()),
         2 => Reply::Later(429, json!({"error": {"code": "Throttled"}}).to_string(), 1),
-        _ if request.path.contains("/one") && !is_revoked.swap(true, Ordering::SeqCst) => reply(401, &json!({})),
+        _ if request.path.contains("/one") && !is_revoked.swap(true, Ordering::SeqCst) => {
+            reply(401, &json!({}))
+        }
         _ => mock::answer(request, &[]),
     });
     let Some(address) = child(&mock, &[]) else {
         return assert_eq!(logins(&mock).len(), 3);
     };
     let candidates = azure(&address).read(&HashSet::new()).await.unwrap();
-    assert_eq!(candidates.iter().filter(|candidate| candidate.public_key.is_some()).count(), 5);
+    assert_eq!(
+        candidates
+            .iter()
+            .filter(|candidate| candidate.public_key.is_some())
+            .count(),
+        5
+    );
 }
 
 #[tokio::test]
@@ -269,22 +389,46 @@ async fn a_secret_that_is_slow_to_come_holds_up_no_other() {
     let mock = Fake::start(move |_, request| {
         is_last_read.fetch_or(request.path.contains("/damaged"), Ordering::SeqCst);
         let is_held_back = request.path.contains("/one") && !is_last_read.load(Ordering::SeqCst);
-        if is_held_back { reply(429, &json!({})) } else { mock::answer(request, &[]) }
+        if is_held_back {
+            reply(429, &json!({}))
+        } else {
+            mock::answer(request, &[])
+        }
     });
     let Some(address) = child(&mock, &[]) else {
         return assert_eq!(logins(&mock).len(), 1);
     };
-    let candidates = GcpSecretsSource { filter: None, ..gcp(&address) }.read(&HashSet::new()).await.unwrap();
-    assert_eq!(candidates[0].public_key, Some(interop_secret(1).public_key()));
+    let candidates = GcpSecretsSource {
+        filter: None,
+        ..gcp(&address)
+    }
+    .read(&HashSet::new())
+    .await
+    .unwrap();
+    assert_eq!(
+        candidates[0].public_key,
+        Some(interop_secret(1).public_key())
+    );
 }
 
 #[tokio::test]
 async fn a_skipped_secret_is_not_fetched() {
     let mock = healthy();
     let Some(address) = child(&mock, &[]) else {
-        return assert!(mock.requests().iter().all(|request| !request.path.contains("/several")));
+        return assert!(
+            mock.requests()
+                .iter()
+                .all(|request| !request.path.contains("/several"))
+        );
     };
-    assert_eq!(gcp(&address).read(&HashSet::from(["several".to_owned()])).await.unwrap().len(), 7);
+    assert_eq!(
+        gcp(&address)
+            .read(&HashSet::from(["several".to_owned()]))
+            .await
+            .unwrap()
+            .len(),
+        7
+    );
 }
 
 #[tokio::test]
@@ -303,17 +447,28 @@ async fn a_token_at_its_end_is_not_used_again() {
 async fn a_list_that_goes_wrong_says_how_and_the_token_goes_nowhere_else() {
     let elsewhere = healthy();
     let link = format!("{}/secrets?api-version=7.4", elsewhere.address());
-    let mock = Fake::start(move |_, request| match request.path.split('/').nth(1).unwrap() {
-        "link" => reply(200, &json!({"value": [], "nextLink": link})),
-        "redirect" => Reply::Redirect(link.clone()),
-        "rejects" => reply(401, &json!({"error": {"message": format!("{TOKEN} is of another tenant")}})),
-        "endless" => reply(200, &json!({"nextPageToken": "again"})),
-        "huge" => Reply::Json(200, " ".repeat(17 << 20)),
-        "empty" => reply(200, &json!({})),
-        _ => mock::answer(request, &[]),
-    });
+    let mock = Fake::start(
+        move |_, request| match request.path.split('/').nth(1).unwrap() {
+            "link" => reply(200, &json!({"value": [], "nextLink": link})),
+            "redirect" => Reply::Redirect(link.clone()),
+            "rejects" => reply(
+                401,
+                &json!({"error": {"message": format!("{TOKEN} is of another tenant")}}),
+            ),
+            "endless" => reply(200, &json!({"nextPageToken": "again"})),
+            "huge" => Reply::Json(200, " ".repeat(17 << 20)),
+            "empty" => reply(200, &json!({})),
+            _ => mock::answer(request, &[]),
+        },
+    );
     let Some(address) = child(&mock, &[]) else {
-        assert_eq!(mock.requests().iter().filter(|request| request.path.starts_with("/rejects")).count(), 2);
+        assert_eq!(
+            mock.requests()
+                .iter()
+                .filter(|request| request.path.starts_with("/rejects"))
+                .count(),
+            2
+        );
         return assert!(elsewhere.requests().is_empty());
     };
     for (fault, words) in [
@@ -322,11 +477,28 @@ async fn a_list_that_goes_wrong_says_how_and_the_token_goes_nowhere_else() {
         ("rejects", "a new token is refused too"),
         ("huge", "larger than 16 MiB"),
     ] {
-        let said = told(&azure(&format!("{address}/{fault}")).read(&HashSet::new()).await.unwrap_err());
+        let said = told(
+            &azure(&format!("{address}/{fault}"))
+                .read(&HashSet::new())
+                .await
+                .unwrap_err(),
+        );
         assert!(said.contains(words), "{said}");
     }
     assert!(
-        told(&gcp(&format!("{address}/endless")).read(&HashSet::new()).await.unwrap_err()).contains("does not end")
+        told(
+            &gcp(&format!("{address}/endless"))
+                .read(&HashSet::new())
+                .await
+                .unwrap_err()
+        )
+        .contains("does not end")
     );
-    assert!(gcp(&format!("{address}/empty")).read(&HashSet::new()).await.unwrap().is_empty());
+    assert!(
+        gcp(&format!("{address}/empty"))
+            .read(&HashSet::new())
+            .await
+            .unwrap()
+            .is_empty()
+    );
 }

@@ -1,4 +1,5 @@
-//! OpenBao in development mode: in memory, unsealed, with one root token, a transit key `signer` and its policy.
+//! OpenBao in development mode: in memory, unsealed, with one root token, a transit key `signer`
+//! and its policy.
 
 use consigner_testkit::need;
 use consigner_testkit::pki::{Authority, Leaf, Subject};
@@ -39,7 +40,14 @@ impl Bao {
         let scheme = if tls { "https" } else { "http" };
         let home = tempfile::tempdir().unwrap();
         let address = format!("{scheme}://127.0.0.1:{port}");
-        let mut bao = Self { process: None, port, tls, address, ca: None, home };
+        let mut bao = Self {
+            process: None,
+            port,
+            tls,
+            address,
+            ca: None,
+            home,
+        };
         bao.start_again();
         bao
     }
@@ -47,7 +55,11 @@ impl Bao {
     /// Starts a new, empty server at the same address.
     pub fn start_again(&mut self) {
         let certificates = format!("-dev-tls-cert-dir={}", self.folder().display());
-        let flags: &[&str] = if self.tls { &["-dev-tls", &certificates] } else { &[] };
+        let flags: &[&str] = if self.tls {
+            &["-dev-tls", &certificates]
+        } else {
+            &[]
+        };
         self.process = Some(Server::bao(self.port, flags));
         if self.tls {
             self.ca = self.authority_file();
@@ -69,14 +81,21 @@ impl Bao {
     fn authority_file(&self) -> Option<PathBuf> {
         let entries = std::fs::read_dir(self.folder()).unwrap();
         let paths = entries.map(|entry| entry.unwrap().path());
-        let authority =
-            |path: &PathBuf| path.file_name().is_some_and(|name| name.to_string_lossy().ends_with("-ca.pem"));
-        paths.filter(authority).find(|path| std::fs::metadata(path).unwrap().len() > 0)
+        let authority = |path: &PathBuf| {
+            path.file_name()
+                .is_some_and(|name| name.to_string_lossy().ends_with("-ca.pem"))
+        };
+        paths
+            .filter(authority)
+            .find(|path| std::fs::metadata(path).unwrap().len() > 0)
     }
 
     fn command(&self, arguments: &[&str]) -> Command {
         let mut command = command(need::bao());
-        command.args(arguments).env("BAO_ADDR", &self.address).env("BAO_TOKEN", "root");
+        command
+            .args(arguments)
+            .env("BAO_ADDR", &self.address)
+            .env("BAO_TOKEN", "root");
         if let Some(ca) = &self.ca {
             command.env("BAO_CACERT", ca);
         }
@@ -99,7 +118,11 @@ impl Bao {
             [] => panic!("no command"),
         };
         let flag = format!("-field={field}");
-        let all: Vec<&str> = verb.into_iter().chain([flag.as_str()]).chain(rest.iter().copied()).collect();
+        let all: Vec<&str> = verb
+            .into_iter()
+            .chain([flag.as_str()])
+            .chain(rest.iter().copied())
+            .collect();
         self.run(&all).trim().to_owned()
     }
 
@@ -113,13 +136,21 @@ impl Bao {
     pub fn unseal(&self) {
         let process = self.process.as_ref().unwrap();
         let log = process.log();
-        let key = log.lines().find_map(|line| line.strip_prefix("Unseal Key: ")).unwrap().trim();
+        let key = log
+            .lines()
+            .find_map(|line| line.strip_prefix("Unseal Key: "))
+            .unwrap()
+            .trim();
         self.run(&["operator", "unseal", key]);
     }
 
     /// The Unix time of a token's last renewal; `None` if it was not renewed or is gone.
     pub fn last_renewal(&self, token: &[&str]) -> Option<u64> {
-        let output = self.command(&["token", "lookup", "-format=json"]).args(token).output().unwrap();
+        let output = self
+            .command(&["token", "lookup", "-format=json"])
+            .args(token)
+            .output()
+            .unwrap();
         let answer: serde_json::Value = serde_json::from_slice(&output.stdout).ok()?;
         answer["data"]["last_renewal_time"].as_u64()
     }
@@ -129,8 +160,8 @@ impl Bao {
         serde_json::from_str(&self.run(&["list", "-format=json", "auth/token/accessors"])).unwrap()
     }
 
-    /// Counts the tokens issued since the server's start by the accessors seen in all calls so far, including dead
-    /// ones.
+    /// Counts the tokens issued since the server's start by the accessors seen in all calls so far,
+    /// including dead ones.
     pub fn tokens_ever_made(&self) -> usize {
         let accessors = self.accessors();
         let path = self.folder().join("accessors");
@@ -141,12 +172,19 @@ impl Bao {
         all.len()
     }
 
-    /// A client certificate that the method `cert` accepts under a role of the same name if that is `signer`.
+    /// A client certificate that the method `cert` accepts under a role of the same name if that is
+    /// `signer`.
     pub fn client_certificate(&self, name: &str) -> (PathBuf, PathBuf) {
-        let files = Leaf::self_signed(&Subject::client(name).dns(name), |_| {}).write(self.folder(), name);
+        let files =
+            Leaf::self_signed(&Subject::client(name).dns(name), |_| {}).write(self.folder(), name);
         if name == "signer" {
             let certificate = format!("certificate=@{}", files.cert.display());
-            self.run(&["write", "auth/cert/certs/signer", &certificate, "token_policies=signer"]);
+            self.run(&[
+                "write",
+                "auth/cert/certs/signer",
+                &certificate,
+                "token_policies=signer",
+            ]);
         }
         (files.cert, files.key)
     }
@@ -157,8 +195,14 @@ impl Bao {
         use sha2::Digest as _;
         let path = self.folder().join("vault-cert.pem");
         let pem = std::fs::read_to_string(&path).unwrap();
-        let body = pem.lines().skip(1).take_while(|line| !line.starts_with('-')).collect::<String>();
-        let der = base64::engine::general_purpose::STANDARD.decode(body).unwrap();
+        let body = pem
+            .lines()
+            .skip(1)
+            .take_while(|line| !line.starts_with('-'))
+            .collect::<String>();
+        let der = base64::engine::general_purpose::STANDARD
+            .decode(body)
+            .unwrap();
         hex::encode(sha2::Sha256::digest(der)).to_uppercase()
     }
 

@@ -42,8 +42,15 @@ impl Fake {
     pub fn start(answer: impl Fn(usize, &Request) -> Reply + Send + Sync + 'static) -> Self {
         let listener = TcpListener::bind(("127.0.0.1", 0)).unwrap();
         let port = listener.local_addr().unwrap().port();
-        let (requests, stop) = (Arc::new(Mutex::new(Vec::new())), Arc::new(AtomicBool::new(false)));
-        let (seen, stopped, count) = (Arc::clone(&requests), Arc::clone(&stop), Arc::new(AtomicUsize::new(0)));
+        let (requests, stop) = (
+            Arc::new(Mutex::new(Vec::new())),
+            Arc::new(AtomicBool::new(false)),
+        );
+        let (seen, stopped, count) = (
+            Arc::clone(&requests),
+            Arc::clone(&stop),
+            Arc::new(AtomicUsize::new(0)),
+        );
         let answer = Arc::new(answer);
         let thread = std::thread::spawn(move || {
             let mut silent = Vec::new();
@@ -52,14 +59,24 @@ impl Fake {
                     return;
                 }
                 let Ok(stream) = stream else { continue };
-                let Some(request) = read(&stream) else { continue };
+                let Some(request) = read(&stream) else {
+                    continue;
+                };
                 seen.lock().unwrap().push(request.clone());
-                if !write(&stream, &answer(count.fetch_add(1, Ordering::SeqCst), &request)) {
+                if !write(
+                    &stream,
+                    &answer(count.fetch_add(1, Ordering::SeqCst), &request),
+                ) {
                     silent.push(stream);
                 }
             }
         });
-        Self { port, requests, stop, thread: Some(thread) }
+        Self {
+            port,
+            requests,
+            stop,
+            thread: Some(thread),
+        }
     }
 
     pub fn address(&self) -> String {
@@ -96,16 +113,26 @@ fn read(stream: &TcpStream) -> Option<Request> {
         }
         headers.push(line.trim().to_lowercase());
     }
-    let length = headers.iter().find_map(|header| header.strip_prefix("content-length: ")?.parse().ok()).unwrap_or(0);
+    let length = headers
+        .iter()
+        .find_map(|header| header.strip_prefix("content-length: ")?.parse().ok())
+        .unwrap_or(0);
     let mut body = vec![0; length];
     reader.read_exact(&mut body).ok()?;
-    Some(Request { method, path, headers, body: String::from_utf8_lossy(&body).into_owned() })
+    Some(Request {
+        method,
+        path,
+        headers,
+        body: String::from_utf8_lossy(&body).into_owned(),
+    })
 }
 
 /// Returns false for [`Reply::Silence`].
 fn write(mut stream: &TcpStream, reply: &Reply) -> bool {
     let (status, kind, body) = match reply {
-        Reply::Json(status, body) | Reply::Later(status, body, _) => (status, "application/json", body),
+        Reply::Json(status, body) | Reply::Later(status, body, _) => {
+            (status, "application/json", body)
+        }
         Reply::Text(status, body) => (status, "text/plain", body),
         Reply::Redirect(address) => (&307, "text/plain", address),
         Reply::Silence => return false,
@@ -121,6 +148,8 @@ fn write(mut stream: &TcpStream, reply: &Reply) -> bool {
         "HTTP/1.1 {status} X\r\n{more}content-type: {kind}\r\n{lifetime}\r\ncontent-length: {}\r\nconnection: close\r\n\r\n",
         body.len()
     );
-    let _ = stream.write_all(head.as_bytes()).and_then(|()| stream.write_all(body.as_bytes()));
+    let _ = stream
+        .write_all(head.as_bytes())
+        .and_then(|()| stream.write_all(body.as_bytes()));
     true
 }

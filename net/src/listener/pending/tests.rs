@@ -8,7 +8,8 @@ fn source(number: u8) -> IpAddr {
 
 /// Takes a slot, which must be available without waiting.
 fn enter(pool: &Arc<PendingPool>, number: u8) -> PendingSlot {
-    pool.try_enter(source(number), Instant::now()).unwrap_or_else(|_| panic!("no place for {number}"))
+    pool.try_enter(source(number), Instant::now())
+        .unwrap_or_else(|_| panic!("no place for {number}"))
 }
 
 fn is_out(slot: &PendingSlot) -> bool {
@@ -20,7 +21,10 @@ fn a_source_beyond_its_part_displaces_its_own_oldest() {
     let pool = PendingPool::new(8, Duration::ZERO);
     let other = enter(&pool, 1);
     let own: Vec<PendingSlot> = (0..5).map(|_| enter(&pool, 2)).collect();
-    assert_eq!(own.iter().map(is_out).collect::<Vec<_>>(), [true, true, true, false, false]);
+    assert_eq!(
+        own.iter().map(is_out).collect::<Vec<_>>(),
+        [true, true, true, false, false]
+    );
     assert!(!is_out(&other), "older, but of another source");
     assert_eq!(pool.len(), 3);
 }
@@ -29,11 +33,17 @@ fn a_source_beyond_its_part_displaces_its_own_oldest() {
 fn a_full_pool_makes_room_at_the_cost_of_the_greediest() {
     let pool = PendingPool::new(8, Duration::ZERO);
     let honest = enter(&pool, 1);
-    let greedy: Vec<PendingSlot> = [2, 3, 4, 2, 3, 4].into_iter().map(|number| enter(&pool, number)).collect();
+    let greedy: Vec<PendingSlot> = [2, 3, 4, 2, 3, 4]
+        .into_iter()
+        .map(|number| enter(&pool, number))
+        .collect();
     let last = enter(&pool, 5);
     let newcomer = enter(&pool, 6);
     assert!(!is_out(&honest) && !is_out(&last) && !is_out(&newcomer));
-    assert_eq!(greedy.iter().map(is_out).collect::<Vec<_>>(), [true, false, false, false, false, false]);
+    assert_eq!(
+        greedy.iter().map(is_out).collect::<Vec<_>>(),
+        [true, false, false, false, false, false]
+    );
     assert_eq!(pool.len(), 8);
 }
 
@@ -69,8 +79,13 @@ fn a_pool_of_silly_size_has_room_for_one() {
 #[test]
 fn within_grace_nobody_is_displaced() {
     let (pool, start) = (PendingPool::new(4, GRACE), Instant::now());
-    let first = pool.try_enter(source(1), start).unwrap_or_else(|_| panic!("free"));
-    let refused = pool.try_enter(source(1), start + GRACE / 2).map(|_| ()).unwrap_err();
+    let first = pool
+        .try_enter(source(1), start)
+        .unwrap_or_else(|_| panic!("free"));
+    let refused = pool
+        .try_enter(source(1), start + GRACE / 2)
+        .map(|_| ())
+        .unwrap_err();
     assert_eq!(refused, start + GRACE);
     assert!(!is_out(&first));
     assert!(pool.try_enter(source(1), start + GRACE).is_ok() && is_out(&first));
@@ -93,7 +108,8 @@ async fn a_newcomer_waits_for_a_departure() {
 
 #[test]
 fn one_ipv6_network_is_one_source() {
-    let same = ["2001:db8::1", "2001:db8::ffff:ffff:ffff:ffff"].map(|addr| source_of(addr.parse().unwrap()));
+    let same = ["2001:db8::1", "2001:db8::ffff:ffff:ffff:ffff"]
+        .map(|addr| source_of(addr.parse().unwrap()));
     assert_eq!(same[0], same[1]);
     assert_ne!(same[0], source_of("2001:db8:0:1::1".parse().unwrap()));
     assert_eq!(source_of("::ffff:10.0.0.1".parse().unwrap()), source(1));

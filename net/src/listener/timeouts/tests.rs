@@ -13,7 +13,12 @@ struct Case {
 impl Case {
     fn new() -> Self {
         let now = Instant::now();
-        Self { now, activity: Activity::default(), timeouts: Timeouts::new(now), limits: ListenerLimits::default() }
+        Self {
+            now,
+            activity: Activity::default(),
+            timeouts: Timeouts::new(now),
+            limits: ListenerLimits::default(),
+        }
     }
 
     fn after(&mut self, seconds: u64) -> Verdict {
@@ -34,7 +39,11 @@ fn an_idle_connection_outlives_the_pools_of_clients() {
     let mut case = Case::new();
     case.request(300);
     assert_eq!(case.after(1), Verdict::Keep);
-    assert_eq!(case.after(90), Verdict::Keep, "clients reuse connections for up to 90 s");
+    assert_eq!(
+        case.after(90),
+        Verdict::Keep,
+        "clients reuse connections for up to 90 s"
+    );
     assert_eq!(case.after(10), Verdict::Close);
 }
 
@@ -88,7 +97,10 @@ fn a_request_in_flight_may_take_long_but_not_without_a_byte_for_ever() {
         assert_eq!(case.after(10), Verdict::Keep);
     }
     assert_eq!(case.after(119), Verdict::Keep);
-    assert_eq!(case.after(1), Verdict::Cut("no byte moved while a request was in flight"));
+    assert_eq!(
+        case.after(1),
+        Verdict::Cut("no byte moved while a request was in flight")
+    );
 }
 
 #[test]

@@ -1,5 +1,5 @@
-//! The table of configuration keys. The YAML reader, the `CONSIGNER_*` variables, the flags of `consigner run` and
-//! `docs/reference/settings.md` are all made from it.
+//! The table of configuration keys. The YAML reader, the `CONSIGNER_*` variables, the flags of
+//! `consigner run` and `docs/reference/settings.md` are all made from it.
 
 mod rows;
 #[cfg(test)]
@@ -19,7 +19,17 @@ pub static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
     let inherited_tls = inherited(&[TLS_FILES, TLS_RULES, API_TLS_VERSION].concat());
     let sections: &[(&str, &[&[Key]])] = &[
         ("", &[NODE]),
-        ("api.", &[API, ALLOWLISTS, BALANCERS, TLS_FILES, TLS_RULES, API_TLS_VERSION]),
+        (
+            "api.",
+            &[
+                API,
+                ALLOWLISTS,
+                BALANCERS,
+                TLS_FILES,
+                TLS_RULES,
+                API_TLS_VERSION,
+            ],
+        ),
         ("peer.", &[PEER, TLS_RULES]),
         ("metrics.", &[METRICS, ALLOWLISTS]),
         ("keys.sealer.", &[SEALER]),
@@ -32,9 +42,30 @@ pub static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
         ("keys.source.gcp-secrets.", &[GCP_SECRETS]),
         ("keys.source.vault-kv.", &[VAULT_KV, VAULT]),
         ("keys.", &[DECRYPT_AND_IMPORT]),
-        ("keymanager.", &[KEYMANAGER, ALLOWLISTS, BALANCERS, CLIENT_CERTIFICATE, &inherited_tls]),
-        ("admin.", &[ADMIN, ALLOWLISTS, BALANCERS, CLIENT_CERTIFICATE, &inherited_tls]),
-        ("token-door.", &[TOKEN_LISTENER, ALLOWLISTS, BALANCERS, &inherited_tls]),
+        (
+            "keymanager.",
+            &[
+                KEYMANAGER,
+                ALLOWLISTS,
+                BALANCERS,
+                CLIENT_CERTIFICATE,
+                &inherited_tls,
+            ],
+        ),
+        (
+            "admin.",
+            &[
+                ADMIN,
+                ALLOWLISTS,
+                BALANCERS,
+                CLIENT_CERTIFICATE,
+                &inherited_tls,
+            ],
+        ),
+        (
+            "token-door.",
+            &[TOKEN_LISTENER, ALLOWLISTS, BALANCERS, &inherited_tls],
+        ),
         ("oauth.", &[OAUTH]),
         ("limits.", &[LIMITS]),
         ("audit.", &[AUDIT]),
@@ -47,15 +78,21 @@ pub static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
     ];
     let mut keys = Vec::new();
     for (prefix, rows) in sections {
-        keys.extend(rows.concat().into_iter().map(|key| Key { path: format!("{prefix}{}", key.path).leak(), ..key }));
+        keys.extend(rows.concat().into_iter().map(|key| Key {
+            path: format!("{prefix}{}", key.path).leak(),
+            ..key
+        }));
     }
     keys
 });
 
 /// The same keys without defaults, for a listener that falls back on `api.tls`.
 fn inherited(rows: &[Key]) -> Vec<Key> {
-    let inherit =
-        |key: &Key| Key { default: None, help: format!("{} Inherited from api.tls.", key.help).leak(), ..*key };
+    let inherit = |key: &Key| Key {
+        default: None,
+        help: format!("{} Inherited from api.tls.", key.help).leak(),
+        ..*key
+    };
     rows.iter().map(inherit).collect()
 }
 
@@ -68,14 +105,21 @@ pub fn find(path: &str) -> Option<&'static Key> {
 /// Whether this path is a section, with keys below it.
 #[must_use]
 pub fn is_section(path: &str) -> bool {
-    KEYS.iter().any(|key| key.path.strip_prefix(path).is_some_and(|rest| rest.starts_with('.')))
+    KEYS.iter().any(|key| {
+        key.path
+            .strip_prefix(path)
+            .is_some_and(|rest| rest.starts_with('.'))
+    })
 }
 
 impl Key {
     /// The environment variable that overrides the file: `CONSIGNER_API_TLS_CERT`.
     #[must_use]
     pub fn variable(&self) -> String {
-        format!("{VARIABLE_PREFIX}{}", self.path.replace(['.', '-'], "_").to_ascii_uppercase())
+        format!(
+            "{VARIABLE_PREFIX}{}",
+            self.path.replace(['.', '-'], "_").to_ascii_uppercase()
+        )
     }
 
     /// The flag that overrides file and environment, without the dashes: `api-tls-cert`.

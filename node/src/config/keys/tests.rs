@@ -19,16 +19,26 @@ fn row(key: &Key) -> String {
         Some("") => "empty".to_owned(),
         Some(text) => format!("`{text}`"),
     };
-    let choices =
-        if let Form::Word(words) = key.form { format!(" One of `{}`.", words.join("`, `")) } else { String::new() };
+    let choices = if let Form::Word(words) = key.form {
+        format!(" One of `{}`.", words.join("`, `"))
+    } else {
+        String::new()
+    };
     format!("| `{}` | {default} | {}{choices} |\n", key.path, key.help)
 }
 
 fn page() -> String {
-    let section = |key: &Key| key.path.split_once('.').map_or("network", |(section, _)| section);
+    let section = |key: &Key| {
+        key.path
+            .split_once('.')
+            .map_or("network", |(section, _)| section)
+    };
     let mut page = HEAD.to_owned();
     for keys in KEYS.chunk_by(|one, next| section(one) == section(next)) {
-        page += &format!("\n## {}\n\n| key | default | meaning |\n|---|---|---|\n", section(&keys[0]));
+        page += &format!(
+            "\n## {}\n\n| key | default | meaning |\n|---|---|---|\n",
+            section(&keys[0])
+        );
         page.extend(keys.iter().map(row));
     }
     page
@@ -40,5 +50,8 @@ fn the_reference_is_generated_from_the_table() {
         std::fs::write(PAGE, page()).unwrap();
     }
     let written = std::fs::read_to_string(PAGE).unwrap();
-    assert!(written == page(), "{PAGE} is out of date: run this test with CONSIGNER_UPDATE_DOCS=1");
+    assert!(
+        written == page(),
+        "{PAGE} is out of date: run this test with CONSIGNER_UPDATE_DOCS=1"
+    );
 }

@@ -1,6 +1,7 @@
 use super::*;
 
-const WHOLE: &str = "endpoint: [a:1, https://b:2/]\nca: ca.pem\ncert: ~/cert.pem\nkey: /etc/key.pem\n";
+const WHOLE: &str =
+    "endpoint: [a:1, https://b:2/]\nca: ca.pem\ncert: ~/cert.pem\nkey: /etc/key.pem\n";
 
 /// A home directory with these profiles.
 fn home(profiles: &[(&str, &str)]) -> tempfile::TempDir {
@@ -13,12 +14,22 @@ fn home(profiles: &[(&str, &str)]) -> tempfile::TempDir {
     home
 }
 
-fn completed(home: &Path, flags: Profile, named: Option<&str>, set: &[(&str, &str)]) -> Result<Profile, String> {
+fn completed(
+    home: &Path,
+    flags: Profile,
+    named: Option<&str>,
+    set: &[(&str, &str)],
+) -> Result<Profile, String> {
     let env = |name: &str| {
-        let value = set.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned());
+        let value = set
+            .iter()
+            .find(|(known, _)| *known == name)
+            .map(|(_, value)| (*value).to_owned());
         value.or_else(|| (name == "HOME").then(|| home.display().to_string()))
     };
-    flags.complete(named.map(Path::new), true, &env).map_err(|problem| problem.to_string())
+    flags
+        .complete(named.map(Path::new), true, &env)
+        .map_err(|problem| problem.to_string())
 }
 
 #[test]
@@ -33,9 +44,19 @@ fn flags_beat_the_environment_which_beats_the_profile() {
         key: Some("/etc/key.pem".into()),
         ..Profile::default()
     };
-    assert_eq!(completed(home, Profile::default(), None, &[(CA, "")]), Ok(of_file.clone()));
-    let flags = Profile { cert: Some("flag.pem".into()), ..Profile::default() };
-    let set = [(CERT, "env.pem"), (KEY, "\"env-key.pem\"\r"), (ENDPOINT, "c:3, [::1]:4,")];
+    assert_eq!(
+        completed(home, Profile::default(), None, &[(CA, "")]),
+        Ok(of_file.clone())
+    );
+    let flags = Profile {
+        cert: Some("flag.pem".into()),
+        ..Profile::default()
+    };
+    let set = [
+        (CERT, "env.pem"),
+        (KEY, "\"env-key.pem\"\r"),
+        (ENDPOINT, "c:3, [::1]:4,"),
+    ];
     let mixed = Profile {
         endpoints: vec!["https://c:3".to_owned(), "https://[::1]:4".to_owned()],
         cert: Some("flag.pem".into()),
@@ -49,8 +70,15 @@ fn flags_beat_the_environment_which_beats_the_profile() {
 fn a_complete_command_keeps_the_enclave_of_its_cluster() {
     let text = format!("{WHOLE}\npcr0: {}", "ab".repeat(48));
     let home = home(&[("profile.yaml", &text), ("main.yaml", &text)]);
-    for (endpoint, profile, images) in [("b:2", "", 1), ("other:1", "main", 1), ("other:1", "", 0)] {
-        let set = [(ENDPOINT, endpoint), (CA, "a"), (CERT, "b"), (KEY, "c"), (PROFILE, profile)];
+    for (endpoint, profile, images) in [("b:2", "", 1), ("other:1", "main", 1), ("other:1", "", 0)]
+    {
+        let set = [
+            (ENDPOINT, endpoint),
+            (CA, "a"),
+            (CERT, "b"),
+            (KEY, "c"),
+            (PROFILE, profile),
+        ];
         let found = completed(home.path(), Profile::default(), None, &set).unwrap();
         assert_eq!(found.enclave.pcr0.len(), images, "{endpoint} {profile}");
     }
@@ -58,15 +86,40 @@ fn a_complete_command_keeps_the_enclave_of_its_cluster() {
 
 #[test]
 fn a_named_profile_takes_the_place_of_the_default() {
-    let home = home(&[("profile.yaml", WHOLE), ("hoodi.yaml", "endpoint: h:1"), ("main.yaml", "endpoint: m:1")]);
+    let home = home(&[
+        ("profile.yaml", WHOLE),
+        ("hoodi.yaml", "endpoint: h:1"),
+        ("main.yaml", "endpoint: m:1"),
+    ]);
     let found = |named, set: &[_]| completed(home.path(), Profile::default(), named, set);
     let hoodi = found(None, &[(PROFILE, "hoodi")]).unwrap();
-    assert_eq!((hoodi.endpoints[0].as_str(), hoodi.missing()), ("https://h:1", vec!["ca", "cert", "key"]));
-    assert_eq!(found(Some("~/.config/consigner/main.yaml"), &[(PROFILE, "hoodi")]).unwrap().endpoints, ["https://m:1"]);
-    assert_eq!(found(Some("hoodi"), &[(ENDPOINT, "m:1")]).unwrap().endpoints, ["https://h:1"], "the flag wins");
-    assert!(found(Some("gone"), &[]).unwrap_err().contains("gone.yaml: the profile cannot be read"));
+    assert_eq!(
+        (hoodi.endpoints[0].as_str(), hoodi.missing()),
+        ("https://h:1", vec!["ca", "cert", "key"])
+    );
+    assert_eq!(
+        found(Some("~/.config/consigner/main.yaml"), &[(PROFILE, "hoodi")])
+            .unwrap()
+            .endpoints,
+        ["https://m:1"]
+    );
+    assert_eq!(
+        found(Some("hoodi"), &[(ENDPOINT, "m:1")])
+            .unwrap()
+            .endpoints,
+        ["https://h:1"],
+        "the flag wins"
+    );
+    assert!(
+        found(Some("gone"), &[])
+            .unwrap_err()
+            .contains("gone.yaml: the profile cannot be read")
+    );
     let env = |name: &str| (name == "HOME").then(|| home.path().display().to_string());
-    assert_eq!(Profile::default().complete(None, false, &env), Ok(Profile::default()));
+    assert_eq!(
+        Profile::default().complete(None, false, &env),
+        Ok(Profile::default())
+    );
 }
 
 #[test]
@@ -76,8 +129,14 @@ fn a_broken_profile_is_named_by_line_and_stops_no_complete_command() {
             "ca: a\nendpoints: a:1",
             "profile.yaml:2: endpoints: unknown key; a profile has endpoint, ca, cert, key, members, policy, pcr0, pcr8, root-ca; did you mean endpoint?",
         ),
-        ("endpoint: http://a:1", "profile.yaml:1: endpoint: http://a:1: nodes speak TLS only; write https://a:1"),
-        ("ca: [a, b]", "profile.yaml:1: ca: must be the path of one file"),
+        (
+            "endpoint: http://a:1",
+            "profile.yaml:1: endpoint: http://a:1: nodes speak TLS only; write https://a:1",
+        ),
+        (
+            "ca: [a, b]",
+            "profile.yaml:1: ca: must be the path of one file",
+        ),
         (
             "key: |\n  -----BEGIN PRIVATE KEY-----\n  c2VjcmV0\n",
             "key: holds PEM text; put that into a file and give its path",
@@ -86,7 +145,10 @@ fn a_broken_profile_is_named_by_line_and_stops_no_complete_command() {
             "CONSIGNER_CA=a",
             "a profile is YAML with the keys endpoint, ca, cert, key, members, policy, pcr0, pcr8, root-ca",
         ),
-        ("members: [\"1,a\"]", "profile.yaml:1: members: \"1,a\": PEER-HOST:PORT is missing"),
+        (
+            "members: [\"1,a\"]",
+            "profile.yaml:1: members: \"1,a\": PEER-HOST:PORT is missing",
+        ),
     ] {
         let home = home(&[("profile.yaml", text)]);
         let error = completed(home.path(), Profile::default(), None, &[]).unwrap_err();
@@ -99,8 +161,22 @@ fn a_broken_profile_is_named_by_line_and_stops_no_complete_command() {
 #[test]
 fn what_is_no_endpoint_is_refused() {
     assert_eq!(endpoint("HTTPS://node_1/"), Ok("https://node_1".to_owned()));
-    for text in ["http://a:1", "tcp://a:1", "https://", ":9000", "a:port", "a:70000", "a:0", "a:1/?q", "https:/a:1"] {
+    for text in [
+        "http://a:1",
+        "tcp://a:1",
+        "https://",
+        ":9000",
+        "a:port",
+        "a:70000",
+        "a:0",
+        "a:1/?q",
+        "https:/a:1",
+    ] {
         assert!(endpoint(text).is_err(), "{text}");
     }
-    assert!(!endpoint("http://user:secret@a:1").unwrap_err().contains("secret"));
+    assert!(
+        !endpoint("http://user:secret@a:1")
+            .unwrap_err()
+            .contains("secret")
+    );
 }

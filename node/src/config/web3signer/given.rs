@@ -26,7 +26,11 @@ pub(super) struct Given {
 
 impl Given {
     fn new(option: &'static Opt, text: &str, origin: Origin) -> Self {
-        Self { option, text: Zeroizing::new(text.to_owned()), origin }
+        Self {
+            option,
+            text: Zeroizing::new(text.to_owned()),
+            origin,
+        }
     }
 }
 
@@ -50,7 +54,9 @@ pub struct CommandLine {
 /// Whether these arguments of the program are Web3Signer's, not a command of ours.
 #[must_use]
 pub fn begins_command_line(words: &[OsString]) -> bool {
-    let Some(first) = words.first().map(|word| word.to_string_lossy()) else { return false };
+    let Some(first) = words.first().map(|word| word.to_string_lossy()) else {
+        return false;
+    };
     let is_mode = |word: &OsString| word == MODE || word == "eth1";
     match flag(&first) {
         Some((name, _)) => options::find(name).is_some() || words.iter().any(is_mode),
@@ -61,10 +67,16 @@ pub fn begins_command_line(words: &[OsString]) -> bool {
 /// Name and value of `--name`, `--name=value`, `-l` or `-lvalue`.
 fn flag(word: &str) -> Option<(&str, Option<&str>)> {
     if let Some(long) = word.strip_prefix("--") {
-        return Some(long.split_once(['=', ' ', ':']).map_or((long, None), |(name, value)| (name, Some(value))));
+        return Some(
+            long.split_once(['=', ' ', ':'])
+                .map_or((long, None), |(name, value)| (name, Some(value))),
+        );
     }
     let (name, value) = word.strip_prefix('-')?.split_at_checked(1)?;
-    Some((name, (!value.is_empty()).then(|| value.trim_start_matches('='))))
+    Some((
+        name,
+        (!value.is_empty()).then(|| value.trim_start_matches('=')),
+    ))
 }
 
 fn is_command(word: &str) -> bool {
@@ -72,8 +84,8 @@ fn is_command(word: &str) -> bool {
 }
 
 impl CommandLine {
-    /// Splits a command line into Web3Signer's part and our words. For each of our flags, `ours` returns whether it
-    /// takes a value.
+    /// Splits a command line into Web3Signer's part and our words. For each of our flags, `ours`
+    /// returns whether it takes a value.
     pub fn split(words: &[OsString], ours: impl Fn(&str) -> Option<bool>) -> (Self, Vec<OsString>) {
         let mut line = Self::default();
         let mut left = Vec::new();
@@ -84,7 +96,8 @@ impl CommandLine {
             let Some((name, value)) = flag(&word) else {
                 match COMMANDS.iter().find(|(name, _)| *name == word) {
                     Some((name, what)) => {
-                        line.other_command = Some(format!("Web3Signer's `{name}` is no command here: {what}"));
+                        line.other_command =
+                            Some(format!("Web3Signer's `{name}` is no command here: {what}"));
                         break;
                     }
                     None if word == MODE => line.is_eth2 = true,
@@ -93,8 +106,13 @@ impl CommandLine {
                 }
                 continue;
             };
-            let spelled = format!("{}{}", if word.starts_with("--") { "--" } else { "-" }, name.escape_debug());
-            let mut next_if = |fits: &dyn Fn(&str) -> bool| words.next_if(|next| fits(&next.to_string_lossy()));
+            let spelled = format!(
+                "{}{}",
+                if word.starts_with("--") { "--" } else { "-" },
+                name.escape_debug()
+            );
+            let mut next_if =
+                |fits: &dyn Fn(&str) -> bool| words.next_if(|next| fits(&next.to_string_lossy()));
             let is_plain = |next: &str| !next.starts_with('-') && !is_command(next);
             if name.is_empty() && value.is_none() {
                 continue;
@@ -102,10 +120,14 @@ impl CommandLine {
                 let following = match (value, option.shape) {
                     (Some(_), _) => None,
                     (None, Shape::Switch) => next_if(&is_plain),
-                    // An invalid value of a key is quoted in the error, so it must not swallow the next flag. Only a
-                    // password may start like one.
-                    (None, _) if matches!(option.meaning, Meaning::Key(..)) => next_if(&|next| !next.starts_with("--")),
-                    (None, _) => next_if(&|next| flag(next).is_none_or(|(name, _)| !is_known(name, &ours))),
+                    // An invalid value of a key is quoted in the error, so it must not swallow the
+                    // next flag. Only a password may start like one.
+                    (None, _) if matches!(option.meaning, Meaning::Key(..)) => {
+                        next_if(&|next| !next.starts_with("--"))
+                    }
+                    (None, _) => {
+                        next_if(&|next| flag(next).is_none_or(|(name, _)| !is_known(name, &ours)))
+                    }
                 };
                 let following = following.map(|next| next.to_string_lossy());
                 line.take(option, value.or(following.as_deref()), &spelled);
@@ -120,7 +142,11 @@ impl CommandLine {
                 if value.is_none() {
                     next_if(&is_plain);
                 }
-                line.problems.push(Problem::new(Origin::Flag(spelled.clone()), "", unknown_flag(name)));
+                line.problems.push(Problem::new(
+                    Origin::Flag(spelled.clone()),
+                    "",
+                    unknown_flag(name),
+                ));
             }
             place = format!("after {spelled}");
         }
@@ -128,7 +154,9 @@ impl CommandLine {
     }
 
     fn complain_of_word(&mut self, place: &str) {
-        let what = format!("a word {place} belongs to no option: remove it, or put a value with spaces in quotes");
+        let what = format!(
+            "a word {place} belongs to no option: remove it, or put a value with spaces in quotes"
+        );
         let problem = Problem::new(Origin::COMMAND_LINE, "", what);
         if !self.problems.contains(&problem) {
             self.problems.push(problem);
@@ -138,13 +166,24 @@ impl CommandLine {
     fn take(&mut self, option: &'static Opt, value: Option<&str>, spelled: &str) {
         let origin = Origin::Flag(spelled.to_owned());
         let Some(value) = value.or((option.shape == Shape::Switch).then_some("true")) else {
-            return self.problems.push(Problem::new(origin, "", format!("needs a value: {spelled}=VALUE")));
+            return self.problems.push(Problem::new(
+                origin,
+                "",
+                format!("needs a value: {spelled}=VALUE"),
+            ));
         };
-        match (self.given.iter_mut().find(|given| given.option == option), option.shape) {
+        match (
+            self.given.iter_mut().find(|given| given.option == option),
+            option.shape,
+        ) {
             (None, _) => self.given.push(Given::new(option, value, origin)),
             (Some(earlier), Shape::List(separator)) => earlier.text.extend([separator, value]),
             (Some(earlier), _) if earlier.origin == origin && *earlier.text != value => {
-                self.problems.push(Problem::new(origin, "", "is given twice: keep one".to_owned()));
+                self.problems.push(Problem::new(
+                    origin,
+                    "",
+                    "is given twice: keep one".to_owned(),
+                ));
             }
             (Some(earlier), _) => *earlier = Given::new(option, value, origin),
         }
@@ -156,7 +195,8 @@ impl CommandLine {
         config_file(&self.given)
     }
 
-    /// Whether a node can start without `--config`, or there is a more useful error than the missing flag.
+    /// Whether a node can start without `--config`, or there is a more useful error than the
+    /// missing flag.
     #[must_use]
     pub fn replaces_config(&self) -> bool {
         self.is_eth2 || self.other_command.is_some() || self.config_file().is_some()
@@ -164,7 +204,10 @@ impl CommandLine {
 }
 
 pub(super) fn config_file(given: &[Given]) -> Option<PathBuf> {
-    given.iter().find(|given| given.option.meaning == Meaning::File).map(|given| PathBuf::from(given.text.as_str()))
+    given
+        .iter()
+        .find(|given| given.option.meaning == Meaning::File)
+        .map(|given| PathBuf::from(given.text.as_str()))
 }
 
 fn is_known(name: &str, ours: impl Fn(&str) -> Option<bool>) -> bool {
@@ -172,13 +215,22 @@ fn is_known(name: &str, ours: impl Fn(&str) -> Option<bool>) -> bool {
 }
 
 fn unknown_flag(name: &str) -> String {
-    let ours: Vec<String> = KEYS.iter().map(keys::Key::flag).chain(["config", "dry-run"].map(str::to_owned)).collect();
-    let theirs: Vec<&str> = options::all().flat_map(Opt::names).filter(|name| name.len() > 1).collect();
+    let ours: Vec<String> = KEYS
+        .iter()
+        .map(keys::Key::flag)
+        .chain(["config", "dry-run"].map(str::to_owned))
+        .collect();
+    let theirs: Vec<&str> = options::all()
+        .flat_map(Opt::names)
+        .filter(|name| name.len() > 1)
+        .collect();
     if matches!(name, "to" | "from") {
         return "belongs to `config from-web3signer`, before Web3Signer's command line".to_owned();
     }
     match nearest(name, ours.iter().map(String::as_str).chain(theirs)) {
-        Some(near) if near == name => "is no option of Web3Signer: set it in the file that is written".to_owned(),
+        Some(near) if near == name => {
+            "is no option of Web3Signer: set it in the file that is written".to_owned()
+        }
         Some(near) => format!("unknown option; did you mean --{near}?"),
         None => "unknown option; `consigner run --help` lists them".to_owned(),
     }
@@ -188,18 +240,27 @@ fn unknown_flag(name: &str) -> String {
 pub(super) fn variables(environment: &[(String, String)]) -> (Vec<Given>, Vec<String>) {
     let mut given = Vec::new();
     let mut remarks = Vec::new();
-    for (name, text) in environment.iter().filter(|(name, text)| name.starts_with("WEB3SIGNER_") && !text.is_empty()) {
-        // Kubernetes sets these for every service: WEB3SIGNER_METRICS_PORT=tcp://.. for one named web3signer-metrics.
-        let is_of_service = text.starts_with("tcp://") || name.contains("_SERVICE_") || name.contains("_TCP_");
+    for (name, text) in environment
+        .iter()
+        .filter(|(name, text)| name.starts_with("WEB3SIGNER_") && !text.is_empty())
+    {
+        // Kubernetes sets these for every service: WEB3SIGNER_METRICS_PORT=tcp://.. for one named
+        // web3signer-metrics.
+        let is_of_service =
+            text.starts_with("tcp://") || name.contains("_SERVICE_") || name.contains("_TCP_");
         match options::all().find(|option| option.variables().any(|known| known == *name)) {
             _ if is_of_service => {}
             Some(option) => given.push(Given::new(option, text, Origin::Variable(name.clone()))),
             None => {
                 let known: Vec<String> = options::all().flat_map(Opt::variables).collect();
                 let near = nearest(name, known.iter().map(String::as_str));
-                let hint = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
+                let hint = near
+                    .map(|near| format!("; did you mean {near}?"))
+                    .unwrap_or_default();
                 let name = name.escape_debug();
-                remarks.push(format!("environment variable {name} names no option of Web3Signer's eth2{hint}"));
+                remarks.push(format!(
+                    "environment variable {name} names no option of Web3Signer's eth2{hint}"
+                ));
             }
         }
     }
@@ -207,44 +268,74 @@ pub(super) fn variables(environment: &[(String, String)]) -> (Vec<Given>, Vec<St
 }
 
 fn top_keys(tree: &Tree) -> impl Iterator<Item = &str> {
-    let entries = if let Value::Map(entries) = &tree.value { entries.as_slice() } else { &[] };
+    let entries = if let Value::Map(entries) = &tree.value {
+        entries.as_slice()
+    } else {
+        &[]
+    };
     entries.iter().map(|(name, _)| name.as_str())
 }
 
 /// Whether a file has a key that only ours has.
 pub(super) fn has_our_keys(tree: &Tree) -> bool {
-    top_keys(tree).any(|name| name != "network" && (keys::is_section(name) || keys::find(name).is_some()))
+    top_keys(tree)
+        .any(|name| name != "network" && (keys::is_section(name) || keys::find(name).is_some()))
 }
 
 /// Whether a file is Web3Signer's, whatever flag names it.
 pub(super) fn is_web3signers(tree: &Tree) -> bool {
     let is_theirs = |name: &str| {
-        matches!(name.split('.').next(), Some(MODE | "eth1")) || (name != "network" && options::find(name).is_some())
+        matches!(name.split('.').next(), Some(MODE | "eth1"))
+            || (name != "network" && options::find(name).is_some())
     };
     !has_our_keys(tree) && top_keys(tree).any(is_theirs)
 }
 
 /// The options in Web3Signer's file. Like Web3Signer, it ignores those of other commands.
 pub(super) fn file(file: &Path, tree: &Tree, problems: &mut Vec<Problem>) -> Vec<Given> {
-    let at = |line| Origin::File { file: file.to_owned(), line };
+    let at = |line| Origin::File {
+        file: file.to_owned(),
+        line,
+    };
     let Value::Map(entries) = &tree.value else {
-        let what = "Web3Signer's file is YAML with lines such as `eth2.network: mainnet`".to_owned();
+        let what =
+            "Web3Signer's file is YAML with lines such as `eth2.network: mainnet`".to_owned();
         problems.push(Problem::new(at(tree.line), "", what));
         return Vec::new();
     };
     if entries.is_empty() {
-        problems.push(Problem::new(at(0), "", "is empty: fill it, or leave --config-file out".to_owned()));
+        problems.push(Problem::new(
+            at(0),
+            "",
+            "is empty: fill it, or leave --config-file out".to_owned(),
+        ));
     }
     let mut given = Vec::new();
     for (name, entry) in flattened(entries) {
-        let is_other = name.split('.').take(2).any(|word| COMMANDS.iter().any(|(command, _)| *command == word));
+        let is_other = name
+            .split('.')
+            .take(2)
+            .any(|word| COMMANDS.iter().any(|(command, _)| *command == word));
         let option = options::all().find(|option| option.file_keys().any(|key| key == name));
         // A line that lacks its colon runs into the next key, value and all.
-        let shown = name.split(['=', ' ', ':']).next().unwrap_or_default().escape_debug().to_string();
+        let shown = name
+            .split(['=', ' ', ':'])
+            .next()
+            .unwrap_or_default()
+            .escape_debug()
+            .to_string();
         match option.map(|option| (option, text(&entry.value, option.shape))) {
             _ if is_other || (option.is_some() && entry.value == Value::Null) => {}
-            Some((option, Some(text))) => given.push(Given { option, text, origin: at(entry.line) }),
-            Some((_, None)) => problems.push(Problem::new(at(entry.line), &shown, "takes one plain value".to_owned())),
+            Some((option, Some(text))) => given.push(Given {
+                option,
+                text,
+                origin: at(entry.line),
+            }),
+            Some((_, None)) => problems.push(Problem::new(
+                at(entry.line),
+                &shown,
+                "takes one plain value".to_owned(),
+            )),
             None => problems.push(Problem::new(at(entry.line), &shown, unknown_key(&shown))),
         }
     }
@@ -256,7 +347,11 @@ fn flattened(entries: &[(String, Tree)]) -> Vec<(String, &Tree)> {
     let mut flat = Vec::new();
     for (name, entry) in entries {
         if let (MODE, Value::Map(below)) = (name.as_str(), &entry.value) {
-            flat.extend(below.iter().map(|(name, entry)| (format!("{MODE}.{name}"), entry)));
+            flat.extend(
+                below
+                    .iter()
+                    .map(|(name, entry)| (format!("{MODE}.{name}"), entry)),
+            );
         } else {
             flat.push((name.clone(), entry));
         }
@@ -265,12 +360,24 @@ fn flattened(entries: &[(String, Tree)]) -> Vec<(String, &Tree)> {
 }
 
 fn text(value: &Value, shape: Shape) -> Option<Zeroizing<String>> {
-    let plain = |tree: &Tree| if let Value::Text(text) = &tree.value { Some(text.clone()) } else { None };
+    let plain = |tree: &Tree| {
+        if let Value::Text(text) = &tree.value {
+            Some(text.clone())
+        } else {
+            None
+        }
+    };
     let text = match (value, shape) {
         (Value::Text(text), _) => text.clone(),
-        (Value::List(items), Shape::List(by)) => items.iter().map(plain).collect::<Option<Vec<_>>>()?.join(by),
+        (Value::List(items), Shape::List(by)) => items
+            .iter()
+            .map(plain)
+            .collect::<Option<Vec<_>>>()?
+            .join(by),
         (Value::Map(pairs), Shape::List(by)) => {
-            let pairs = pairs.iter().map(|(name, value)| Some(format!("{name}={}", plain(value)?)));
+            let pairs = pairs
+                .iter()
+                .map(|(name, value)| Some(format!("{name}={}", plain(value)?)));
             pairs.collect::<Option<Vec<_>>>()?.join(by)
         }
         _ => return None,
@@ -283,8 +390,12 @@ fn unknown_key(name: &str) -> String {
         return "a compose file or manifest is read by `consigner config from-web3signer --from FILE`".to_owned();
     }
     let known: Vec<String> = options::all().flat_map(Opt::file_keys).collect();
-    let moved = options::find(name.trim_start_matches("eth2.")).and_then(|option| option.file_keys().next());
-    match moved.as_deref().or_else(|| nearest(name, known.iter().map(String::as_str))) {
+    let moved = options::find(name.trim_start_matches("eth2."))
+        .and_then(|option| option.file_keys().next());
+    match moved
+        .as_deref()
+        .or_else(|| nearest(name, known.iter().map(String::as_str)))
+    {
         Some(near) => format!("no key of Web3Signer's file; did you mean \"{near}\"?"),
         None => "no key of Web3Signer's file".to_owned(),
     }
@@ -292,5 +403,9 @@ fn unknown_key(name: &str) -> String {
 
 /// The value of a switch; an empty one is off, as in Web3Signer.
 pub(super) fn switch(text: &str) -> Option<bool> {
-    if text.trim().is_empty() { Some(false) } else { values::switch(text.trim()) }
+    if text.trim().is_empty() {
+        Some(false)
+    } else {
+        values::switch(text.trim())
+    }
 }

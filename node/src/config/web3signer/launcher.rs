@@ -1,5 +1,5 @@
-//! Finds Web3Signer's command line and variables in what starts it: a compose file, a Kubernetes manifest, a systemd unit
-//! or a script.
+//! Finds Web3Signer's command line and variables in what starts it: a compose file, a Kubernetes
+//! manifest, a systemd unit or a script.
 
 use super::given::MODE;
 use super::shell;
@@ -37,32 +37,58 @@ impl Launch {
     pub(super) fn of_words(words: &[String], environment: &[(String, String)]) -> Self {
         let mut launch = Self::default();
         match words {
-            [line] if line.split_whitespace().any(|word| word == MODE) => launch.take_script(line, environment),
+            [line] if line.split_whitespace().any(|word| word == MODE) => {
+                launch.take_script(line, environment)
+            }
             _ => launch.take_command(words.to_vec()),
         }
         launch
     }
 
     pub(super) fn read(file: &Path, environment: &[(String, String)]) -> Result<Self, Problem> {
-        let problem =
-            |line, what: &str| Problem::new(Origin::File { file: file.to_owned(), line }, "", what.to_owned());
+        let problem = |line, what: &str| {
+            Problem::new(
+                Origin::File {
+                    file: file.to_owned(),
+                    line,
+                },
+                "",
+                what.to_owned(),
+            )
+        };
         let text = consigner_base::text::read(file, BYTES_MAX);
         let text = text.map_err(|error| problem(0, &format!("cannot be read: {error}")))?;
         let dir = file.parent().unwrap_or(Path::new(""));
-        let is_yaml = text.lines().any(|line| line.starts_with("services:") || line.starts_with("apiVersion:"));
+        let is_yaml = text
+            .lines()
+            .any(|line| line.starts_with("services:") || line.starts_with("apiVersion:"));
         let mut found = Vec::new();
         match serde_saphyr::from_multiple::<Value>(&text) {
             _ if is_yaml && text.contains("{{") && text.contains(".Values") => {
-                return Err(problem(0, "is a template: pass what `helm template` makes of the chart"));
+                return Err(problem(
+                    0,
+                    "is a template: pass what `helm template` makes of the chart",
+                ));
             }
-            Ok(documents) if is_yaml || documents.iter().any(|document| document.get("services").is_some()) => {
+            Ok(documents)
+                if is_yaml
+                    || documents
+                        .iter()
+                        .any(|document| document.get("services").is_some()) =>
+            {
                 let environment = [environment, &variables_file(&dir.join(".env"))].concat();
-                documents.iter().for_each(|document| containers(document, dir, &environment, &mut found));
-                found.iter_mut().for_each(|launch| launch.files = embedded_files(&documents));
+                documents
+                    .iter()
+                    .for_each(|document| containers(document, dir, &environment, &mut found));
+                found
+                    .iter_mut()
+                    .for_each(|launch| launch.files = embedded_files(&documents));
             }
             // The parser's own message quotes the file, passwords included.
             Err(error) if is_yaml => {
-                let line = error.location().and_then(|location| usize::try_from(location.line()).ok());
+                let line = error
+                    .location()
+                    .and_then(|location| usize::try_from(location.line()).ok());
                 return Err(problem(
                     line.unwrap_or(0),
                     "is not YAML that can be read: pass what `docker compose config` prints",
@@ -70,13 +96,17 @@ impl Launch {
             }
             Ok(_) | Err(_) => {
                 let mut launch = Self::default();
-                launch.take_script(&service_lines(&text).unwrap_or_else(|| text.to_string()), environment);
+                launch.take_script(
+                    &service_lines(&text).unwrap_or_else(|| text.to_string()),
+                    environment,
+                );
                 found.push(launch);
             }
         }
         found.retain(|launch| starts_signer(&launch.words));
         found.dedup();
-        let several = "starts several Web3Signers with different options: pass a copy that has only one";
+        let several =
+            "starts several Web3Signers with different options: pass a copy that has only one";
         let none = "starts no `web3signer .. eth2`: pass the script that does, or the command line after --, or \
                     Web3Signer's own YAML file after --config-file";
         match found.pop() {
@@ -88,9 +118,22 @@ impl Launch {
 
     /// Web3Signer's own file, by the path that it has in the container.
     pub(super) fn config_file(&self, path: PathBuf) -> super::File {
-        let mut texts = self.files.iter().filter(|(name, _)| path.ends_with(name)).map(|(_, text)| text);
+        let mut texts = self
+            .files
+            .iter()
+            .filter(|(name, _)| path.ends_with(name))
+            .map(|(_, text)| text);
         if let Some(text) = texts.next() {
-            let problem = |line, what| Problem::new(Origin::File { file: path.clone(), line }, "", what);
+            let problem = |line, what| {
+                Problem::new(
+                    Origin::File {
+                        file: path.clone(),
+                        line,
+                    },
+                    "",
+                    what,
+                )
+            };
             let tree = if texts.all(|other| other == text) {
                 Tree::parse(text).map_err(|error| problem(error.line, error.what))
             } else {
@@ -101,12 +144,18 @@ impl Launch {
             };
             return (path, tree);
         }
-        let mounted = self.volumes.iter().find_map(|(inside, here)| Some(here.join(path.strip_prefix(inside).ok()?)));
-        let (file, mut tree) = super::read(mounted.map_or(path, |path| path.components().collect()));
+        let mounted = self
+            .volumes
+            .iter()
+            .find_map(|(inside, here)| Some(here.join(path.strip_prefix(inside).ok()?)));
+        let (file, mut tree) =
+            super::read(mounted.map_or(path, |path| path.components().collect()));
         if let Err(problem) = &mut tree
             && !file.exists()
         {
-            problem.what.push_str("; name a copy of it in --config-file, before any --");
+            problem
+                .what
+                .push_str("; name a copy of it in --config-file, before any --");
         }
         (file, tree)
     }
@@ -118,11 +167,16 @@ impl Launch {
             let known = [&constants, environment, &self.variables].concat();
             // Scripts collect the arguments in a variable: FLAGS=".. eth2 ..".
             let collected = assignment(&words).map(|(_, value)| shell::commands(value).concat());
-            let words = collected.filter(|words| words.len() > 1 && starts_signer(words)).unwrap_or(words);
+            let words = collected
+                .filter(|words| words.len() > 1 && starts_signer(words))
+                .unwrap_or(words);
             let words: Vec<String> = words.iter().map(|word| expanded(word, &known)).collect();
             if starts_signer(&words) && self.words.is_empty() {
                 self.take_command(words);
-            } else if words.iter().any(|word| word.starts_with("EnvironmentFile=")) {
+            } else if words
+                .iter()
+                .any(|word| word.starts_with("EnvironmentFile="))
+            {
                 self.remarks.push(not_read("EnvironmentFile="));
             } else {
                 self.take_assignments(&words);
@@ -130,7 +184,8 @@ impl Launch {
         }
     }
 
-    /// Drops what precedes Web3Signer's arguments: variables, `exec`, `docker run` with its flags, the program.
+    /// Drops what precedes Web3Signer's arguments: variables, `exec`, `docker run` with its flags,
+    /// the program.
     fn take_command(&mut self, mut words: Vec<String>) {
         let is_image = |word: &String| {
             word.contains("/web3signer")
@@ -139,30 +194,51 @@ impl Launch {
                 && !word.contains('=')
         };
         let is_runner = |word: &String| word.ends_with("docker") || word.ends_with("podman");
-        let leading =
-            words.iter().take_while(|word| !word.starts_with('-') && *word != MODE && *word != "eth1").count();
+        let leading = words
+            .iter()
+            .take_while(|word| !word.starts_with('-') && *word != MODE && *word != "eth1")
+            .count();
         let is_run = words[..leading].iter().any(is_runner);
-        let program = words.iter().position(is_image).filter(|_| is_run).or_else(|| program(&words));
+        let program = words
+            .iter()
+            .position(is_image)
+            .filter(|_| is_run)
+            .or_else(|| program(&words));
         if is_run && program.is_some() {
             self.in_container();
         }
-        let arguments = words.split_off(program.map_or(leading, |program| leading.max(program + 1)));
+        let arguments =
+            words.split_off(program.map_or(leading, |program| leading.max(program + 1)));
         self.take_assignments(&words);
         for word in arguments {
-            let is_unset =
-                word.starts_with("${") && self.words.last().is_none_or(|last| last.contains('=') || last == MODE);
+            let is_unset = word.starts_with("${")
+                && self
+                    .words
+                    .last()
+                    .is_none_or(|last| last.contains('=') || last == MODE);
             if is_unset || word == "$@" || word == "$*" {
-                self.remarks.push(format!("{} has no value here: options in it are not read", word.escape_debug()));
-            } else if !word.is_empty() || self.words.last().is_some_and(|last| !last.contains('=') && last != MODE) {
+                self.remarks.push(format!(
+                    "{} has no value here: options in it are not read",
+                    word.escape_debug()
+                ));
+            } else if !word.is_empty()
+                || self
+                    .words
+                    .last()
+                    .is_some_and(|last| !last.contains('=') && last != MODE)
+            {
                 self.words.push(word);
             }
         }
     }
 
     fn take_assignments(&mut self, words: &[String]) {
-        let assigned = words.iter().filter_map(|word| word.trim_start_matches("Environment=").split_once('='));
+        let assigned = words
+            .iter()
+            .filter_map(|word| word.trim_start_matches("Environment=").split_once('='));
         for (name, value) in assigned.filter(|(name, _)| name.starts_with("WEB3SIGNER_")) {
-            self.variables.insert(0, (name.to_owned(), value.to_owned()));
+            self.variables
+                .insert(0, (name.to_owned(), value.to_owned()));
         }
     }
 
@@ -176,28 +252,45 @@ impl Launch {
     fn of_container(container: &Value, dir: &Path, environment: &[(String, String)]) -> Self {
         let mut launch = Self::default();
         launch.in_container();
-        for (name, value) in ["environment", "env"].iter().flat_map(|key| pairs(&container[key])) {
+        for (name, value) in ["environment", "env"]
+            .iter()
+            .flat_map(|key| pairs(&container[key]))
+        {
             match value {
                 Some(value) => launch.variables.push((name, expanded(&value, environment))),
                 None if name.starts_with("WEB3SIGNER_") => launch.remarks.push(not_read(&name)),
                 None => {}
             }
         }
-        let elsewhere = ["env_file", "envFrom"].into_iter().filter(|key| !container[key].is_null());
+        let elsewhere = ["env_file", "envFrom"]
+            .into_iter()
+            .filter(|key| !container[key].is_null());
         launch.remarks.extend(elsewhere.map(not_read));
         // eth-docker's entrypoint turns this variable into `--network`.
         if let Some((_, network)) = launch.variables.iter().find(|(name, _)| name == "NETWORK") {
-            launch.defaults.push(("WEB3SIGNER_ETH2_NETWORK".to_owned(), network.clone()));
+            launch
+                .defaults
+                .push(("WEB3SIGNER_ETH2_NETWORK".to_owned(), network.clone()));
         }
         for volume in items(&container["volumes"]) {
             let long = volume["source"].as_str().zip(volume["target"].as_str());
-            let Some((here, inside)) = long.or_else(|| volume.as_str()?.split_once(':')) else { continue };
-            launch.volumes.push((inside.split(':').next().unwrap_or(inside).into(), dir.join(here)));
+            let Some((here, inside)) = long.or_else(|| volume.as_str()?.split_once(':')) else {
+                continue;
+            };
+            launch.volumes.push((
+                inside.split(':').next().unwrap_or(inside).into(),
+                dir.join(here),
+            ));
         }
         let known = [&launch.variables, environment].concat();
-        let words: Vec<String> =
-            ["entrypoint", "command", "args"].iter().flat_map(|key| words(&container[key])).collect();
-        match words.iter().find(|word| word.split_whitespace().skip(1).any(|word| word == MODE)) {
+        let words: Vec<String> = ["entrypoint", "command", "args"]
+            .iter()
+            .flat_map(|key| words(&container[key]))
+            .collect();
+        match words
+            .iter()
+            .find(|word| word.split_whitespace().skip(1).any(|word| word == MODE))
+        {
             Some(script) => launch.take_script(script, &known),
             None => launch.take_command(words.iter().map(|word| expanded(word, &known)).collect()),
         }
@@ -205,30 +298,52 @@ impl Launch {
     }
 }
 
-/// The lines of a systemd unit that say how its service starts. Comments may stand amid a continued line.
+/// The lines of a systemd unit that say how its service starts. Comments may stand amid a continued
+/// line.
 fn service_lines(text: &str) -> Option<String> {
-    let lines: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';'])).collect();
+    let lines: Vec<&str> = text
+        .lines()
+        .map(str::trim)
+        .filter(|line| !line.starts_with(['#', ';']))
+        .collect();
     let joined = lines.join("\n").replace("\\\n", " ");
-    let wanted = joined.lines().filter(|line| line.starts_with("ExecStart=") || line.starts_with("Environment"));
-    lines.contains(&"[Service]").then(|| wanted.collect::<Vec<_>>().join("\n"))
+    let wanted = joined
+        .lines()
+        .filter(|line| line.starts_with("ExecStart=") || line.starts_with("Environment"));
+    lines
+        .contains(&"[Service]")
+        .then(|| wanted.collect::<Vec<_>>().join("\n"))
 }
 
-/// The position of the program, after any wrapper with flags of its own: `sudo -u web3signer`, `java -Xmx2g`.
+/// The position of the program, after any wrapper with flags of its own: `sudo -u web3signer`,
+/// `java -Xmx2g`.
 fn program(words: &[String]) -> Option<usize> {
     let is_option = |word: &String| {
-        let name = word.strip_prefix("--").and_then(|rest| rest.split('=').next());
+        let name = word
+            .strip_prefix("--")
+            .and_then(|rest| rest.split('=').next());
         word == MODE || name.and_then(super::options::find).is_some()
     };
     let is_program = |word: &String| {
-        let name = word.rsplit('/').next().and_then(|name| name.split([':', '@']).next());
+        let name = word
+            .rsplit('/')
+            .next()
+            .and_then(|name| name.split([':', '@']).next());
         !word.starts_with('-') && (name == Some("web3signer") || word.ends_with("Web3SignerApp"))
     };
-    words[..words.iter().position(is_option).unwrap_or(words.len())].iter().rposition(is_program)
+    words[..words.iter().position(is_option).unwrap_or(words.len())]
+        .iter()
+        .rposition(is_program)
 }
 
-/// Whether a command runs the signer, rather than one of its tools or something that only mentions it.
+/// Whether a command runs the signer, rather than one of its tools or something that only mentions
+/// it.
 fn starts_signer(words: &[String]) -> bool {
-    let is_tool = |word: &String| super::options::COMMANDS.iter().any(|(name, _)| name == word);
+    let is_tool = |word: &String| {
+        super::options::COMMANDS
+            .iter()
+            .any(|(name, _)| name == word)
+    };
     words.iter().any(|word| word == MODE)
         && !words.iter().any(is_tool)
         && words.first().is_some_and(|word| word != "echo")
@@ -243,13 +358,19 @@ fn assignment(words: &[String]) -> Option<(&str, &str)> {
     }
 }
 
-/// The variables that a script sets only once. With several assignments, only running it would show the value.
+/// The variables that a script sets only once. With several assignments, only running it would show
+/// the value.
 fn constants(commands: &[Vec<String>], environment: &[(String, String)]) -> Variables {
-    let assigned: Vec<_> = commands.iter().filter_map(|words| assignment(words)).collect();
+    let assigned: Vec<_> = commands
+        .iter()
+        .filter_map(|words| assignment(words))
+        .collect();
     let mut constants = Variables::new();
     for (name, value) in assigned.iter().take(CONSTANTS_MAX) {
         let value = expanded(value, &[&constants, environment].concat());
-        if assigned.iter().filter(|(other, _)| other == name).count() == 1 && value.len() <= CONSTANT_BYTES_MAX {
+        if assigned.iter().filter(|(other, _)| other == name).count() == 1
+            && value.len() <= CONSTANT_BYTES_MAX
+        {
             constants.push(((*name).to_owned(), value));
         }
     }
@@ -257,36 +378,65 @@ fn constants(commands: &[Vec<String>], environment: &[(String, String)]) -> Vari
 }
 
 fn not_read(what: &str) -> String {
-    format!("{} is not read: if it sets options of Web3Signer, export them and run this again", what.escape_debug())
+    format!(
+        "{} is not read: if it sets options of Web3Signer, export them and run this again",
+        what.escape_debug()
+    )
 }
 
 fn expanded(text: &str, variables: &[(String, String)]) -> String {
-    shell::expanded(text, &|name| variables.iter().find(|(known, _)| known == name).map(|(_, value)| value.clone()))
+    shell::expanded(text, &|name| {
+        variables
+            .iter()
+            .find(|(known, _)| known == name)
+            .map(|(_, value)| value.clone())
+    })
 }
 
 /// The variables of a `.env` file; none if it does not exist.
 fn variables_file(file: &Path) -> Variables {
     let text = consigner_base::text::read(file, BYTES_MAX).unwrap_or_default();
     let words = text.lines().rev().flat_map(shell::commands).flatten();
-    words.filter_map(|word| word.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()))).collect()
+    words
+        .filter_map(|word| {
+            word.split_once('=')
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        })
+        .collect()
 }
 
 /// Every mapping with a command, at any depth.
-fn containers(value: &Value, dir: &Path, environment: &[(String, String)], found: &mut Vec<Launch>) {
-    if ["entrypoint", "command", "args"].iter().any(|key| !value[key].is_null()) {
+fn containers(
+    value: &Value,
+    dir: &Path,
+    environment: &[(String, String)],
+    found: &mut Vec<Launch>,
+) {
+    if ["entrypoint", "command", "args"]
+        .iter()
+        .any(|key| !value[key].is_null())
+    {
         return found.push(Launch::of_container(value, dir, environment));
     }
-    let below = value.as_object().into_iter().flat_map(|map| map.values()).chain(items(value));
+    let below = value
+        .as_object()
+        .into_iter()
+        .flat_map(|map| map.values())
+        .chain(items(value));
     below.for_each(|value| containers(value, dir, environment, found));
 }
 
 fn embedded_files(documents: &[Value]) -> Variables {
-    let files = documents.iter().flat_map(|document| match document["kind"].as_str() {
-        Some("ConfigMap") => pairs(&document["data"]),
-        Some("Secret") => pairs(&document["stringData"]),
-        Some(_) | None => Vec::new(),
-    });
-    files.filter_map(|(name, text)| Some((name, text?))).collect()
+    let files = documents
+        .iter()
+        .flat_map(|document| match document["kind"].as_str() {
+            Some("ConfigMap") => pairs(&document["data"]),
+            Some("Secret") => pairs(&document["stringData"]),
+            Some(_) | None => Vec::new(),
+        });
+    files
+        .filter_map(|(name, text)| Some((name, text?)))
+        .collect()
 }
 
 fn items(value: &Value) -> impl Iterator<Item = &Value> {
@@ -306,13 +456,18 @@ fn words(value: &Value) -> Vec<String> {
     }
 }
 
-/// Names with their values, from a mapping, a list of `NAME=value`, or a list of `name` and `value`.
+/// Names with their values, from a mapping, a list of `NAME=value`, or a list of `name` and
+/// `value`.
 fn pairs(value: &Value) -> Vec<(String, Option<String>)> {
     let of_item = |item: &Value| match item.as_str().map(|text| (text, text.split_once('='))) {
         Some((_, Some((name, value)))) => Some((name.to_owned(), Some(value.to_owned()))),
         Some((name, None)) => Some((name.to_owned(), None)),
         None => Some((scalar(&item["name"])?, scalar(&item["value"]))),
     };
-    let of_map = value.as_object().into_iter().flatten().map(|(name, value)| (name.clone(), scalar(value)));
+    let of_map = value
+        .as_object()
+        .into_iter()
+        .flatten()
+        .map(|(name, value)| (name.clone(), scalar(value)));
     of_map.chain(items(value).filter_map(of_item)).collect()
 }

@@ -1,4 +1,5 @@
-//! Translates Web3Signer's command line, variables and YAML file into our settings, for a start or for a new file.
+//! Translates Web3Signer's command line, variables and YAML file into our settings, for a start or
+//! for a new file.
 
 mod given;
 mod launcher;
@@ -24,10 +25,11 @@ use translate::Purpose;
 /// Web3Signer's file, and what it holds.
 type File = (PathBuf, Result<Tree, Problem>);
 
-/// Collects the settings of `consigner run`. `config` is our file, from `--config` if `is_flag`, else from its
-/// variable.
+/// Collects the settings of `consigner run`. `config` is our file, from `--config` if `is_flag`,
+/// else from its variable.
 ///
-/// Web3Signer's variables count only together with the word `eth2` or its file; otherwise they are leftovers.
+/// Web3Signer's variables count only together with the word `eth2` or its file; otherwise they are
+/// leftovers.
 #[must_use]
 pub fn gather(
     config: Option<&Path>,
@@ -38,7 +40,9 @@ pub fn gather(
 ) -> Settings {
     let mut settings = Settings::default();
     let (variables, remarks) = given::variables(environment);
-    let named = line.config_file().or_else(|| given::config_file(&variables).filter(|_| line.is_eth2));
+    let named = line
+        .config_file()
+        .or_else(|| given::config_file(&variables).filter(|_| line.is_eth2));
     let mut theirs = named.map(read);
     let is_ours = |(_, tree): &mut File| match tree {
         _ if is_flag || line.config_file().is_none() => false,
@@ -46,14 +50,22 @@ pub fn gather(
         Ok(tree) => !is_web3signers(tree),
         Err(_) => !line.is_eth2,
     };
-    if let Some((file, tree)) = theirs.take_if(is_ours).or_else(|| config.map(Path::to_owned).map(read)) {
+    if let Some((file, tree)) = theirs
+        .take_if(is_ours)
+        .or_else(|| config.map(Path::to_owned).map(read))
+    {
         settings.take_read(&file, unless_theirs(&file, tree));
     }
     settings.take_environment(environment.iter().cloned());
     settings.take_flags(flags);
     settings.problems.extend(line.problems.iter().cloned());
     if !line.is_eth2 && theirs.is_none() {
-        let unread = |given: &Given| format!("{} is not read: only a command line with `eth2` reads it", given.origin);
+        let unread = |given: &Given| {
+            format!(
+                "{} is not read: only a command line with `eth2` reads it",
+                given.origin
+            )
+        };
         settings.remarks.extend(variables.iter().map(unread));
         translate::apply(&mut settings, &line.given, Purpose::Flags);
         return settings;
@@ -62,13 +74,21 @@ pub fn gather(
     let given = merged(line, variables, theirs, &mut settings.problems);
     translate::apply(&mut settings, &given, Purpose::Start);
     // Web3Signer signs again by itself after any outage, and its operators rely on that.
-    if let Some(pause) = keys::find("cluster.pause-after-outage").filter(|key| !settings.is_set(key.path)) {
+    if let Some(pause) =
+        keys::find("cluster.pause-after-outage").filter(|key| !settings.is_set(key.path))
+    {
         settings.set(pause, "false", Origin::Default);
     }
-    if settings.unread.is_none() && KEYS.iter().any(|key| key.required && !settings.is_set(key.path)) {
+    if settings.unread.is_none()
+        && KEYS
+            .iter()
+            .any(|key| key.required && !settings.is_set(key.path))
+    {
         let what = "a node needs more than Web3Signer's options: an id, certificates and a master key, from --config FILE \
                     or CONSIGNER_* variables. `consigner config from-web3signer --to DIR -- OPTIONS` makes them all";
-        settings.problems.push(Problem::new(Origin::COMMAND_LINE, "", what.to_owned()));
+        settings
+            .problems
+            .push(Problem::new(Origin::COMMAND_LINE, "", what.to_owned()));
     }
     settings
 }
@@ -80,7 +100,14 @@ pub(super) fn unless_theirs(file: &Path, read: Result<Tree, Problem>) -> Result<
     }
     let what = "is Web3Signer's file: name it in --config-file beside ours, or make ours from it with \
                 `consigner config from-web3signer --config-file FILE --to DIR`";
-    Err(Problem::new(Origin::File { file: file.to_owned(), line: 0 }, "", what.to_owned()))
+    Err(Problem::new(
+        Origin::File {
+            file: file.to_owned(),
+            line: 0,
+        },
+        "",
+        what.to_owned(),
+    ))
 }
 
 /// Web3Signer's set-up in our keys.
@@ -92,8 +119,9 @@ pub struct Converted {
     pub database: Option<String>,
 }
 
-/// Translates a command line, which may start with the program, or the one that `launcher` runs. `config_file`
-/// overrides the file that it names. Fails if there is no command line of a signer for validators.
+/// Translates a command line, which may start with the program, or the one that `launcher` runs.
+/// `config_file` overrides the file that it names. Fails if there is no command line of a signer
+/// for validators.
 pub fn convert(
     words: &[String],
     launcher: Option<&Path>,
@@ -111,8 +139,13 @@ pub fn convert(
         return Err(usage(why));
     }
     let (variables, remarks) = given::variables(&[&launch.variables, environment].concat());
-    let named = line.config_file().or_else(|| given::config_file(&variables));
-    let file = config_file.map(Path::to_owned).map(read).or_else(|| named.map(|file| launch.config_file(file)));
+    let named = line
+        .config_file()
+        .or_else(|| given::config_file(&variables));
+    let file = config_file
+        .map(Path::to_owned)
+        .map(read)
+        .or_else(|| named.map(|file| launch.config_file(file)));
     if words.is_empty() && variables.is_empty() && file.is_none() {
         return Err(usage(
             "say what Web3Signer was told: its command line after --, --config-file FILE or --from FILE",
@@ -140,13 +173,22 @@ fn read(file: PathBuf) -> File {
 }
 
 /// Each option once, with Web3Signer's precedence: flag, then variable, then file.
-fn merged(line: &CommandLine, variables: Vec<Given>, file: Option<File>, problems: &mut Vec<Problem>) -> Vec<Given> {
+fn merged(
+    line: &CommandLine,
+    variables: Vec<Given>,
+    file: Option<File>,
+    problems: &mut Vec<Problem>,
+) -> Vec<Given> {
     let mut given = line.given.clone();
     add(&mut given, variables);
     match file {
         Some((file, Ok(tree))) if given::has_our_keys(&tree) => {
             let what = "has keys of Consigner's own file, which goes after --config; Web3Signer's is expected here";
-            problems.push(Problem::new(Origin::File { file, line: 0 }, "", what.to_owned()));
+            problems.push(Problem::new(
+                Origin::File { file, line: 0 },
+                "",
+                what.to_owned(),
+            ));
         }
         Some((file, Ok(tree))) => add(&mut given, given::file(&file, &tree, problems)),
         Some((_, Err(problem))) => problems.push(problem),

@@ -1,4 +1,5 @@
-//! Every option of Web3Signer's `eth2` mode, those of older releases included, and its meaning here.
+//! Every option of Web3Signer's `eth2` mode, those of older releases included, and its meaning
+//! here.
 
 use Meaning::{Credential, DataPath, Database, File, Ignored, Key, Off, Refused, Replaced};
 use Shape::{List, One, Switch};
@@ -65,7 +66,11 @@ pub(super) enum Login {
 }
 
 const fn opt(names: &'static str, shape: Shape, meaning: Meaning) -> Opt {
-    Opt { names, shape, meaning }
+    Opt {
+        names,
+        shape,
+        meaning,
+    }
 }
 
 const fn same(names: &'static str, shape: Shape, key: &'static str) -> Opt {
@@ -77,33 +82,66 @@ const ANY_CLIENT: &str = "not done here: whoever reaches the port could sign. Na
 /// Web3Signer means all CAs that its Java runtime trusts.
 const CA_CLIENTS: &str = "not done here: every public CA could make a client. Name the CA that may in \
                           api.tls.client-ca (--api-tls-client-ca)";
-const LOADER: &str = "not needed: keys.decrypt.threads and keys.decrypt.memory-max say how keys are loaded";
+const LOADER: &str =
+    "not needed: keys.decrypt.threads and keys.decrypt.memory-max say how keys are loaded";
 const PUSH: &str = "metrics are not pushed: let Prometheus read them at metrics.listen";
-const NO_DATABASE: &str = "not needed: the cluster keeps the slashing protection itself, without a database";
-const PRUNING: &str =
-    "not needed: the cluster keeps only the newest block and vote of each validator; archive.* has the rest";
+const NO_DATABASE: &str =
+    "not needed: the cluster keeps the slashing protection itself, without a database";
+const PRUNING: &str = "not needed: the cluster keeps only the newest block and vote of each validator; archive.* has the rest";
 const FORK: &str = "a fork cannot be moved by a flag: write its epoch into a network file and name that in network";
-const COMMIT_BOOST: &str = "it has no effect: grant COMMIT_BOOST in the policy to serve the Commit-Boost API";
-const PROXY_KEYS: &str = "Commit-Boost's proxy keys are not supported: modules must sign with the consensus key";
-const TAGS: &str = "name the tags as pairs: --aws-secrets-tag NAME=VALUE (keys.source.aws-secrets.tags)";
-const ENCLAVE: &str = "there is no enclave signer here: keys are sealed by keys.sealer, which can be AWS KMS";
+const COMMIT_BOOST: &str =
+    "it has no effect: grant COMMIT_BOOST in the policy to serve the Commit-Boost API";
+const PROXY_KEYS: &str =
+    "Commit-Boost's proxy keys are not supported: modules must sign with the consensus key";
+const TAGS: &str =
+    "name the tags as pairs: --aws-secrets-tag NAME=VALUE (keys.source.aws-secrets.tags)";
+const ENCLAVE: &str =
+    "there is no enclave signer here: keys are sealed by keys.sealer, which can be AWS KMS";
 
 /// The options before `eth2`.
 pub(super) const GLOBAL: &[Opt] = &[
     opt("config-file", One, File),
     opt("data-path", One, DataPath),
-    same("key-config-path key-store-path", One, "keys.source.key-config-path"),
-    opt("key-store-config-file-max-size", One, Ignored("not needed: a key file may have up to 100 MiB")),
+    same(
+        "key-config-path key-store-path",
+        One,
+        "keys.source.key-config-path",
+    ),
+    opt(
+        "key-store-config-file-max-size",
+        One,
+        Ignored("not needed: a key file may have up to 100 MiB"),
+    ),
     same("logging l", One, "log.level"),
     same("logging-format", One, "log.format"),
     opt("http-listen-host", One, Key("api.listen", Part::Host)),
     opt("http-listen-port", One, Key("api.listen", Part::Port)),
     same("http-host-allowlist", List(","), "api.host-allowlist"),
-    opt("http-cors-origins", List(","), Ignored("no CORS headers are sent: browsers cannot call the API")),
-    opt("idle-connection-timeout-seconds", One, Key("api.idle-timeout", Part::Seconds)),
-    opt("access-logs-enabled", Switch, Ignored("there is no access log: `consigner audit show` lists the requests")),
-    opt("swagger-ui-enabled", Switch, Ignored("there is no Swagger UI: docs/reference/api.md describes the API")),
-    opt("vertx-worker-pool-size Xworker-pool-size", One, Ignored("not needed: api.sign-requests-max limits the load")),
+    opt(
+        "http-cors-origins",
+        List(","),
+        Ignored("no CORS headers are sent: browsers cannot call the API"),
+    ),
+    opt(
+        "idle-connection-timeout-seconds",
+        One,
+        Key("api.idle-timeout", Part::Seconds),
+    ),
+    opt(
+        "access-logs-enabled",
+        Switch,
+        Ignored("there is no access log: `consigner audit show` lists the requests"),
+    ),
+    opt(
+        "swagger-ui-enabled",
+        Switch,
+        Ignored("there is no Swagger UI: docs/reference/api.md describes the API"),
+    ),
+    opt(
+        "vertx-worker-pool-size Xworker-pool-size",
+        One,
+        Ignored("not needed: api.sign-requests-max limits the load"),
+    ),
     opt("reload-timeout", One, Ignored(LOADER)),
     opt("signer-load-timeout", One, Ignored(LOADER)),
     opt("signer-load-batch-size", One, Ignored(LOADER)),
@@ -112,15 +150,27 @@ pub(super) const GLOBAL: &[Opt] = &[
     same("metrics-enabled", Switch, "metrics.enabled"),
     opt("metrics-host", One, Key("metrics.listen", Part::Host)),
     opt("metrics-port", One, Key("metrics.listen", Part::Port)),
-    same("metrics-host-allowlist", List(","), "metrics.host-allowlist"),
-    opt("metrics-category metrics-categories", List(","), Ignored("not needed: all metrics are served")),
+    same(
+        "metrics-host-allowlist",
+        List(","),
+        "metrics.host-allowlist",
+    ),
+    opt(
+        "metrics-category metrics-categories",
+        List(","),
+        Ignored("not needed: all metrics are served"),
+    ),
     opt("metrics-push-enabled", Switch, Refused(PUSH)),
     opt("metrics-push-host", One, Ignored(PUSH)),
     opt("metrics-push-port", One, Ignored(PUSH)),
     opt("metrics-push-interval", One, Ignored(PUSH)),
     opt("metrics-push-prometheus-job", One, Ignored(PUSH)),
     same("tls-keystore-file", One, "api.tls.pkcs12"),
-    same("tls-keystore-password-file", One, "api.tls.pkcs12-password-file"),
+    same(
+        "tls-keystore-password-file",
+        One,
+        "api.tls.pkcs12-password-file",
+    ),
     same("tls-known-clients-file", One, "api.tls.known-clients"),
     opt("tls-allow-any-client", Switch, Refused(ANY_CLIENT)),
     opt("tls-allow-ca-clients", Switch, Refused(CA_CLIENTS)),
@@ -136,55 +186,159 @@ pub(super) const ETH2: &[Opt] = &[
     opt("Xnetwork-electra-fork-epoch", One, Refused(FORK)),
     opt("Xnetwork-fulu-fork-epoch", One, Refused(FORK)),
     opt("Xnetwork-gloas-fork-epoch", One, Refused(FORK)),
-    opt("Xtrusted-setup", One, Ignored("not needed: signing takes no trusted setup")),
+    opt(
+        "Xtrusted-setup",
+        One,
+        Ignored("not needed: signing takes no trusted setup"),
+    ),
     opt(
         "slashing-protection-enabled",
         Switch,
-        Off("slashing protection is always on here and needs no database: leave the option out, and bring the \
-             validator client's history along with `consigner history import --from FILE`"),
+        Off(
+            "slashing protection is always on here and needs no database: leave the option out, and bring the \
+             validator client's history along with `consigner history import --from FILE`",
+        ),
     ),
     opt("slashing-protection-db-url", One, Database),
     opt("slashing-protection-db-username", One, Ignored(NO_DATABASE)),
     opt("slashing-protection-db-password", One, Ignored(NO_DATABASE)),
-    opt("slashing-protection-db-pool-configuration-file", One, Ignored(NO_DATABASE)),
-    opt("slashing-protection-db-health-check-timeout-milliseconds", One, Ignored(NO_DATABASE)),
-    opt("slashing-protection-db-health-check-interval-milliseconds", One, Ignored(NO_DATABASE)),
-    opt("Xslashing-protection-db-connection-pool-enabled", Switch, Ignored(NO_DATABASE)),
-    opt("slashing-protection-pruning-enabled", Switch, Ignored(PRUNING)),
-    opt("slashing-protection-pruning-at-boot-enabled", Switch, Ignored(PRUNING)),
-    opt("slashing-protection-pruning-epochs-to-keep", One, Ignored(PRUNING)),
-    opt("slashing-protection-pruning-slots-per-epoch", One, Ignored(PRUNING)),
-    opt("slashing-protection-pruning-interval", One, Ignored(PRUNING)),
-    opt("slashing-protection-pruning-db-pool-configuration-file", One, Ignored(PRUNING)),
-    same("key-manager-api-enabled enable-key-manager-api", Switch, "keymanager.enabled"),
+    opt(
+        "slashing-protection-db-pool-configuration-file",
+        One,
+        Ignored(NO_DATABASE),
+    ),
+    opt(
+        "slashing-protection-db-health-check-timeout-milliseconds",
+        One,
+        Ignored(NO_DATABASE),
+    ),
+    opt(
+        "slashing-protection-db-health-check-interval-milliseconds",
+        One,
+        Ignored(NO_DATABASE),
+    ),
+    opt(
+        "Xslashing-protection-db-connection-pool-enabled",
+        Switch,
+        Ignored(NO_DATABASE),
+    ),
+    opt(
+        "slashing-protection-pruning-enabled",
+        Switch,
+        Ignored(PRUNING),
+    ),
+    opt(
+        "slashing-protection-pruning-at-boot-enabled",
+        Switch,
+        Ignored(PRUNING),
+    ),
+    opt(
+        "slashing-protection-pruning-epochs-to-keep",
+        One,
+        Ignored(PRUNING),
+    ),
+    opt(
+        "slashing-protection-pruning-slots-per-epoch",
+        One,
+        Ignored(PRUNING),
+    ),
+    opt(
+        "slashing-protection-pruning-interval",
+        One,
+        Ignored(PRUNING),
+    ),
+    opt(
+        "slashing-protection-pruning-db-pool-configuration-file",
+        One,
+        Ignored(PRUNING),
+    ),
+    same(
+        "key-manager-api-enabled enable-key-manager-api",
+        Switch,
+        "keymanager.enabled",
+    ),
     opt(
         "Xkey-manager-skip-keystore-storage",
         Switch,
-        Ignored("no keystore is written, but imported keys stay in the cluster, sealed, until they are deleted"),
+        Ignored(
+            "no keystore is written, but imported keys stay in the cluster, sealed, until they are deleted",
+        ),
     ),
     same("keystores-path", One, "keys.source.keystores-path"),
-    same("keystores-passwords-path", One, "keys.source.keystores-passwords-path"),
-    same("keystores-password-file", One, "keys.source.keystores-password-file"),
-    same("aws-secrets-enabled", Switch, "keys.source.aws-secrets.enabled"),
+    same(
+        "keystores-passwords-path",
+        One,
+        "keys.source.keystores-passwords-path",
+    ),
+    same(
+        "keystores-password-file",
+        One,
+        "keys.source.keystores-password-file",
+    ),
+    same(
+        "aws-secrets-enabled",
+        Switch,
+        "keys.source.aws-secrets.enabled",
+    ),
     same("aws-secrets-region", One, "keys.source.aws-secrets.region"),
-    same("aws-secrets-prefixes-filter", List(","), "keys.source.aws-secrets.prefixes-filter"),
+    same(
+        "aws-secrets-prefixes-filter",
+        List(","),
+        "keys.source.aws-secrets.prefixes-filter",
+    ),
     same("aws-secrets-tag", List("|"), "keys.source.aws-secrets.tags"),
     opt("aws-secrets-tag-names-filter", List(","), Replaced(TAGS)),
     opt("aws-secrets-tag-values-filter", List(","), Replaced(TAGS)),
-    same("aws-endpoint-override", One, "keys.source.aws-secrets.endpoint"),
+    same(
+        "aws-endpoint-override",
+        One,
+        "keys.source.aws-secrets.endpoint",
+    ),
     opt("aws-secrets-auth-mode", One, Credential(Login::AwsMode)),
-    opt("aws-secrets-access-key-id", One, Credential(Login::AwsKeyId)),
-    opt("aws-secrets-secret-access-key", One, Credential(Login::AwsSecret)),
-    opt("aws-connection-cache-size", One, Ignored("not needed: connections to AWS are kept")),
-    same("azure-vault-enabled", Switch, "keys.source.azure-vault.enabled"),
+    opt(
+        "aws-secrets-access-key-id",
+        One,
+        Credential(Login::AwsKeyId),
+    ),
+    opt(
+        "aws-secrets-secret-access-key",
+        One,
+        Credential(Login::AwsSecret),
+    ),
+    opt(
+        "aws-connection-cache-size",
+        One,
+        Ignored("not needed: connections to AWS are kept"),
+    ),
+    same(
+        "azure-vault-enabled",
+        Switch,
+        "keys.source.azure-vault.enabled",
+    ),
     same("azure-vault-name", One, "keys.source.azure-vault.name"),
-    same("azure-vault-auth-mode", One, "keys.source.azure-vault.auth-mode"),
+    same(
+        "azure-vault-auth-mode",
+        One,
+        "keys.source.azure-vault.auth-mode",
+    ),
     same("azure-tenant-id", One, "keys.source.azure-vault.tenant-id"),
     same("azure-client-id", One, "keys.source.azure-vault.client-id"),
     opt("azure-client-secret", One, Credential(Login::AzureSecret)),
-    same("azure-tags azure-secrets-tags", List("|"), "keys.source.azure-vault.tags"),
-    opt("azure-response-timeout", One, Key("keys.source.azure-vault.timeout", Part::Seconds)),
-    same("gcp-secrets-enabled", Switch, "keys.source.gcp-secrets.enabled"),
+    same(
+        "azure-tags azure-secrets-tags",
+        List("|"),
+        "keys.source.azure-vault.tags",
+    ),
+    opt(
+        "azure-response-timeout",
+        One,
+        Key("keys.source.azure-vault.timeout", Part::Seconds),
+    ),
+    same(
+        "gcp-secrets-enabled",
+        Switch,
+        "keys.source.gcp-secrets.enabled",
+    ),
     same("gcp-project-id", One, "keys.source.gcp-secrets.project-id"),
     same("gcp-secrets-filter", One, "keys.source.gcp-secrets.filter"),
     opt("commit-boost-api-enabled", Switch, Ignored(COMMIT_BOOST)),
@@ -193,7 +347,9 @@ pub(super) const ETH2: &[Opt] = &[
     opt(
         "Xsigning-ext-enabled",
         Switch,
-        Refused("/api/v1/eth2/ext/sign is not served: only /api/v1/eth2/sign is. Leave the option out"),
+        Refused(
+            "/api/v1/eth2/ext/sign is not served: only /api/v1/eth2/sign is. Leave the option out",
+        ),
     ),
     opt("Xenclave-signer-enabled", Switch, Refused(ENCLAVE)),
     opt("Xenclave-signer-address", One, Ignored(ENCLAVE)),
@@ -204,10 +360,22 @@ pub(super) const ETH2: &[Opt] = &[
 
 /// Web3Signer's commands that start no signer for validators, each with what to do here.
 pub(super) const COMMANDS: [(&str, &str); 4] = [
-    ("eth1", "only validators' keys sign here (`eth2`): keep Web3Signer for transactions of the execution layer"),
-    ("export", "use `consigner history export --to FILE` on the running cluster"),
-    ("import", "use `consigner history import --from FILE` on the running cluster"),
-    ("watermark-repair", "use `consigner history watermark raise`, `set-high` or `clear-high` on the running cluster"),
+    (
+        "eth1",
+        "only validators' keys sign here (`eth2`): keep Web3Signer for transactions of the execution layer",
+    ),
+    (
+        "export",
+        "use `consigner history export --to FILE` on the running cluster",
+    ),
+    (
+        "import",
+        "use `consigner history import --from FILE` on the running cluster",
+    ),
+    (
+        "watermark-repair",
+        "use `consigner history watermark raise`, `set-high` or `clear-high` on the running cluster",
+    ),
 ];
 
 impl Opt {
@@ -223,7 +391,12 @@ impl Opt {
 
     /// Its variables: `WEB3SIGNER_ETH2_NETWORK`.
     pub(super) fn variables(&self) -> impl Iterator<Item = String> {
-        self.file_keys().map(|key| format!("WEB3SIGNER_{}", key.replace(['.', '-'], "_").to_ascii_uppercase()))
+        self.file_keys().map(|key| {
+            format!(
+                "WEB3SIGNER_{}",
+                key.replace(['.', '-'], "_").to_ascii_uppercase()
+            )
+        })
     }
 }
 
@@ -244,9 +417,15 @@ pub fn help() -> String {
             Key(key, _) => key,
             DataPath => "node.data-dir, only if it holds a node's state",
             Refused(_) if GLOBAL.contains(option) => "refused",
-            Refused(_) | Ignored(_) | Off(_) | Replaced(_) | Credential(_) | File | Database => return None,
+            Refused(_) | Ignored(_) | Off(_) | Replaced(_) | Credential(_) | File | Database => {
+                return None;
+            }
         };
-        let names: Vec<String> = option.names().filter(|name| name.len() > 1).map(|name| format!("--{name}")).collect();
+        let names: Vec<String> = option
+            .names()
+            .filter(|name| name.len() > 1)
+            .map(|name| format!("--{name}"))
+            .collect();
         Some(format!("\n  {:34} {what}", names.join(", ")))
     };
     all().filter_map(line).collect()

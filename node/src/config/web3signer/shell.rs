@@ -25,11 +25,15 @@ pub(super) fn commands(script: &str) -> Vec<Vec<String>> {
                 quote = Some(character);
                 word.get_or_insert_default();
             }
-            ('#', None) if word.is_none() => while characters.next_if(|next| *next != '\n').is_some() {},
+            ('#', None) if word.is_none() => {
+                while characters.next_if(|next| *next != '\n').is_some() {}
+            }
             (' ' | '\t', None) => words.extend(word.take()),
-            // Compose and systemd have no pipes or lists, so within a word these belong to a URL or a list of tags.
+            // Compose and systemd have no pipes or lists, so within a word these belong to a URL or
+            // a list of tags.
             ('|' | '&' | ';', None)
-                if word.is_some() && characters.peek().is_some_and(|next| next.is_alphanumeric()) =>
+                if word.is_some()
+                    && characters.peek().is_some_and(|next| next.is_alphanumeric()) =>
             {
                 word.get_or_insert_default().push(character);
             }
@@ -46,24 +50,33 @@ pub(super) fn commands(script: &str) -> Vec<Vec<String>> {
     commands
 }
 
-/// Fills in `$A`, `${A}`, `${A:-default}` and Kubernetes' `$(A)`. A variable without a value stays, as `${A}`.
+/// Fills in `$A`, `${A}`, `${A:-default}` and Kubernetes' `$(A)`. A variable without a value stays,
+/// as `${A}`.
 pub(super) fn expanded(text: &str, lookup: Lookup<'_>) -> String {
     expand(text, lookup, 0)
 }
 
 fn expand(text: &str, lookup: Lookup<'_>, depth: usize) -> String {
-    let name_length = |text: &str| text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(text.len());
+    let name_length = |text: &str| {
+        text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_')
+            .unwrap_or(text.len())
+    };
     let mut done = String::new();
     let mut rest = text;
     while let Some((before, after)) = rest.split_once('$') {
         done.push_str(before);
         // Compose writes `$$` for a variable that the container's shell fills in.
         let after = after.trim_start_matches('$');
-        let (inner, behind) = bracketed(after).unwrap_or_else(|| after.split_at(name_length(after)));
+        let (inner, behind) =
+            bracketed(after).unwrap_or_else(|| after.split_at(name_length(after)));
         let (name, operator) = inner.split_at(name_length(inner));
-        let default = operator.trim_start_matches(':').strip_prefix(['-', '=']).filter(|_| depth < DEPTH_MAX);
+        let default = operator
+            .trim_start_matches(':')
+            .strip_prefix(['-', '='])
+            .filter(|_| depth < DEPTH_MAX);
         let value = lookup(name).filter(|value| !value.is_empty() || !operator.starts_with(':'));
-        let value = value.filter(|_| operator.is_empty() || default.is_some() || operator.contains('?'));
+        let value =
+            value.filter(|_| operator.is_empty() || default.is_some() || operator.contains('?'));
         match value.or_else(|| default.map(|default| expand(default, lookup, depth + 1))) {
             Some(value) => done.push_str(&value),
             None if inner.is_empty() => done.push('$'),
@@ -79,7 +92,8 @@ fn bracketed(text: &str) -> Option<(&str, &str)> {
     let text = text.strip_prefix(['{', '('])?;
     let mut open = 1;
     let end = text.find(|character| {
-        open += i32::from(matches!(character, '{' | '(')) - i32::from(matches!(character, '}' | ')'));
+        open +=
+            i32::from(matches!(character, '{' | '(')) - i32::from(matches!(character, '}' | ')'));
         open == 0
     })?;
     Some((&text[..end], &text[end + 1..]))

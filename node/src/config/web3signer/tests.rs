@@ -1,4 +1,5 @@
-//! Tests of Web3Signer's options: each source, their precedence, and the messages when a start is refused.
+//! Tests of Web3Signer's options: each source, their precedence, and the messages when a start is
+//! refused.
 
 use super::options::{self, Meaning, Shape};
 use super::{CommandLine, convert, gather};
@@ -10,7 +11,10 @@ use std::path::Path;
 const PASSWORD: &str = "hunter2";
 
 fn pairs(variables: &[(&str, &str)]) -> Vec<(String, String)> {
-    variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+    variables
+        .iter()
+        .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+        .collect()
 }
 
 /// Our file and Web3Signer's, which is `THEIRS` in a command line.
@@ -19,38 +23,63 @@ struct Site(tempfile::TempDir);
 impl Site {
     fn new(ours: &str, theirs: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        std::fs::write(dir.path().join("ours.yaml"), format!("{MINIMAL}{ours}").replace(":9001", ":9003")).unwrap();
+        std::fs::write(
+            dir.path().join("ours.yaml"),
+            format!("{MINIMAL}{ours}").replace(":9001", ":9003"),
+        )
+        .unwrap();
         std::fs::write(dir.path().join("theirs.yaml"), theirs).unwrap();
         Self(dir)
     }
 
     fn line(&self, line: &str) -> CommandLine {
         let path = |name| self.0.path().join(name).display().to_string();
-        let line = line.replace("THEIRS", &path("theirs.yaml")).replace("OURS", &path("ours.yaml"));
+        let line = line
+            .replace("THEIRS", &path("theirs.yaml"))
+            .replace("OURS", &path("ours.yaml"));
         let words: Vec<OsString> = line.split_whitespace().map(Into::into).collect();
         CommandLine::split(&words, |_| None).0
     }
 
     fn settings(&self, line: &str, variables: &[(&str, &str)]) -> Settings {
-        gather(Some(&self.0.path().join("ours.yaml")), true, &pairs(variables), &[], &self.line(line))
+        gather(
+            Some(&self.0.path().join("ours.yaml")),
+            true,
+            &pairs(variables),
+            &[],
+            &self.line(line),
+        )
     }
 
     fn config(&self, line: &str, variables: &[(&str, &str)]) -> Config {
-        resolve(&self.settings(line, variables)).unwrap_or_else(|error| panic!("{line}: {error}")).config
+        resolve(&self.settings(line, variables))
+            .unwrap_or_else(|error| panic!("{line}: {error}"))
+            .config
     }
 
     fn refusal(&self, line: &str, variables: &[(&str, &str)]) -> String {
-        resolve(&self.settings(line, variables)).expect_err(line).to_string()
+        resolve(&self.settings(line, variables))
+            .expect_err(line)
+            .to_string()
     }
 }
 
 #[test]
 fn every_option_has_names_of_its_own_and_every_key_exists() {
     for option in options::all() {
-        assert!(option.names().all(|name| options::find(name) == Some(option)), "{option:?}");
+        assert!(
+            option
+                .names()
+                .all(|name| options::find(name) == Some(option)),
+            "{option:?}"
+        );
         if let Meaning::Key(path, _) = option.meaning {
             let key = keys::find(path).unwrap_or_else(|| panic!("no key {path}"));
-            assert_eq!(key.form.is_list(), matches!(option.shape, Shape::List(_)), "{path}");
+            assert_eq!(
+                key.form.is_list(),
+                matches!(option.shape, Shape::List(_)),
+                "{path}"
+            );
         }
     }
 }
@@ -62,8 +91,17 @@ fn flags_variables_and_the_file_say_the_same() {
     let site = Site::new("", theirs);
     let config = site.config("--config-file THEIRS", &[]);
     assert_eq!(config.api.listener.listen, "0.0.0.0:9500".parse().unwrap());
-    assert_eq!(config.metrics.as_ref().unwrap().listen, "127.0.0.1:9001".parse().unwrap());
-    assert_eq!((config.network.name_or_file.as_str(), config.log.level.as_str()), ("hoodi", "trace"));
+    assert_eq!(
+        config.metrics.as_ref().unwrap().listen,
+        "127.0.0.1:9001".parse().unwrap()
+    );
+    assert_eq!(
+        (
+            config.network.name_or_file.as_str(),
+            config.log.level.as_str()
+        ),
+        ("hoodi", "trace")
+    );
     assert!(config.keymanager.is_some() && config.api.listener.host_allowlist.allows("b"));
     for line in [
         "--http-listen-host=0.0.0.0 --http-listen-port=9500 --http-host-allowlist=a,b --logging=all \
@@ -90,11 +128,22 @@ fn flags_variables_and_the_file_say_the_same() {
 fn a_flag_wins_then_our_file_then_a_variable_then_their_file() {
     let debug = [("WEB3SIGNER_LOGGING", "DEBUG")];
     let open = Site::new("", "logging: FATAL");
-    assert_eq!(open.config("--config-file THEIRS eth2", &[]).log.level, "error");
-    assert_eq!(open.config("--config-file THEIRS eth2", &debug).log.level, "debug");
+    assert_eq!(
+        open.config("--config-file THEIRS eth2", &[]).log.level,
+        "error"
+    );
+    assert_eq!(
+        open.config("--config-file THEIRS eth2", &debug).log.level,
+        "debug"
+    );
     let set = Site::new("log: {level: warn}", "logging: FATAL");
-    assert_eq!(set.config("--config-file THEIRS eth2", &debug).log.level, "warn");
-    assert!(set.settings("eth2", &debug).remarks[0].contains("WEB3SIGNER_LOGGING: not used, because"));
+    assert_eq!(
+        set.config("--config-file THEIRS eth2", &debug).log.level,
+        "warn"
+    );
+    assert!(
+        set.settings("eth2", &debug).remarks[0].contains("WEB3SIGNER_LOGGING: not used, because")
+    );
     assert_eq!(set.config("-lOFF eth2", &debug).log.level, "off");
 }
 
@@ -108,7 +157,10 @@ fn variables_that_are_left_over_change_nothing() {
         ("WEB3SIGNER_DATA_PATH", "/tmp"),
         ("WEB3SIGNER_CONFIG_FILE", "/gone"),
     ];
-    assert_eq!(site.config("--logging INFO", &left_over), site.config("", &[]));
+    assert_eq!(
+        site.config("--logging INFO", &left_over),
+        site.config("", &[])
+    );
     assert_eq!(site.settings("", &left_over).remarks.len(), 4);
 }
 
@@ -116,13 +168,31 @@ fn variables_that_are_left_over_change_nothing() {
 fn config_file_names_ours_or_theirs() {
     let site = Site::new("", "eth2.network: hoodi");
     let alone = |line: &str| resolve(&gather(None, false, &[], &[], &site.line(line)));
-    assert_eq!(alone("--config-file OURS").unwrap().config, site.config("", &[]));
-    let never_pauses = Config { pause_after_outage: Some(false), ..site.config("", &[]) };
-    assert_eq!(alone("--config-file OURS eth2").unwrap().config, never_pauses);
+    assert_eq!(
+        alone("--config-file OURS").unwrap().config,
+        site.config("", &[])
+    );
+    let never_pauses = Config {
+        pause_after_outage: Some(false),
+        ..site.config("", &[])
+    };
+    assert_eq!(
+        alone("--config-file OURS eth2").unwrap().config,
+        never_pauses
+    );
     let missing = alone("--config-file THEIRS").unwrap_err().to_string();
-    assert!(missing.contains("config from-web3signer") && missing.contains("node.id: missing"), "{missing}");
-    assert!(Site::new("", "").refusal("--config-file THEIRS eth2", &[]).contains("is empty"));
-    let mistaken = crate::config::load(&site.0.path().join("theirs.yaml"), [], &[]).unwrap_err().to_string();
+    assert!(
+        missing.contains("config from-web3signer") && missing.contains("node.id: missing"),
+        "{missing}"
+    );
+    assert!(
+        Site::new("", "")
+            .refusal("--config-file THEIRS eth2", &[])
+            .contains("is empty")
+    );
+    let mistaken = crate::config::load(&site.0.path().join("theirs.yaml"), [], &[])
+        .unwrap_err()
+        .to_string();
     assert!(mistaken.contains("is Web3Signer's file"), "{mistaken}");
 }
 
@@ -131,12 +201,18 @@ fn relative_paths_start_where_they_did() {
     let site = Site::new("", "");
     let keys = |line| site.config(line, &[]).keys.source.key_config.unwrap();
     assert_eq!(keys("--key-store-path keys"), site.0.path().join("keys"));
-    assert_eq!(keys("--key-store-path keys eth2"), std::env::current_dir().unwrap().join("keys"));
+    assert_eq!(
+        keys("--key-store-path keys eth2"),
+        std::env::current_dir().unwrap().join("keys")
+    );
 }
 
 #[test]
 fn every_problem_is_told_at_once_and_no_password_is() {
-    let site = Site::new("", &format!("network: hoodi\nlogging: [a]\neth2.slashing-protection-db-pasword: {PASSWORD}"));
+    let site = Site::new(
+        "",
+        &format!("network: hoodi\nlogging: [a]\neth2.slashing-protection-db-pasword: {PASSWORD}"),
+    );
     let line = format!(
         "--config-file THEIRS --tls-allow-any-client --tls-allow-ca-clients=false --http-listen-port=x --metrics-port \
          --metrics-enabled=maybe eth2 --slashing-protection-enabled=false --slashing-protection-db-pasword {PASSWORD} \
@@ -161,7 +237,10 @@ fn every_problem_is_told_at_once_and_no_password_is() {
     ] {
         assert!(said.contains(part), "{part} is not in\n{said}");
     }
-    assert!(!said.contains(PASSWORD) && !said.contains("--tls-allow-ca-clients"), "{said}");
+    assert!(
+        !said.contains(PASSWORD) && !said.contains("--tls-allow-ca-clients"),
+        "{said}"
+    );
 }
 
 #[test]
@@ -169,7 +248,10 @@ fn the_database_is_named_with_its_import_and_without_its_password() {
     let site = Site::new("", "");
     for (url, shown) in [
         ("jdbc:postgresql://db/w3s", "db:5432/w3s"),
-        ("jdbc:postgresql://db:6432/w3s?user=a&password=x@hunter2/y", "db:6432/w3s"),
+        (
+            "jdbc:postgresql://db:6432/w3s?user=a&password=x@hunter2/y",
+            "db:6432/w3s",
+        ),
         ("jdbc:postgresql://me:hunter2@db/w3s", "db:5432/w3s"),
         ("jdbc:postgresql://me:hunter2?@db/w3s", "HOST:PORT/DATABASE"),
     ] {
@@ -180,10 +262,15 @@ fn the_database_is_named_with_its_import_and_without_its_password() {
         let settings = site.settings(&line, &[]);
         assert_eq!(settings.problems, []);
         assert!(
-            settings.warnings[0].contains(&format!("keys take-over --web3signer-db postgres://me@{shown}`")),
+            settings.warnings[0].contains(&format!(
+                "keys take-over --web3signer-db postgres://me@{shown}`"
+            )),
             "{url}"
         );
-        assert!(!format!("{settings:?} {:?}", site.line(&line)).contains(PASSWORD), "{url}");
+        assert!(
+            !format!("{settings:?} {:?}", site.line(&line)).contains(PASSWORD),
+            "{url}"
+        );
     }
 }
 
@@ -215,8 +302,14 @@ fn azure_and_gcp_become_sources() {
     let source = Site::new("", "").config(&line, &[]).keys.source;
     assert!(!format!("{source:?}").contains(PASSWORD));
     let azure = source.azure_vault.unwrap();
-    assert_eq!(azure.vault.client_secret, Some(ClientSecret::Text(PASSWORD.to_owned().into())));
-    assert_eq!((azure.tags, azure.vault.timeout.as_secs()), (pairs(&[("a", "1"), ("b", "2")]), 40));
+    assert_eq!(
+        azure.vault.client_secret,
+        Some(ClientSecret::Text(PASSWORD.to_owned().into()))
+    );
+    assert_eq!(
+        (azure.tags, azure.vault.timeout.as_secs()),
+        (pairs(&[("a", "1"), ("b", "2")]), 40)
+    );
     assert_eq!(source.gcp_secrets.unwrap().project.id, "p");
 }
 
@@ -225,7 +318,10 @@ fn the_data_path_is_taken_only_where_a_node_has_its_state() {
     let site = Site::new("", "");
     let line = format!("--data-path {}", site.0.path().display());
     let said = site.refusal(&line, &[]);
-    assert!(said.contains("temporary files") && said.contains("--node-data-dir"), "{said}");
+    assert!(
+        said.contains("temporary files") && said.contains("--node-data-dir"),
+        "{said}"
+    );
     std::fs::write(site.0.path().join("initialized"), "").unwrap();
     assert_eq!(site.config(&line, &[]).node.data_dir, site.0.path());
     assert!(site.settings(&line, &[]).warnings[0].contains("temporary files"));
@@ -293,10 +389,13 @@ const WRAPPED: &str = "sudo -u web3signer WEB3SIGNER_LOGGING=DEBUG java -Xmx2g t
 #[test]
 fn options_that_ran_together_are_refused_without_their_text() {
     let password = format!("--slashing-protection-db-password={PASSWORD}");
-    for (word, is_refused) in
-        [(format!("--keystores-path=/keys {password}"), true), (password.replace('=', ":"), false)]
-    {
-        let settings = convert(&["eth2".to_owned(), word], None, None, &[]).unwrap().settings;
+    for (word, is_refused) in [
+        (format!("--keystores-path=/keys {password}"), true),
+        (password.replace('=', ":"), false),
+    ] {
+        let settings = convert(&["eth2".to_owned(), word], None, None, &[])
+            .unwrap()
+            .settings;
         assert_eq!(!settings.problems.is_empty(), is_refused, "{settings:?}");
         assert!(!format!("{settings:?}").contains(PASSWORD), "{settings:?}");
     }
@@ -305,10 +404,19 @@ fn options_that_ran_together_are_refused_without_their_text() {
 #[test]
 fn a_manifest_with_two_files_of_one_name_is_refused() {
     let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&file, format!("{MANIFEST}---\nkind: Secret\nstringData: {{signer.yaml: 'logging: WARN'}}\n"))
-        .unwrap();
-    let problems = convert(&[], Some(file.path()), None, &[]).unwrap().settings.problems;
-    assert!(problems[0].what.contains("several files of this name"), "{problems:?}");
+    std::fs::write(
+        &file,
+        format!("{MANIFEST}---\nkind: Secret\nstringData: {{signer.yaml: 'logging: WARN'}}\n"),
+    )
+    .unwrap();
+    let problems = convert(&[], Some(file.path()), None, &[])
+        .unwrap()
+        .settings
+        .problems;
+    assert!(
+        problems[0].what.contains("several files of this name"),
+        "{problems:?}"
+    );
 }
 
 #[test]
@@ -325,13 +433,30 @@ fn the_command_line_is_found_in_what_starts_it() {
         (SCRIPT, &[("CHAIN", "hoodi")]),
     ] {
         std::fs::write(&file, text).unwrap();
-        let settings = convert(&[], Some(&file), None, &pairs(environment)).unwrap().settings;
+        let settings = convert(&[], Some(&file), None, &pairs(environment))
+            .unwrap()
+            .settings;
         assert_eq!(settings.problems, [], "{text}");
-        let found = ["api.listen", "log.level", "network", "keys.source.key-config-path"].map(|key| settings.text(key));
-        assert_eq!(found.map(Option::unwrap), ["0.0.0.0:9500", "DEBUG", "hoodi", "/keys"], "{text}");
+        let found = [
+            "api.listen",
+            "log.level",
+            "network",
+            "keys.source.key-config-path",
+        ]
+        .map(|key| settings.text(key));
+        assert_eq!(
+            found.map(Option::unwrap),
+            ["0.0.0.0:9500", "DEBUG", "hoodi", "/keys"],
+            "{text}"
+        );
     }
     std::fs::write(&file, format!("services:\n  a: [{PASSWORD}\n")).unwrap();
-    let broken = convert(&[], Some(&file), None, &[]).unwrap_err().to_string();
-    assert!(broken.contains("is not YAML") && !broken.contains(PASSWORD), "{broken}");
+    let broken = convert(&[], Some(&file), None, &[])
+        .unwrap_err()
+        .to_string();
+    assert!(
+        broken.contains("is not YAML") && !broken.contains(PASSWORD),
+        "{broken}"
+    );
     assert!(convert(&[], Some(Path::new("/dev/null")), None, &[]).is_err());
 }

@@ -35,17 +35,26 @@ struct Translation<'s> {
     notes: Vec<(String, Vec<String>)>,
 }
 
-/// Applies the options to the settings. Flags override our configuration; Web3Signer's variables and file only add to
-/// it.
+/// Applies the options to the settings. Flags override our configuration; Web3Signer's variables
+/// and file only add to it.
 pub(super) fn apply(settings: &mut Settings, given: &[Given], purpose: Purpose) {
     let own = settings.clone();
-    let mut translation = Translation { settings, own, given, purpose, notes: Vec::new() };
+    let mut translation = Translation {
+        settings,
+        own,
+        given,
+        purpose,
+        notes: Vec::new(),
+    };
     given.iter().for_each(|given| translation.take(given));
     translation.log_in();
     if purpose != Purpose::Flags {
         translation.keep_metrics_port();
     }
-    let notes = translation.notes.into_iter().map(|(note, about)| format!("{}: {note}", about.join(", ")));
+    let notes = translation
+        .notes
+        .into_iter()
+        .map(|(note, about)| format!("{}: {note}", about.join(", ")));
     settings.remarks.extend(notes);
 }
 
@@ -57,7 +66,8 @@ impl<'s> Translation<'s> {
         }
         match given.option.meaning {
             Meaning::Key(path, part) => {
-                let text = switch.map_or_else(|| given.text.trim().to_owned(), |is_on| is_on.to_string());
+                let text =
+                    switch.map_or_else(|| given.text.trim().to_owned(), |is_on| is_on.to_string());
                 self.set(given, path, part, text);
             }
             Meaning::Ignored(_) | Meaning::Refused(_) if switch == Some(false) => {}
@@ -72,36 +82,58 @@ impl<'s> Translation<'s> {
     }
 
     fn set(&mut self, given: &Given, path: &str, part: Part, text: String) {
-        let Some(key) = keys::find(path) else { return self.complain(given, "is not known to this build") };
+        let Some(key) = keys::find(path) else {
+            return self.complain(given, "is not known to this build");
+        };
         // An invalid value is quoted in the error, and a URL may hold a password.
         if text.contains("://") && (text.contains(['@', '?']) || key.form == Form::Network) {
-            return self.complain(given, &format!("this URL is not taken; {path} is {}", key.form.allowed()));
+            return self.complain(
+                given,
+                &format!("this URL is not taken; {path} is {}", key.form.allowed()),
+            );
         }
         // Another option may have run into this value, and it may hold a password.
-        if text
-            .split_whitespace()
-            .skip(1)
-            .any(|word| word.starts_with("--") || word.starts_with("eth2.") || word.contains("-password"))
-        {
-            return self.complain(given, "has another option in its value: give each its own word, item or line");
+        if text.split_whitespace().skip(1).any(|word| {
+            word.starts_with("--") || word.starts_with("eth2.") || word.contains("-password")
+        }) {
+            return self.complain(
+                given,
+                "has another option in its value: give each its own word, item or line",
+            );
         }
-        let unset = text.split_once("${").and_then(|(_, rest)| rest.split('}').next());
+        let unset = text
+            .split_once("${")
+            .and_then(|(_, rest)| rest.split('}').next());
         if let Some(name) = unset.filter(|_| self.purpose == Purpose::Conversion) {
             let name = name.escape_debug();
-            return self.complain(given, &format!("the variable {name} has no value here: set it, and run this again"));
+            return self.complain(
+                given,
+                &format!("the variable {name} has no value here: set it, and run this again"),
+            );
         }
-        if self.purpose == Purpose::Conversion && key.form == Form::Path && Path::new(&text).is_relative() {
+        if self.purpose == Purpose::Conversion
+            && key.form == Form::Path
+            && Path::new(&text).is_relative()
+        {
             self.note(
                 given,
                 "a relative path starts at the directory in which this command runs: check it in the file",
             );
         }
         let is_overridden = self.own.is_set(path) && !matches!(given.origin, Origin::Flag(_));
-        let address = if is_overridden { &self.own } else { &*self.settings }.text(path).unwrap_or_default();
+        let address = if is_overridden {
+            &self.own
+        } else {
+            &*self.settings
+        }
+        .text(path)
+        .unwrap_or_default();
         let (host, port) = address.rsplit_once(':').unwrap_or((&address, ""));
         let text = match part {
             Part::Whole => self.located(key, text),
-            Part::Host if text.contains(':') && !text.starts_with('[') => format!("[{text}]:{port}"),
+            Part::Host if text.contains(':') && !text.starts_with('[') => {
+                format!("[{text}]:{port}")
+            }
             Part::Host => format!("{text}:{port}"),
             Part::Port => format!("{host}:{text}"),
             Part::Seconds => format!("{}s", if text == "0" { DAY_IN_SECONDS } else { &text }),
@@ -112,14 +144,20 @@ impl<'s> Translation<'s> {
         let mut theirs = Settings::default();
         theirs.set(key, &text, given.origin.clone());
         if theirs.texts(path) != self.own.texts(path) {
-            self.note(given, &format!("not used, because {} sets {path}", self.own.origin(path)));
+            self.note(
+                given,
+                &format!("not used, because {} sets {path}", self.own.origin(path)),
+            );
         }
     }
 
     /// Makes a path absolute, so that it does not start at the directory of our file.
     fn located(&self, key: &Key, text: String) -> String {
-        let is_named = keys::NETWORKS.iter().any(|name| text.eq_ignore_ascii_case(name));
-        let is_network_file = !is_named && (text.contains(['/', '.']) || Path::new(&text).is_file());
+        let is_named = keys::NETWORKS
+            .iter()
+            .any(|name| text.eq_ignore_ascii_case(name));
+        let is_network_file =
+            !is_named && (text.contains(['/', '.']) || Path::new(&text).is_file());
         let is_path = key.form == Form::Path || (key.form == Form::Network && is_network_file);
         match std::path::absolute(&text) {
             Ok(path) if is_path && self.purpose != Purpose::Flags => path.display().to_string(),
@@ -134,11 +172,13 @@ impl<'s> Translation<'s> {
         let Some(key) = keys::find(KEY) else { return };
         let text = given.text.trim().to_owned();
         let dir = self.settings.base().join(self.located(key, text.clone()));
-        // An unreadable directory is left to the checks of the data directory, which report the reason.
+        // An unreadable directory is left to the checks of the data directory, which report the
+        // reason.
         let has_state = dir.join("initialized").try_exists().unwrap_or(true);
         if self.purpose == Purpose::Conversion || !has_state {
-            let what =
-                format!("{WHY}. Leave this out, and name a directory on a lasting disk in {KEY} (--node-data-dir)");
+            let what = format!(
+                "{WHY}. Leave this out, and name a directory on a lasting disk in {KEY} (--node-data-dir)"
+            );
             return self.refuse(given, &what);
         }
         self.set(given, KEY, Part::Whole, text);
@@ -153,7 +193,10 @@ impl<'s> Translation<'s> {
 
     fn database(&mut self, given: &Given) {
         if !is_protected(self.given) {
-            return self.note(given, "not used, because Web3Signer's slashing protection is off");
+            return self.note(
+                given,
+                "not used, because Web3Signer's slashing protection is off",
+            );
         }
 
         self.settings.has_slashing_database = true;
@@ -167,17 +210,23 @@ impl<'s> Translation<'s> {
     }
 
     fn credential(&self, login: Login) -> Option<&'s Given> {
-        self.given.iter().find(|given| given.option.meaning == Meaning::Credential(login))
+        self.given
+            .iter()
+            .find(|given| given.option.meaning == Meaning::Credential(login))
     }
 
     fn log_in(&mut self) {
         let mode = self.credential(Login::AwsMode);
-        let is_mode = |word: &str| mode.is_some_and(|mode| mode.text.trim().eq_ignore_ascii_case(word));
+        let is_mode =
+            |word: &str| mode.is_some_and(|mode| mode.text.trim().eq_ignore_ascii_case(word));
         if let Some(mode) = mode.filter(|_| !is_mode("specified") && !is_mode("environment")) {
             self.complain(mode, "must be SPECIFIED or ENVIRONMENT");
         }
         let secret = |given: &Given| SecretText::from(given.text.as_str().to_owned());
-        match (self.credential(Login::AwsKeyId), self.credential(Login::AwsSecret)) {
+        match (
+            self.credential(Login::AwsKeyId),
+            self.credential(Login::AwsSecret),
+        ) {
             _ if is_mode("environment") => {}
             (Some(id), Some(key)) => {
                 self.settings.logins.aws = Some((secret(id), secret(key)));
@@ -197,34 +246,62 @@ impl<'s> Translation<'s> {
         }
         if let Some(given) = self.credential(Login::AzureSecret) {
             self.settings.logins.azure = Some(secret(given));
-            self.note_secret(given, "AZURE_CLIENT_SECRET or keys.source.azure-vault.client-secret-file");
+            self.note_secret(
+                given,
+                "AZURE_CLIENT_SECRET or keys.source.azure-vault.client-secret-file",
+            );
         }
     }
 
     fn note_secret(&mut self, given: &Given, ours: &str) {
         if self.purpose == Purpose::Conversion {
-            self.note(given, &format!("secrets are not written into the file: give the node {ours}"));
+            self.note(
+                given,
+                &format!("secrets are not written into the file: give the node {ours}"),
+            );
         } else if matches!(given.origin, Origin::Flag(_)) {
-            self.note(given, &format!("the list of processes shows this secret: prefer {ours}"));
+            self.note(
+                given,
+                &format!("the list of processes shows this secret: prefer {ours}"),
+            );
         }
     }
 
     /// If metrics are enabled without a port, the scrape job expects Web3Signer's default.
     fn keep_metrics_port(&mut self) {
         const KEY: &str = "metrics.listen";
-        let sets = |meaning| self.given.iter().find(|given| given.option.meaning == meaning);
+        let sets = |meaning| {
+            self.given
+                .iter()
+                .find(|given| given.option.meaning == meaning)
+        };
         let enabled = sets(Meaning::Key("metrics.enabled", Part::Whole));
-        let Some(enabled) = enabled.filter(|enabled| given::switch(&enabled.text) == Some(true)) else { return };
+        let Some(enabled) = enabled.filter(|enabled| given::switch(&enabled.text) == Some(true))
+        else {
+            return;
+        };
         if sets(Meaning::Key(KEY, Part::Port)).is_some() || self.own.is_set(KEY) {
             return;
         }
-        let has_it =
-            |key: &&str| self.settings.text(key).is_some_and(|text| text.ends_with(&format!(":{METRICS_PORT}")));
-        let listeners = ["api.listen", "peer.listen", "admin.listen", "keymanager.listen", "token-door.listen"];
+        let has_it = |key: &&str| {
+            self.settings
+                .text(key)
+                .is_some_and(|text| text.ends_with(&format!(":{METRICS_PORT}")))
+        };
+        let listeners = [
+            "api.listen",
+            "peer.listen",
+            "admin.listen",
+            "keymanager.listen",
+            "token-door.listen",
+        ];
         match listeners.into_iter().find(has_it) {
             Some(other) => {
                 let ours = self.settings.text(KEY).unwrap_or_default();
-                self.note(enabled, &format!("metrics are at {ours}, because {other} has port {METRICS_PORT}"));
+                self.note(
+                    enabled,
+                    &format!("metrics are at {ours}, because {other} has port {METRICS_PORT}"),
+                );
             }
             None => self.set(enabled, KEY, Part::Port, METRICS_PORT.to_owned()),
         }
@@ -238,11 +315,17 @@ impl<'s> Translation<'s> {
     }
 
     fn warn(&mut self, given: &Given, what: &str) {
-        self.settings.warnings.push(format!("{}: {what}", named(given)));
+        self.settings
+            .warnings
+            .push(format!("{}: {what}", named(given)));
     }
 
     fn refuse(&mut self, given: &Given, reason: &str) {
-        if self.purpose == Purpose::Conversion { self.note(given, reason) } else { self.complain(given, reason) }
+        if self.purpose == Purpose::Conversion {
+            self.note(given, reason)
+        } else {
+            self.complain(given, reason)
+        }
     }
 
     fn complain(&mut self, given: &Given, what: &str) {
@@ -250,38 +333,78 @@ impl<'s> Translation<'s> {
     }
 }
 
-/// Whether Web3Signer asks its database before it signs. If not, switching a validator off there stops nothing.
+/// Whether Web3Signer asks its database before it signs. If not, switching a validator off there
+/// stops nothing.
 fn is_protected(given: &[Given]) -> bool {
     !given.iter().any(|given| {
-        given.option.names().any(|name| name == "slashing-protection-enabled")
+        given
+            .option
+            .names()
+            .any(|name| name == "slashing-protection-enabled")
             && given::switch(&given.text) == Some(false)
     })
 }
 
 /// A problem in a file names its key.
 fn problem(given: &Given, what: &str) -> Problem {
-    let key = given.option.file_keys().next().filter(|_| matches!(given.origin, Origin::File { .. }));
-    Problem::new(given.origin.clone(), &key.unwrap_or_default(), what.to_owned())
+    let key = given
+        .option
+        .file_keys()
+        .next()
+        .filter(|_| matches!(given.origin, Origin::File { .. }));
+    Problem::new(
+        given.origin.clone(),
+        &key.unwrap_or_default(),
+        what.to_owned(),
+    )
 }
 
 fn named(given: &Given) -> String {
-    problem(given, "").to_string().trim_end_matches(": ").to_owned()
+    problem(given, "")
+        .to_string()
+        .trim_end_matches(": ")
+        .to_owned()
 }
 
-/// Web3Signer's database as `--web3signer-db` takes it, if one is named. Only plain names get into it: a JDBC URL can
-/// hold the password in several places.
+/// Web3Signer's database as `--web3signer-db` takes it, if one is named. Only plain names get into
+/// it: a JDBC URL can hold the password in several places.
 pub(super) fn import_url(given: &[Given]) -> Option<String> {
-    let url = given.iter().find(|given| given.option.meaning == Meaning::Database)?;
-    let is_plain =
-        |text: &&str| !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
+    let url = given
+        .iter()
+        .find(|given| given.option.meaning == Meaning::Database)?;
+    let is_plain = |text: &&str| {
+        !text.is_empty()
+            && text
+                .chars()
+                .all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
+    };
     let place = || {
-        let rest = url.text.trim().strip_prefix("jdbc:postgresql://")?.split(['?', ';']).next()?;
+        let rest = url
+            .text
+            .trim()
+            .strip_prefix("jdbc:postgresql://")?
+            .split(['?', ';'])
+            .next()?;
         let (authority, database) = rest.rsplit('@').next()?.split_once('/')?;
         let (host, port) = authority.split_once(':').unwrap_or((authority, "5432"));
         let port: u16 = port.parse().ok()?;
-        [host, database].iter().all(is_plain).then(|| format!("{host}:{port}/{database}"))
+        [host, database]
+            .iter()
+            .all(is_plain)
+            .then(|| format!("{host}:{port}/{database}"))
     };
-    let user = given.iter().find(|given| given.option.names().any(|name| name == "slashing-protection-db-username"));
-    let user = user.map(|user| user.text.as_str()).filter(is_plain).unwrap_or("USER");
-    Some(format!("postgres://{user}@{}", place().as_deref().unwrap_or("HOST:PORT/DATABASE")))
+    let user = given.iter().find(|given| {
+        given
+            .option
+            .names()
+            .any(|name| name == "slashing-protection-db-username")
+    });
+    let user = user
+        .map(|user| user.text.as_str())
+        .filter(is_plain)
+        .unwrap_or("USER");
+    Some(format!(
+        "postgres://{user}@{}",
+        place().as_deref().unwrap_or("HOST:PORT/DATABASE")
+    ))
 }

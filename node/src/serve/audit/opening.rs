@@ -1,4 +1,5 @@
-//! Opens the audit log in the background: a disk that fails or hangs must not keep a signer from starting or stopping.
+//! Opens the audit log in the background: a disk that fails or hangs must not keep a signer from
+//! starting or stopping.
 
 use consigner_rules::AuditEntry;
 use consigner_storage::{AuditError, AuditLog, AuditOptions, AuditStats, RealDisk};
@@ -8,7 +9,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::thread;
 use std::time::Duration;
 
-/// How long a start waits: a file of the default size is read in a second or two, on a slow disk in ten.
+/// How long a start waits: a file of the default size is read in a second or two, on a slow disk in
+/// ten.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The audit log, once it is open.
@@ -28,7 +30,8 @@ struct Pending {
 }
 
 impl LazyLog {
-    /// Opens the log, or returns without it and retries after each `pause`. Fails only where no retry can help.
+    /// Opens the log, or returns without it and retries after each `pause`. Fails only where no
+    /// retry can help.
     pub(super) fn open(options: AuditOptions, pause: Duration) -> Result<Arc<Self>, AuditError> {
         let (stop, stopped) = channel();
         let (report, reports) = channel();
@@ -44,11 +47,23 @@ impl LazyLog {
         let owner = Arc::downgrade(&lazy);
         let dir = options.dir.display().to_string();
         let run = move || retry_until_open(&options, &owner, &report, &stopped, pause);
-        let thread = thread::Builder::new().name("audit-open".to_owned()).spawn(run);
-        thread.map_err(|error| AuditError::Failing(format!("starting the thread that opens it: {error}")))?;
-        if reports.recv_timeout(START_TIMEOUT).ok().transpose()?.is_none() {
+        let thread = thread::Builder::new()
+            .name("audit-open".to_owned())
+            .spawn(run);
+        thread.map_err(|error| {
+            AuditError::Failing(format!("starting the thread that opens it: {error}"))
+        })?;
+        if reports
+            .recv_timeout(START_TIMEOUT)
+            .ok()
+            .transpose()?
+            .is_none()
+        {
             lazy.failed_attempts.fetch_add(1, Ordering::Relaxed);
-            tracing::error!(dir, "the audit log is not open yet; changes are refused until it is");
+            tracing::error!(
+                dir,
+                "the audit log is not open yet; changes are refused until it is"
+            );
         }
         Ok(lazy)
     }
@@ -71,7 +86,13 @@ impl LazyLog {
 
     /// The log's counters, including failures before it was open.
     pub(super) fn stats(&self) -> AuditStats {
-        let mut stats = self.log.get().map_or(AuditStats { failing: true, ..AuditStats::default() }, AuditLog::stats);
+        let mut stats = self.log.get().map_or(
+            AuditStats {
+                failing: true,
+                ..AuditStats::default()
+            },
+            AuditLog::stats,
+        );
         stats.left_out += self.left_out.load(Ordering::Relaxed);
         stats.write_errors += self.failed_attempts.load(Ordering::Relaxed);
         stats
@@ -99,8 +120,14 @@ impl LazyLog {
 
     fn install(&self, log: AuditLog) {
         let mut pending = self.pending();
-        let Some(Pending { reason, .. }) = pending.take() else { return };
-        let AuditStats { left_out, write_errors, .. } = self.stats();
+        let Some(Pending { reason, .. }) = pending.take() else {
+            return;
+        };
+        let AuditStats {
+            left_out,
+            write_errors,
+            ..
+        } = self.stats();
         if left_out + write_errors > 0 {
             tracing::warn!(left_out, "the audit log is open now");
             log.append(AuditEntry {
@@ -109,7 +136,9 @@ impl LazyLog {
                 proof: "node",
                 operation: "audit_open",
                 outcome: "done",
-                reason: format!("the record was opened late, {left_out} lines were left out before: {reason}"),
+                reason: format!(
+                    "the record was opened late, {left_out} lines were left out before: {reason}"
+                ),
                 ..AuditEntry::default()
             });
         }
@@ -117,8 +146,8 @@ impl LazyLog {
     }
 }
 
-/// After each attempt, reports whether startup may continue. A fatal error ends the attempts if startup is still
-/// waiting.
+/// After each attempt, reports whether startup may continue. A fatal error ends the attempts if
+/// startup is still waiting.
 fn retry_until_open(
     options: &AuditOptions,
     owner: &Weak<LazyLog>,
@@ -126,8 +155,12 @@ fn retry_until_open(
     stopped: &Receiver<()>,
     pause: Duration,
 ) {
-    let is_fatal =
-        |error: &AuditError| matches!(error, AuditError::InUse(_) | AuditError::Foreign(_) | AuditError::Options(_));
+    let is_fatal = |error: &AuditError| {
+        matches!(
+            error,
+            AuditError::InUse(_) | AuditError::Foreign(_) | AuditError::Options(_)
+        )
+    };
     loop {
         let opened = AuditLog::open(Arc::new(RealDisk), options.clone());
         let Some(lazy) = owner.upgrade() else { return };
@@ -154,7 +187,10 @@ mod tests {
     const DEADLINE: Duration = Duration::from_secs(60);
 
     fn slot(dir: &Path) -> Result<Arc<LazyLog>, AuditError> {
-        LazyLog::open(AuditOptions::new(dir.to_owned(), 1, [7; 16]), Duration::from_millis(5))
+        LazyLog::open(
+            AuditOptions::new(dir.to_owned(), 1, [7; 16]),
+            Duration::from_millis(5),
+        )
     }
 
     #[test]
@@ -164,7 +200,10 @@ mod tests {
         // A file in place of the volume's directory.
         std::fs::write(&volume, "").unwrap();
         let slot = slot(&record).unwrap();
-        assert!(slot.log().is_err_and(|reason| reason.contains("creating the directory")));
+        assert!(
+            slot.log()
+                .is_err_and(|reason| reason.contains("creating the directory"))
+        );
         slot.leave_out();
         assert!(slot.stats().left_out == 1 && slot.stats().write_errors >= 1);
         std::fs::remove_file(&volume).unwrap();
@@ -183,7 +222,10 @@ mod tests {
         };
         read_lines(&record, None, keep).unwrap();
         shown.retain(|line| line["kind"] == "event");
-        assert!(shown.len() == 1 && shown[0].to_string().contains("1 lines were left out"), "{shown:?}");
+        assert!(
+            shown.len() == 1 && shown[0].to_string().contains("1 lines were left out"),
+            "{shown:?}"
+        );
     }
 
     #[test]
@@ -194,7 +236,10 @@ mod tests {
         held.close();
         drop(held);
         let other = AuditOptions::new(dir.path().to_owned(), 2, [7; 16]);
-        assert!(matches!(LazyLog::open(other, DEADLINE), Err(AuditError::Foreign(_))));
+        assert!(matches!(
+            LazyLog::open(other, DEADLINE),
+            Err(AuditError::Foreign(_))
+        ));
     }
 
     #[test]

@@ -1,6 +1,8 @@
-//! An enclave that cannot open the keys by itself gets master keys and data keys from the enclave of another member.
+//! An enclave that cannot open the keys by itself gets master keys and data keys from the enclave
+//! of another member.
 //!
-//! The nodes only carry the attestation document one way and the parcels back: the giving enclave decides.
+//! The nodes only carry the attestation document one way and the parcels back: the giving enclave
+//! decides.
 
 use consigner_api::audit::{Actor, AuditRateLimit, Auditor, Event, Operation, Outcome};
 use consigner_base::backoff::Backoff;
@@ -28,15 +30,26 @@ pub(in crate::serve) fn giving(keyholder: Arc<Keyholder>, audit: Auditor) -> OnK
         let keyholder = Arc::clone(&keyholder);
         let audit = audit.clone();
         Box::pin(async move {
-            let secrets = give(&keyholder, document).await.map_err(|why| why.to_string())?;
-            record(&audit, &format!("{} handed over to the enclave of node {caller}", count(&secrets)));
+            let secrets = give(&keyholder, document)
+                .await
+                .map_err(|why| why.to_string())?;
+            record(
+                &audit,
+                &format!(
+                    "{} handed over to the enclave of node {caller}",
+                    count(&secrets)
+                ),
+            );
             Ok(codec::encode(&secrets))
         })
     })
 }
 
 async fn give(keyholder: &Keyholder, document: Vec<u8>) -> Result<HandOver> {
-    keyholder.identity()?.document.context("its keyholder is no enclave")?;
+    keyholder
+        .identity()?
+        .document
+        .context("its keyholder is no enclave")?;
     if document.len() > DOCUMENT_BYTES_MAX {
         bail!("{} bytes are no attestation document", document.len());
     }
@@ -50,12 +63,20 @@ async fn give(keyholder: &Keyholder, document: Vec<u8>) -> Result<HandOver> {
 }
 
 /// Asks the other members whenever this node's enclave lacks a key, for ever.
-pub(super) async fn keep_asking(cluster: &Cluster, key_loader: &KeyLoader, keyholder: &Keyholder, audit: &Auditor) {
+pub(super) async fn keep_asking(
+    cluster: &Cluster,
+    key_loader: &KeyLoader,
+    keyholder: &Keyholder,
+    audit: &Auditor,
+) {
     let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
     let mut refused = BTreeMap::new();
     let mut asked_for = None;
     loop {
-        let enclave = keyholder.recipient().ok().filter(|_| lacks_keys(key_loader, keyholder));
+        let enclave = keyholder
+            .recipient()
+            .ok()
+            .filter(|_| lacks_keys(key_loader, keyholder));
         if std::mem::replace(&mut asked_for, enclave) != enclave || enclave.is_none() {
             backoff.reset();
         }
@@ -63,8 +84,14 @@ pub(super) async fn keep_asking(cluster: &Cluster, key_loader: &KeyLoader, keyho
             if !lacks_keys(key_loader, keyholder) {
                 break;
             }
-            match take(cluster, (node, &member), key_loader, keyholder).await.map_err(|why| why.to_string()) {
-                Ok(taken) => record(audit, &format!("{taken} taken over from the enclave of node {node}")),
+            match take(cluster, (node, &member), key_loader, keyholder)
+                .await
+                .map_err(|why| why.to_string())
+            {
+                Ok(taken) => record(
+                    audit,
+                    &format!("{taken} taken over from the enclave of node {node}"),
+                ),
                 Err(why) if refused.get(&node) == Some(&why) => {}
                 Err(why) => {
                     tracing::warn!(node, why, "a member hands no keys to this enclave");
@@ -74,21 +101,31 @@ pub(super) async fn keep_asking(cluster: &Cluster, key_loader: &KeyLoader, keyho
         }
         // A new enclave does not sit out the pause of the one before.
         let pause = tokio::time::Instant::now() + backoff.next_pause();
-        while tokio::time::Instant::now() < pause && keyholder.recipient().ok().filter(|_| enclave.is_some()) == enclave
+        while tokio::time::Instant::now() < pause
+            && keyholder.recipient().ok().filter(|_| enclave.is_some()) == enclave
         {
             tokio::time::sleep(until_next_multiple(LOOK_EVERY)).await;
         }
     }
 }
 
-/// Whether it is an enclave whose sealer has failed to open a data key, or that has no master key to make one under.
+/// Whether it is an enclave whose sealer has failed to open a data key, or that has no master key
+/// to make one under.
 fn lacks_keys(key_loader: &KeyLoader, keyholder: &Keyholder) -> bool {
-    if !keyholder.identity().is_ok_and(|identity| identity.document.is_some()) {
+    if !keyholder
+        .identity()
+        .is_ok_and(|identity| identity.document.is_some())
+    {
         return false;
     }
-    let is_locked = keyholder.status().is_some_and(|status| status.own_master_key.is_none());
+    let is_locked = keyholder
+        .status()
+        .is_some_and(|status| status.own_master_key.is_none());
     let status = key_loader.status();
-    status.data_keys.iter().any(|data_key| !data_key.open && (data_key.error.is_some() || !status.is_opening))
+    status
+        .data_keys
+        .iter()
+        .any(|data_key| !data_key.open && (data_key.error.is_some() || !status.is_opening))
         || (is_locked && key_loader.sealers().in_use().kind() == LOCAL_SEALER)
 }
 
@@ -98,19 +135,34 @@ async fn take(
     key_loader: &KeyLoader,
     keyholder: &Keyholder,
 ) -> Result<String> {
-    let document = keyholder.attest(identity::nonce()?).await?.document.context("this keyholder is no enclave")?;
-    let secrets = codec::decode(&cluster.ask_keyholder(giver, document.into_vec()).await.map_err(Error::new)?)?;
+    let document = keyholder
+        .attest(identity::nonce()?)
+        .await?
+        .document
+        .context("this keyholder is no enclave")?;
+    let secrets = codec::decode(
+        &cluster
+            .ask_keyholder(giver, document.into_vec())
+            .await
+            .map_err(Error::new)?,
+    )?;
     let taken = count(&secrets);
     key_loader.take_over(secrets).await?;
     Ok(taken)
 }
 
 fn count(secrets: &HandOver) -> String {
-    format!("{} master keys and {} data keys", secrets.master_keys.len(), secrets.data_keys.len())
+    format!(
+        "{} master keys and {} data keys",
+        secrets.master_keys.len(),
+        secrets.data_keys.len()
+    )
 }
 
 fn record(audit: &Auditor, what: &str) {
     let actor = Actor::node();
-    audit
-        .record_rate_limited(AuditRateLimit::Keyholder, &Event::new(&actor, Operation::Keyholder, Outcome::Done, what));
+    audit.record_rate_limited(
+        AuditRateLimit::Keyholder,
+        &Event::new(&actor, Operation::Keyholder, Outcome::Done, what),
+    );
 }

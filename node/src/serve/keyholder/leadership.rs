@@ -1,4 +1,5 @@
-//! A leader without its keys gives way to a member that has them: a leader-only balancer knows no other node.
+//! A leader without its keys gives way to a member that has them: a leader-only balancer knows no
+//! other node.
 
 use consigner_keys::KeyLoader;
 use consigner_raft::{Cluster, Leadership};

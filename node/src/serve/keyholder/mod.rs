@@ -1,4 +1,5 @@
-//! Keeps a node connected to its keyholder, starts that if it is a child, and reports what either refuses.
+//! Keeps a node connected to its keyholder, starts that if it is a child, and reports what either
+//! refuses.
 
 mod hand_over;
 mod leadership;
@@ -53,8 +54,16 @@ pub(super) struct Configured {
 
 impl Configured {
     pub(super) fn load(config: &KeyholderConfig) -> Result<Self> {
-        let expected = config.enclave.as_ref().map(|enclave| enclave.expected()).transpose()?;
-        Ok(Self { keyholder: Keyholder::new(), address: config.address.clone(), expected })
+        let expected = config
+            .enclave
+            .as_ref()
+            .map(|enclave| enclave.expected())
+            .transpose()?;
+        Ok(Self {
+            keyholder: Keyholder::new(),
+            address: config.address.clone(),
+            expected,
+        })
     }
 }
 
@@ -77,24 +86,42 @@ impl Link {
     ) -> Result<Self> {
         let file = data_dir.join(NODE_KEY_FILE);
         let node_key = node_key(&file).with_context(|| {
-            format!("{}, the node's key for its keyholder (remove it and restart the keyholder)", file.display())
+            format!(
+                "{}, the node's key for its keyholder (remove it and restart the keyholder)",
+                file.display()
+            )
         })?;
-        let reporter = Arc::new(Reporter { audit, log: LogThrottle::new("refusals of and by the keyholder") });
+        let reporter = Arc::new(Reporter {
+            audit,
+            log: LogThrottle::new("refusals of and by the keyholder"),
+        });
         let told = Arc::clone(&reporter);
-        configured.keyholder.report_to(Box::new(move |refusal, times| {
-            refusal
-                .label()
-                .into_iter()
-                .for_each(|label| told.report(label, &refusal.to_string(), refusal.key(), times));
-        }));
-        Ok(Self { configured, key_loader, node_key, watermarks: data_dir.join(WATERMARKS_FILE), reporter })
+        configured
+            .keyholder
+            .report_to(Box::new(move |refusal, times| {
+                refusal.label().into_iter().for_each(|label| {
+                    told.report(label, &refusal.to_string(), refusal.key(), times)
+                });
+            }));
+        Ok(Self {
+            configured,
+            key_loader,
+            node_key,
+            watermarks: data_dir.join(WATERMARKS_FILE),
+            reporter,
+        })
     }
 
     /// Runs for ever.
     pub(super) async fn run(self, cluster: Cluster) {
         tokio::join!(
             self.keep_connected(),
-            hand_over::keep_asking(&cluster, &self.key_loader, &self.configured.keyholder, &self.reporter.audit),
+            hand_over::keep_asking(
+                &cluster,
+                &self.key_loader,
+                &self.configured.keyholder,
+                &self.reporter.audit
+            ),
             leadership::give_way_without_keys(&cluster, &self.key_loader),
         );
     }
@@ -109,17 +136,23 @@ impl Link {
             let mut why = format!(
                 "{}: {}",
                 self.configured.address,
-                ended.as_ref().map_or_else(ToString::to_string, Clone::clone)
+                ended
+                    .as_ref()
+                    .map_or_else(ToString::to_string, Clone::clone)
             );
             if let Some(words) = last_words(child).await {
                 why = format!("{why}; it said: {words}");
             }
-            // An attempt that fails like the one before is counted, but is no news for log and audit.
+            // An attempt that fails like the one before is counted, but is no news for log and
+            // audit.
             let is_news = ended.is_ok() || last.as_ref() != Some(&why);
             match ended.err().and_then(|error| error.label()) {
                 Some(label) if is_news => self.reporter.report(label, &why, None, 1),
                 Some(label) => counter!(REFUSALS, "reason" => label).increment(1),
-                None if is_news => tracing::error!(why, "no keyholder: this node signs nothing until it is back"),
+                None if is_news => tracing::error!(
+                    why,
+                    "no keyholder: this node signs nothing until it is back"
+                ),
                 None => {}
             }
             self.configured.keyholder.disconnect(why.clone());
@@ -132,29 +165,49 @@ impl Link {
     }
 
     /// Returns why the connection has ended.
-    async fn connect_and_serve(&self, child: &mut Option<Child>) -> std::result::Result<String, ConnectError> {
+    async fn connect_and_serve(
+        &self,
+        child: &mut Option<Child>,
+    ) -> std::result::Result<String, ConnectError> {
         let stream = match &self.configured.address {
             KeyholderAddress::Child => self.spawn(child),
             KeyholderAddress::Unix(path) => UnixStream::connect(path).await,
             KeyholderAddress::Vsock(cid, port) => socket::connect_vsock(*cid, *port).await,
         };
-        let unreachable =
-            |error| ConnectError::Failed(Error::new(format!("it cannot be reached ({error}); does it run?")));
+        let unreachable = |error| {
+            ConnectError::Failed(Error::new(format!(
+                "it cannot be reached ({error}); does it run?"
+            )))
+        };
         let expected = self.configured.expected.as_ref();
-        let (stream, identity) = connection::begin(stream.map_err(unreachable)?, &self.node_key, expected).await?;
+        let (stream, identity) =
+            connection::begin(stream.map_err(unreachable)?, &self.node_key, expected).await?;
         counter!(CONNECTIONS).increment(1);
         let address = self.configured.address.to_string();
         let pid = child.as_ref().and_then(Child::id);
-        tracing::info!(address, pid, attested = expected.is_some(), "keyholder connected");
+        tracing::info!(
+            address,
+            pid,
+            attested = expected.is_some(),
+            "keyholder connected"
+        );
         Ok(self.key_loader.use_keyholder(stream, identity).await)
     }
 
-    /// Starts this very program, even if its file was replaced since. It ends when its connection does.
+    /// Starts this very program, even if its file was replaced since. It ends when its connection
+    /// does.
     fn spawn(&self, child: &mut Option<Child>) -> std::io::Result<UnixStream> {
         let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
         let mut command = Command::new("/proc/self/exe");
-        command.arg0("consigner").args(["keyholder", "run", "--watermarks"]).arg(&self.watermarks).env_clear();
-        command.stdin(OwnedFd::from(theirs)).stdout(Stdio::null()).stderr(Stdio::piped());
+        command
+            .arg0("consigner")
+            .args(["keyholder", "run", "--watermarks"])
+            .arg(&self.watermarks)
+            .env_clear();
+        command
+            .stdin(OwnedFd::from(theirs))
+            .stdout(Stdio::null())
+            .stderr(Stdio::piped());
         *child = Some(command.kill_on_drop(true).spawn()?);
         ours.set_nonblocking(true)?;
         UnixStream::from_std(ours)
@@ -188,11 +241,21 @@ impl Reporter {
     fn report(&self, label: &'static str, why: &str, key: Option<&PublicKey>, times: u64) {
         counter!(REFUSALS, "reason" => label).increment(times);
         if self.log.may_write() {
-            tracing::error!(reason = label, why, times, "a refusal between this node and its keyholder");
+            tracing::error!(
+                reason = label,
+                why,
+                times,
+                "a refusal between this node and its keyholder"
+            );
         }
         let actor = Actor::node();
-        let reason = if times == 1 { format!("{label}: {why}") } else { format!("{label}: {why} ({times} times)") };
+        let reason = if times == 1 {
+            format!("{label}: {why}")
+        } else {
+            format!("{label}: {why} ({times} times)")
+        };
         let event = Event::new(&actor, Operation::Keyholder, Outcome::Refused, &reason).about(key);
-        self.audit.record_rate_limited(AuditRateLimit::Keyholder, &event);
+        self.audit
+            .record_rate_limited(AuditRateLimit::Keyholder, &event);
     }
 }

@@ -1,4 +1,5 @@
-//! Writes log lines to stderr, as text or JSON, through a queue, so that logging never waits for the reader.
+//! Writes log lines to stderr, as text or JSON, through a queue, so that logging never waits for
+//! the reader.
 
 mod noise;
 mod queue;
@@ -21,14 +22,16 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 /// Set once the writer thread is running.
 static QUEUE: OnceLock<Arc<Queue>> = OnceLock::new();
 
-/// How long a panicking thread waits for its line to be written: a second panic would abort the process.
+/// How long a panicking thread waits for its line to be written: a second panic would abort the
+/// process.
 const PANIC_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// These libraries log their internals at INFO. [`Noise`] filters openraft further.
 const QUIET: [&str; 3] = ["openraft=warn", "sled=warn", "hyper_util=warn"];
 
-/// Libraries that log requests and responses at DEBUG and TRACE, including tokens and secrets. Each name is a module
-/// prefix. Those set to OFF log failed calls that this program reports itself, with fewer details.
+/// Libraries that log requests and responses at DEBUG and TRACE, including tokens and secrets. Each
+/// name is a module prefix. Those set to OFF log failed calls that this program reports itself,
+/// with fewer details.
 const CAPPED: [(&str, LevelFilter); 9] = [
     ("aws_", LevelFilter::INFO),
     ("rustify", LevelFilter::OFF),
@@ -45,7 +48,12 @@ const CAPPED: [(&str, LevelFilter); 9] = [
 pub fn start(config: &LogConfig) {
     let queue = Arc::new(Queue::default());
     let theirs = queue.clone();
-    let tell = |count: u64| tracing::error!(count, "log lines were dropped: standard error did not take them");
+    let tell = |count: u64| {
+        tracing::error!(
+            count,
+            "log lines were dropped: standard error did not take them"
+        )
+    };
     let thread = std::thread::Builder::new().name("log".to_owned());
     let writer = match thread.spawn(move || theirs.write_to(std::io::stderr(), tell)) {
         Ok(_detached) => BoxMakeWriter::new(QUEUE.get_or_init(|| queue).clone()),
@@ -61,7 +69,12 @@ pub fn start(config: &LogConfig) {
     let noise = noise(&config.level);
     let _another_was_first = match config.format {
         LogFormat::Text => lines.finish().with(noise).try_init(),
-        LogFormat::Json => lines.json().flatten_event(true).finish().with(noise).try_init(),
+        LogFormat::Json => lines
+            .json()
+            .flatten_event(true)
+            .finish()
+            .with(noise)
+            .try_init(),
     };
     std::panic::set_hook(Box::new(log_panic));
 }
@@ -92,8 +105,15 @@ pub fn plain(text: &str) {
 fn log_panic(panic: &PanicHookInfo<'_>) {
     let thread = std::thread::current();
     let trace = Backtrace::capture();
-    let trace = if trace.status() == BacktraceStatus::Captured { format!("\n{trace}") } else { String::new() };
-    let text = format!("thread '{}' {panic}{trace}", thread.name().unwrap_or("unnamed"));
+    let trace = if trace.status() == BacktraceStatus::Captured {
+        format!("\n{trace}")
+    } else {
+        String::new()
+    };
+    let text = format!(
+        "thread '{}' {panic}{trace}",
+        thread.name().unwrap_or("unnamed")
+    );
     if tracing::enabled!(Level::ERROR) {
         tracing::error!("{text}");
     } else {
@@ -112,9 +132,18 @@ fn noise(level: &str) -> Option<Noise> {
 /// The filter directives for a level. A cap lowers a library's level and never raises it.
 fn directives(level: &str) -> String {
     let wanted: LevelFilter = level.parse().unwrap_or(LevelFilter::INFO);
-    let capped = CAPPED.iter().map(|(target, cap)| format!("{target}={}", wanted.min(*cap)));
-    let quiet = QUIET.iter().filter(|_| matches!(level, "info" | "debug")).map(|directive| (*directive).to_owned());
-    std::iter::once(level.to_owned()).chain(capped).chain(quiet).collect::<Vec<_>>().join(",")
+    let capped = CAPPED
+        .iter()
+        .map(|(target, cap)| format!("{target}={}", wanted.min(*cap)));
+    let quiet = QUIET
+        .iter()
+        .filter(|_| matches!(level, "info" | "debug"))
+        .map(|directive| (*directive).to_owned());
+    std::iter::once(level.to_owned())
+        .chain(capped)
+        .chain(quiet)
+        .collect::<Vec<_>>()
+        .join(",")
 }
 
 #[cfg(test)]
@@ -131,13 +160,18 @@ mod tests {
     impl<S: tracing::Subscriber> Layer<S> for Seen {
         fn on_event(&self, event: &tracing::Event<'_>, _: Context<'_, S>) {
             let line = format!("{} {}", event.metadata().target(), event.metadata().level());
-            self.0.lock().unwrap_or_else(PoisonError::into_inner).push(line);
+            self.0
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .push(line);
         }
     }
 
     fn seen_of(level: &str, log: impl FnOnce()) -> Vec<String> {
         let seen = Seen::default();
-        let subscriber = tracing_subscriber::registry().with(EnvFilter::new(directives(level))).with(seen.clone());
+        let subscriber = tracing_subscriber::registry()
+            .with(EnvFilter::new(directives(level)))
+            .with(seen.clone());
         tracing::subscriber::with_default(subscriber.with(noise(level)), log);
         let lines = seen.0.lock().unwrap_or_else(PoisonError::into_inner);
         lines.clone()
@@ -169,14 +203,20 @@ mod tests {
         };
         let refused = "consigner_raft::peer::service WARN";
         for level in ["info", "warn"] {
-            assert_eq!(seen_of(level, log), ["openraft::core::raft_core ERROR", refused, refused]);
+            assert_eq!(
+                seen_of(level, log),
+                ["openraft::core::raft_core ERROR", refused, refused]
+            );
         }
         assert_eq!(seen_of("debug", log).len(), 7);
     }
 
     #[test]
     fn libraries_that_see_tokens_are_capped_whatever_the_level() {
-        assert_eq!(seen("trace"), ["consigner_node::serve TRACE", "aws_config INFO", "h2 ERROR"]);
+        assert_eq!(
+            seen("trace"),
+            ["consigner_node::serve TRACE", "aws_config INFO", "h2 ERROR"]
+        );
         assert_eq!(seen("debug"), ["aws_config INFO", "h2 ERROR"]);
         assert_eq!(seen("error"), ["h2 ERROR"], "a cap raises nothing");
         assert_eq!(seen("off"), [""; 0]);

@@ -1,4 +1,5 @@
-//! Keeps a peer that is down or refused from flooding the log: every call to it fails, many times a second.
+//! Keeps a peer that is down or refused from flooding the log: every call to it fails, many times a
+//! second.
 
 use std::collections::HashMap;
 use std::fmt::{Debug, Write as _};
@@ -40,7 +41,11 @@ impl<S: Subscriber> Layer<S> for Noise {
         if about.target().starts_with("openraft") {
             return is_fault_of_raft(about);
         }
-        if *about.level() > Level::WARN || !REPEATING.iter().any(|module| about.target().starts_with(module)) {
+        if *about.level() > Level::WARN
+            || !REPEATING
+                .iter()
+                .any(|module| about.target().starts_with(module))
+        {
             return true;
         }
         let mut line = String::new();
@@ -54,10 +59,11 @@ impl<S: Subscriber> Layer<S> for Noise {
     }
 }
 
-/// openraft logs failed calls as errors, too: in its replication, and elsewhere with the peer as `target`. Its core
-/// repeats a storage error that replication meets.
+/// openraft logs failed calls as errors, too: in its replication, and elsewhere with the peer as
+/// `target`. Its core repeats a storage error that replication meets.
 fn is_fault_of_raft(about: &Metadata<'_>) -> bool {
-    let is_call = about.target().starts_with("openraft::replication") || about.fields().field("target").is_some();
+    let is_call = about.target().starts_with("openraft::replication")
+        || about.fields().field("target").is_some();
     *about.level() == Level::ERROR && !is_call
 }
 
@@ -70,8 +76,14 @@ mod tests {
         let noise = Noise::default();
         let start = Instant::now();
         let news = |after| noise.is_news("refused".to_owned(), start + after);
-        assert_eq!([Duration::ZERO, REPEAT_EVERY / 2, REPEAT_EVERY].map(news), [true, false, true]);
+        assert_eq!(
+            [Duration::ZERO, REPEAT_EVERY / 2, REPEAT_EVERY].map(news),
+            [true, false, true]
+        );
         assert!((0..1_000).all(|number| noise.is_news(number.to_string(), start + REPEAT_EVERY)));
-        assert_eq!(noise.0.lock().unwrap_or_else(PoisonError::into_inner).len(), REMEMBERED_MAX);
+        assert_eq!(
+            noise.0.lock().unwrap_or_else(PoisonError::into_inner).len(),
+            REMEMBERED_MAX
+        );
     }
 }

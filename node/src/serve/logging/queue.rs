@@ -1,4 +1,5 @@
-//! A bounded queue between logging threads and the one writer thread, so that a stalled reader blocks no other thread.
+//! A bounded queue between logging threads and the one writer thread, so that a stalled reader
+//! blocks no other thread.
 
 use std::collections::VecDeque;
 use std::io::Write;
@@ -14,7 +15,8 @@ const LAST_BYTES: usize = 16 << 10;
 /// A write that has taken this long is stalled; nobody waits for it.
 const STALLED: Duration = Duration::from_secs(2);
 
-/// Lines waiting to be written. The oldest are dropped first, so that the last lines of a process survive.
+/// Lines waiting to be written. The oldest are dropped first, so that the last lines of a process
+/// survive.
 #[derive(Default)]
 pub struct Queue {
     state: Mutex<State>,
@@ -32,7 +34,9 @@ struct State {
 
 impl State {
     fn pop(&mut self) -> Option<Vec<u8>> {
-        self.lines.pop_front().inspect(|line| self.bytes -= line.len())
+        self.lines
+            .pop_front()
+            .inspect(|line| self.bytes -= line.len())
     }
 
     fn trim(&mut self, bytes: usize) {
@@ -89,18 +93,31 @@ impl Queue {
             }
             state.writing_since = None;
             self.emptied.notify_all();
-            state = self.filled.wait(state).unwrap_or_else(PoisonError::into_inner);
+            state = self
+                .filled
+                .wait(state)
+                .unwrap_or_else(PoisonError::into_inner);
         }
     }
 
-    /// Waits until everything is written, but no longer than `patience`, and not for a stalled write.
+    /// Waits until everything is written, but no longer than `patience`, and not for a stalled
+    /// write.
     pub fn wait(&self, patience: Duration) {
         let state = self.lock();
-        let left = STALLED.saturating_sub(state.writing_since.map(|since| since.elapsed()).unwrap_or_default());
-        drop(self.emptied.wait_timeout_while(state, patience.min(left), |state| state.is_busy()));
+        let left = STALLED.saturating_sub(
+            state
+                .writing_since
+                .map(|since| since.elapsed())
+                .unwrap_or_default(),
+        );
+        drop(
+            self.emptied
+                .wait_timeout_while(state, patience.min(left), |state| state.is_busy()),
+        );
     }
 
-    /// Before the process ends: writes everything if that is quick, else the last lines. Takes [`STALLED`] at most.
+    /// Before the process ends: writes everything if that is quick, else the last lines. Takes
+    /// [`STALLED`] at most.
     pub fn finish(&self) {
         self.wait(STALLED / 2);
         self.lock().trim(LAST_BYTES);
@@ -135,11 +152,18 @@ mod tests {
         const LINES: u64 = 6_000;
         let (queue, (reader, writer)) = (Arc::new(Queue::default()), std::io::pipe().unwrap());
         let theirs = queue.clone();
-        std::thread::spawn(move || theirs.write_to(writer, |count| theirs.push(format!("lost {count}\n").into())));
+        std::thread::spawn(move || {
+            theirs.write_to(writer, |count| {
+                theirs.push(format!("lost {count}\n").into())
+            })
+        });
         (1..=LINES).for_each(|number| queue.push(format!("{number:01000}\n").into()));
         assert!(queue.dropped() > 0 && queue.lock().bytes <= BYTES_MAX);
         queue.finish();
-        assert!(queue.lock().bytes <= LAST_BYTES, "nobody reads, and the end comes all the same");
+        assert!(
+            queue.lock().bytes <= LAST_BYTES,
+            "nobody reads, and the end comes all the same"
+        );
 
         let mut read = 0;
         let mut lost = 0;

@@ -4,21 +4,32 @@ use crate::config::{Config, Diagnostics, Listener};
 use consigner_net::HostAllowlist;
 
 pub(super) fn check(config: &Config, diagnostics: &mut Diagnostics<'_>) {
-    for Listener { section, balancers, ip_allowlist: list, .. } in config.client_listeners() {
-        let allowlist_warning = balancers
-            .as_ref()
-            .and_then(|known| known.allowlist_warning(list, "the list", &format!("{section}.balancers")));
+    for Listener {
+        section,
+        balancers,
+        ip_allowlist: list,
+        ..
+    } in config.client_listeners()
+    {
+        let allowlist_warning = balancers.as_ref().and_then(|known| {
+            known.allowlist_warning(list, "the list", &format!("{section}.balancers"))
+        });
         if let Some(allowlist_warning) = allowlist_warning {
             diagnostics.warn(&format!("{section}.ip-allowlist"), allowlist_warning);
         }
     }
     let api = &config.api.listener;
-    let advertised = config.api.advertise_url.as_deref().and_then(|url| url.strip_prefix("https://"));
-    let is_default =
-        HostAllowlist::parse(&["localhost", "127.0.0.1"]).is_ok_and(|default| default == api.host_allowlist);
+    let advertised = config
+        .api
+        .advertise_url
+        .as_deref()
+        .and_then(|url| url.strip_prefix("https://"));
+    let is_default = HostAllowlist::parse(&["localhost", "127.0.0.1"])
+        .is_ok_and(|default| default == api.host_allowlist);
     if let Some(host) = advertised.filter(|host| !api.host_allowlist.allows(host)) {
-        let what =
-            format!("does not hold the host of api.advertise-url ({host}), so clients that call it get 403: add it");
+        let what = format!(
+            "does not hold the host of api.advertise-url ({host}), so clients that call it get 403: add it"
+        );
         diagnostics.warn("api.host-allowlist", what);
     } else if is_default && !api.listen.ip().is_loopback() {
         let what = format!(

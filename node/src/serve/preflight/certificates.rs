@@ -1,4 +1,5 @@
-//! Loads the TLS files of every listener, and warns of certificates that clients or other nodes will refuse.
+//! Loads the TLS files of every listener, and warns of certificates that clients or other nodes
+//! will refuse.
 
 use super::logged;
 use crate::config::{Config, Diagnostics, Listener, ListenerName};
@@ -22,30 +23,56 @@ impl Certificates {
         let api = listener(&config.api.listener, diagnostics);
         if let (Some(api), Some(url)) = (&api, &config.api.advertise_url) {
             let then = "clients that are redirected here cannot connect";
-            check_host("api.advertise-url", url, &api.certificate(), then, diagnostics);
+            check_host(
+                "api.advertise-url",
+                url,
+                &api.certificate(),
+                then,
+                diagnostics,
+            );
         }
         let mut listeners = vec![(ListenerName::Api, api.clone())];
         for own in config.client_listeners().into_iter().skip(1) {
             // With the API's files it has the API's problems, which are reported once.
             let is_reported = api.is_none() && own.tls_files() == config.api.listener.tls_files();
-            listeners.push((own.section, if is_reported { None } else { listener(own, diagnostics) }));
+            listeners.push((
+                own.section,
+                if is_reported {
+                    None
+                } else {
+                    listener(own, diagnostics)
+                },
+            ));
         }
         let (peer, outgoing) = peers(config, diagnostics)?;
         listeners.push((ListenerName::Peer, Some(peer)));
-        let listeners =
-            listeners.into_iter().map(|(section, tls)| Some((section, tls?))).collect::<Option<Vec<_>>>()?;
+        let listeners = listeners
+            .into_iter()
+            .map(|(section, tls)| Some((section, tls?)))
+            .collect::<Option<Vec<_>>>()?;
         check_chains(&listeners, diagnostics);
-        Some(Self { listeners, outgoing })
+        Some(Self {
+            listeners,
+            outgoing,
+        })
     }
 }
 
 fn listener(listener: &Listener, diagnostics: &mut Diagnostics<'_>) -> Option<Arc<ReloadableTls>> {
     let section = listener.section;
     let files = listener.tls_files();
-    let tls = loaded(section, &files, diagnostics, || ReloadableTls::load(listener.tls.clone(), ALPN_API))?;
+    let tls = loaded(section, &files, diagnostics, || {
+        ReloadableTls::load(listener.tls.clone(), ALPN_API)
+    })?;
     let certificate = tls.certificate();
     for flaw in usage_flaws(&certificate, false) {
-        diagnostics.warn(&format!("{section}.tls.{}", files.first().map_or("cert", |(word, _)| word)), flaw);
+        diagnostics.warn(
+            &format!(
+                "{section}.tls.{}",
+                files.first().map_or("cert", |(word, _)| word)
+            ),
+            flaw,
+        );
     }
     if certificate.lacks_tls12_suite {
         let what = "no suite of TLS 1.2 works with the key of the certificate, so clients without TLS 1.3 (Teku, Nimbus) \
@@ -55,18 +82,33 @@ fn listener(listener: &Listener, diagnostics: &mut Diagnostics<'_>) -> Option<Ar
     Some(tls)
 }
 
-/// A cluster of one works with any certificate, so whatever the other nodes would refuse is a warning.
-fn peers(config: &Config, diagnostics: &mut Diagnostics<'_>) -> Option<(Arc<ReloadableTls>, Arc<ReloadableClientTls>)> {
+/// A cluster of one works with any certificate, so whatever the other nodes would refuse is a
+/// warning.
+fn peers(
+    config: &Config,
+    diagnostics: &mut Diagnostics<'_>,
+) -> Option<(Arc<ReloadableTls>, Arc<ReloadableClientTls>)> {
     let peer = &config.peer;
-    let (tls, outgoing) = loaded(ListenerName::Peer, &peer.listener.tls_files(), diagnostics, || {
-        let tls = ReloadableTls::load(peer.listener.tls.clone(), ALPN_PEER)?;
-        Ok((tls, ReloadableClientTls::load(peer.outgoing.clone(), ALPN_PEER)?))
-    })?;
+    let (tls, outgoing) = loaded(
+        ListenerName::Peer,
+        &peer.listener.tls_files(),
+        diagnostics,
+        || {
+            let tls = ReloadableTls::load(peer.listener.tls.clone(), ALPN_PEER)?;
+            Ok((
+                tls,
+                ReloadableClientTls::load(peer.outgoing.clone(), ALPN_PEER)?,
+            ))
+        },
+    )?;
     let certificate = tls.certificate();
     for flaw in usage_flaws(&certificate, true) {
         diagnostics.warn("peer.tls.cert", flaw);
     }
-    if let Some(why) = tls.rejection_of_own_certificate().filter(|_| certificate.may_call) {
+    if let Some(why) = tls
+        .rejection_of_own_certificate()
+        .filter(|_| certificate.may_call)
+    {
         let what = format!(
             "nodes that trust {} refuse the certificate of {} ({why}): it must come from a CA in that file, be followed \
              by its intermediate CAs, and with peer.tls.crl be covered and not revoked by their lists",
@@ -83,26 +125,48 @@ fn peers(config: &Config, diagnostics: &mut Diagnostics<'_>) -> Option<(Arc<Relo
         );
         diagnostics.warn("node.name", what);
     }
-    check_host("peer.advertise", &config.peer.advertise, &certificate, "other nodes cannot connect", diagnostics);
+    check_host(
+        "peer.advertise",
+        &config.peer.advertise,
+        &certificate,
+        "other nodes cannot connect",
+        diagnostics,
+    );
     Some((tls, outgoing))
 }
 
-/// Warns of what is wrong with each listener's chain, by itself and by the CAs and lists of all listeners.
-fn check_chains(listeners: &[(ListenerName, Arc<ReloadableTls>)], diagnostics: &mut Diagnostics<'_>) {
+/// Warns of what is wrong with each listener's chain, by itself and by the CAs and lists of all
+/// listeners.
+fn check_chains(
+    listeners: &[(ListenerName, Arc<ReloadableTls>)],
+    diagnostics: &mut Diagnostics<'_>,
+) {
     let ends = listeners.iter().flat_map(|(_, tls)| tls.expiries());
-    let authorities: Vec<String> = ends.filter(|end| end.what == ExpiryKind::Ca).map(|end| end.subject).collect();
+    let authorities: Vec<String> = ends
+        .filter(|end| end.what == ExpiryKind::Ca)
+        .map(|end| end.subject)
+        .collect();
     for (position, (section, tls)) in listeners.iter().enumerate() {
         let identity = &tls.settings().identity;
-        if listeners[..position].iter().any(|(_, earlier)| earlier.settings().identity == *identity) {
+        if listeners[..position]
+            .iter()
+            .any(|(_, earlier)| earlier.settings().identity == *identity)
+        {
             continue;
         }
-        let word = if matches!(identity, ServerIdentity::Pem { .. }) { "cert" } else { "pkcs12" };
+        let word = if matches!(identity, ServerIdentity::Pem { .. }) {
+            "cert"
+        } else {
+            "pkcs12"
+        };
         let mut warn = |what: String| diagnostics.warn(&format!("{section}.tls.{word}"), what);
         let certificate = tls.certificate();
         let name = &certificate.name;
         certificate.flaws.iter().cloned().for_each(&mut warn);
         if listeners.iter().any(|(_, tls)| tls.revokes(&certificate)) {
-            warn(format!("the certificate of {name} is revoked by a list of this node: have a new one issued"));
+            warn(format!(
+                "the certificate of {name} is revoked by a list of this node: have a new one issued"
+            ));
         }
         // The checks of the peers' certificate say the rest more exactly.
         if *section == ListenerName::Peer {
@@ -114,7 +178,10 @@ fn check_chains(listeners: &[(ListenerName, Arc<ReloadableTls>)], diagnostics: &
                  it with the names and addresses that they call"
             ));
         }
-        if let Some(issuer) = certificate.absent_issuer.filter(|issuer| !authorities.contains(issuer)) {
+        if let Some(issuer) = certificate
+            .absent_issuer
+            .filter(|issuer| !authorities.contains(issuer))
+        {
             warn(format!(
                 "the certificate of {name} comes without its issuer {}, which is in no CA file of this node: if that is \
                  an intermediate CA, clients refuse it; append the issuer's certificate{}",
@@ -125,30 +192,57 @@ fn check_chains(listeners: &[(ListenerName, Arc<ReloadableTls>)], diagnostics: &
     }
 }
 
-/// The uses that a listener's certificate does not allow; that of the peers' listener is a client's, too.
+/// The uses that a listener's certificate does not allow; that of the peers' listener is a
+/// client's, too.
 #[must_use]
 pub fn usage_flaws(certificate: &OwnCertificate, is_peer: bool) -> Vec<String> {
-    let (who, wanted) = if is_peer { ("other nodes", "serverAuth,clientAuth") } else { ("clients", "serverAuth") };
-    let lacking = [("serverAuth", !certificate.may_serve), ("clientAuth", is_peer && !certificate.may_call)];
+    let (who, wanted) = if is_peer {
+        ("other nodes", "serverAuth,clientAuth")
+    } else {
+        ("clients", "serverAuth")
+    };
+    let lacking = [
+        ("serverAuth", !certificate.may_serve),
+        ("clientAuth", is_peer && !certificate.may_call),
+    ];
     let flaw = |(usage, _)| {
         let name = &certificate.name;
-        format!("the certificate of {name} lacks {usage}, so {who} refuse it: issue it with extendedKeyUsage={wanted}")
+        format!(
+            "the certificate of {name} lacks {usage}, so {who} refuse it: issue it with extendedKeyUsage={wanted}"
+        )
     };
-    lacking.into_iter().filter(|(_, lacks)| *lacks).map(flaw).collect()
+    lacking
+        .into_iter()
+        .filter(|(_, lacks)| *lacks)
+        .map(flaw)
+        .collect()
 }
 
 /// The host of `https://host:port` or `host:port`.
 #[must_use]
 pub fn host_of(address: &str) -> &str {
     let authority = address.strip_prefix("https://").unwrap_or(address);
-    authority.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()).map_or(authority, |(host, _)| host)
+    authority
+        .rsplit_once(':')
+        .filter(|(_, port)| port.parse::<u16>().is_ok())
+        .map_or(authority, |(host, _)| host)
 }
 
 /// Warns unless the certificate is issued for the host of `address`.
-fn check_host(key: &str, address: &str, certificate: &OwnCertificate, then: &str, diagnostics: &mut Diagnostics<'_>) {
+fn check_host(
+    key: &str,
+    address: &str,
+    certificate: &OwnCertificate,
+    then: &str,
+    diagnostics: &mut Diagnostics<'_>,
+) {
     let host = host_of(address);
     if !certificate.is_for(host) {
-        let hosts = if certificate.hosts.is_empty() { "none".to_owned() } else { certificate.hosts.join(", ") };
+        let hosts = if certificate.hosts.is_empty() {
+            "none".to_owned()
+        } else {
+            certificate.hosts.join(", ")
+        };
         let what = format!(
             "{host} is not among the alternative names of the certificate ({hosts}), so {then}: advertise one of them, \
              or issue it with {host} in subjectAltName"
@@ -170,7 +264,9 @@ fn loaded<T>(
         Err(error) => error,
     };
     let text = error.to_string();
-    let named = files.iter().find(|(_, file)| text.contains(&file.display().to_string()));
+    let named = files
+        .iter()
+        .find(|(_, file)| text.contains(&file.display().to_string()));
     let key = named.map_or(whole, |(word, _)| format!("{section}.tls.{word}"));
     if error.is_outside_validity() {
         diagnostics.refuse_transient(&key, one_line(&error));

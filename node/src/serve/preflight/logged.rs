@@ -1,4 +1,5 @@
-//! Turns the log lines of a loader into warnings. Loaders log because they also run on reload; a check has no log.
+//! Turns the log lines of a loader into warnings. Loaders log because they also run on reload; a
+//! check has no log.
 
 use crate::config::Diagnostics;
 use std::fmt::{Debug, Write as _};
@@ -9,10 +10,19 @@ use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 
 /// Runs `load`; each line that it logs at WARN or ERROR becomes a warning about `key`.
-pub(super) fn as_warnings<T>(diagnostics: &mut Diagnostics<'_>, key: &str, load: impl FnOnce() -> T) -> T {
+pub(super) fn as_warnings<T>(
+    diagnostics: &mut Diagnostics<'_>,
+    key: &str,
+    load: impl FnOnce() -> T,
+) -> T {
     let (sender, lines) = channel();
-    let loaded = tracing::subscriber::with_default(tracing_subscriber::registry().with(WarningCollector(sender)), load);
-    lines.try_iter().for_each(|line| diagnostics.warn(key, line));
+    let loaded = tracing::subscriber::with_default(
+        tracing_subscriber::registry().with(WarningCollector(sender)),
+        load,
+    );
+    lines
+        .try_iter()
+        .for_each(|line| diagnostics.warn(key, line));
     loaded
 }
 
@@ -23,8 +33,12 @@ pub(super) async fn awaited_as_warnings<T>(
     load: impl Future<Output = T>,
 ) -> T {
     let (sender, lines) = channel();
-    let loaded = load.with_subscriber(tracing_subscriber::registry().with(WarningCollector(sender))).await;
-    lines.try_iter().for_each(|line| diagnostics.warn(key, line));
+    let loaded = load
+        .with_subscriber(tracing_subscriber::registry().with(WarningCollector(sender)))
+        .await;
+    lines
+        .try_iter()
+        .for_each(|line| diagnostics.warn(key, line));
     loaded
 }
 
@@ -43,7 +57,11 @@ impl<S: Subscriber> Layer<S> for WarningCollector {
                 name => write!(fields, " {name}={value:?}"),
             };
         });
-        let line = if fields.is_empty() { message } else { format!("{message} ({})", fields.trim_start()) };
+        let line = if fields.is_empty() {
+            message
+        } else {
+            format!("{message} ({})", fields.trim_start())
+        };
         let _nobody_listens = self.0.send(line);
     }
 }

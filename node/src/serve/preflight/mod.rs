@@ -1,7 +1,8 @@
 //! Everything of a start that comes before sockets and the lock on the data directory.
 //!
-//! `run` starts with what [`load`] returns; `config check`, `doctor` and `dev` call it and throw the result away, so a
-//! configuration that they accept also starts. What a node can live with is a warning, as is every line that a loader logs.
+//! `run` starts with what [`load`] returns; `config check`, `doctor` and `dev` call it and throw
+//! the result away, so a configuration that they accept also starts. What a node can live with is a
+//! warning, as is every line that a loader logs.
 
 mod allowlists;
 mod certificates;
@@ -50,7 +51,8 @@ pub(super) struct Secrets {
 /// Loads and checks all that a node of `user` needs. Changes nothing.
 ///
 /// # Errors
-/// Every problem of the settings; if there is none, every file that cannot be read; then everything else.
+/// Every problem of the settings; if there is none, every file that cannot be read; then everything
+/// else.
 pub async fn load(settings: &Settings, user: &User) -> Result<Prepared, ConfigError> {
     // Secrets are read from here on. The node says later whether this worked.
     let _hardening = consigner_keys::harden_process();
@@ -77,7 +79,12 @@ pub async fn load(settings: &Settings, user: &User) -> Result<Prepared, ConfigEr
         problem.is_transient |= config.has_empty_file(&problem.key);
     }
     match (chain, secrets) {
-        (Some(chain), Some(secrets)) => Ok(Prepared { config, warnings: diagnostics.finish()?, chain, secrets }),
+        (Some(chain), Some(secrets)) => Ok(Prepared {
+            config,
+            warnings: diagnostics.finish()?,
+            chain,
+            secrets,
+        }),
         _ => Err(ConfigError(diagnostics.problems)),
     }
 }
@@ -85,38 +92,66 @@ pub async fn load(settings: &Settings, user: &User) -> Result<Prepared, ConfigEr
 /// [`load`] for callers that start nothing, inside a runtime or not. Returns the warnings.
 pub fn check(settings: &Settings, user: &User) -> Result<Vec<String>, ConfigError> {
     let loading = || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| {
-            ConfigError(vec![config::Problem::new(settings.origin(""), "", format!("cannot be checked: {error}"))])
-        })?;
-        runtime.block_on(load(settings, user)).map(|prepared| prepared.warnings)
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .map_err(|error| {
+                ConfigError(vec![config::Problem::new(
+                    settings.origin(""),
+                    "",
+                    format!("cannot be checked: {error}"),
+                )])
+            })?;
+        runtime
+            .block_on(load(settings, user))
+            .map(|prepared| prepared.warnings)
     };
-    std::thread::scope(|scope| scope.spawn(loading).join()).unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    std::thread::scope(|scope| scope.spawn(loading).join())
+        .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
 /// Warns of what lets a node start, but keeps it from doing all of its work.
 fn warn(config: &Config, user: &User, diagnostics: &mut Diagnostics<'_>) {
     // It need not be there: it comes before the node joins, and goes afterwards.
-    if let Some(file) = config.node.join_token_file.as_deref().filter(|file| file.try_exists().unwrap_or(true)) {
-        let unreadable = user.obstacle(file, user::READ).map(|why| format!("{} cannot be read {why}", file.display()));
+    if let Some(file) = config
+        .node
+        .join_token_file
+        .as_deref()
+        .filter(|file| file.try_exists().unwrap_or(true))
+    {
+        let unreadable = user
+            .obstacle(file, user::READ)
+            .map(|why| format!("{} cannot be read {why}", file.display()));
         if let Some(why) = unreadable.or_else(|| join_token::read(file, &user.reader).err()) {
-            diagnostics.warn("cluster.join-token-file", format!("{why}; the node cannot join with it"));
+            diagnostics.warn(
+                "cluster.join-token-file",
+                format!("{why}; the node cannot join with it"),
+            );
         }
     }
     let sealer = &config.keys.sealer;
-    let is_enclave = config.keys.keyholder.as_ref().is_some_and(|keyholder| keyholder.enclave.is_some());
-    for (key, is_set) in
-        [("keys.sealer.local", sealer.local.is_some()), ("keys.sealer.vault-transit", sealer.vault_transit.is_some())]
-    {
+    let is_enclave = config
+        .keys
+        .keyholder
+        .as_ref()
+        .is_some_and(|keyholder| keyholder.enclave.is_some());
+    for (key, is_set) in [
+        ("keys.sealer.local", sealer.local.is_some()),
+        ("keys.sealer.vault-transit", sealer.vault_transit.is_some()),
+    ] {
         if is_enclave && is_set {
             let what = "root on this host can open its data keys without the enclave; remove it once no key is sealed under them";
             diagnostics.warn(key, what.to_owned());
         }
     }
-    // No refusal: the cluster may hold the keys already, and a check may run without the node's variables.
+    // No refusal: the cluster may hold the keys already, and a check may run without the node's
+    // variables.
     for (key, what) in crate::source::unusable_logins(&config.keys.source) {
         diagnostics.warn(key, what);
     }
-    let Some(file) = &config.keys.import.raw_keys_file else { return };
+    let Some(file) = &config.keys.import.raw_keys_file else {
+        return;
+    };
     // Its permissions were judged already, for the node's user.
     let flaw = match development_keys::raw_secrets(file, LoosePermissions::Warn) {
         Ok(secrets) if secrets.is_empty() => format!("{} holds no key", file.display()),
@@ -127,27 +162,46 @@ fn warn(config: &Config, user: &User, diagnostics: &mut Diagnostics<'_>) {
 }
 
 /// `None` after a refusal.
-async fn secrets(config: &Config, user: &User, diagnostics: &mut Diagnostics<'_>) -> Option<Secrets> {
+async fn secrets(
+    config: &Config,
+    user: &User,
+    diagnostics: &mut Diagnostics<'_>,
+) -> Option<Secrets> {
     let certificates = Certificates::load(config, diagnostics);
-    let token = config.keymanager.as_ref().and_then(|keymanager| keymanager.token_file.as_deref());
-    let token = token.map(|file| TokenFile::open(file, &user.reader)).transpose();
+    let token = config
+        .keymanager
+        .as_ref()
+        .and_then(|keymanager| keymanager.token_file.as_deref());
+    let token = token
+        .map(|file| TokenFile::open(file, &user.reader))
+        .transpose();
     let token = token.inspect_err(|error| diagnostics.failed("keymanager.token-file", error));
     let oauth = oauth(config, diagnostics);
-    let collector = config
-        .traces
+    let collector = config.traces.as_ref().map_or(Some(None), |traces| {
+        Collector::load(traces, &user.reader, diagnostics).map(Some)
+    });
+    let keyholder = config
+        .keys
+        .keyholder
         .as_ref()
-        .map_or(Some(None), |traces| Collector::load(traces, &user.reader, diagnostics).map(Some));
-    let keyholder = config.keys.keyholder.as_ref().map(keyholder::Configured::load).transpose();
-    let keyholder =
-        keyholder.inspect_err(|error| diagnostics.refuse("keys.keyholder.root-ca", error.to_string())).ok()?;
+        .map(keyholder::Configured::load)
+        .transpose();
+    let keyholder = keyholder
+        .inspect_err(|error| diagnostics.refuse("keys.keyholder.root-ca", error.to_string()))
+        .ok()?;
     let holder = keyholder.as_ref().map(|configured| &configured.keyholder);
     let sealers = sealers::build(&config.keys.sealer, config.cluster_id, holder);
     let sealers = logged::awaited_as_warnings(diagnostics, "keys.sealer", sealers).await;
     let sealers = sealers.inspect_err(|error| match error {
-        SealersError::Local { key, source: source @ KeyFileError::Memory(_) } => {
+        SealersError::Local {
+            key,
+            source: source @ KeyFileError::Memory(_),
+        } => {
             diagnostics.refuse_transient(&format!("keys.sealer.local.{key}"), one_line(source));
         }
-        SealersError::Local { key, source } => diagnostics.failed(&format!("keys.sealer.local.{key}"), source),
+        SealersError::Local { key, source } => {
+            diagnostics.failed(&format!("keys.sealer.local.{key}"), source)
+        }
         // Region and credentials may come from the machine's surroundings, which may not be up yet.
         SealersError::Remote { kind, source } => {
             diagnostics.refuse_transient(&format!("keys.sealer.{kind}"), one_line(source));
@@ -166,14 +220,19 @@ async fn secrets(config: &Config, user: &User, diagnostics: &mut Diagnostics<'_>
 
 /// `None` after a refusal.
 fn oauth(config: &Config, diagnostics: &mut Diagnostics<'_>) -> Option<Option<Arc<TokenVerifier>>> {
-    let Some(oauth) = &config.oauth else { return Some(None) };
+    let Some(oauth) = &config.oauth else {
+        return Some(None);
+    };
     let (key, file) = match &oauth.keys {
         KeySet::File(file) => ("oauth.jwks-file", Some(file)),
         KeySet::Url { ca, .. } => ("oauth.ca", ca.as_ref()),
     };
     let verifier = logged::as_warnings(diagnostics, key, || TokenVerifier::new(oauth.clone()));
     let refuse = |error: &OAuthError| {
-        let file = file.map_or_else(|| "the system's CAs".to_owned(), |file| file.display().to_string());
+        let file = file.map_or_else(
+            || "the system's CAs".to_owned(),
+            |file| file.display().to_string(),
+        );
         let what = format!("{file}: {}", one_line(error));
         if matches!(error, OAuthError::Tls(why) if why.is_outside_validity()) {
             diagnostics.refuse_transient(key, what);

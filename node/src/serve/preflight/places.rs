@@ -1,5 +1,5 @@
-//! Whether a node can write where it has to: data directory, audit, pid file. A mount may come later, so nothing found here
-//! is final.
+//! Whether a node can write where it has to: data directory, audit, pid file. A mount may come
+//! later, so nothing found here is final.
 
 use crate::config::{Config, Diagnostics};
 use crate::user::{self, User};
@@ -8,7 +8,8 @@ use consigner_storage::{AuditOptions, DataDir, NodeIdentity, RealDisk, audit};
 use rustix::fs::Access;
 use std::path::Path;
 
-/// Where systemd makes the `RuntimeDirectory=` and `StateDirectory=` of a service when it starts it.
+/// Where systemd makes the `RuntimeDirectory=` and `StateDirectory=` of a service when it starts
+/// it.
 const MADE_BY_SYSTEMD: [&str; 3] = ["/run", "/var/run", "/var/lib"];
 
 /// What a start opens for writing below the data directory.
@@ -16,9 +17,21 @@ const WRITTEN: [&str; 5] = ["lock", "log", "snapshots", "state", "state/db"];
 
 pub(super) fn check(config: &Config, user: &User, diagnostics: &mut Diagnostics<'_>) {
     let data_dir = &config.node.data_dir;
-    let identity = NodeIdentity { node_id: config.node.id, cluster_id: config.cluster_id.0 };
-    let inside = || WRITTEN.iter().map(|name| data_dir.join(name)).find_map(|path| unwritable(&path, user));
-    let foreign = || DataDir::inspect(data_dir, identity).err().map(|error| error.to_string());
+    let identity = NodeIdentity {
+        node_id: config.node.id,
+        cluster_id: config.cluster_id.0,
+    };
+    let inside = || {
+        WRITTEN
+            .iter()
+            .map(|name| data_dir.join(name))
+            .find_map(|path| unwritable(&path, user))
+    };
+    let foreign = || {
+        DataDir::inspect(data_dir, identity)
+            .err()
+            .map(|error| error.to_string())
+    };
     if let Some(why) = unusable(data_dir, user).or_else(inside).or_else(foreign) {
         refuse("node.data-dir", data_dir, why, diagnostics);
         if !diagnostics.problems.is_empty() {
@@ -38,14 +51,29 @@ pub(super) fn check(config: &Config, user: &User, diagnostics: &mut Diagnostics<
         if let Err(error) = audit::check_owner(&RealDisk, &options) {
             diagnostics.refuse_transient("audit.dir", one_line(&error));
         } else if let Some(why) = unusable(dir, user) {
-            diagnostics.warn("audit.dir", format!("{why}; the node signs, but refuses changes of keys and policy"));
+            diagnostics.warn(
+                "audit.dir",
+                format!("{why}; the node signs, but refuses changes of keys and policy"),
+            );
         }
     }
-    let Some(file) = &config.node.pid_file else { return };
-    let dir = file.parent().filter(|dir| *dir != Path::new("")).unwrap_or_else(|| Path::new("."));
-    let is_made = data_dir.starts_with(dir) || config.audit.as_ref().is_some_and(|audit| audit.dir.starts_with(dir));
+    let Some(file) = &config.node.pid_file else {
+        return;
+    };
+    let dir = file
+        .parent()
+        .filter(|dir| *dir != Path::new(""))
+        .unwrap_or_else(|| Path::new("."));
+    let is_made = data_dir.starts_with(dir)
+        || config
+            .audit
+            .as_ref()
+            .is_some_and(|audit| audit.dir.starts_with(dir));
     let why = if file.is_dir() {
-        Some(format!("{} is a directory: name a file in it", file.display()))
+        Some(format!(
+            "{} is a directory: name a file in it",
+            file.display()
+        ))
     } else if dir.try_exists().unwrap_or(true) {
         unusable(dir, user)
     } else {
@@ -59,8 +87,15 @@ pub(super) fn check(config: &Config, user: &User, diagnostics: &mut Diagnostics<
 /// Only a warning where the directory is missing merely because the service is not running.
 fn refuse(key: &str, dir: &Path, why: String, diagnostics: &mut Diagnostics<'_>) {
     let above = nearest(dir);
-    if above != dir && MADE_BY_SYSTEMD.iter().any(|place| above == Path::new(place)) {
-        diagnostics.warn(key, format!("{why}, unless systemd makes it (RuntimeDirectory=, StateDirectory=)"));
+    if above != dir
+        && MADE_BY_SYSTEMD
+            .iter()
+            .any(|place| above == Path::new(place))
+    {
+        diagnostics.warn(
+            key,
+            format!("{why}, unless systemd makes it (RuntimeDirectory=, StateDirectory=)"),
+        );
     } else {
         diagnostics.refuse_transient(key, why);
     }
@@ -70,31 +105,52 @@ fn refuse(key: &str, dir: &Path, why: String, diagnostics: &mut Diagnostics<'_>)
 #[must_use]
 pub fn is_in_memory(path: &Path) -> bool {
     // `TMPFS_MAGIC` and `RAMFS_MAGIC` of statfs(2).
-    rustix::fs::statfs(nearest(path)).is_ok_and(|found| matches!(i128::from(found.f_type), 0x0102_1994 | 0x8584_58f6))
+    rustix::fs::statfs(nearest(path))
+        .is_ok_and(|found| matches!(i128::from(found.f_type), 0x0102_1994 | 0x8584_58f6))
 }
 
 /// The path, or the first above it that is there.
 fn nearest(path: &Path) -> &Path {
-    path.ancestors().find(|path| path.symlink_metadata().is_ok()).unwrap_or_else(|| Path::new("."))
+    path.ancestors()
+        .find(|path| path.symlink_metadata().is_ok())
+        .unwrap_or_else(|| Path::new("."))
 }
 
 /// Why files cannot be made in a directory, which is itself made if it is missing.
 fn unusable(dir: &Path, user: &User) -> Option<String> {
     let there = nearest(dir);
-    let why = if there.is_dir() { unwritable(there, user)? } else { format!("{} is no directory", there.display()) };
-    Some(if there == dir { why } else { format!("{} cannot be made: {why}", dir.display()) })
+    let why = if there.is_dir() {
+        unwritable(there, user)?
+    } else {
+        format!("{} is no directory", there.display())
+    };
+    Some(if there == dir {
+        why
+    } else {
+        format!("{} cannot be made: {why}", dir.display())
+    })
 }
 
 /// Why a file or directory cannot be written, if it is there.
 fn unwritable(path: &Path, user: &User) -> Option<String> {
-    let needed = if path.metadata().ok()?.is_dir() { user::FILL } else { user::CHANGE };
+    let needed = if path.metadata().ok()?.is_dir() {
+        user::FILL
+    } else {
+        user::CHANGE
+    };
     let shown = path.display();
     // Their modes let root write, and yet nobody makes files there.
     if path.starts_with("/proc") || path.starts_with("/sys") {
-        return Some(format!("{shown} cannot be written: it belongs to the kernel"));
+        return Some(format!(
+            "{shown} cannot be written: it belongs to the kernel"
+        ));
     }
     if let Err(error) = rustix::fs::access(path, Access::READ_OK | Access::WRITE_OK) {
-        return Some(format!("{shown} cannot be written by user {}: {error}", user.name()));
+        return Some(format!(
+            "{shown} cannot be written by user {}: {error}",
+            user.name()
+        ));
     }
-    user.obstacle(path, needed).map(|why| format!("{shown} cannot be written {why}"))
+    user.obstacle(path, needed)
+        .map(|why| format!("{shown} cannot be written {why}"))
 }

@@ -1,4 +1,5 @@
-//! Audits access to key files: one record for each source, each refused file and each secret file opened at the start.
+//! Audits access to key files: one record for each source, each refused file and each secret file
+//! opened at the start.
 //!
 //! Single keystores get no record: a source may have 100,000.
 
@@ -13,33 +14,67 @@ const NAMED_MAX: usize = 20;
 
 /// Audits a successful or failed read of a source.
 pub(super) fn of_source(audit: &Auditor, read: &SourceRead) {
-    let SourceRead { source, offered, loose, error, .. } = read;
+    let SourceRead {
+        source,
+        offered,
+        loose,
+        error,
+        ..
+    } = read;
     let actor = Actor::node();
-    let record = |outcome, reason: &str| audit.record(&Event::new(&actor, Operation::KeyFile, outcome, reason));
+    let record = |outcome, reason: &str| {
+        audit.record(&Event::new(&actor, Operation::KeyFile, outcome, reason))
+    };
     match error {
-        Some(why) => record(Outcome::Failed, &format!("key source {source}: {}", one_line(why))),
+        Some(why) => record(
+            Outcome::Failed,
+            &format!("key source {source}: {}", one_line(why)),
+        ),
         None => {
             let refused = loose.len();
-            let reason = format!("key source {source}: {offered} key(s) offered, {refused} refused by permissions");
+            let reason = format!(
+                "key source {source}: {offered} key(s) offered, {refused} refused by permissions"
+            );
             record(Outcome::Done, &reason);
         }
     }
-    loose.iter().take(NAMED_MAX).for_each(|file| record(Outcome::Refused, file));
+    loose
+        .iter()
+        .take(NAMED_MAX)
+        .for_each(|file| record(Outcome::Refused, file));
     if let Some(more) = loose.len().checked_sub(NAMED_MAX).filter(|more| *more > 0) {
         record(
             Outcome::Refused,
-            &format!("key source {source}: {more} more file(s) that other users can read or change"),
+            &format!(
+                "key source {source}: {more} more file(s) that other users can read or change"
+            ),
         );
     }
 }
 
-/// Audits the master keys, the key manager's token and the development keys, which were opened during the start.
+/// Audits the master keys, the key manager's token and the development keys, which were opened
+/// during the start.
 pub(super) fn of_start(audit: &Auditor, config: &Config) {
     let actor = Actor::node();
-    for SecretFile { key, path, is_master_key } in config.secret_files() {
-        if is_master_key || matches!(key.as_str(), "keymanager.token-file" | "keys.import.raw-keys-file") {
+    for SecretFile {
+        key,
+        path,
+        is_master_key,
+    } in config.secret_files()
+    {
+        if is_master_key
+            || matches!(
+                key.as_str(),
+                "keymanager.token-file" | "keys.import.raw-keys-file"
+            )
+        {
             let reason = format!("{} opened at the start ({key})", path.display());
-            audit.record(&Event::new(&actor, Operation::KeyFile, Outcome::Done, &reason));
+            audit.record(&Event::new(
+                &actor,
+                Operation::KeyFile,
+                Outcome::Done,
+                &reason,
+            ));
         }
     }
 }
@@ -57,7 +92,10 @@ mod tests {
 
     impl AuditSink for Lines {
         fn note(&self, line: AuditEntry) {
-            self.0.lock().unwrap().push((line.operation.to_owned(), line.outcome, line.reason));
+            self.0
+                .lock()
+                .unwrap()
+                .push((line.operation.to_owned(), line.outcome, line.reason));
         }
 
         fn keep(&self, line: AuditEntry) -> BoxFuture<'_, Result<(), String>> {
@@ -72,23 +110,46 @@ mod tests {
             check_id: None,
             source: "/keys".into(),
             offered: 30,
-            loose: (0..loose).map(|file| format!("/keys/{file}.json has mode 644")).collect(),
+            loose: (0..loose)
+                .map(|file| format!("/keys/{file}.json has mode 644"))
+                .collect(),
             error: error.map(|why| consigner_keys::SourceError::Invalid(why.to_owned())),
         };
         for (read, outcomes, said) in [
-            (read(0, None), vec![("done", 1), ("refused", 0)], "/keys: 30 key(s) offered, 0 refused"),
-            (read(2, None), vec![("done", 1), ("refused", 2)], "/keys/1.json has mode 644"),
-            (read(25, None), vec![("done", 1), ("refused", NAMED_MAX + 1)], "5 more file(s)"),
-            (read(0, Some("gone")), vec![("failed", 1), ("done", 0)], "/keys: gone"),
+            (
+                read(0, None),
+                vec![("done", 1), ("refused", 0)],
+                "/keys: 30 key(s) offered, 0 refused",
+            ),
+            (
+                read(2, None),
+                vec![("done", 1), ("refused", 2)],
+                "/keys/1.json has mode 644",
+            ),
+            (
+                read(25, None),
+                vec![("done", 1), ("refused", NAMED_MAX + 1)],
+                "5 more file(s)",
+            ),
+            (
+                read(0, Some("gone")),
+                vec![("failed", 1), ("done", 0)],
+                "/keys: gone",
+            ),
         ] {
             let sink = Arc::new(Lines::default());
             of_source(&Auditor::new(sink.clone()), &read);
             let lines = sink.0.lock().unwrap();
             for (outcome, count) in outcomes {
-                let found = lines.iter().filter(|(operation, told, _)| operation == "key_file" && *told == outcome);
+                let found = lines
+                    .iter()
+                    .filter(|(operation, told, _)| operation == "key_file" && *told == outcome);
                 assert_eq!(found.count(), count, "{outcome}: {lines:?}");
             }
-            assert!(lines.iter().any(|(_, _, reason)| reason.contains(said)), "{lines:?}");
+            assert!(
+                lines.iter().any(|(_, _, reason)| reason.contains(said)),
+                "{lines:?}"
+            );
         }
     }
 }

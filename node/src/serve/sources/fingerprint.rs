@@ -11,7 +11,8 @@ use std::path::{Path, PathBuf};
 /// Every layout that is read is at most this deep.
 const DEPTH_MAX: usize = 6;
 
-/// More entries than the largest source has files; a directory such as `/` must not keep a thread busy for ever.
+/// More entries than the largest source has files; a directory such as `/` must not keep a thread
+/// busy for ever.
 const ENTRIES_MAX: usize = 400_000;
 
 /// A hash over everything below the paths. Blocks on the file system.
@@ -34,16 +35,24 @@ fn add(path: &Path, depth: usize, left: &mut usize, hash: &mut Sha256) {
     hash.update(path.as_os_str().as_bytes());
     hash.update([0]);
     // Follows links: Kubernetes swaps a link when it changes a mounted volume.
-    let Ok(metadata) = std::fs::metadata(path) else { return };
+    let Ok(metadata) = std::fs::metadata(path) else {
+        return;
+    };
     for number in [metadata.mode(), metadata.uid(), metadata.gid()] {
         hash.update(number.to_le_bytes());
     }
     if metadata.is_dir() {
-        let mut entries: Vec<PathBuf> =
-            std::fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
+        let mut entries: Vec<PathBuf> = std::fs::read_dir(path)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|entry| entry.path())
+            .collect();
         entries.sort_unstable();
         if depth < DEPTH_MAX {
-            entries.iter().for_each(|entry| add(entry, depth + 1, left, hash));
+            entries
+                .iter()
+                .for_each(|entry| add(entry, depth + 1, left, hash));
         }
     } else {
         add_file(&metadata, hash);
@@ -78,7 +87,8 @@ mod tests {
         std::fs::write(&file, "12").unwrap();
         let changed = of(&paths);
         assert_ne!(changed, came);
-        std::fs::set_permissions(&file, std::os::unix::fs::PermissionsExt::from_mode(0o400)).unwrap();
+        std::fs::set_permissions(&file, std::os::unix::fs::PermissionsExt::from_mode(0o400))
+            .unwrap();
         assert_ne!(of(&paths), changed);
         std::fs::remove_file(&file).unwrap();
         assert_ne!(of(&paths), changed);
@@ -89,7 +99,10 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("validators");
         std::fs::create_dir(&path).unwrap();
-        let config = DirectorySource { keystores: path.clone(), passwords: Passwords::Beside };
+        let config = DirectorySource {
+            keystores: path.clone(),
+            passwords: Passwords::Beside,
+        };
         let look = || of(&[vec![path.clone()], config.password_paths()].concat());
         for folder in ["secrets", "passwords"] {
             let before = look();

@@ -10,48 +10,75 @@ const FRESH_NODE_BYTES: u64 = 48 << 20;
 /// The memory of a node whose caches have filled.
 const BUSY_NODE_BYTES: u64 = 128 << 20;
 
-/// Each configuration key whose keystores do not fit into this process's memory limit, with the numbers. Decrypts
-/// nothing, but blocks on the file system.
+/// Each configuration key whose keystores do not fit into this process's memory limit, with the
+/// numbers. Decrypts nothing, but blocks on the file system.
 #[must_use]
 pub fn shortages(config: &Config) -> Vec<(&'static str, String)> {
-    let Some(memory_limit) = MemoryLimit::now() else { return Vec::new() };
+    let Some(memory_limit) = MemoryLimit::now() else {
+        return Vec::new();
+    };
     let mut found = of_sources(&config.keys.source, &memory_limit);
     if config.keymanager.is_some()
-        && let Err(why) = beside(&memory_limit, BUSY_NODE_BYTES).admits(Kdf::SCRYPT.memory_bytes(), SPARE_BYTES)
+        && let Err(why) =
+            beside(&memory_limit, BUSY_NODE_BYTES).admits(Kdf::SCRYPT.memory_bytes(), SPARE_BYTES)
     {
-        found.push(("keymanager.enabled", format!("a busy node would refuse scrypt keystores: {why}")));
+        found.push((
+            "keymanager.enabled",
+            format!("a busy node would refuse scrypt keystores: {why}"),
+        ));
     }
     found
 }
 
 fn of_sources(sources: &SourceConfig, memory_limit: &MemoryLimit) -> Vec<(&'static str, String)> {
     let memory_limit = beside(memory_limit, FRESH_NODE_BYTES);
-    if memory_limit.clone().admits(KDF_MEMORY_BYTES_MAX, SPARE_BYTES).is_ok() {
+    if memory_limit
+        .clone()
+        .admits(KDF_MEMORY_BYTES_MAX, SPARE_BYTES)
+        .is_ok()
+    {
         return Vec::new();
     }
     let keystores = sources.keystores.as_ref().map(DirectorySource::read);
-    let configured = sources.key_config.clone().map(|directory| KeyConfigSource { directory }.read());
+    let configured = sources
+        .key_config
+        .clone()
+        .map(|directory| KeyConfigSource { directory }.read());
     let shortage = |candidates: Vec<Candidate>| {
-        let refused =
-            || candidates.iter().filter_map(|one| memory_limit.clone().admits(needed(one), SPARE_BYTES).err());
+        let refused = || {
+            candidates
+                .iter()
+                .filter_map(|one| memory_limit.clone().admits(needed(one), SPARE_BYTES).err())
+        };
         let refused = || refused().filter(|why| why.needed > 0);
         let largest = refused().max_by_key(|why| why.needed)?;
-        Some(format!("{} keystore(s) would not be imported: {largest}", refused().count()))
+        Some(format!(
+            "{} keystore(s) would not be imported: {largest}",
+            refused().count()
+        ))
     };
-    [("keys.source.keystores-path", keystores), ("keys.source.key-config-path", configured)]
-        .into_iter()
-        .filter_map(|(key, read)| Some((key, shortage(read?.ok()?)?)))
-        .collect()
+    [
+        ("keys.source.keystores-path", keystores),
+        ("keys.source.key-config-path", configured),
+    ]
+    .into_iter()
+    .filter_map(|(key, read)| Some((key, shortage(read?.ok()?)?)))
+    .collect()
 }
 
 /// The limit with at least `node_bytes` counted as in use.
 fn beside(memory_limit: &MemoryLimit, node_bytes: u64) -> MemoryLimit {
-    MemoryLimit { in_use: memory_limit.in_use.max(node_bytes), ..memory_limit.clone() }
+    MemoryLimit {
+        in_use: memory_limit.in_use.max(node_bytes),
+        ..memory_limit.clone()
+    }
 }
 
 fn needed(candidate: &Candidate) -> u64 {
     match &candidate.material {
-        Material::Keystore { keystore, .. } | Material::Wallet { keystore, .. } => keystore.memory_bytes(),
+        Material::Keystore { keystore, .. } | Material::Wallet { keystore, .. } => {
+            keystore.memory_bytes()
+        }
         Material::Raw(_) | Material::Remote(_) | Material::Failed(_) => 0,
     }
 }
@@ -66,15 +93,27 @@ mod tests {
     #[test]
     fn keystores_that_do_not_fit_are_counted_with_the_numbers() {
         let dir = tempfile::tempdir().unwrap();
-        let two_mib = Kdf::Scrypt { log_n: 11, r: 8, p: 1 };
+        let two_mib = Kdf::Scrypt {
+            log_n: 11,
+            r: 8,
+            p: 1,
+        };
         for (number, kdf) in (0..).zip([two_mib, two_mib, Kdf::Pbkdf2 { c: 1 }]) {
-            let keystore = Keystore::encrypt(&interop_secret(number), &Password::new("p"), "", kdf).unwrap();
-            std::fs::write(dir.path().join(format!("{number}.json")), keystore.to_json()).unwrap();
+            let keystore =
+                Keystore::encrypt(&interop_secret(number), &Password::new("p"), "", kdf).unwrap();
+            std::fs::write(
+                dir.path().join(format!("{number}.json")),
+                keystore.to_json(),
+            )
+            .unwrap();
             std::fs::write(dir.path().join(format!("{number}.txt")), "p").unwrap();
         }
         let sources = SourceConfig {
             key_config: None,
-            keystores: Some(DirectorySource { keystores: dir.path().to_owned(), passwords: Passwords::Beside }),
+            keystores: Some(DirectorySource {
+                keystores: dir.path().to_owned(),
+                passwords: Passwords::Beside,
+            }),
             aws_secrets: None,
             azure_vault: None,
             gcp_secrets: None,
@@ -83,8 +122,16 @@ mod tests {
             allow_loose_permissions: false,
             awaits_history: false,
         };
-        let said =
-            |limit: u64| of_sources(&sources, &MemoryLimit { limit: limit << 20, in_use: 0, source: "max".into() });
+        let said = |limit: u64| {
+            of_sources(
+                &sources,
+                &MemoryLimit {
+                    limit: limit << 20,
+                    in_use: 0,
+                    source: "max".into(),
+                },
+            )
+        };
         assert_eq!(said(82), []);
         let why = "2 keystore(s) would not be imported: decrypting needs 2 MiB of memory, but the limit is 81 MiB (max) \
                    and 48 MiB are in use: raise the limit to at least 128 MiB";

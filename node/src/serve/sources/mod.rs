@@ -1,7 +1,8 @@
-//! Imports new keys from a node's own sources: at the start, on `POST /reload`, and when files change.
+//! Imports new keys from a node's own sources: at the start, on `POST /reload`, and when files
+//! change.
 //!
-//! A source never removes or disables a key, and never brings back one that was deleted from the cluster. Sources have
-//! no slashing history, so [`KeyFloor`] stands in for it.
+//! A source never removes or disables a key, and never brings back one that was deleted from the
+//! cluster. Sources have no slashing history, so [`KeyFloor`] stands in for it.
 
 mod access;
 mod fingerprint;
@@ -22,7 +23,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::sync::Notify;
 
-/// How often to check whether the cluster has its identity and the node its keyholder; before that no key is taken.
+/// How often to check whether the cluster has its identity and the node its keyholder; before that
+/// no key is taken.
 const POLL_CLUSTER: Duration = Duration::from_millis(100);
 
 /// The sources of a node.
@@ -38,8 +40,14 @@ pub struct Sources {
 }
 
 impl Sources {
-    /// Audits the secret files that the start has opened. Nothing else happens before [`Self::run`].
-    pub(super) fn new(config: &Config, cluster: Cluster, parts: &Parts, key_floor: Arc<KeyFloor>) -> Arc<Self> {
+    /// Audits the secret files that the start has opened. Nothing else happens before
+    /// [`Self::run`].
+    pub(super) fn new(
+        config: &Config,
+        cluster: Cluster,
+        parts: &Parts,
+        key_floor: Arc<KeyFloor>,
+    ) -> Arc<Self> {
         access::of_start(&parts.audit, config);
         Arc::new(Self {
             config: config.keys.source.clone(),
@@ -64,7 +72,9 @@ impl Sources {
         if self.is_empty() {
             return std::future::pending().await;
         }
-        while !self.cluster.read(|state| state.identity().is_some()) || self.key_loader.keyholder_trouble().is_some() {
+        while !self.cluster.read(|state| state.identity().is_some())
+            || self.key_loader.keyholder_trouble().is_some()
+        {
             tokio::time::sleep(POLL_CLUSTER).await;
         }
 
@@ -74,7 +84,8 @@ impl Sources {
         let mut is_retry = false;
         loop {
             set_running(&mut self.last_run());
-            // Taken before the files are read, so that a change during the run triggers another. A retry skips files.
+            // Taken before the files are read, so that a change during the run triggers another. A
+            // retry skips files.
             if !is_retry {
                 watched = self.watched().await;
                 before = fingerprint_of(&watched).await;
@@ -98,7 +109,12 @@ impl Sources {
     }
 
     /// Waits until a source is due. Returns whether that is only for a retry.
-    async fn wait(&self, sources: &mut [SourceState], watched: &Arc<[PathBuf]>, before: [u8; 32]) -> bool {
+    async fn wait(
+        &self,
+        sources: &mut [SourceState],
+        watched: &Arc<[PathBuf]>,
+        before: [u8; 32],
+    ) -> bool {
         let mut poll = tokio::time::interval(self.config.poll_interval);
         poll.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         poll.tick().await;
@@ -112,7 +128,10 @@ impl Sources {
             }
 
             if fingerprint_of(watched).await != before {
-                sources.iter_mut().filter(|source| source.is_watched()).for_each(SourceState::reset);
+                sources
+                    .iter_mut()
+                    .filter(|source| source.is_watched())
+                    .for_each(SourceState::reset);
                 return false;
             }
             if sources.iter().any(SourceState::is_due) {
@@ -129,7 +148,8 @@ impl Sources {
             paths.extend(keystores.password_paths());
         }
         if let Some(directory) = self.config.key_config.clone() {
-            let named = tokio::task::spawn_blocking(move || KeyConfigSource { directory }.named_files());
+            let named =
+                tokio::task::spawn_blocking(move || KeyConfigSource { directory }.named_files());
             paths.extend(named.await.unwrap_or_default());
         }
         paths.into()
@@ -142,7 +162,9 @@ impl Sources {
 
 async fn fingerprint_of(paths: &Arc<[PathBuf]>) -> [u8; 32] {
     let paths = Arc::clone(paths);
-    tokio::task::spawn_blocking(move || fingerprint::of(&paths)).await.unwrap_or_default()
+    tokio::task::spawn_blocking(move || fingerprint::of(&paths))
+        .await
+        .unwrap_or_default()
 }
 
 fn set_running(status: &mut ReloadStatus) {

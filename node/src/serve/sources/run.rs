@@ -1,19 +1,23 @@
 //! One run over the sources that are due.
 //!
-//! Keys are imported in batches while later ones are still being decrypted, so an interrupted run loses nothing.
+//! Keys are imported in batches while later ones are still being decrypted, so an interrupted run
+//! loses nothing.
 
 use super::state::{Entry, Failure, Reading, SourceState};
 use super::{Sources, access};
 use crate::source;
 use consigner_api::audit::{self, AuditError};
-use consigner_api::{Deletions, ImportCandidate, ImportOrigin, ImportResult, ImportStatus, import_keys};
+use consigner_api::{
+    Deletions, ImportCandidate, ImportOrigin, ImportResult, ImportStatus, import_keys,
+};
 use consigner_base::error::one_line;
 use consigner_keys::KeystoreError;
 use consigner_keys::source::{Loaded, Loading, Outcome, Progress, SourceError, fetcher};
 use consigner_rules::PublicKey;
 use std::sync::Arc;
 
-/// Secrets that are imported at one time: a second or two of decryption on fast keystores, and one command batch.
+/// Secrets that are imported at one time: a second or two of decryption on fast keystores, and one
+/// command batch.
 const BATCH: usize = 100;
 
 /// Keys that one run logs by name; the rest are only counted.
@@ -48,7 +52,9 @@ impl Sources {
     }
 
     async fn import_from(self: &Arc<Self>, state: &SourceState, summary: &mut Summary) {
-        let gathered = source::gather_except(&state.config, state.config.loose_files(), &state.settled()).await;
+        let gathered =
+            source::gather_except(&state.config, state.config.loose_files(), &state.settled())
+                .await;
         for read in &gathered.reads {
             access::of_source(&self.audit, read);
             summary.reading.check_id = read.check_id;
@@ -58,8 +64,9 @@ impl Sources {
         }
 
         // An empty source is no failure: keys may be added later.
-        for (source, error) in
-            gathered.failures().filter(|(_, error)| !matches!(error, SourceError::NoKeystores { .. }))
+        for (source, error) in gathered
+            .failures()
+            .filter(|(_, error)| !matches!(error, SourceError::NoKeystores { .. }))
         {
             // Nothing shows when a secret store or its credentials have been mended.
             let is_transient = !state.is_watched() || matches!(error, SourceError::Read(..));
@@ -69,17 +76,29 @@ impl Sources {
         let known = {
             let sources = self.clone();
             move |public_key: &PublicKey| {
-                sources.is_held(public_key) || sources.was_deleted(public_key) || sources.config.awaits_history
+                sources.is_held(public_key)
+                    || sources.was_deleted(public_key)
+                    || sources.config.awaits_history
             }
         };
-        let mut loading = Loading::new(gathered.candidates, self.decrypt.clone(), Some(fetcher()), known);
+        let mut loading = Loading::new(
+            gathered.candidates,
+            self.decrypt.clone(),
+            Some(fetcher()),
+            known,
+        );
         let mut batch: Vec<Ready> = Vec::new();
         while let Some(loaded) = loading.next().await {
             batch.extend(self.select(loaded, summary));
             if batch.len() >= BATCH {
                 self.import(std::mem::take(&mut batch), summary).await;
                 let Progress { done, total, .. } = loading.progress();
-                tracing::info!(done, total, imported = summary.imported, "key sources are being imported");
+                tracing::info!(
+                    done,
+                    total,
+                    imported = summary.imported,
+                    "key sources are being imported"
+                );
             }
         }
         self.import(batch, summary).await;
@@ -87,7 +106,12 @@ impl Sources {
 
     /// The secret that is to be imported, if the result is one.
     fn select(&self, loaded: Loaded, summary: &mut Summary) -> Option<Ready> {
-        let Loaded { origin, public_key, warnings, outcome } = loaded;
+        let Loaded {
+            origin,
+            public_key,
+            warnings,
+            outcome,
+        } = loaded;
         for warning in warnings {
             tracing::warn!(origin, "{warning}");
         }
@@ -103,7 +127,8 @@ impl Sources {
                     tracing::info!(validator = %known, origin, why, "a key of a source is left alone");
                 }
             }
-            // An imported history is not enough: only `take-over` also switches the key off in Web3Signer.
+            // An imported history is not enough: only `take-over` also switches the key off in
+            // Web3Signer.
             (Outcome::Secret(_) | Outcome::Known, _) if self.config.awaits_history => {
                 let why = "its history is still in Web3Signer's database: move both with `consigner keys take-over`; \
                            once all have moved, remove --slashing-protection-db-url";
@@ -114,15 +139,22 @@ impl Sources {
                 let public_key = public_key.unwrap_or_else(|| secret.public_key());
                 return Some((
                     origin,
-                    ImportCandidate { justified: None, public_key, secret: secret.into(), history: None },
+                    ImportCandidate {
+                        justified: None,
+                        public_key,
+                        secret: secret.into(),
+                        history: None,
+                    },
                 ));
             }
             (Outcome::Duplicate { .. } | Outcome::Known, _) => summary.held += 1,
             (Outcome::Failed(error), _) => {
                 let is_transient = matches!(
                     error,
-                    SourceError::Remote { is_transient: true, .. }
-                        | SourceError::InUse { .. }
+                    SourceError::Remote {
+                        is_transient: true,
+                        ..
+                    } | SourceError::InUse { .. }
                         | SourceError::Keystore(KeystoreError::InsufficientMemory(_))
                 );
                 summary.key_failed(&origin, &one_line(&error), is_transient);
@@ -140,13 +172,27 @@ impl Sources {
         }
         let (origins, keys): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
         let actor = audit::Actor::node();
-        let origin = ImportOrigin { audit: &self.audit, actor: &actor, reason: "from a source of this node" };
+        let origin = ImportOrigin {
+            audit: &self.audit,
+            actor: &actor,
+            reason: "from a source of this node",
+        };
         let never_deleted = Deletions::default();
-        let imported =
-            import_keys(&self.cluster, &self.key_loader, &self.key_floor, &never_deleted, Some(&origin), keys);
+        let imported = import_keys(
+            &self.cluster,
+            &self.key_loader,
+            &self.key_floor,
+            &never_deleted,
+            Some(&origin),
+            keys,
+        );
         let results = match imported.await {
             Ok(results) => results,
-            Err(why) => return origins.iter().for_each(|origin| summary.key_failed(origin, &one_line(&why), true)),
+            Err(why) => {
+                return origins
+                    .iter()
+                    .for_each(|origin| summary.key_failed(origin, &one_line(&why), true));
+            }
         };
         let _logged_already = self.audit_results(&actor, &origins, &results).await;
 
@@ -170,7 +216,10 @@ impl Sources {
         origins: &[String],
         results: &[ImportResult],
     ) -> Result<(), AuditError> {
-        let reasons: Vec<String> = origins.iter().map(|origin| format!("from the source {origin}")).collect();
+        let reasons: Vec<String> = origins
+            .iter()
+            .map(|origin| format!("from the source {origin}"))
+            .collect();
         let events = reasons.iter().zip(results).map(|(reason, result)| {
             let outcome = match result.status {
                 ImportStatus::Imported => audit::Outcome::Done,
@@ -178,7 +227,10 @@ impl Sources {
                 ImportStatus::Failed(_) => audit::Outcome::Failed,
             };
             let event = audit::Event::new(actor, audit::Operation::KeyImport, outcome, reason);
-            audit::Event { log_index: result.log_index, ..event.about(Some(&result.public_key)) }
+            audit::Event {
+                log_index: result.log_index,
+                ..event.about(Some(&result.public_key))
+            }
         });
         self.audit.record_outcomes(events).await
     }
@@ -188,18 +240,27 @@ impl Sources {
     }
 
     fn is_held(&self, public_key: &PublicKey) -> bool {
-        self.cluster.read(|state| state.validator(public_key).is_some_and(|validator| validator.key.is_some()))
+        self.cluster.read(|state| {
+            state
+                .validator(public_key)
+                .is_some_and(|validator| validator.key.is_some())
+        })
     }
 }
 
 impl Summary {
     fn key_done(&mut self, origin: String) {
-        self.reading.keys.push(Entry { origin, failure: None });
+        self.reading.keys.push(Entry {
+            origin,
+            failure: None,
+        });
     }
 
     fn key_failed(&mut self, origin: &str, why: &str, is_transient: bool) {
         self.keys_failed += 1;
-        self.reading.keys.push(self.failed(origin, why, is_transient));
+        self.reading
+            .keys
+            .push(self.failed(origin, why, is_transient));
     }
 
     fn source_failed(&mut self, source: &str, why: &str, is_transient: bool) {
@@ -209,18 +270,43 @@ impl Summary {
 
     fn failed(&self, origin: &str, why: &str, is_transient: bool) -> Entry {
         if self.sources_failed + self.keys_failed <= NAMED_MAX {
-            tracing::error!(origin, why, "a key source, or a key of one, cannot be imported");
+            tracing::error!(
+                origin,
+                why,
+                "a key source, or a key of one, cannot be imported"
+            );
         }
-        Entry { origin: origin.to_owned(), failure: Some(Failure { why: why.to_owned(), is_transient }) }
+        Entry {
+            origin: origin.to_owned(),
+            failure: Some(Failure {
+                why: why.to_owned(),
+                is_transient,
+            }),
+        }
     }
 
     fn log(&self) {
         for (outcome, count) in [("imported", self.imported), ("failed", self.keys_failed)] {
-            metrics::counter!("consigner_source_keys_total", "outcome" => outcome).increment(count as u64);
+            metrics::counter!("consigner_source_keys_total", "outcome" => outcome)
+                .increment(count as u64);
         }
-        let Self { imported, held, left_alone, sources_failed, keys_failed, .. } = self;
+        let Self {
+            imported,
+            held,
+            left_alone,
+            sources_failed,
+            keys_failed,
+            ..
+        } = self;
         if sources_failed + keys_failed > 0 {
-            tracing::warn!(imported, held, left_alone, sources_failed, keys_failed, "key sources read, with errors");
+            tracing::warn!(
+                imported,
+                held,
+                left_alone,
+                sources_failed,
+                keys_failed,
+                "key sources read, with errors"
+            );
         } else {
             tracing::info!(imported, held, left_alone, "key sources read");
         }

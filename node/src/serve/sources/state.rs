@@ -1,6 +1,7 @@
 //! What became of each key of a source, and when its failures are tried again.
 //!
-//! A retry reads only what failed: a secret store bills every read, and each brings a plain key into the node.
+//! A retry reads only what failed: a secret store bills every read, and each brings a plain key
+//! into the node.
 
 use crate::config::SourceConfig;
 use consigner_api::{BulkLoad, ReloadState, ReloadStatus};
@@ -25,12 +26,18 @@ pub(super) struct Failure {
 
 impl Entry {
     fn needs_retry(&self) -> bool {
-        self.failure.as_ref().is_some_and(|failure| failure.is_transient)
+        self.failure
+            .as_ref()
+            .is_some_and(|failure| failure.is_transient)
     }
 
-    /// Its origin, and the file or secret that holds it: `a.yaml: b, line 2` is part of `a.yaml: b` and of `a.yaml`.
+    /// Its origin, and the file or secret that holds it: `a.yaml: b, line 2` is part of `a.yaml: b`
+    /// and of `a.yaml`.
     fn origins(&self) -> impl Iterator<Item = &str> {
-        let enclosing = self.origin.match_indices([',', ':']).map(|(end, _)| &self.origin[..end]);
+        let enclosing = self
+            .origin
+            .match_indices([',', ':'])
+            .map(|(end, _)| &self.origin[..end]);
         enclosing.chain([self.origin.as_str()])
     }
 }
@@ -55,7 +62,8 @@ impl Reading {
     }
 
     fn failures(&self) -> impl Iterator<Item = (&str, &Failure)> {
-        self.entries().filter_map(|entry| Some((entry.origin.as_str(), entry.failure.as_ref()?)))
+        self.entries()
+            .filter_map(|entry| Some((entry.origin.as_str(), entry.failure.as_ref()?)))
     }
 }
 
@@ -86,21 +94,48 @@ impl SourceState {
             allow_loose_permissions,
             awaits_history,
         } = all.clone();
-        let none =
-            || SourceConfig { poll_interval, allow_loose_permissions, awaits_history, ..SourceConfig::default() };
+        let none = || SourceConfig {
+            poll_interval,
+            allow_loose_permissions,
+            awaits_history,
+            ..SourceConfig::default()
+        };
         let each = [
-            SourceConfig { key_config, ..none() },
-            SourceConfig { keystores, ..none() },
-            SourceConfig { aws_secrets, ..none() },
-            SourceConfig { azure_vault, ..none() },
-            SourceConfig { gcp_secrets, ..none() },
+            SourceConfig {
+                key_config,
+                ..none()
+            },
+            SourceConfig {
+                keystores,
+                ..none()
+            },
+            SourceConfig {
+                aws_secrets,
+                ..none()
+            },
+            SourceConfig {
+                azure_vault,
+                ..none()
+            },
+            SourceConfig {
+                gcp_secrets,
+                ..none()
+            },
             SourceConfig { vault_kv, ..none() },
         ];
-        each.into_iter().filter(|config| !config.is_empty()).map(Self::new).collect()
+        each.into_iter()
+            .filter(|config| !config.is_empty())
+            .map(Self::new)
+            .collect()
     }
 
     fn new(config: SourceConfig) -> Self {
-        Self { config, reading: Reading::default(), pause: 0, due_in: Some(0) }
+        Self {
+            config,
+            reading: Reading::default(),
+            pause: 0,
+            due_in: Some(0),
+        }
     }
 
     /// Whether it is a directory, whose changes are noticed.
@@ -124,8 +159,16 @@ impl SourceState {
     /// The keys, files and secrets that a retry leaves out.
     pub(super) fn settled(&self) -> HashSet<String> {
         let keys = &self.reading.keys;
-        let open: HashSet<&str> = keys.iter().filter(|key| key.needs_retry()).flat_map(Entry::origins).collect();
-        keys.iter().flat_map(Entry::origins).filter(|origin| !open.contains(origin)).map(str::to_owned).collect()
+        let open: HashSet<&str> = keys
+            .iter()
+            .filter(|key| key.needs_retry())
+            .flat_map(Entry::origins)
+            .collect();
+        keys.iter()
+            .flat_map(Entry::origins)
+            .filter(|origin| !open.contains(origin))
+            .map(str::to_owned)
+            .collect()
     }
 
     /// Takes in a reading of all that was not [settled](Self::settled), and schedules the next.
@@ -139,7 +182,11 @@ impl SourceState {
         self.reading = Reading { keys, ..reading };
 
         self.pause = (self.pause * 2).clamp(1, PAUSE_MAX);
-        self.due_in = self.reading.entries().any(Entry::needs_retry).then_some(self.pause);
+        self.due_in = self
+            .reading
+            .entries()
+            .any(Entry::needs_retry)
+            .then_some(self.pause);
     }
 }
 
@@ -153,17 +200,33 @@ pub(super) fn status(sources: &[SourceState]) -> ReloadStatus {
         _ => ReloadState::CompletedWithErrors,
     };
 
-    let sources_failed = readings().filter(|reading| reading.unreadable.is_some()).count();
+    let sources_failed = readings()
+        .filter(|reading| reading.unreadable.is_some())
+        .count();
     let keys_failed = failures - sources_failed;
-    let last_error = readings().flat_map(Reading::failures).next().map(|(origin, Failure { why, .. })| {
-        format!("{sources_failed} sources and {keys_failed} keys failed; the first: {origin}: {why}")
-    });
+    let last_error = readings().flat_map(Reading::failures).next().map(
+        |(origin, Failure { why, .. })| {
+            format!(
+                "{sources_failed} sources and {keys_failed} keys failed; the first: {origin}: {why}"
+            )
+        },
+    );
 
     let bulk_load = |reading: &Reading| {
-        Some(BulkLoad { id: reading.check_id?, loaded: reading.loaded(), errors: reading.failures().count() })
+        Some(BulkLoad {
+            id: reading.check_id?,
+            loaded: reading.loaded(),
+            errors: reading.failures().count(),
+        })
     };
     let bulk_loads = readings().filter_map(bulk_load).collect();
-    ReloadStatus { state, last_operation: Some(SystemTime::now()), last_error, failures, bulk_loads }
+    ReloadStatus {
+        state,
+        last_operation: Some(SystemTime::now()),
+        last_error,
+        failures,
+        bulk_loads,
+    }
 }
 
 #[cfg(test)]
@@ -171,15 +234,28 @@ mod tests {
     use super::*;
 
     fn loaded(origin: &str) -> Entry {
-        Entry { origin: origin.to_owned(), failure: None }
+        Entry {
+            origin: origin.to_owned(),
+            failure: None,
+        }
     }
 
     fn failed(origin: &str, is_transient: bool) -> Entry {
-        Entry { origin: origin.to_owned(), failure: Some(Failure { why: "denied".to_owned(), is_transient }) }
+        Entry {
+            origin: origin.to_owned(),
+            failure: Some(Failure {
+                why: "denied".to_owned(),
+                is_transient,
+            }),
+        }
     }
 
     fn reading(keys: Vec<Entry>) -> Reading {
-        Reading { check_id: Some("bulk"), unreadable: None, keys }
+        Reading {
+            check_id: Some("bulk"),
+            unreadable: None,
+            keys,
+        }
     }
 
     #[test]
@@ -195,17 +271,32 @@ mod tests {
 
         for pause in [1, 2, 4, 8, 16, 16] {
             let settled = source.settled();
-            let wanted = ["v1", "v10", "junk", "a.yaml", "new"].into_iter().filter(|name| !settled.contains(*name));
+            let wanted = ["v1", "v10", "junk", "a.yaml", "new"]
+                .into_iter()
+                .filter(|name| !settled.contains(*name));
             assert_eq!(Vec::from_iter(wanted), ["v10", "a.yaml", "new"]);
             assert_eq!(source.due_in, Some(pause));
-            source.record(Reading { unreadable: Some(failed("the store", true)), ..reading(Vec::new()) });
+            source.record(Reading {
+                unreadable: Some(failed("the store", true)),
+                ..reading(Vec::new())
+            });
         }
 
-        source.record(reading(vec![loaded("v10"), loaded("a.yaml: b, line 1"), loaded("a.yaml: b, line 2")]));
+        source.record(reading(vec![
+            loaded("v10"),
+            loaded("a.yaml: b, line 1"),
+            loaded("a.yaml: b, line 2"),
+        ]));
         assert_eq!(source.due_in, None);
         let status = status(std::slice::from_ref(&source));
-        assert_eq!((status.bulk_loads[0].loaded, status.bulk_loads[0].errors), (4, 1));
-        assert_eq!(status.last_error.unwrap(), "0 sources and 1 keys failed; the first: junk: denied");
+        assert_eq!(
+            (status.bulk_loads[0].loaded, status.bulk_loads[0].errors),
+            (4, 1)
+        );
+        assert_eq!(
+            status.last_error.unwrap(),
+            "0 sources and 1 keys failed; the first: junk: denied"
+        );
 
         source.reset();
         assert!(source.is_due() && source.settled().is_empty());

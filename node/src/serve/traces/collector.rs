@@ -21,9 +21,15 @@ const ANSWER_BYTES_MAX: usize = 64 << 10;
 const HEADERS_BYTES_MAX: u64 = 16 << 10;
 
 /// The headers that describe the body.
-const RESERVED: [HeaderName; 4] = [CONTENT_TYPE, CONTENT_LENGTH, CONTENT_ENCODING, TRANSFER_ENCODING];
+const RESERVED: [HeaderName; 4] = [
+    CONTENT_TYPE,
+    CONTENT_LENGTH,
+    CONTENT_ENCODING,
+    TRANSFER_ENCODING,
+];
 
-const AGENT: HeaderValue = HeaderValue::from_static(concat!("consigner/", env!("CARGO_PKG_VERSION")));
+const AGENT: HeaderValue =
+    HeaderValue::from_static(concat!("consigner/", env!("CARGO_PKG_VERSION")));
 
 type Headers = Vec<(HeaderName, HeaderValue)>;
 
@@ -42,21 +48,33 @@ impl Collector {
         diagnostics: &mut Diagnostics<'_>,
     ) -> Option<Self> {
         if config.endpoint.contains(":4317/") {
-            diagnostics
-                .warn("traces.endpoint", "4317 is the port of OTLP over gRPC; nodes speak OTLP/HTTP, usually on 4318");
+            diagnostics.warn(
+                "traces.endpoint",
+                "4317 is the port of OTLP over gRPC; nodes speak OTLP/HTTP, usually on 4318",
+            );
         }
         if config.headers_file.is_some() && !config.is_tls() {
-            diagnostics.warn("traces.headers-file", "its headers travel unencrypted; use an https:// endpoint");
+            diagnostics.warn(
+                "traces.headers-file",
+                "its headers travel unencrypted; use an https:// endpoint",
+            );
         }
-        let client = client(config).inspect_err(|error| diagnostics.refuse("traces.ca", error.to_string()));
-        let headers =
-            headers(config, reader).inspect_err(|error| diagnostics.refuse("traces.headers-file", error.to_string()));
-        Some(Self { config: config.clone(), client: client.ok()?, headers: headers.ok()? })
+        let client =
+            client(config).inspect_err(|error| diagnostics.refuse("traces.ca", error.to_string()));
+        let headers = headers(config, reader)
+            .inspect_err(|error| diagnostics.refuse("traces.headers-file", error.to_string()));
+        Some(Self {
+            config: config.clone(),
+            client: client.ok()?,
+            headers: headers.ok()?,
+        })
     }
 
-    /// Reads the files again, which may hold a new token or CA. What cannot be used stays as it was.
+    /// Reads the files again, which may hold a new token or CA. What cannot be used stays as it
+    /// was.
     pub(super) fn reload(&mut self) -> Result<()> {
-        self.headers = headers(&self.config, &FileUser::this_process()).context("traces.headers-file")?;
+        self.headers =
+            headers(&self.config, &FileUser::this_process()).context("traces.headers-file")?;
         if self.config.ca.is_some() {
             self.client = client(&self.config).context("traces.ca")?;
         }
@@ -64,7 +82,15 @@ impl Collector {
     }
 
     pub(super) async fn post(&self, body: Bytes) -> std::result::Result<Response, ClientError> {
-        self.client.request(Method::POST, &self.config.endpoint, &self.headers, body, DEADLINE).await
+        self.client
+            .request(
+                Method::POST,
+                &self.config.endpoint,
+                &self.headers,
+                body,
+                DEADLINE,
+            )
+            .await
     }
 }
 
@@ -78,18 +104,27 @@ fn client(config: &TracesConfig) -> Result<HttpsClient> {
 }
 
 fn headers(config: &TracesConfig, reader: &FileUser) -> Result<Headers> {
-    let mut headers = config.headers_file.as_deref().map(|file| read(file, reader)).transpose()?.unwrap_or_default();
+    let mut headers = config
+        .headers_file
+        .as_deref()
+        .map(|file| read(file, reader))
+        .transpose()?
+        .unwrap_or_default();
     if !headers.iter().any(|(name, _)| name == USER_AGENT) {
         headers.push((USER_AGENT, AGENT));
     }
-    headers.push((CONTENT_TYPE, HeaderValue::from_static("application/x-protobuf")));
+    headers.push((
+        CONTENT_TYPE,
+        HeaderValue::from_static("application/x-protobuf"),
+    ));
     Ok(headers)
 }
 
 fn read(path: &Path, reader: &FileUser) -> Result<Headers> {
     let (file, _) = open_secret_for(reader, path, LoosePermissions::Refuse)?;
     let text = text::read_open(&file, HEADERS_BYTES_MAX).map_err(Error::from);
-    text.and_then(|text| parse(&text)).with_context(|| path.display().to_string())
+    text.and_then(|text| parse(&text))
+        .with_context(|| path.display().to_string())
 }
 
 /// No error quotes a line, which may be a bare token.
@@ -99,7 +134,11 @@ fn parse(text: &str) -> Result<Headers> {
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
-        let misfit = || format!("line {number} is no header; write `Name: value`, e.g. `Authorization: Bearer TOKEN`");
+        let misfit = || {
+            format!(
+                "line {number} is no header; write `Name: value`, e.g. `Authorization: Bearer TOKEN`"
+            )
+        };
         let (name, value) = header(line).with_context(misfit)?;
         if RESERVED.contains(&name) {
             bail!("line {number} sets {name}, which the node sets itself; remove it");
@@ -113,7 +152,9 @@ fn parse(text: &str) -> Result<Headers> {
 }
 
 fn header(line: &str) -> Option<(HeaderName, HeaderValue)> {
-    let (name, value) = line.split_once(':').filter(|(_, value)| !value.is_empty())?;
+    let (name, value) = line
+        .split_once(':')
+        .filter(|(_, value)| !value.is_empty())?;
     let wiped_when_dropped = Bytes::from_owner(Zeroizing::new(value.trim().as_bytes().to_vec()));
     let mut value = HeaderValue::from_maybe_shared(wiped_when_dropped).ok()?;
     value.set_sensitive(true);
@@ -126,9 +167,16 @@ mod tests {
 
     #[test]
     fn a_headers_file_has_one_header_to_a_line() {
-        let headers = parse("# tenant\r\nX-Scope-OrgID:7\r\n\r\n Authorization: Basic YTpi== \n").unwrap();
-        let read: Vec<_> = headers.iter().map(|(name, value)| (name.as_str(), value.to_str().unwrap())).collect();
-        assert_eq!(read, [("x-scope-orgid", "7"), ("authorization", "Basic YTpi==")]);
+        let headers =
+            parse("# tenant\r\nX-Scope-OrgID:7\r\n\r\n Authorization: Basic YTpi== \n").unwrap();
+        let read: Vec<_> = headers
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.to_str().unwrap()))
+            .collect();
+        assert_eq!(
+            read,
+            [("x-scope-orgid", "7"), ("authorization", "Basic YTpi==")]
+        );
         assert!(!format!("{headers:?}").contains("YTpi"));
     }
 
@@ -144,7 +192,10 @@ mod tests {
             ("# hunter2\n", "holds no header"),
         ] {
             let error = parse(text).unwrap_err().to_string();
-            assert!(error.contains(said) && !error.contains("hunter2"), "{text}: {error}");
+            assert!(
+                error.contains(said) && !error.contains("hunter2"),
+                "{text}: {error}"
+            );
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Takes spans from their queue and sends them in batches. What the collector does not take is dropped and counted.
+//! Takes spans from their queue and sends them in batches. What the collector does not take is
+//! dropped and counted.
 
 use super::collector::Collector;
 use super::otlp;
@@ -30,7 +31,8 @@ const QUEUE_MAX: usize = 16_384;
 /// Spans in one request, about 300 kB: proxies commonly take 1 MB.
 const BATCH_MAX: usize = 1_024;
 
-/// The pause after a batch that was not full. The queue is polled, so that no span has to wake a thread.
+/// The pause after a batch that was not full. The queue is polled, so that no span has to wake a
+/// thread.
 const INTERVAL: Duration = Duration::from_millis(500);
 
 const PAUSE_MAX: Duration = Duration::from_secs(30);
@@ -47,13 +49,24 @@ struct Failure {
 
 impl Failure {
     fn unreachable(error: &ClientError) -> Self {
-        let may_retry = !matches!(error, ClientError::Deadline { .. } | ClientError::TooLarge { .. });
-        Self { reason: UNREACHABLE, what: one_line(error), may_retry, retry_after: Duration::ZERO }
+        let may_retry = !matches!(
+            error,
+            ClientError::Deadline { .. } | ClientError::TooLarge { .. }
+        );
+        Self {
+            reason: UNREACHABLE,
+            what: one_line(error),
+            may_retry,
+            retry_after: Duration::ZERO,
+        }
     }
 
     /// The body is not quoted: it may repeat a token.
     fn refused(answer: &Response) -> Self {
-        let seconds = answer.headers.get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
+        let seconds = answer
+            .headers
+            .get(RETRY_AFTER)
+            .and_then(|value| value.to_str().ok()?.parse().ok());
         Self {
             reason: REFUSED,
             what: format!("the collector answered {}", answer.status),
@@ -100,19 +113,39 @@ impl Exporter {
             }
         };
         let backoff = Backoff::new(INTERVAL, PAUSE_MAX);
-        (Self { collector, resource, queue, overflow, backoff, logged_at: None, not_logged: 0, stop }, sink)
+        (
+            Self {
+                collector,
+                resource,
+                queue,
+                overflow,
+                backoff,
+                logged_at: None,
+                not_logged: 0,
+                stop,
+            },
+            sink,
+        )
     }
 
     /// Runs until the stop, and then until the queue is empty.
     pub(super) async fn run(mut self) {
         loop {
             let is_stopping = self.stop.is_cancelled();
-            let batch: Vec<Record> = self.queue.try_iter().take(BATCH_MAX).map(|record| *record).collect();
+            let batch: Vec<Record> = self
+                .queue
+                .try_iter()
+                .take(BATCH_MAX)
+                .map(|record| *record)
+                .collect();
             let is_last = batch.len() < BATCH_MAX;
             if !batch.is_empty() {
                 self.export(batch).await;
             }
-            self.log(self.overflow.swap(0, Ordering::Relaxed), "the queue is full; lower traces.sample-ratio");
+            self.log(
+                self.overflow.swap(0, Ordering::Relaxed),
+                "the queue is full; lower traces.sample-ratio",
+            );
             if is_last && is_stopping {
                 return;
             }
@@ -141,16 +174,28 @@ impl Exporter {
     }
 
     async fn send(&mut self, body: Bytes, spans: u64) -> Result<(), Failure> {
-        let answer = self.collector.post(body).await.map_err(|error| Failure::unreachable(&error))?;
+        let answer = self
+            .collector
+            .post(body)
+            .await
+            .map_err(|error| Failure::unreachable(&error))?;
         if !answer.status.is_success() {
             return Err(Failure::refused(&answer));
         }
         self.backoff.reset();
         let partial = otlp::rejected(answer.body);
-        let rejected = u64::try_from(partial.rejected_spans).unwrap_or(0).min(spans);
+        let rejected = u64::try_from(partial.rejected_spans)
+            .unwrap_or(0)
+            .min(spans);
         counter!(EXPORTED).increment(spans - rejected);
         counter!(DROPPED, "reason" => REFUSED).increment(rejected);
-        self.log(rejected, &format!("the collector rejected them: {:.200}", partial.error_message));
+        self.log(
+            rejected,
+            &format!(
+                "the collector rejected them: {:.200}",
+                partial.error_message
+            ),
+        );
         Ok(())
     }
 
@@ -171,7 +216,9 @@ impl Exporter {
 
     /// Ends at the stop.
     async fn pause(&mut self, pause: Duration) {
-        self.stop.run_until_cancelled(tokio::time::sleep(pause)).await;
+        self.stop
+            .run_until_cancelled(tokio::time::sleep(pause))
+            .await;
     }
 
     /// One line tells of all spans that were dropped since the last one.
@@ -179,12 +226,19 @@ impl Exporter {
         self.not_logged += dropped;
         if dropped > 0 && self.may_log() {
             let spans = std::mem::take(&mut self.not_logged);
-            tracing::warn!(spans, endpoint = self.collector.config.endpoint, reason, "spans are dropped");
+            tracing::warn!(
+                spans,
+                endpoint = self.collector.config.endpoint,
+                reason,
+                "spans are dropped"
+            );
         }
     }
 
     fn may_log(&mut self) -> bool {
-        let is_due = self.logged_at.is_none_or(|logged_at| logged_at.elapsed() >= LOG_EVERY);
+        let is_due = self
+            .logged_at
+            .is_none_or(|logged_at| logged_at.elapsed() >= LOG_EVERY);
         if is_due {
             self.logged_at = Some(Instant::now());
         }
@@ -203,14 +257,30 @@ mod tests {
     #[test]
     fn a_full_queue_drops_and_counts_instead_of_waiting() {
         let endpoint = "http://localhost/never-called".to_owned();
-        let config = TracesConfig { endpoint, sample_ratio: 1.0, ca: None, headers_file: None };
-        let collector =
-            Collector::load(&config, &FileUser::this_process(), &mut Diagnostics::new(&Settings::default()));
-        let (exporter, sink) = Exporter::new(collector.unwrap(), Resource::default(), CancellationToken::new());
+        let config = TracesConfig {
+            endpoint,
+            sample_ratio: 1.0,
+            ca: None,
+            headers_file: None,
+        };
+        let collector = Collector::load(
+            &config,
+            &FileUser::this_process(),
+            &mut Diagnostics::new(&Settings::default()),
+        );
+        let (exporter, sink) = Exporter::new(
+            collector.unwrap(),
+            Resource::default(),
+            CancellationToken::new(),
+        );
         let record = Record {
             name: "sign",
             kind: Kind::Internal,
-            context: Context { trace_id: 1, span_id: 1, is_sampled: true },
+            context: Context {
+                trace_id: 1,
+                span_id: 1,
+                is_sampled: true,
+            },
             parent: None,
             tracestate: String::new(),
             start: UNIX_EPOCH,
@@ -219,6 +289,12 @@ mod tests {
             error: None,
         };
         (0..QUEUE_MAX + 3).for_each(|_| sink(Box::new(record.clone())));
-        assert_eq!((exporter.queue.try_iter().count(), exporter.overflow.load(Ordering::Relaxed)), (QUEUE_MAX, 3));
+        assert_eq!(
+            (
+                exporter.queue.try_iter().count(),
+                exporter.overflow.load(Ordering::Relaxed)
+            ),
+            (QUEUE_MAX, 3)
+        );
     }
 }

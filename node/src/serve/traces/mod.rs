@@ -1,4 +1,5 @@
-//! Exports traces over OTLP/HTTP, on a thread of its own: encoding, files and name lookups hold up no signature.
+//! Exports traces over OTLP/HTTP, on a thread of its own: encoding, files and name lookups hold up
+//! no signature.
 
 mod collector;
 mod exporter;
@@ -27,20 +28,32 @@ impl Traces {
     /// Turns traces on for this process.
     pub(super) fn start(config: &Config, collector: Collector) -> Result<Self> {
         let sample_ratio = collector.config.sample_ratio;
-        tracing::info!(endpoint = collector.config.endpoint, sample_ratio, "traces are on");
+        tracing::info!(
+            endpoint = collector.config.endpoint,
+            sample_ratio,
+            "traces are on"
+        );
         let stop = CancellationToken::new();
         let (exporter, sink) = Exporter::new(collector, otlp::resource(config), stop.clone());
         let (end, ended) = oneshot::channel();
-        std::thread::Builder::new().name("consigner-traces".to_owned()).spawn(move || {
-            // Built here, because a runtime must not be dropped within another.
-            match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-                Ok(runtime) => runtime.block_on(exporter.run()),
-                Err(error) => tracing::error!(%error, "traces cannot be exported"),
-            }
-            let _nobody_waits = end.send(());
-        })?;
+        std::thread::Builder::new()
+            .name("consigner-traces".to_owned())
+            .spawn(move || {
+                // Built here, because a runtime must not be dropped within another.
+                match tokio::runtime::Builder::new_current_thread()
+                    .enable_all()
+                    .build()
+                {
+                    Ok(runtime) => runtime.block_on(exporter.run()),
+                    Err(error) => tracing::error!(%error, "traces cannot be exported"),
+                }
+                let _nobody_waits = end.send(());
+            })?;
         trace::install(sample_ratio, sink);
-        Ok(Self { stop: stop.drop_guard(), ended })
+        Ok(Self {
+            stop: stop.drop_guard(),
+            ended,
+        })
     }
 
     /// Sends the spans that are still queued.

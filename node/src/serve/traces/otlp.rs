@@ -22,24 +22,52 @@ pub(super) fn resource(config: &Config) -> Resource {
     let attributes = [
         ("service.name", Value::Text(PROGRAM.into())),
         ("service.version", Value::Text(VERSION.into())),
-        ("service.instance.id", Value::Text(config.node.name.clone().into())),
-        ("consigner.cluster_id", Value::Text(config.cluster_id.to_string().into())),
+        (
+            "service.instance.id",
+            Value::Text(config.node.name.clone().into()),
+        ),
+        (
+            "consigner.cluster_id",
+            Value::Text(config.cluster_id.to_string().into()),
+        ),
         ("consigner.node_id", Value::Number(config.node.id)),
     ];
-    Resource { attributes: attributes.into_iter().map(attribute).collect(), ..Resource::default() }
+    Resource {
+        attributes: attributes.into_iter().map(attribute).collect(),
+        ..Resource::default()
+    }
 }
 
 /// The body of a request.
 pub(super) fn encode(resource: &Resource, records: Vec<Record>) -> Bytes {
-    let scope = InstrumentationScope { name: PROGRAM.into(), version: VERSION.into(), ..Default::default() };
-    let spans = ScopeSpans { scope: Some(scope), spans: records.into_iter().map(span).collect(), ..Default::default() };
-    let spans = ResourceSpans { resource: Some(resource.clone()), scope_spans: vec![spans], ..Default::default() };
-    ExportTraceServiceRequest { resource_spans: vec![spans] }.encode_to_vec().into()
+    let scope = InstrumentationScope {
+        name: PROGRAM.into(),
+        version: VERSION.into(),
+        ..Default::default()
+    };
+    let spans = ScopeSpans {
+        scope: Some(scope),
+        spans: records.into_iter().map(span).collect(),
+        ..Default::default()
+    };
+    let spans = ResourceSpans {
+        resource: Some(resource.clone()),
+        scope_spans: vec![spans],
+        ..Default::default()
+    };
+    ExportTraceServiceRequest {
+        resource_spans: vec![spans],
+    }
+    .encode_to_vec()
+    .into()
 }
 
 /// What a collector left out of a request that it accepted.
 pub(super) fn rejected(answer: Bytes) -> ExportTracePartialSuccess {
-    ExportTraceServiceResponse::decode(answer).ok().and_then(|answer| answer.partial_success).unwrap_or_default()
+    ExportTraceServiceResponse::decode(answer)
+        .ok()
+        .and_then(|answer| answer.partial_success)
+        .unwrap_or_default()
 }
 
 fn span(record: Record) -> Span {
@@ -55,7 +83,10 @@ fn span(record: Record) -> Span {
     Span {
         trace_id: record.context.trace_id.to_be_bytes().into(),
         span_id: record.context.span_id.to_be_bytes().into(),
-        parent_span_id: record.parent.map(|parent| parent.to_be_bytes().into()).unwrap_or_default(),
+        parent_span_id: record
+            .parent
+            .map(|parent| parent.to_be_bytes().into())
+            .unwrap_or_default(),
         trace_state: record.tracestate,
         flags,
         name: record.name.into(),
@@ -63,7 +94,10 @@ fn span(record: Record) -> Span {
         start_time_unix_nano: unix_nanos(record.start),
         end_time_unix_nano: unix_nanos(record.end),
         attributes: record.attributes.into_iter().map(attribute).collect(),
-        status: record.error.map(|message| Status { message, code: StatusCode::Error.into() }),
+        status: record.error.map(|message| Status {
+            message,
+            code: StatusCode::Error.into(),
+        }),
         ..Span::default()
     }
 }
@@ -73,11 +107,21 @@ fn attribute((key, value): (&'static str, Value)) -> KeyValue {
     let value = match value {
         Value::Text(text) => StringValue(text.into_owned()),
         // OTLP's integers are signed, and a client may name any slot.
-        Value::Number(number) => number.try_into().map_or_else(|_| StringValue(number.to_string()), IntValue),
+        Value::Number(number) => number
+            .try_into()
+            .map_or_else(|_| StringValue(number.to_string()), IntValue),
     };
-    KeyValue { key: key.into(), value: Some(AnyValue { value: Some(value) }), ..KeyValue::default() }
+    KeyValue {
+        key: key.into(),
+        value: Some(AnyValue { value: Some(value) }),
+        ..KeyValue::default()
+    }
 }
 
 fn unix_nanos(time: SystemTime) -> u64 {
-    time.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos().try_into().unwrap_or(u64::MAX)
+    time.duration_since(UNIX_EPOCH)
+        .unwrap_or_default()
+        .as_nanos()
+        .try_into()
+        .unwrap_or(u64::MAX)
 }

@@ -1,14 +1,17 @@
-//! The same through a database: what the exporter writes, batch by batch, each confirmed by the cluster's mark, is what
-//! an export reads back.
+//! The same through a database: what the exporter writes, batch by batch, each confirmed by the
+//! cluster's mark, is what an export reads back.
 
 use super::{assert_nothing_is_lost, assert_same_verdicts, play, rows_of, vectors};
 use crate::support::DEADLINE;
 use consigner_raft::Cluster;
 use consigner_rules::{ArchiveCursor, ArchiveRow, Command, Outcome, State};
-use consigner_storage::archive::{Archive, ArchiveDb, ChannelBinding, PasswordSource, Roles, ServerProof, migrate};
+use consigner_storage::archive::{
+    Archive, ArchiveDb, ChannelBinding, PasswordSource, Roles, ServerProof, migrate,
+};
 use consigner_testkit::postgres::{OWNER, PASSWORD, Postgres, READER, WRITER};
 
-/// Entries per batch, and rows read at a time: few, so that there are many batches and many readings.
+/// Entries per batch, and rows read at a time: few, so that there are many batches and many
+/// readings.
 const AT_ONCE: usize = 24;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -21,10 +24,24 @@ async fn what_postgres_holds_leads_to_the_same_verdicts_elsewhere() {
     let played = play(&vectors).await;
     let rows = rows_of(played.cluster());
 
-    let roles = Roles { writer: Some(WRITER.to_owned()), reader: Some(READER.to_owned()) };
-    migrate::apply(&mut connect(&postgres, OWNER, database).await, &roles).await.unwrap();
-    write(&mut connect(&postgres, WRITER, database).await, played.cluster(), &rows).await;
-    let archived = read(&mut connect(&postgres, READER, database).await, played.cluster()).await;
+    let roles = Roles {
+        writer: Some(WRITER.to_owned()),
+        reader: Some(READER.to_owned()),
+    };
+    migrate::apply(&mut connect(&postgres, OWNER, database).await, &roles)
+        .await
+        .unwrap();
+    write(
+        &mut connect(&postgres, WRITER, database).await,
+        played.cluster(),
+        &rows,
+    )
+    .await;
+    let archived = read(
+        &mut connect(&postgres, READER, database).await,
+        played.cluster(),
+    )
+    .await;
     assert_eq!(archived, rows);
 
     assert_nothing_is_lost(&vectors, &played, &archived);
@@ -35,11 +52,17 @@ async fn connect(postgres: &Postgres, role: &str, database: &str) -> Archive {
     let password = postgres.path("archive-password");
     std::fs::copy(postgres.path("password"), &password).unwrap();
     assert_eq!(std::fs::read_to_string(&password).unwrap(), PASSWORD);
-    let identity = Some((postgres.path(&format!("{role}.pem")), postgres.path(&format!("{role}-key.pem"))));
+    let identity = Some((
+        postgres.path(&format!("{role}.pem")),
+        postgres.path(&format!("{role}-key.pem")),
+    ));
     let archive = ArchiveDb {
         url: postgres.url(role, database),
         password: PasswordSource::File(password),
-        server: ServerProof::Tls { ca: postgres.path("ca.pem"), identity },
+        server: ServerProof::Tls {
+            ca: postgres.path("ca.pem"),
+            identity,
+        },
         channel_binding: ChannelBinding::Require,
         deadline: DEADLINE,
         application: "consigner archive vectors",
@@ -54,29 +77,53 @@ async fn write(archive: &mut Archive, cluster: &Cluster, rows: &[ArchiveRow]) {
     let archived = archive.enter(&identity).await.unwrap();
     assert_eq!(archive.head(&archived).await.unwrap(), None);
     let mut mark = ArchiveCursor::begin(&identity.cluster_id);
-    let entries: Vec<&[ArchiveRow]> = rows.chunk_by(|left, right| left.index == right.index).collect();
+    let entries: Vec<&[ArchiveRow]> = rows
+        .chunk_by(|left, right| left.index == right.index)
+        .collect();
     for entries in entries.chunks(AT_ONCE) {
         let (batch, before) = (entries.concat(), mark);
         batch.iter().for_each(|row| mark.add(row));
-        let written = archive.write(&archived, &before, &batch, &mark, cluster.node_id()).await.unwrap();
+        let written = archive
+            .write(&archived, &before, &batch, &mark, cluster.node_id())
+            .await
+            .unwrap();
         assert_eq!(written, batch.len() as u64);
-        let advance = Command::AdvanceArchive { after: before.index, mark };
-        assert_eq!(cluster.propose(vec![advance], DEADLINE).await.unwrap(), [Outcome::ArchiveAdvanced]);
+        let advance = Command::AdvanceArchive {
+            after: before.index,
+            mark,
+        };
+        assert_eq!(
+            cluster.propose(vec![advance], DEADLINE).await.unwrap(),
+            [Outcome::ArchiveAdvanced]
+        );
     }
     assert_eq!(archive.head(&archived).await.unwrap(), Some(mark));
-    assert_eq!(cluster.read(|state: &State| state.archive_cursor().copied()), Some(mark));
+    assert_eq!(
+        cluster.read(|state: &State| state.archive_cursor().copied()),
+        Some(mark)
+    );
     assert_eq!(mark.rows, rows.len() as u64);
 }
 
 /// Everything up to the cluster's mark.
 async fn read(archive: &mut Archive, cluster: &Cluster) -> Vec<ArchiveRow> {
-    let (cluster_id, mark) =
-        cluster.read(|state| (state.identity().unwrap().cluster_id, *state.archive_cursor().unwrap()));
+    let (cluster_id, mark) = cluster.read(|state| {
+        (
+            state.identity().unwrap().cluster_id,
+            *state.archive_cursor().unwrap(),
+        )
+    });
     let clusters = archive.clusters().await.unwrap();
-    let archived = clusters.into_iter().find(|archived| archived.cluster_id == cluster_id).unwrap();
+    let archived = clusters
+        .into_iter()
+        .find(|archived| archived.cluster_id == cluster_id)
+        .unwrap();
     let (mut rows, mut after): (Vec<ArchiveRow>, u64) = (Vec::new(), 0);
     loop {
-        let page = archive.rows_after(&archived, after, mark.index, AT_ONCE).await.unwrap();
+        let page = archive
+            .rows_after(&archived, after, mark.index, AT_ONCE)
+            .await
+            .unwrap();
         let Some(last) = page.last() else { return rows };
         after = last.index;
         rows.extend(page);

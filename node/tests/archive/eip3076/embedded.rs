@@ -1,4 +1,5 @@
-//! The same without a database: what a node spilled into its segments is what an export reads, without a node.
+//! The same without a database: what a node spilled into its segments is what an export reads,
+//! without a node.
 
 use super::{assert_nothing_is_lost, assert_same_verdicts, play, rows_of, vectors};
 use crate::support::CLUSTER;
@@ -33,19 +34,36 @@ fn spill(data_dir: &Path, applied: u64) {
     let store = Arc::new(store);
     let outbox = Outbox::open(store.clone(), &data_dir.join("archive"), CLUSTER).unwrap();
     // The older rows first, then the others.
-    assert!(outbox.spill(SpillLimits { rows: outbox.rows() / 2, bytes: u64::MAX }, applied).unwrap() > 0);
-    while outbox.spill(SpillLimits { rows: 0, bytes: 0 }, applied).unwrap() > 0 {}
+    assert!(
+        outbox
+            .spill(
+                SpillLimits {
+                    rows: outbox.rows() / 2,
+                    bytes: u64::MAX
+                },
+                applied
+            )
+            .unwrap()
+            > 0
+    );
+    while outbox
+        .spill(SpillLimits { rows: 0, bytes: 0 }, applied)
+        .unwrap()
+        > 0
+    {}
     assert!(outbox.segments() > 1);
     drop(outbox);
     Arc::try_unwrap(store).ok().unwrap().close().unwrap();
 }
 
 fn read(segments: &Path) -> Vec<ArchiveRow> {
-    let entries = SegmentReader::open(segments, &CLUSTER).unwrap().map(|entry| {
-        let (index, row) = entry.unwrap();
-        let (proposed_at_ms, changes): (u64, Vec<Change>) = codec::decode(&row).unwrap();
-        archive_rows(index, proposed_at_ms, changes)
-    });
+    let entries = SegmentReader::open(segments, &CLUSTER)
+        .unwrap()
+        .map(|entry| {
+            let (index, row) = entry.unwrap();
+            let (proposed_at_ms, changes): (u64, Vec<Change>) = codec::decode(&row).unwrap();
+            archive_rows(index, proposed_at_ms, changes)
+        });
     entries.flatten().collect()
 }
 
@@ -55,5 +73,9 @@ fn assert_chain(segments: &Path, rows: &[ArchiveRow]) {
     rows.iter().for_each(|row| mark.add(row));
     let report = verify_segments(segments, &CLUSTER, &mut |_, _| {}).unwrap();
     assert!(report.is_complete(), "{report:?}");
-    assert_eq!((report.mark.rows, report.mark.chain), (mark.rows, mark.chain), "{report:?}");
+    assert_eq!(
+        (report.mark.rows, report.mark.chain),
+        (mark.rows, mark.chain),
+        "{report:?}"
+    );
 }

@@ -8,7 +8,14 @@ use std::time::Duration;
 const DIR: &str = "/log";
 
 fn open(disk: &SimDisk) -> Arc<Wal> {
-    Arc::new(Wal::open(Arc::new(disk.clone()), Path::new(DIR), WalOptions::default()).unwrap())
+    Arc::new(
+        Wal::open(
+            Arc::new(disk.clone()),
+            Path::new(DIR),
+            WalOptions::default(),
+        )
+        .unwrap(),
+    )
 }
 
 /// Cuts the disk's power as soon as the write returns, and reopens the log.
@@ -16,7 +23,14 @@ async fn survives(write: impl AsyncFnOnce(LogStore)) -> Arc<Wal> {
     let disk = Arc::new(SimDisk::new(7));
     disk.create_dir(Path::new(DIR)).unwrap();
     disk.sync_dir(Path::new("/")).unwrap();
-    let wal = Arc::new(Wal::open(Arc::clone(&disk) as Arc<dyn Disk>, Path::new(DIR), WalOptions::default()).unwrap());
+    let wal = Arc::new(
+        Wal::open(
+            Arc::clone(&disk) as Arc<dyn Disk>,
+            Path::new(DIR),
+            WalOptions::default(),
+        )
+        .unwrap(),
+    );
     write(LogStore::new(Arc::clone(&wal), None)).await;
     disk.power_cut();
     drop(wal);
@@ -38,7 +52,11 @@ async fn a_vote_that_claims_leadership_is_renounced_before_the_start() {
     let nobody = Vote::new(5, 0);
     let lost = Vote::new(4, 1);
     let other = Vote::new_committed(4, 2);
-    for (saved, kept) in [(lost, lost), (Vote::new_committed(4, 1), nobody), (other, other)] {
+    for (saved, kept) in [
+        (lost, lost),
+        (Vote::new_committed(4, 1), nobody),
+        (other, other),
+    ] {
         let wal = survives(async |mut store| {
             store.save_vote(&saved).await.unwrap();
             renounce_leadership(&store.wal, 1).await.unwrap();
@@ -58,7 +76,10 @@ async fn that_a_vote_was_won_is_not_written() {
     assert_eq!(store.wal.stats().fsyncs, 1);
     // Whoever voted for nobody in that term has something to remember.
     store.save_vote(&Vote::new_committed(5, 2)).await.unwrap();
-    assert_eq!((store.wal.stats().fsyncs, read_vote(&store.wal).unwrap()), (2, Some(Vote::new_committed(5, 2))));
+    assert_eq!(
+        (store.wal.stats().fsyncs, read_vote(&store.wal).unwrap()),
+        (2, Some(Vote::new_committed(5, 2)))
+    );
 }
 
 #[tokio::test]
@@ -67,8 +88,16 @@ async fn a_purge_waits_for_a_durable_snapshot() {
     disk.create_dir(Path::new(DIR)).unwrap();
     let (durable, covered) = watch::channel(None);
     let mut store = LogStore::new(open(&disk), Some(covered));
-    let upto = LogPosition { term: 1, node: 1, index: 5 };
-    let early = tokio::time::timeout(Duration::from_millis(50), store.purge(raft_types::log_id(&upto))).await;
+    let upto = LogPosition {
+        term: 1,
+        node: 1,
+        index: 5,
+    };
+    let early = tokio::time::timeout(
+        Duration::from_millis(50),
+        store.purge(raft_types::log_id(&upto)),
+    )
+    .await;
     assert!(early.is_err(), "purged before a snapshot covered it");
     assert_eq!(store.wal.purged(), None);
     durable.send_replace(Some(upto));
@@ -80,17 +109,30 @@ async fn a_purge_waits_for_a_durable_snapshot() {
 async fn the_first_vote_leaves_a_mark_beside_the_log() {
     let disk = Arc::new(SimDisk::new(11));
     let open_dir = || {
-        let identity = consigner_storage::NodeIdentity { node_id: 1, cluster_id: [7; 16] };
-        let dir = consigner_storage::DataDir::open(Arc::clone(&disk) as Arc<dyn Disk>, Path::new("/data"), identity);
+        let identity = consigner_storage::NodeIdentity {
+            node_id: 1,
+            cluster_id: [7; 16],
+        };
+        let dir = consigner_storage::DataDir::open(
+            Arc::clone(&disk) as Arc<dyn Disk>,
+            Path::new("/data"),
+            identity,
+        );
         dir.unwrap()
     };
     let dir = open_dir();
-    let (wal, past) = (Arc::new(dir.open_wal(WalOptions::default()).unwrap()), Arc::new(dir.past().unwrap()));
+    let (wal, past) = (
+        Arc::new(dir.open_wal(WalOptions::default()).unwrap()),
+        Arc::new(dir.past().unwrap()),
+    );
     assert!(!past.is_written());
     let mut store = LogStore::new(wal, None).with_past(past);
     store.save_vote(&Vote::new(1, 1)).await.unwrap();
     disk.power_cut();
     drop((store, dir));
     disk.process_restart();
-    assert!(open_dir().past().unwrap().is_written(), "an emptied log would look like a fresh one");
+    assert!(
+        open_dir().past().unwrap().is_written(),
+        "an emptied log would look like a fresh one"
+    );
 }

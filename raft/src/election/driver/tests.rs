@@ -15,7 +15,11 @@ fn led(voters: u64) -> (Sim, u64, Vec<u64>) {
     sim.run(ms(2_000));
     let leader = sim.leader_of(&all).unwrap();
     sim.stood.clear();
-    (sim, leader, all.into_iter().filter(|id| *id != leader).collect())
+    (
+        sim,
+        leader,
+        all.into_iter().filter(|id| *id != leader).collect(),
+    )
 }
 
 #[test]
@@ -26,13 +30,22 @@ fn a_killed_leader_is_replaced_after_its_lease_by_one_election() {
             sim.run(ms(offset));
             sim.kill(leader);
             let took = sim.until_led(&others);
-            assert!(took <= LEASE + ms(20), "{voters} voters, {offset} ms: {took:?}");
-            assert_eq!(sim.stood.len(), 1, "{voters} voters, {offset} ms: {:?}", sim.stood);
+            assert!(
+                took <= LEASE + ms(20),
+                "{voters} voters, {offset} ms: {took:?}"
+            );
+            assert_eq!(
+                sim.stood.len(),
+                1,
+                "{voters} voters, {offset} ms: {:?}",
+                sim.stood
+            );
         }
     }
 }
 
-/// The vote and the first entry take a round trip each, so that the next signature comes after three.
+/// The vote and the first entry take a round trip each, so that the next signature comes after
+/// three.
 #[test]
 fn a_distant_leader_that_is_killed_has_a_candidate_after_one_round_trip() {
     for voters in [3, 5] {
@@ -43,8 +56,14 @@ fn a_distant_leader_that_is_killed_has_a_candidate_after_one_round_trip() {
             let killed = sim.now;
             sim.kill(leader);
             sim.until_led(&others);
-            let [(stood, _)] = sim.stood[..] else { panic!("{voters} voters, {offset} ms: {:?}", sim.stood) };
-            assert!(stood - killed <= ms(290 + 30), "{voters} voters, {offset} ms: {:?}", stood - killed);
+            let [(stood, _)] = sim.stood[..] else {
+                panic!("{voters} voters, {offset} ms: {:?}", sim.stood)
+            };
+            assert!(
+                stood - killed <= ms(290 + 30),
+                "{voters} voters, {offset} ms: {:?}",
+                stood - killed
+            );
         }
     }
 }
@@ -93,7 +112,11 @@ fn a_thawed_follower_deposes_nobody() {
             let (mut sim, leader, others) = led(voters);
             sim.freeze(others[0], ms(time));
             sim.run(ms(time + 5_000));
-            assert_eq!((sim.leader_of(&others), sim.stood.len()), (None, 0), "the leader is none of the others");
+            assert_eq!(
+                (sim.leader_of(&others), sim.stood.len()),
+                (None, 0),
+                "the leader is none of the others"
+            );
             assert!(sim.nodes[&leader].leads);
         }
     }
@@ -118,12 +141,18 @@ fn lost_messages_cost_rounds_not_terms() {
         let (mut sim, leader, others) = led(3);
         sim.loss = 200;
         sim.run(ms(10_000 + seed));
-        assert_eq!(sim.stood.len(), 0, "a fifth of the messages is no reason to depose anybody: {:?}", sim.stood);
+        assert_eq!(
+            sim.stood.len(),
+            0,
+            "a fifth of the messages is no reason to depose anybody: {:?}",
+            sim.stood
+        );
         sim.kill(leader);
         slow += usize::from(sim.until_led(&others) >= ms(2_000));
         elections += sim.stood.len();
     }
-    // One election in three loses its request or the answer, so one failover in sixty loses four in a row.
+    // One election in three loses its request or the answer, so one failover in sixty loses four in
+    // a row.
     assert!(slow <= 2, "{slow} of 20 failovers took two seconds");
     assert!(elections <= 80, "{elections} elections for 20 leaders");
 }
@@ -155,7 +184,10 @@ fn a_firewall_that_refuses_one_link_deposes_nobody() {
         // When it is lifted, the follower is back without an election.
         sim.link(leader, others[0], true);
         sim.run(ms(500));
-        assert_eq!((sim.leader_of(&[leader, others[0]]), sim.stood.len()), (Some(leader), 0));
+        assert_eq!(
+            (sim.leader_of(&[leader, others[0]]), sim.stood.len()),
+            (Some(leader), 0)
+        );
         // And it still counts as a voter when the leader dies.
         sim.kill(leader);
         assert!(sim.until_led(&others) <= LEASE + ms(20));
@@ -199,13 +231,22 @@ fn the_longer_log_stands_and_the_others_defer_to_it_once() {
     sim.nodes.get_mut(&best).unwrap().write(Vec::new());
     sim.kill(leader);
     sim.until_led(&others);
-    assert_eq!((sim.leader_of(&others), sim.stood.len()), (Some(best), 1), "{:?}", sim.stood);
+    assert_eq!(
+        (sim.leader_of(&others), sim.stood.len()),
+        (Some(best), 1),
+        "{:?}",
+        sim.stood
+    );
     // The best candidate agrees, but nobody but one hears it stand.
     let (mut sim, leader, others) = led(5);
     let best = *others.iter().max().unwrap();
     sim.kill(leader);
     let rest: Vec<u64> = others.iter().copied().filter(|id| *id != best).collect();
-    sim.nodes.get_mut(&best).unwrap().driver.step(sim.now, Input::Retire);
+    sim.nodes
+        .get_mut(&best)
+        .unwrap()
+        .driver
+        .step(sim.now, Input::Retire);
     let took = sim.until_led(&rest);
     assert!(took <= LEASE + DEFER * 2 + ms(60), "{took:?}");
     assert!(sim.stood.len() <= 2, "{:?}", sim.stood);
@@ -217,17 +258,31 @@ fn a_shorter_log_that_cannot_win_never_stands() {
     let (short, long) = (others[0], others[1]);
     sim.nodes.get_mut(&long).unwrap().write(Vec::new());
     // The one with the longer log may not campaign: nobody can win.
-    sim.nodes.get_mut(&long).unwrap().driver.step(sim.now, Input::Retire);
+    sim.nodes
+        .get_mut(&long)
+        .unwrap()
+        .driver
+        .step(sim.now, Input::Retire);
     sim.kill(leader);
     sim.run(ms(10_000));
-    assert!(sim.stood.iter().all(|(_, id)| *id != short), "{:?}", sim.stood);
+    assert!(
+        sim.stood.iter().all(|(_, id)| *id != short),
+        "{:?}",
+        sim.stood
+    );
 }
 
 #[test]
 fn failing_elections_back_off() {
     let (mut sim, leader, others) = led(3);
     // Pre-votes are answered, votes never are.
-    let settings = Settings { me: others[0], silence: X, lease: LEASE, campaigns: true, seed: 3 };
+    let settings = Settings {
+        me: others[0],
+        silence: X,
+        lease: LEASE,
+        campaigns: true,
+        seed: 3,
+    };
     let mut driver = Driver::new(settings, ms(0));
     let view = RaftView {
         term: 5,
@@ -246,16 +301,37 @@ fn failing_elections_back_off() {
     let mut stood = Vec::new();
     let mut term = 5;
     for now in (0..20_000).step_by(5).map(ms) {
-        let view = RaftView { term, voted_for: if term > 5 { others[0] } else { 0 }, ..view.clone() };
+        let view = RaftView {
+            term,
+            voted_for: if term > 5 { others[0] } else { 0 },
+            ..view.clone()
+        };
         let mut actions = driver.step(now, Input::Look(view));
-        let answer = PreVote { agrees: true, term, last: None, lease_left_us: 0 };
+        let answer = PreVote {
+            agrees: true,
+            term,
+            last: None,
+            lease_left_us: 0,
+        };
         let peer_is_lower = peer < others[0];
         if peer_is_lower {
-            actions.extend(driver.step(now, Input::Answered { node: peer, asked: now, answer }));
+            actions.extend(driver.step(
+                now,
+                Input::Answered {
+                    node: peer,
+                    asked: now,
+                    answer,
+                },
+            ));
         } else {
-            actions.extend(
-                driver.step(now, Input::Answered { node: peer, asked: now, answer: PreVote { term: 0, ..answer } }),
-            );
+            actions.extend(driver.step(
+                now,
+                Input::Answered {
+                    node: peer,
+                    asked: now,
+                    answer: PreVote { term: 0, ..answer },
+                },
+            ));
         }
         if actions.contains(&Action::Elect) {
             stood.push(now);
@@ -263,11 +339,16 @@ fn failing_elections_back_off() {
         }
     }
     assert!(stood.len() >= 5, "it goes on trying: {stood:?}");
-    assert!(stood.len() <= 40, "but not for ever as fast as it can: {}", stood.len());
+    assert!(
+        stood.len() <= 40,
+        "but not for ever as fast as it can: {}",
+        stood.len()
+    );
     let gaps: Vec<Duration> = stood.windows(2).map(|pair| pair[1] - pair[0]).collect();
     assert!(gaps.last() > gaps.first(), "{gaps:?}");
     assert!(gaps.iter().all(|gap| *gap <= ms(1_500)), "{gaps:?}");
-    // In a whole network: cut off from each other again and again, the two survivors burn few terms.
+    // In a whole network: cut off from each other again and again, the two survivors burn few
+    // terms.
     sim.kill(leader);
     for _ in 0..20 {
         sim.link(others[0], others[1], false);
@@ -290,7 +371,12 @@ fn both_halves_of_a_joint_membership_must_agree() {
         node.voters.clone_from(&joint);
     }
     sim.run(ms(1_000));
-    assert_eq!(sim.leader_of(&[1, 2, 3, 4, 5]), Some(leader), "{:?}", sim.stood);
+    assert_eq!(
+        sim.leader_of(&[1, 2, 3, 4, 5]),
+        Some(leader),
+        "{:?}",
+        sim.stood
+    );
     // Of the new half two are cut off: the old half alone elects nobody.
     for (new, old) in [(4, 1), (4, 2), (4, 3), (5, 1), (5, 2), (5, 3)] {
         sim.link(new, old, false);
@@ -339,12 +425,22 @@ fn who_is_asked_to_take_over_stands_at_once() {
     let driver = &mut sim.nodes.get_mut(&others[0]).unwrap().driver;
     assert_eq!(driver.step(sim.now, Input::Stand), [Action::Elect]);
     driver.step(sim.now, Input::Retire);
-    assert_eq!(driver.step(sim.now, Input::Stand), [], "not if it is leaving itself");
+    assert_eq!(
+        driver.step(sim.now, Input::Stand),
+        [],
+        "not if it is leaving itself"
+    );
 }
 
 #[test]
 fn a_late_loop_excuses_silence_a_few_times_only() {
-    let settings = Settings { me: 1, silence: X, lease: LEASE, campaigns: true, seed: 3 };
+    let settings = Settings {
+        me: 1,
+        silence: X,
+        lease: LEASE,
+        campaigns: true,
+        seed: 3,
+    };
     let mut driver = Driver::new(settings, ms(0));
     let view = RaftView {
         term: 5,
@@ -383,8 +479,18 @@ fn a_leader_gives_slow_disks_the_time_that_they_take() {
             may_vote: true,
             ..RaftView::default()
         };
-        let view = RaftView { pace, quorum_silence: Some(quorum_silence), ..view };
-        let settings = Settings { me: 1, silence: X, lease: LEASE, campaigns: true, seed: 3 };
+        let view = RaftView {
+            pace,
+            quorum_silence: Some(quorum_silence),
+            ..view
+        };
+        let settings = Settings {
+            me: 1,
+            silence: X,
+            lease: LEASE,
+            campaigns: true,
+            seed: 3,
+        };
         Driver::new(settings, ms(0)).step(ms(10), Input::Look(view))
     };
     assert_eq!(look(ms(600), X + ms(1_100)), []);
@@ -394,10 +500,24 @@ fn a_leader_gives_slow_disks_the_time_that_they_take() {
 
 #[test]
 fn a_leader_that_has_fallen_silent_goes_on_only_when_a_quorum_answers() {
-    let mut driver = Driver::new(Settings { me: 1, silence: X, lease: LEASE, campaigns: true, seed: 3 }, ms(0));
+    let mut driver = Driver::new(
+        Settings {
+            me: 1,
+            silence: X,
+            lease: LEASE,
+            campaigns: true,
+            seed: 3,
+        },
+        ms(0),
+    );
     let mut look = |pace, silence| {
-        let view =
-            RaftView { leader: Some(1), leads: true, pace, quorum_silence: Some(silence), ..RaftView::default() };
+        let view = RaftView {
+            leader: Some(1),
+            leads: true,
+            pace,
+            quorum_silence: Some(silence),
+            ..RaftView::default()
+        };
         driver.step(ms(10), Input::Look(view))
     };
     assert_eq!(look(ms(1), X + ms(50)), [Action::Heartbeats(false)]);
@@ -408,7 +528,13 @@ fn a_leader_that_has_fallen_silent_goes_on_only_when_a_quorum_answers() {
 /// Something that arrived before a death was noticed, but waited for the disk, is no sign of life.
 #[test]
 fn an_append_from_before_the_death_proves_nothing() {
-    let settings = Settings { me: 1, silence: X, lease: LEASE, campaigns: true, seed: 3 };
+    let settings = Settings {
+        me: 1,
+        silence: X,
+        lease: LEASE,
+        campaigns: true,
+        seed: 3,
+    };
     let mut driver = Driver::new(settings, ms(0));
     let view = RaftView {
         term: 5,
@@ -425,16 +551,41 @@ fn an_append_from_before_the_death_proves_nothing() {
     };
     driver.step(ms(5), Input::Look(view.clone()));
     driver.step(ms(10), Input::Gone(2));
-    driver.step(ms(12), Input::Heard { leader: 2, term: 5, arrived: ms(9), accepted: true });
+    driver.step(
+        ms(12),
+        Input::Heard {
+            leader: 2,
+            term: 5,
+            arrived: ms(9),
+            accepted: true,
+        },
+    );
     assert!(driver.answer(ms(13)).agrees);
-    assert!(driver.answer(ms(13)).lease_left_us >= 79_000, "openraft's lease runs from when it took it");
-    driver.step(ms(14), Input::Heard { leader: 2, term: 5, arrived: ms(14), accepted: false });
+    assert!(
+        driver.answer(ms(13)).lease_left_us >= 79_000,
+        "openraft's lease runs from when it took it"
+    );
+    driver.step(
+        ms(14),
+        Input::Heard {
+            leader: 2,
+            term: 5,
+            arrived: ms(14),
+            accepted: false,
+        },
+    );
     assert!(!driver.answer(ms(15)).agrees, "it lives");
 }
 
 #[test]
 fn what_is_heard_between_two_looks_starts_an_election_at_the_next() {
-    let settings = Settings { me: 3, silence: ms(750), lease: ms(80), campaigns: true, seed: 1 };
+    let settings = Settings {
+        me: 3,
+        silence: ms(750),
+        lease: ms(80),
+        campaigns: true,
+        seed: 1,
+    };
     let mut driver = Driver::new(settings, Duration::ZERO);
     let view = RaftView {
         term: 5,
@@ -447,8 +598,16 @@ fn what_is_heard_between_two_looks_starts_an_election_at_the_next() {
     };
     driver.step(ms(5), Input::Look(view.clone()));
     assert_eq!(driver.step(ms(100), Input::Dropped(1)), []);
-    assert!(matches!(driver.step(ms(100), Input::Look(view.clone()))[..], [Action::Ask { .. }]));
-    let answer = PreVote { agrees: true, term: 5, last: None, lease_left_us: 0 };
+    assert!(matches!(
+        driver.step(ms(100), Input::Look(view.clone()))[..],
+        [Action::Ask { .. }]
+    ));
+    let answer = PreVote {
+        agrees: true,
+        term: 5,
+        last: None,
+        lease_left_us: 0,
+    };
     assert_eq!(driver.step(ms(190), Input::Asked { node: 2, answer }), []);
     assert_eq!(driver.step(ms(191), Input::Gone(1)), []);
     assert_eq!(driver.step(ms(191), Input::Look(view)), [Action::Elect]);

@@ -7,7 +7,15 @@ fn job(duty: AgreedDuty, waiting: &Arc<Semaphore>) -> (Job, oneshot::Receiver<Ag
     let command = Command::Sign(intent(duty, 20));
     let size = Size::of(&command);
     let permit = Arc::clone(waiting).try_acquire_owned().unwrap();
-    (Job { commands: vec![command], size, reply, _waiting: permit }, replied)
+    (
+        Job {
+            commands: vec![command],
+            size,
+            reply,
+            _waiting: permit,
+        },
+        replied,
+    )
 }
 
 fn intent(duty: AgreedDuty, name: usize) -> SignIntent {
@@ -22,15 +30,24 @@ fn intent(duty: AgreedDuty, name: usize) -> SignIntent {
 }
 
 const BLOCK: AgreedDuty = AgreedDuty::Block { slot: u64::MAX };
-const VOTE: AgreedDuty = AgreedDuty::Attestation { source_epoch: u64::MAX, target_epoch: u64::MAX };
-const EXIT: AgreedDuty = AgreedDuty::VoluntaryExit { epoch: u64::MAX, validator_index: u64::MAX };
+const VOTE: AgreedDuty = AgreedDuty::Attestation {
+    source_epoch: u64::MAX,
+    target_epoch: u64::MAX,
+};
+const EXIT: AgreedDuty = AgreedDuty::VoluntaryExit {
+    epoch: u64::MAX,
+    validator_index: u64::MAX,
+};
 
 #[test]
 fn the_estimate_of_an_intent_is_never_too_small() {
     for duty in [BLOCK, VOTE, EXIT] {
         for name in [0, 20, 128, 512] {
             let command = Command::Sign(intent(duty, name));
-            assert!(codec::encode(&command).len() <= Size::of(&command).bytes, "{duty:?} {name}");
+            assert!(
+                codec::encode(&command).len() <= Size::of(&command).bytes,
+                "{duty:?} {name}"
+            );
         }
     }
 }
@@ -48,7 +65,11 @@ fn a_full_batch_fits_the_limit_of_an_entry() {
     let taken = lanes.take();
     assert_eq!(taken.len(), BATCH_COMMANDS_MAX);
     let commands = taken.into_iter().flat_map(|job| job.commands).collect();
-    let batch = CommandBatch { proposed_at_ms: u64::MAX, checkpoint: None, commands };
+    let batch = CommandBatch {
+        proposed_at_ms: u64::MAX,
+        checkpoint: None,
+        commands,
+    };
     assert!(codec::encode(&batch).len() <= COMMAND_BYTES_MAX);
 }
 
@@ -67,11 +88,21 @@ fn blocks_go_before_attestations_before_the_rest_and_the_abandoned_not_at_all() 
         .take()
         .into_iter()
         .flat_map(|job| job.commands)
-        .filter_map(|command| if let Command::Sign(intent) = command { Some(intent.duty) } else { None })
+        .filter_map(|command| {
+            if let Command::Sign(intent) = command {
+                Some(intent.duty)
+            } else {
+                None
+            }
+        })
         .collect();
     assert_eq!(duties, [BLOCK, VOTE, EXIT]);
     assert!(lanes.is_empty());
-    assert_eq!(waiting.available_permits(), WAITING_MAX, "every place in line is given back");
+    assert_eq!(
+        waiting.available_permits(),
+        WAITING_MAX,
+        "every place in line is given back"
+    );
 }
 
 #[tokio::test]
@@ -80,15 +111,26 @@ async fn what_is_submitted_together_shares_an_entry_and_gets_its_own_outcomes() 
     let votes = |count, name| vec![Command::Sign(intent(VOTE, name)); count];
     let longest = name_bytes_max(SignBatch::KEYS_MAX);
     assert!(longest >= 64, "the longest common name of a certificate");
-    assert_eq!(batcher.enqueue(votes(SignBatch::KEYS_MAX, longest + 1)).unwrap_err(), Failure::TooLarge);
+    assert_eq!(
+        batcher
+            .enqueue(votes(SignBatch::KEYS_MAX, longest + 1))
+            .unwrap_err(),
+        Failure::TooLarge
+    );
     let counts = [1, SignBatch::KEYS_MAX, 600, 3, 600];
     let waiting = counts.map(|count| batcher.enqueue(votes(count, longest)).unwrap());
     for (index, expected) in (0..).zip([1, SignBatch::KEYS_MAX, 603, 600]) {
-        let Batch { commands, replies, .. } = queue.next().await.unwrap();
+        let Batch {
+            commands, replies, ..
+        } = queue.next().await.unwrap();
         assert_eq!(commands.len(), expected);
         let answer = (0..).map(Outcome::PolicyRenewed).take(expected).collect();
         answer_each(replies, Logged { index, answer });
-        let batch = CommandBatch { proposed_at_ms: u64::MAX, checkpoint: None, commands };
+        let batch = CommandBatch {
+            proposed_at_ms: u64::MAX,
+            checkpoint: None,
+            commands,
+        };
         assert!(codec::encode(&batch).len() <= COMMAND_BYTES_MAX);
     }
     let [_, _, _, three, _] = waiting;

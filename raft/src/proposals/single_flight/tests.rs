@@ -34,10 +34,18 @@ async fn callers_that_wait_share_one_question_and_never_one_that_began_before_th
     }
     let mut late = pin!(join_all((0..100).map(|_| rounds.ask(counter.ask()))));
     assert!(poll_immediate(&mut late).await.is_none());
-    assert_eq!(counter.0.load(Ordering::Relaxed), 1, "the second question waits for the first");
+    assert_eq!(
+        counter.0.load(Ordering::Relaxed),
+        1,
+        "the second question waits for the first"
+    );
     open.send(()).unwrap();
     assert_eq!(first.await, 1);
-    assert_eq!(late.await, vec![2; 100], "one question for all who came meanwhile, and not the first");
+    assert_eq!(
+        late.await,
+        vec![2; 100],
+        "one question for all who came meanwhile, and not the first"
+    );
     assert_eq!(rounds.ask(counter.ask()).await, 3);
 }
 
@@ -55,8 +63,16 @@ async fn when_the_one_who_asks_gives_up_the_next_of_the_round_asks() {
     open.send(()).unwrap();
     assert_eq!(first.await, 1);
     assert_eq!(poll_immediate(&mut gives_up).await, None);
-    assert_eq!(counter.0.load(Ordering::Relaxed), 2, "the first of the second round asks");
+    assert_eq!(
+        counter.0.load(Ordering::Relaxed),
+        2,
+        "the first of the second round asks"
+    );
     assert!(poll_immediate(&mut others).await.is_none());
     drop(gives_up);
-    assert_eq!(others.await, [3, 3, 3], "one of the others asks for them all");
+    assert_eq!(
+        others.await,
+        [3, 3, 3],
+        "one of the others asks for them all"
+    );
 }

@@ -99,13 +99,26 @@ impl Node {
     pub fn call(&mut self, to: u64, question: Question) {
         let (from, process, header) = (self.id, self.process, self.header(to));
         self.sequence += 1;
-        let call = Call { from, to, process, header, question, asked: self.now, sent: Instant::now() };
-        self.outputs.push(Output::Send(to, None, Event::Call(Rc::new(call))));
+        let call = Call {
+            from,
+            to,
+            process,
+            header,
+            question,
+            asked: self.now,
+            sent: Instant::now(),
+        };
+        self.outputs
+            .push(Output::Send(to, None, Event::Call(Rc::new(call))));
     }
 
     pub fn reply(&mut self, call: Rc<Call>, reply: Reply) {
         let header = Some(Rc::new(self.header(call.from)));
-        self.outputs.push(Output::Send(call.from, Some(call.process), Event::Reply(call, header, reply)));
+        self.outputs.push(Output::Send(
+            call.from,
+            Some(call.process),
+            Event::Reply(call, header, reply),
+        ));
     }
 
     fn header(&mut self, to: u64) -> Header {
@@ -118,7 +131,12 @@ impl Node {
         }
     }
 
-    fn check_boot(&mut self, node: u64, boot: Boot, question: &Question) -> Result<(), BootRefusal> {
+    fn check_boot(
+        &mut self,
+        node: u64,
+        boot: Boot,
+        question: &Question,
+    ) -> Result<(), BootRefusal> {
         let known = &mut self.disk.boots[node as usize];
         if *known == Some(boot) {
             return Ok(());
@@ -127,15 +145,22 @@ impl Node {
             _ if matches!(question, Question::Hello(_)) => {}
             BootOrder::First => *known = Some(boot),
             BootOrder::Same => {}
-            BootOrder::Newer => return Err(BootRefusal::NotLetIn { node, claimed: boot.counter }),
+            BootOrder::Newer => {
+                return Err(BootRefusal::NotLetIn {
+                    node,
+                    claimed: boot.counter,
+                });
+            }
         }
         Ok(())
     }
 
     fn stops_as_put_back(&mut self, peer: u64, header: &Header) -> bool {
         self.peers[peer as usize].log_term = header.log_term;
-        let stops =
-            header.seen.is_some_and(|seen| is_put_back(seen, (self.disk.boot, self.sequence))) && self.believes(peer);
+        let stops = header
+            .seen
+            .is_some_and(|seen| is_put_back(seen, (self.disk.boot, self.sequence)))
+            && self.believes(peer);
         if stops {
             self.stop("a peer has seen later calls".to_owned());
         }
@@ -145,7 +170,11 @@ impl Node {
     pub fn serve(&mut self, call: Rc<Call>) {
         let Header { boot, sequence, .. } = call.header;
         if let Err(refusal) = self.check_boot(call.from, boot, &call.question) {
-            let reply = if refusal.is_final() { Reply::Expelled(refusal.name().to_owned()) } else { Reply::Refused };
+            let reply = if refusal.is_final() {
+                Reply::Expelled(refusal.name().to_owned())
+            } else {
+                Reply::Refused
+            };
             return self.reply(call, reply);
         }
         let seen = &mut self.peers[call.from as usize].seen;
@@ -163,14 +192,21 @@ impl Node {
             _ if !self.entry.is_open() => Reply::Closed,
             Question::Append(append, _) => self.append(&call, append),
             Question::Vote(candidate, _) => match self.driver.answer(self.now) {
-                PreVote { agrees: true, lease_left_us: left @ 1.., .. } => {
+                PreVote {
+                    agrees: true,
+                    lease_left_us: left @ 1..,
+                    ..
+                } => {
                     return self.after(Duration::from_micros(left), Event::Call(call));
                 }
                 _ => self.vote(candidate),
             },
             Question::Voted(..) => Reply::Voted(self.disk.voted()),
             Question::PreVote(answer) => {
-                self.drive(Input::Asked { node: call.from, answer: *answer });
+                self.drive(Input::Asked {
+                    node: call.from,
+                    answer: *answer,
+                });
                 Reply::PreVote(self.driver.answer(self.now))
             }
             Question::Watch => Reply::PreVote(self.driver.answer_poll(self.now)),
@@ -184,32 +220,54 @@ impl Node {
         }
         if let Some(header) = header {
             if let Err(refusal) = self.check_boot(call.to, header.boot, &call.question) {
-                reply = if refusal.is_final() { Reply::Refused } else { Reply::Closed };
+                reply = if refusal.is_final() {
+                    Reply::Refused
+                } else {
+                    Reply::Closed
+                };
             } else if self.stops_as_put_back(call.to, header) {
                 return;
-            } else if call.header.seen.is_some_and(|seen| is_put_back(seen, (header.boot, header.sequence))) {
+            } else if call
+                .header
+                .seen
+                .is_some_and(|seen| is_put_back(seen, (header.boot, header.sequence)))
+            {
                 reply = Reply::Refused;
             } else if matches!(
                 reply,
-                Reply::Appended | Reply::Conflict(_) | Reply::Vote(_) | Reply::Voted(_) | Reply::PreVote(_)
+                Reply::Appended
+                    | Reply::Conflict(_)
+                    | Reply::Vote(_)
+                    | Reply::Voted(_)
+                    | Reply::PreVote(_)
             ) {
                 self.reports.insert(call.to, header.report);
             }
         }
         match (&call.question, reply) {
-            (_, Reply::Expelled(why)) if self.believes(call.to) => self.stop(format!("node {} says: {why}", call.to)),
+            (_, Reply::Expelled(why)) if self.believes(call.to) => {
+                self.stop(format!("node {} says: {why}", call.to))
+            }
             (Question::Hello(hello), reply) => self.greeted(call, hello, reply),
             (Question::Watch, reply) => self.sighted(call, &reply),
-            (Question::Vote(own, tally), Reply::Vote(vote)) if vote == own.vote => self.granted(call, vote, tally),
+            (Question::Vote(own, tally), Reply::Vote(vote)) if vote == own.vote => {
+                self.granted(call, vote, tally)
+            }
             (_, Reply::Vote(vote)) => self.outvoted(vote),
-            (Question::Append(append, tally), reply) => self.appended(call, &append.request, tally.as_ref(), &reply),
+            (Question::Append(append, tally), reply) => {
+                self.appended(call, &append.request, tally.as_ref(), &reply)
+            }
             (Question::Voted(vote, tally), Reply::Voted(voted)) if *vote == self.disk.vote => {
                 let is_backed = voted.backs(&self.disk.voted());
                 if is_backed && self.completes(tally, call.to) {
                     self.renew(self.id, call.sent);
                 }
             }
-            (_, Reply::PreVote(answer)) => self.drive(Input::Answered { node: call.to, asked: call.asked, answer }),
+            (_, Reply::PreVote(answer)) => self.drive(Input::Answered {
+                node: call.to,
+                asked: call.asked,
+                answer,
+            }),
             (_, Reply::Pong(pong)) => self.ponged(call, pong),
             (_, Reply::Verdict(verdict)) => self.release(verdict),
             _ => {}

@@ -1,4 +1,5 @@
-//! One seed's run: faults pile up while clients request conflicting signatures, and a connected quorum must sign.
+//! One seed's run: faults pile up while clients request conflicting signatures, and a connected
+//! quorum must sign.
 
 use super::log::Disk;
 use super::node::{Event, Node, TICK};
@@ -20,14 +21,16 @@ const DRAWS: usize = 12;
 /// From one duty to the next.
 const SLOT: Duration = ms(400);
 
-/// How long a connected quorum may take to sign, apart from distance: time to notice a silent leader, announce a start,
-/// lose an election, and get a request.
+/// How long a connected quorum may take to sign, apart from distance: time to notice a silent
+/// leader, announce a start, lose an election, and get a request.
 const SILENCE_MAX: Duration = ms(3_500);
 
-/// How long a rollback takes if no peer could notice it: the limit `RollbackIsLongerThanAGap` of docs/concepts/invariants.md.
+/// How long a rollback takes if no peer could notice it: the limit `RollbackIsLongerThanAGap` of
+/// docs/concepts/invariants.md.
 const UNNOTICED_ROLLBACK: Duration = ms(GAP_MS + CLOCKS_APART_MAX_MS);
 
-/// How long the nodes that rollbacks have left may take to sign: a wait for absent voters, and a floor.
+/// How long the nodes that rollbacks have left may take to sign: a wait for absent voters, and a
+/// floor.
 const RECOVERY_MAX: Duration = UNKNOWN_MAX.saturating_mul(2);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,8 +59,8 @@ pub enum Fault {
 pub const FAULTS: [Fault; 18] = {
     use Fault::*;
     [
-        Isolate, OneWay, Partial, Loss, Delay, Reorder, Duplicate, Freeze, Kill, PowerCut, KillAll, Restart, Drift,
-        Wipe, PutBack, Revert, Rewind, Heal,
+        Isolate, OneWay, Partial, Loss, Delay, Reorder, Duplicate, Freeze, Kill, PowerCut, KillAll,
+        Restart, Drift, Wipe, PutBack, Revert, Rewind, Heal,
     ]
 };
 
@@ -77,11 +80,27 @@ pub struct Day {
 impl Day {
     pub fn new(seed: u64) -> Self {
         let mut random = Random(seed);
-        // The rejoin guard is tried hardest when several nodes are down, which chance alone seldom brings about.
-        let among = if random.below(6) == 0 { &[Fault::Kill, Fault::KillAll, Fault::PutBack] } else { &FAULTS[..] };
+        // The rejoin guard is tried hardest when several nodes are down, which chance alone seldom
+        // brings about.
+        let among = if random.below(6) == 0 {
+            &[Fault::Kill, Fault::KillAll, Fault::PutBack]
+        } else {
+            &FAULTS[..]
+        };
         let kinds = (0..5).map(|_| random.pick(among)).collect();
-        let sim = Sim { look: TICK, ..Sim::seeded(random.pick(&[3, 3, 3, 5]), random) };
-        Self { seed, next_slot: sim.now + SLOT, sim, played: Vec::new(), kinds, backups: Vec::new(), slots: Vec::new() }
+        let sim = Sim {
+            look: TICK,
+            ..Sim::seeded(random.pick(&[3, 3, 3, 5]), random)
+        };
+        Self {
+            seed,
+            next_slot: sim.now + SLOT,
+            sim,
+            played: Vec::new(),
+            kinds,
+            backups: Vec::new(),
+            slots: Vec::new(),
+        }
     }
 
     pub fn play(&mut self) {
@@ -93,21 +112,41 @@ impl Day {
         self.expect_recovery();
 
         let is_sound = |sim: &Sim, node: &Node| node.is_alive && !sim.oracle.went_back(node.id);
-        let applied = self.sim.nodes.values().filter(|node| !self.sim.oracle.may_fork || is_sound(&self.sim, node));
+        let applied = self
+            .sim
+            .nodes
+            .values()
+            .filter(|node| !self.sim.oracle.may_fork || is_sound(&self.sim, node));
         let agreed = applied.map(|node| node.disk.committed()).max().flatten();
         self.expect("bring every node up to date", |sim| {
-            sim.nodes.values().all(|node| node.disk.committed() >= agreed || !is_sound(sim, node))
+            sim.nodes
+                .values()
+                .all(|node| node.disk.committed() >= agreed || !is_sound(sim, node))
         });
     }
 
     fn draw(&mut self, faults: usize) {
         self.run(SLOT + ms(20));
         for _ in 0..faults {
-            self.backups.push(self.sim.nodes.values().map(|node| node.disk.clone()).collect());
+            self.backups.push(
+                self.sim
+                    .nodes
+                    .values()
+                    .map(|node| node.disk.clone())
+                    .collect(),
+            );
             // The leader is hit more often than the others.
-            let leaders = self.sim.nodes.values().filter(|node| node.leads).map(|node| node.id);
+            let leaders = self
+                .sim
+                .nodes
+                .values()
+                .filter(|node| node.leads)
+                .map(|node| node.id);
             let victims: Vec<u64> = self.sim.nodes.keys().copied().chain(leaders).collect();
-            let (fault, id) = (self.sim.random.pick(&self.kinds), self.sim.random.pick(&victims));
+            let (fault, id) = (
+                self.sim.random.pick(&self.kinds),
+                self.sim.random.pick(&victims),
+            );
             let what = self.inject(fault, id);
             self.played.push(fault);
             self.sim.tell(format!("{fault:?}: {what}"));
@@ -131,7 +170,13 @@ impl Day {
             Fault::Isolate => others.for_each(|other| sim.link(id, other, false)),
             Fault::OneWay => {
                 let is_unreachable_leader = sim.random.below(2) == 0;
-                sim.cut.extend(others.map(|other| if is_unreachable_leader { (other, id) } else { (id, other) }));
+                sim.cut.extend(others.map(|other| {
+                    if is_unreachable_leader {
+                        (other, id)
+                    } else {
+                        (id, other)
+                    }
+                }));
             }
             Fault::Partial => {
                 for one in 1..=sim.nodes.len() as u64 {
@@ -166,7 +211,13 @@ impl Day {
             }
             Fault::Heal => self.heal(),
         }
-        let Sim { cut, loss, latency, jitter, .. } = &self.sim;
+        let Sim {
+            cut,
+            loss,
+            latency,
+            jitter,
+            ..
+        } = &self.sim;
         format!("node {id}; cut {cut:?}, loss {loss}‰, latency {latency:?} + {jitter}ms")
     }
 
@@ -203,12 +254,19 @@ impl Day {
         }
 
         if with_memory {
-            // The same seed leads to the same memory, so that nothing of the product has to be cloned.
+            // The same seed leads to the same memory, so that nothing of the product has to be
+            // cloned.
             let mut past = Self::new(self.seed);
             past.draw(draws);
             for id in ids {
-                self.sim.oracle.lost.push((*id, self.sim.nodes[id].disk.clone()));
-                self.sim.launch(Node { is_reverted: true, ..past.sim.nodes.remove(id).unwrap() });
+                self.sim
+                    .oracle
+                    .lost
+                    .push((*id, self.sim.nodes[id].disk.clone()));
+                self.sim.launch(Node {
+                    is_reverted: true,
+                    ..past.sim.nodes.remove(id).unwrap()
+                });
             }
         } else {
             for &id in ids {
@@ -218,7 +276,8 @@ impl Day {
         format!("nodes {ids:?} to the moment after {draws} faults; with memory: {with_memory}")
     }
 
-    /// Mostly the other nodes are frozen meanwhile, or they would soon be able to notice the rollback after all.
+    /// Mostly the other nodes are frozen meanwhile, or they would soon be able to notice the
+    /// rollback after all.
     fn wait_out_gap(&mut self) {
         if self.sim.random.below(8) > 0 {
             self.next_slot += UNNOTICED_ROLLBACK;
@@ -229,15 +288,21 @@ impl Day {
         self.run(UNNOTICED_ROLLBACK);
     }
 
-    /// Whether the peers must catch even a short rollback: another disk must hold what this one forgets, and no
-    /// node that missed it may consider itself up to date.
+    /// Whether the peers must catch even a short rollback: another disk must hold what this one
+    /// forgets, and no node that missed it may consider itself up to date.
     fn can_be_noticed(&self, id: u64, with_memory: bool) -> bool {
         let victim = &self.sim.nodes[&id];
         let disks = || self.sim.oracle.lost_by(id).chain([&victim.disk]);
         let knows = |node: &Node| disks().all(|disk| disk.voted().backs(&node.disk.voted()));
         let is_away = |node: &Node| !node.is_alive || node.frozen_until > node.stepped + X * 2;
-        let others = || victim.others().map(|other| &self.sim.nodes[&other]).filter(|node| !node.disk.is_wiped());
-        // A machine with its memory asks nobody: beside a node that has missed as much, it is not safe.
+        let others = || {
+            victim
+                .others()
+                .map(|other| &self.sim.nodes[&other])
+                .filter(|node| !node.disk.is_wiped())
+        };
+        // A machine with its memory asks nobody: beside a node that has missed as much, it is not
+        // safe.
         others().any(knows) && others().all(|node| knows(node) || is_away(node) && !with_memory)
     }
 
@@ -248,8 +313,15 @@ impl Day {
             self.next_slot += SLOT;
             let slot = millis(self.sim.now).max(self.slots.last().map_or(0, |last| last + 1));
             self.slots.push(slot);
-            // A newer duty would raise the history over a lost record, so its rival is requested first.
-            let lost = self.sim.oracle.signed.last().filter(|_| self.sim.oracle.may_fork).map(|(duty, _)| *duty);
+            // A newer duty would raise the history over a lost record, so its rival is requested
+            // first.
+            let lost = self
+                .sim
+                .oracle
+                .signed
+                .last()
+                .filter(|_| self.sim.oracle.may_fork)
+                .map(|(duty, _)| *duty);
             for id in 1..=self.sim.nodes.len() as u64 {
                 for duty in lost.into_iter().chain([duty_at(slot)]) {
                     self.ask(id, duty);
@@ -274,7 +346,8 @@ impl Day {
             peer: String::new(),
             policy_version: 0,
         };
-        self.sim.push(Duration::ZERO, id, None, Event::Request(Box::new(intent)));
+        self.sim
+            .push(Duration::ZERO, id, None, Event::Request(Box::new(intent)));
     }
 
     fn expect_signature(&mut self) {
@@ -290,7 +363,10 @@ impl Day {
 
         self.next_slot = self.sim.now;
         while self.sim.oracle.signed.len() == before && self.has_survivors() {
-            assert!(self.sim.now < deadline, "a running quorum does not sign within {RECOVERY_MAX:?}");
+            assert!(
+                self.sim.now < deadline,
+                "a running quorum does not sign within {RECOVERY_MAX:?}"
+            );
             self.run(TICK);
         }
     }
@@ -298,8 +374,11 @@ impl Day {
     /// Whether a quorum runs in which no node has caught another at a rollback.
     fn has_survivors(&self) -> bool {
         let Sim { nodes, oracle, .. } = &self.sim;
-        let running = nodes.values().filter(|node| node.is_alive && !node.disk.is_wiped());
-        let gets_along = |one: &Node, other: &Node| !oracle.shuns(one, other) && !oracle.shuns(other, one);
+        let running = nodes
+            .values()
+            .filter(|node| node.is_alive && !node.disk.is_wiped());
+        let gets_along =
+            |one: &Node, other: &Node| !oracle.shuns(one, other) && !oracle.shuns(other, one);
 
         running.clone().any(|first| {
             let mut group = vec![first];
@@ -312,14 +391,18 @@ impl Day {
         })
     }
 
-    /// Runs until it is done, for as long as a quorum is connected. A gap or a floor extends the bound.
+    /// Runs until it is done, for as long as a quorum is connected. A gap or a floor extends the
+    /// bound.
     fn expect(&mut self, what: &str, is_done: impl Fn(&Sim) -> bool) {
         let bound = SILENCE_MAX + (self.sim.latency + ms(self.sim.jitter)) * 20;
         let began = self.sim.now;
         let mut deadline = began + bound;
         while !is_done(&self.sim) && self.has_quorum() {
             let timelines = self.sim.nodes.values().map(|node| &node.disk.timeline);
-            if timelines.clone().all(|timeline| timeline.is_gap(millis(true_wall(self.sim.now)), None)) {
+            if timelines
+                .clone()
+                .all(|timeline| timeline.is_gap(millis(true_wall(self.sim.now)), None))
+            {
                 // The wait for absent voters, and up to two more elections for a branch term.
                 deadline = deadline.max(began + bound * 3);
             }
@@ -327,23 +410,41 @@ impl Day {
                 deadline = deadline.max(ms(floor.marks.slot) + bound);
             }
 
-            assert!(self.sim.now < deadline, "a connected quorum does not {what} within {bound:?}");
+            assert!(
+                self.sim.now < deadline,
+                "a connected quorum does not {what} within {bound:?}"
+            );
             self.run(TICK);
         }
     }
 
-    /// Whether all nodes are sound and connected, or one that takes part reaches a quorum of such that can elect it.
+    /// Whether all nodes are sound and connected, or one that takes part reaches a quorum of such
+    /// that can elect it.
     fn has_quorum(&self) -> bool {
-        let Sim { nodes, oracle, now, cut, loss, .. } = &self.sim;
+        let Sim {
+            nodes,
+            oracle,
+            now,
+            cut,
+            loss,
+            ..
+        } = &self.sim;
         let is_sound = |node: &Node| node.is_alive && !oracle.went_back(node.id);
         let takes_part = |node: &Node| {
-            is_sound(node) && node.frozen_until <= *now && node.entry.is_open() && !node.entry.lags(node.disk.last())
+            is_sound(node)
+                && node.frozen_until <= *now
+                && node.entry.is_open()
+                && !node.entry.lags(node.disk.last())
         };
         let elects = |voter: &Node, node: &Node| {
-            takes_part(voter) && self.sim.is_linked(voter.id, node.id) && voter.disk.last() <= node.disk.last()
+            takes_part(voter)
+                && self.sim.is_linked(voter.id, node.id)
+                && voter.disk.last() <= node.disk.last()
         };
-        let can_lead = |node: &Node| takes_part(node) && node.is_quorum(|voter| elects(&nodes[&voter], node));
-        *loss == 0 && (cut.is_empty() && nodes.values().all(is_sound) || nodes.values().any(can_lead))
+        let can_lead =
+            |node: &Node| takes_part(node) && node.is_quorum(|voter| elects(&nodes[&voter], node));
+        *loss == 0
+            && (cut.is_empty() && nodes.values().all(is_sound) || nodes.values().any(can_lead))
     }
 }
 
@@ -351,6 +452,9 @@ fn duty_at(slot: u64) -> AgreedDuty {
     if slot.is_multiple_of(2) {
         AgreedDuty::Block { slot }
     } else {
-        AgreedDuty::Attestation { source_epoch: slot - 1, target_epoch: slot }
+        AgreedDuty::Attestation {
+            source_epoch: slot - 1,
+            target_epoch: slot,
+        }
     }
 }

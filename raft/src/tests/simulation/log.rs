@@ -41,7 +41,11 @@ pub struct Disk {
 
 impl Default for Disk {
     fn default() -> Self {
-        let boot = Boot { incarnation: [0; 16], counter: 0, nonce: [0; 16] };
+        let boot = Boot {
+            incarnation: [0; 16],
+            counter: 0,
+            nonce: [0; 16],
+        };
         // The first entry stands for the membership.
         let log = vec![Entry::default()];
         Self {
@@ -59,7 +63,14 @@ impl Default for Disk {
 impl Disk {
     pub fn wiped() -> Self {
         let disk = Self::default();
-        Self { boot: Boot { incarnation: [1; 16], ..disk.boot }, log: Vec::new(), ..disk }
+        Self {
+            boot: Boot {
+                incarnation: [1; 16],
+                ..disk.boot
+            },
+            log: Vec::new(),
+            ..disk
+        }
     }
 
     pub fn is_wiped(&self) -> bool {
@@ -76,7 +87,9 @@ impl Disk {
     }
 
     pub fn log_term(&self) -> u64 {
-        self.log.last().map_or(0, |entry| entry.log_id.leader_id.term)
+        self.log
+            .last()
+            .map_or(0, |entry| entry.log_id.leader_id.term)
     }
 
     pub fn leader(&self) -> Option<u64> {
@@ -84,7 +97,10 @@ impl Disk {
     }
 
     pub fn voted(&self) -> Voted {
-        Voted { vote: self.vote, last: self.last() }
+        Voted {
+            vote: self.vote,
+            last: self.last(),
+        }
     }
 
     pub fn last(&self) -> Option<LogPosition> {
@@ -97,16 +113,26 @@ impl Disk {
 
     /// Where the first `length` entries end.
     fn position(&self, length: usize) -> Option<LogPosition> {
-        if length == 0 { None } else { Some(raft_types::position(&self.log[length - 1].log_id)) }
+        if length == 0 {
+            None
+        } else {
+            Some(raft_types::position(&self.log[length - 1].log_id))
+        }
     }
 
     fn has(&self, id: LogId) -> bool {
-        self.log.get(id.index as usize).is_some_and(|entry| entry.log_id == id)
+        self.log
+            .get(id.index as usize)
+            .is_some_and(|entry| entry.log_id == id)
     }
 }
 
 pub fn commands(entry: &Entry) -> &[Command] {
-    if let EntryPayload::Normal(batch) = &entry.payload { &batch.0.commands } else { &[] }
+    if let EntryPayload::Normal(batch) = &entry.payload {
+        &batch.0.commands
+    } else {
+        &[]
+    }
 }
 
 fn length(end: Option<LogId>) -> usize {
@@ -115,18 +141,27 @@ fn length(end: Option<LogId>) -> usize {
 
 impl Node {
     pub fn is_quorum(&self, counts: impl Fn(u64) -> bool) -> bool {
-        self.voters.iter().all(|set| set.iter().filter(|id| counts(**id)).count() > set.len() / 2)
+        self.voters
+            .iter()
+            .all(|set| set.iter().filter(|id| counts(**id)).count() > set.len() / 2)
     }
 
     /// Adds an entry as the leader.
     pub fn write(&mut self, commands: Vec<Command>) {
-        let batch = CommandBatch { proposed_at_ms: millis(self.wall), checkpoint: None, commands };
+        let batch = CommandBatch {
+            proposed_at_ms: millis(self.wall),
+            checkpoint: None,
+            commands,
+        };
         let payload = if batch.commands.is_empty() {
             EntryPayload::Blank
         } else {
             EntryPayload::Normal(Proposal(Arc::new(batch)))
         };
-        self.store(Entry { log_id: LogId::new(self.disk.vote.leader_id, self.disk.log.len() as u64), payload });
+        self.store(Entry {
+            log_id: LogId::new(self.disk.vote.leader_id, self.disk.log.len() as u64),
+            payload,
+        });
     }
 
     fn store(&mut self, entry: Entry) {
@@ -137,7 +172,10 @@ impl Node {
     }
 
     pub fn enter_branch_term(&mut self) {
-        let vote = Vote::new(self.disk.timeline.lineage().branch_term(millis(self.wall)), NOBODY);
+        let vote = Vote::new(
+            self.disk.timeline.lineage().branch_term(millis(self.wall)),
+            NOBODY,
+        );
         if !self.is_bound() && vote >= self.disk.vote {
             self.take_vote(vote);
         }
@@ -175,10 +213,17 @@ impl Node {
     }
 
     pub fn elect(&mut self) {
-        assert!(!self.leads && self.entry.is_open() && self.voters.iter().any(|set| set.contains(&self.id)));
+        assert!(
+            !self.leads
+                && self.entry.is_open()
+                && self.voters.iter().any(|set| set.contains(&self.id))
+        );
         self.outputs.push(Output::Stood);
         self.take_vote(Vote::new(self.disk.term() + 1, self.id));
-        self.call_each(self.others(), &Question::Vote(self.disk.voted(), self.tally()));
+        self.call_each(
+            self.others(),
+            &Question::Vote(self.disk.voted(), self.tally()),
+        );
         if self.is_quorum(|id| id == self.id) {
             self.lead();
         }
@@ -188,7 +233,10 @@ impl Node {
         if !self.entry.may_back(candidate.last, self.disk.last()) {
             return Reply::Closed;
         }
-        if !self.is_bound() && candidate.last >= self.disk.last() && candidate.vote >= self.disk.vote {
+        if !self.is_bound()
+            && candidate.last >= self.disk.last()
+            && candidate.vote >= self.disk.vote
+        {
             self.take_vote(candidate.vote);
         } else if candidate.vote == self.disk.vote {
             // It has learned this vote from others, and does not grant it.
@@ -206,7 +254,10 @@ impl Node {
 
     pub fn outvoted(&mut self, vote: Vote) {
         if vote.leader_id > self.disk.vote.leader_id {
-            self.take_vote(Vote { committed: false, ..vote });
+            self.take_vote(Vote {
+                committed: false,
+                ..vote
+            });
         }
     }
 
@@ -216,7 +267,10 @@ impl Node {
             self.disk.term(),
             self.disk.log.len()
         )));
-        self.take_vote(Vote { committed: true, ..self.disk.vote });
+        self.take_vote(Vote {
+            committed: true,
+            ..self.disk.vote
+        });
         self.write(Vec::new());
         // The first append conflicts, and so asks where the follower's log ends.
         for peer in &mut self.peers {
@@ -227,7 +281,11 @@ impl Node {
 
     /// Whether it leads and has applied an entry of its own.
     pub fn is_established(&self) -> bool {
-        self.leads && self.disk.committed().is_some_and(|at| (at.term, at.node) == (self.disk.term(), self.id))
+        self.leads
+            && self
+                .disk
+                .committed()
+                .is_some_and(|at| (at.term, at.node) == (self.disk.term(), self.id))
     }
 
     pub fn replicate(&mut self, tally: Option<&Tally>) {
@@ -237,24 +295,56 @@ impl Node {
     }
 
     fn send_entries(&mut self, to: u64, tally: Option<Tally>) {
-        let Disk { vote, log, applied, .. } = &self.disk;
+        let Disk {
+            vote, log, applied, ..
+        } = &self.disk;
         let sent = std::mem::replace(&mut self.peers[to as usize].sent, log.len());
         let end = |length: usize| log[..length].last().map(|entry| entry.log_id);
         let entries = log[sent..].to_vec();
-        let mut request = AppendRequest { vote: *vote, prev_log_id: end(sent), entries, leader_commit: end(*applied) };
+        let mut request = AppendRequest {
+            vote: *vote,
+            prev_log_id: end(sent),
+            entries,
+            leader_commit: end(*applied),
+        };
         let follower = (to, self.peers[to as usize].end);
-        overlap::extend(&mut request, follower, |indexes| indexes.map(|index| log[index as usize].clone()).collect());
-        self.call(to, Question::Append(Append { leader_last: self.disk.last(), request }, tally));
+        overlap::extend(&mut request, follower, |indexes| {
+            indexes.map(|index| log[index as usize].clone()).collect()
+        });
+        self.call(
+            to,
+            Question::Append(
+                Append {
+                    leader_last: self.disk.last(),
+                    request,
+                },
+                tally,
+            ),
+        );
     }
 
     fn check_append(&self, call: &Call, append: &Append) -> Result<(), Refusal> {
-        let from =
-            Admitted { node: call.from, boot: call.header.boot, sequence: call.header.sequence, is_member: true };
+        let from = Admitted {
+            node: call.from,
+            boot: call.header.boot,
+            sequence: call.header.sequence,
+            is_member: true,
+        };
         let read = |indexes: RangeInclusive<u64>| {
             let held = indexes.map_while(|index| self.disk.log.get(index as usize));
-            Ok(held.map(|entry| (raft_types::position(&entry.log_id), Some(entry.clone()))).collect())
+            Ok(held
+                .map(|entry| (raft_types::position(&entry.log_id), Some(entry.clone())))
+                .collect())
         };
-        self.appends.check(self.id, from, append, (self.disk.last(), self.disk.committed()), read).unwrap()
+        self.appends
+            .check(
+                self.id,
+                from,
+                append,
+                (self.disk.last(), self.disk.committed()),
+                read,
+            )
+            .unwrap()
     }
 
     pub fn append(&mut self, call: &Rc<Call>, append: &Append) -> Reply {
@@ -265,17 +355,31 @@ impl Node {
                 self.outputs.push(Output::LeftBehind);
             }
             let is_final = refusal.status() == StatusCode::GONE;
-            return if is_final { Reply::Expelled(refusal.to_string()) } else { Reply::Unfollowed(self.disk.last()) };
+            return if is_final {
+                Reply::Expelled(refusal.to_string())
+            } else {
+                Reply::Unfollowed(self.disk.last())
+            };
         }
         if !self.entry.may_back(append.leader_last, self.disk.last()) {
             return Reply::Closed;
         }
-        let AppendRequest { vote, prev_log_id, entries, leader_commit } = &append.request;
+        let AppendRequest {
+            vote,
+            prev_log_id,
+            entries,
+            leader_commit,
+        } = &append.request;
         if *vote < self.disk.vote {
             return Reply::Vote(self.disk.vote);
         }
         self.take_vote(*vote);
-        let heard = Input::Heard { leader: call.from, term: self.disk.term(), arrived: self.now, accepted: true };
+        let heard = Input::Heard {
+            leader: call.from,
+            term: self.disk.term(),
+            arrived: self.now,
+            accepted: true,
+        };
         self.driver.step(self.now, heard);
         if prev_log_id.is_some_and(|previous| !self.disk.has(previous)) {
             return Reply::Conflict(self.disk.log.iter().map(|entry| entry.log_id).collect());
@@ -291,11 +395,20 @@ impl Node {
         Reply::Appended
     }
 
-    pub fn appended(&mut self, call: &Call, request: &AppendRequest, tally: Option<&Tally>, reply: &Reply) {
+    pub fn appended(
+        &mut self,
+        call: &Call,
+        request: &AppendRequest,
+        tally: Option<&Tally>,
+        reply: &Reply,
+    ) {
         if request.vote != self.disk.vote {
             return;
         }
-        let (peer, previous) = (&mut self.peers[call.to as usize], length(request.prev_log_id));
+        let (peer, previous) = (
+            &mut self.peers[call.to as usize],
+            length(request.prev_log_id),
+        );
         match reply {
             // An append that was sent ahead counts only after those before it.
             Reply::Appended | Reply::Conflict(_) if (1..previous).contains(&peer.matched) => {
@@ -316,7 +429,8 @@ impl Node {
                 self.send_entries(call.to, tally.cloned());
             }
             Reply::Unfollowed(Some(theirs))
-                if (theirs.term, theirs.node) == (self.disk.term(), self.id) && self.disk.last() < Some(*theirs) =>
+                if (theirs.term, theirs.node) == (self.disk.term(), self.id)
+                    && self.disk.last() < Some(*theirs) =>
             {
                 self.stop("a follower holds more of its entries".to_owned());
             }
@@ -329,7 +443,12 @@ impl Node {
             return;
         }
         self.peers[node as usize].matched = length;
-        self.acked.acknowledged(node, self.disk.term(), self.disk.position(length), self.disk.committed());
+        self.acked.acknowledged(
+            node,
+            self.disk.term(),
+            self.disk.position(length),
+            self.disk.committed(),
+        );
         let is_agreed = |length: &usize| {
             self.disk.log[length - 1].log_id.leader_id == self.disk.vote.leader_id
                 && self.is_quorum(|id| id == self.id || self.peers[id as usize].matched >= *length)

@@ -1,7 +1,8 @@
 //! Whole clusters on a simulated network and clock, the same each time for one seed.
 //!
-//! The decisions are the product's: election driver, lease, batcher, handshake, completeness, gap rule, the checks of
-//! starts and appends. openraft, the disk and the tasks that carry calls between these are a model.
+//! The decisions are the product's: election driver, lease, batcher, handshake, completeness, gap
+//! rule, the checks of starts and appends. openraft, the disk and the tasks that carry calls
+//! between these are a model.
 //!
 //! | module | what it owns |
 //! |---|---|
@@ -15,7 +16,12 @@
 //! | [`oracle`] | safety, checked after each step |
 //! | [`day`] | the faults of one seed, and liveness |
 
-#![allow(clippy::unwrap_used, clippy::panic, clippy::wildcard_enum_match_arm, reason = "tests")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::panic,
+    clippy::wildcard_enum_match_arm,
+    reason = "tests"
+)]
 
 mod calls;
 mod day;
@@ -102,7 +108,13 @@ impl Sim {
     }
 
     fn seeded(voters: u64, random: Random) -> Self {
-        let mut sim = Self { now: time::START, latency: ms(1), look: LOOK, random, ..Self::default() };
+        let mut sim = Self {
+            now: time::START,
+            latency: ms(1),
+            look: LOOK,
+            random,
+            ..Self::default()
+        };
         for id in 1..=voters {
             sim.add(id, vec![(1..=voters).collect()]);
         }
@@ -111,7 +123,13 @@ impl Sim {
 
     /// A new member with the next id.
     pub fn add(&mut self, id: u64, voters: Vec<BTreeSet<u64>>) {
-        let node = Node::new(id, voters, Disk::default(), self.now, self.random.below(u64::MAX));
+        let node = Node::new(
+            id,
+            voters,
+            Disk::default(),
+            self.now,
+            self.random.below(u64::MAX),
+        );
         node.entry.open(None);
         self.launch(node);
         self.nodes.values_mut().for_each(|node| node.members = id);
@@ -119,7 +137,12 @@ impl Sim {
 
     /// A new process on the disk of one that has ended.
     fn restart(&mut self, id: u64) {
-        let Node { voters, disk, members, .. } = self.nodes.remove(&id).unwrap();
+        let Node {
+            voters,
+            disk,
+            members,
+            ..
+        } = self.nodes.remove(&id).unwrap();
         let node = Node::new(id, voters, disk, self.now, self.random.below(u64::MAX));
         self.launch(Node { members, ..node });
         self.tell(format!("node {id} starts"));
@@ -137,7 +160,11 @@ impl Sim {
     pub fn until_led(&mut self, nodes: &[u64]) -> Duration {
         let begun = self.now;
         while self.leader_of(nodes).is_none() {
-            assert!(self.now - begun < Duration::from_secs(20), "no leader of {nodes:?}; stood: {:?}", self.stood);
+            assert!(
+                self.now - begun < Duration::from_secs(20),
+                "no leader of {nodes:?}; stood: {:?}",
+                self.stood
+            );
             self.run(ms(1));
         }
         self.now - begun
@@ -146,7 +173,10 @@ impl Sim {
     /// The leader that all of `nodes` agree on.
     pub fn leader_of(&self, nodes: &[u64]) -> Option<u64> {
         let leader = nodes.iter().copied().find(|id| self.nodes[id].leads)?;
-        nodes.iter().all(|id| self.nodes[id].disk.vote == self.nodes[&leader].disk.vote).then_some(leader)
+        nodes
+            .iter()
+            .all(|id| self.nodes[id].disk.vote == self.nodes[&leader].disk.vote)
+            .then_some(leader)
     }
 
     pub fn run(&mut self, time: Duration) {
@@ -219,7 +249,18 @@ impl Sim {
         let at = self.now + after;
         let key = at.as_nanos();
         let place = self.queue.partition_point(|(other, _)| *other > key);
-        self.queue.insert(place, (key, Box::new(Scheduled { at, node, process, event })));
+        self.queue.insert(
+            place,
+            (
+                key,
+                Box::new(Scheduled {
+                    at,
+                    node,
+                    process,
+                    event,
+                }),
+            ),
+        );
     }
 
     fn send(&mut self, (from, to): (u64, u64), process: Option<u64>, event: Event) {
@@ -234,11 +275,23 @@ impl Sim {
         self.push(self.latency + late, to, process, event);
     }
 
-    fn happen(&mut self, Scheduled { at, node: id, process, event }: Scheduled) {
+    fn happen(
+        &mut self,
+        Scheduled {
+            at,
+            node: id,
+            process,
+            event,
+        }: Scheduled,
+    ) {
         let node = self.nodes.get_mut(&id).unwrap();
         if !node.is_alive || process.is_some_and(|process| process != node.process) {
             if let (Event::Call(call), true) = (event, node.refuses) {
-                self.send((id, call.from), Some(call.process), Event::Reply(call, None, Reply::Closed));
+                self.send(
+                    (id, call.from),
+                    Some(call.process),
+                    Event::Reply(call, None, Reply::Closed),
+                );
             }
             return;
         }
@@ -262,13 +315,21 @@ impl Sim {
                 Output::Followed(call) => self.oracle.check_followed(&self.nodes[&id], &call),
                 Output::Signed(verdict) => self.oracle.check_signed(&self.nodes, id, &verdict),
                 Output::LeftBehind => {
-                    self.tell(format!("node {id} stops: the leader lacks its committed entries"));
-                    assert!(self.oracle.may_fork || self.oracle.went_back(id), "the records of node {id} are lost");
+                    self.tell(format!(
+                        "node {id} stops: the leader lacks its committed entries"
+                    ));
+                    assert!(
+                        self.oracle.may_fork || self.oracle.went_back(id),
+                        "the records of node {id} are lost"
+                    );
                     self.kill(id);
                 }
                 Output::Stopped(why) => {
                     self.tell(format!("node {id} stops: {why}"));
-                    assert!(self.oracle.went_back(id), "node {id} is stopped although it never went back");
+                    assert!(
+                        self.oracle.went_back(id),
+                        "node {id} is stopped although it never went back"
+                    );
                     self.kill(id);
                 }
             }

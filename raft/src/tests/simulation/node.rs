@@ -113,7 +113,8 @@ pub struct Node {
     pub pace: Duration,
     pub look: Duration,
     pub next_look: Now,
-    /// Its clocks, which advance by `speed` percent of true time, and the true time of its last step.
+    /// Its clocks, which advance by `speed` percent of true time, and the true time of its last
+    /// step.
     pub now: Now,
     pub wall: Now,
     pub speed: u32,
@@ -143,7 +144,16 @@ impl Node {
             sequence: 1,
             touched: now,
             obeyed: Instant::default(),
-            driver: Driver::new(Settings { me: id, silence: X, lease: LEASE, campaigns: true, seed }, now),
+            driver: Driver::new(
+                Settings {
+                    me: id,
+                    silence: X,
+                    lease: LEASE,
+                    campaigns: true,
+                    seed,
+                },
+                now,
+            ),
             entry: RejoinGuard::new(disk.is_fresh()),
             disk,
             completeness: Completeness::new(X),
@@ -174,7 +184,9 @@ impl Node {
 
     /// For the report of a failed seed.
     pub fn describe(&self) -> String {
-        let Self { id, is_alive, disk, .. } = self;
+        let Self {
+            id, is_alive, disk, ..
+        } = self;
         format!(
             "node {id}: alive {is_alive}, admitted {}, start {}, knows starts {:?}, vote {}, log {:?}, {} applied",
             self.entry.is_open(),
@@ -213,7 +225,9 @@ impl Node {
             Event::Hello => self.say_hello(self.entry.is_open()),
             Event::HelloOver(asked) => self.end_hello(asked),
             Event::TurnOver(index) => self.leave_line(index),
-            Event::Dropped(node) if self.disk.leader() == Some(node) => self.notice(Input::Dropped(node)),
+            Event::Dropped(node) if self.disk.leader() == Some(node) => {
+                self.notice(Input::Dropped(node))
+            }
             Event::Gone(node) if self.disk.leader() == Some(node) => self.notice(Input::Gone(node)),
             Event::Look(_) | Event::Dropped(_) | Event::Gone(_) => {}
             Event::Request(intent) => self.request(intent, None),
@@ -245,7 +259,11 @@ impl Node {
             voted_for: self.disk.vote.leader_id.node_id,
             leader: self.disk.leader(),
             leads: self.leads,
-            voters: if self.disk.is_fresh() { Vec::new() } else { self.voters.clone() },
+            voters: if self.disk.is_fresh() {
+                Vec::new()
+            } else {
+                self.voters.clone()
+            },
             last,
             may_vote: self.entry.is_open(),
             lags: self.entry.lags(last),
@@ -258,14 +276,20 @@ impl Node {
     pub fn drive(&mut self, input: Input) {
         for action in self.driver.step(self.now, input) {
             match action {
-                Action::Ask { to, .. } => self.call_each(to, &Question::PreVote(self.driver.answer(self.now))),
+                Action::Ask { to, .. } => {
+                    self.call_each(to, &Question::PreVote(self.driver.answer(self.now)))
+                }
                 Action::Elect => self.elect(),
                 Action::Heartbeats(false) => self.call_each(self.others(), &Question::Goodbye),
                 Action::Heartbeats(true) => {}
             }
         }
 
-        let longest = if self.driver.is_at_ease(self.now) { self.look.max(LOOK_AT_EASE) } else { self.look };
+        let longest = if self.driver.is_at_ease(self.now) {
+            self.look.max(LOOK_AT_EASE)
+        } else {
+            self.look
+        };
         let pause = self.driver.until_wake(self.now, longest);
         if self.now + pause < self.next_look {
             self.next_look = self.now + pause;

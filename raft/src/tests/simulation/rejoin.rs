@@ -46,7 +46,11 @@ pub struct Rejoin {
 
 impl Node {
     fn hello(&self, register: bool) -> Question {
-        Question::Hello(Hello { last: self.disk.last(), term: self.disk.term(), register })
+        Question::Hello(Hello {
+            last: self.disk.last(),
+            term: self.disk.term(),
+            register,
+        })
     }
 
     pub fn say_hello(&mut self, register: bool) {
@@ -55,27 +59,42 @@ impl Node {
         let lags_without_leader = self.entry.lags(last) && !self.driver.hears_leader(self.now);
         let is_stranded = self.handshake.is_stranded(self.now, lags_without_leader);
 
-        let is_asked = |node: &u64| !self.disk.is_fresh() && (is_stranded || !self.rejoin.told.contains(node));
+        let is_asked =
+            |node: &u64| !self.disk.is_fresh() && (is_stranded || !self.rejoin.told.contains(node));
         let unanswered: BTreeSet<u64> = self.others().filter(is_asked).collect();
         self.call_each(unanswered.iter().copied(), &self.hello(register));
         if self.entry.is_open() && !is_stranded {
             return self.after(ANNOUNCE_EVERY, Event::Hello);
         }
 
-        self.rejoin.asking = Some(Asking { asked: self.now, unanswered, round: Round::default() });
+        self.rejoin.asking = Some(Asking {
+            asked: self.now,
+            unanswered,
+            round: Round::default(),
+        });
         self.after(HELLO_DEADLINE + self.pace * 2, Event::HelloOver(self.now));
     }
 
     pub fn greet(&mut self, node: u64, boot: Boot, hello: &Hello) -> Reply {
         self.entry.hear(node, hello.last);
         let behind = self.acked.behind(node, None, hello.term);
-        let welcome = if behind.holds(hello.last, hello.term) { Err(behind) } else { Ok(self.disk.boots) };
-        let is_new = welcome.is_ok() && hello.register && self.disk.boots[node as usize].replace(boot) != Some(boot);
+        let welcome = if behind.holds(hello.last, hello.term) {
+            Err(behind)
+        } else {
+            Ok(self.disk.boots)
+        };
+        let is_new = welcome.is_ok()
+            && hello.register
+            && self.disk.boots[node as usize].replace(boot) != Some(boot);
         if is_new && self.rejoin.told.remove(&node) {
             self.call(node, self.hello(true));
         }
         let is_complete = self.entry.is_open() && self.completeness.is_complete();
-        let holdings = Holdings { last: self.disk.last(), is_complete, ..Holdings::default() };
+        let holdings = Holdings {
+            last: self.disk.last(),
+            is_complete,
+            ..Holdings::default()
+        };
         Reply::Greeting(Box::new(Greeting { welcome, holdings }))
     }
 
@@ -89,15 +108,21 @@ impl Node {
                 Ok(_) if !self.believes(call.to) => Answer::Welcome,
                 Err(_) if !self.believes(call.to) => Answer::Silent(String::new()),
                 Ok(boots) => self.learn(boots),
-                Err(behind) => behind.judge(call.to, hello.term, self.disk.last(), vote, String::new()),
+                Err(behind) => {
+                    behind.judge(call.to, hello.term, self.disk.last(), vote, String::new())
+                }
             };
         }
         match (answer, &mut self.rejoin.asking) {
-            (Answer::Expelled, _) => self.stop(format!("node {} says that its disk is behind", call.to)),
+            (Answer::Expelled, _) => {
+                self.stop(format!("node {} says that its disk is behind", call.to))
+            }
             (Answer::Welcome, None) if hello.register && self.entry.is_open() => {
                 self.rejoin.told.insert(call.to);
             }
-            (answer, Some(asking)) if asking.asked == call.asked && asking.unanswered.contains(&call.to) => {
+            (answer, Some(asking))
+                if asking.asked == call.asked && asking.unanswered.contains(&call.to) =>
+            {
                 asking.unanswered.remove(&call.to);
                 asking.round.add(call.to, answer);
                 asking.round.holdings.extend(holdings);
@@ -120,7 +145,9 @@ impl Node {
     }
 
     pub fn end_hello(&mut self, asked: Now) {
-        let Some(asking) = self.rejoin.asking.take_if(|asking| asking.asked == asked) else { return };
+        let Some(asking) = self.rejoin.asking.take_if(|asking| asking.asked == asked) else {
+            return;
+        };
         let mut round = asking.round;
         for node in asking.unanswered {
             round.add(node, Answer::Silent(String::new()));
@@ -155,7 +182,8 @@ impl Node {
     }
 
     fn enter(&mut self, terms: &Terms) {
-        self.outputs.push(Output::Told(format!("enters on {terms:?}")));
+        self.outputs
+            .push(Output::Told(format!("enters on {terms:?}")));
         if terms.starts_branch {
             self.outputs.push(Output::Branched);
             self.enter_branch_term();
@@ -169,7 +197,8 @@ impl Node {
     /// Ends one look and begins the next.
     pub fn watch_voters(&mut self) {
         if let Some(asked) = self.rejoin.watched.take() {
-            self.completeness.look(&self.voters, self.id, asked, &self.rejoin.voter_states);
+            self.completeness
+                .look(&self.voters, self.id, asked, &self.rejoin.voter_states);
         }
         if self.entry.is_open() && !self.disk.is_fresh() {
             self.rejoin.watched = Some(Instant::now());

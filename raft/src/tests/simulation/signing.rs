@@ -35,14 +35,21 @@ pub struct Signing {
     queue: Queue,
     orders: Vec<Order>,
     proposed: Vec<Proposed>,
-    /// A renewal that waits until an index is applied: that index, the leader, and from when it counts.
+    /// A renewal that waits until an index is applied: that index, the leader, and from when it
+    /// counts.
     renewal: Option<(u64, u64, Instant)>,
 }
 
 impl Signing {
     pub fn new() -> Self {
         let (batcher, queue) = Batcher::new();
-        Self { batcher: Rc::new(batcher), queue, orders: Vec::new(), proposed: Vec::new(), renewal: None }
+        Self {
+            batcher: Rc::new(batcher),
+            queue,
+            orders: Vec::new(),
+            proposed: Vec::new(),
+            renewal: None,
+        }
     }
 
     /// The leader has changed: no outcome is known.
@@ -55,18 +62,32 @@ impl Signing {
 impl Node {
     pub fn request(&mut self, intent: Box<SignIntent>, forwarded: Option<Rc<Call>>) {
         if self.leads && !self.driver.lacks_quorum() {
-            let (batcher, lease, me) = (Rc::clone(&self.signing.batcher), Rc::clone(&self.lease), self.id);
-            let outcome = async move { order(&batcher, &lease, me, vec![*intent]).await }.boxed_local();
+            let (batcher, lease, me) = (
+                Rc::clone(&self.signing.batcher),
+                Rc::clone(&self.lease),
+                self.id,
+            );
+            let outcome =
+                async move { order(&batcher, &lease, me, vec![*intent]).await }.boxed_local();
             self.poll(Order { outcome, forwarded });
             self.propose();
-        } else if let Some(leader) = self.disk.leader().filter(|_| !self.leads && forwarded.is_none()) {
+        } else if let Some(leader) = self
+            .disk
+            .leader()
+            .filter(|_| !self.leads && forwarded.is_none())
+        {
             self.call(leader, Question::Authorize(intent));
         }
     }
 
     fn poll(&mut self, mut order: Order) {
-        let Some(outcome) = order.outcome.as_mut().now_or_never() else { return self.signing.orders.push(order) };
-        let Ok(Some(Outcome::Judged(verdict))) = outcome.map(|mut agreed| agreed.answer.pop()) else { return };
+        let Some(outcome) = order.outcome.as_mut().now_or_never() else {
+            return self.signing.orders.push(order);
+        };
+        let Ok(Some(Outcome::Judged(verdict))) = outcome.map(|mut agreed| agreed.answer.pop())
+        else {
+            return;
+        };
         let verdict = Box::new(verdict);
         match order.forwarded {
             Some(call) => self.reply(call, Reply::Verdict(verdict)),
@@ -75,7 +96,13 @@ impl Node {
     }
 
     fn propose(&mut self) {
-        while let Some(Batch { commands, replies, place, slot }) = next_batch(&mut self.signing.queue) {
+        while let Some(Batch {
+            commands,
+            replies,
+            place,
+            slot,
+        }) = next_batch(&mut self.signing.queue)
+        {
             let note = match self.time_note() {
                 Ok(note) => note.map(Command::NoteTime),
                 Err(Delay::LowTerm) => return self.enter_branch_term(),
@@ -83,7 +110,12 @@ impl Node {
             };
 
             let index = self.disk.log.len();
-            self.signing.proposed.push(Proposed { index, replies, place: Some(place), _slot: slot });
+            self.signing.proposed.push(Proposed {
+                index,
+                replies,
+                place: Some(place),
+                _slot: slot,
+            });
             self.write(note.into_iter().chain(commands).collect());
             self.replicate(None);
             self.after(turn(self.pace), Event::TurnOver(index));
@@ -91,7 +123,12 @@ impl Node {
     }
 
     pub fn leave_line(&mut self, index: usize) {
-        if let Some(proposed) = self.signing.proposed.iter_mut().find(|proposed| proposed.index == index) {
+        if let Some(proposed) = self
+            .signing
+            .proposed
+            .iter_mut()
+            .find(|proposed| proposed.index == index)
+        {
             proposed.place = None;
             self.propose();
         }
@@ -102,16 +139,32 @@ impl Node {
         while self.disk.applied < length {
             let index = self.disk.applied;
             let entry = self.disk.log[index].clone();
-            let answer =
-                if let EntryPayload::Normal(batch) = &entry.payload { self.apply_batch(&batch.0) } else { Vec::new() };
+            let answer = if let EntryPayload::Normal(batch) = &entry.payload {
+                self.apply_batch(&batch.0)
+            } else {
+                Vec::new()
+            };
             self.disk.applied += 1;
             self.outputs.push(Output::Applied(entry));
-            if self.signing.proposed.first().is_some_and(|proposed| proposed.index == index) {
-                answer_each(self.signing.proposed.remove(0).replies, Logged { index: index as u64, answer });
+            if self
+                .signing
+                .proposed
+                .first()
+                .is_some_and(|proposed| proposed.index == index)
+            {
+                answer_each(
+                    self.signing.proposed.remove(0).replies,
+                    Logged {
+                        index: index as u64,
+                        answer,
+                    },
+                );
             }
         }
         if self.leads {
-            std::mem::take(&mut self.signing.orders).into_iter().for_each(|order| self.poll(order));
+            std::mem::take(&mut self.signing.orders)
+                .into_iter()
+                .for_each(|order| self.poll(order));
             self.propose();
         }
         self.renew_if_applied();
@@ -123,16 +176,39 @@ impl Node {
             intents => (None, intents),
         };
 
-        self.disk.timeline.advance(batch.proposed_at_ms, note, |_| None);
-        intents.iter().map(|intent| self.judge(batch.proposed_at_ms, intent)).collect()
+        self.disk
+            .timeline
+            .advance(batch.proposed_at_ms, note, |_| None);
+        intents
+            .iter()
+            .map(|intent| self.judge(batch.proposed_at_ms, intent))
+            .collect()
     }
 
     fn judge(&mut self, now_ms: u64, command: &Command) -> Outcome {
-        let Command::Sign(SignIntent { request_id, public_key, duty, signing_root, .. }) = *command else {
+        let Command::Sign(SignIntent {
+            request_id,
+            public_key,
+            duty,
+            signing_root,
+            ..
+        }) = *command
+        else {
             panic!("nobody proposes {command:?}")
         };
-        let ruling = self.disk.timeline.judge(now_ms, (&mut self.disk.history, None), (&duty, &signing_root), None);
-        Outcome::Judged(Verdict { request_id, public_key, duty, signing_root, ruling })
+        let ruling = self.disk.timeline.judge(
+            now_ms,
+            (&mut self.disk.history, None),
+            (&duty, &signing_root),
+            None,
+        );
+        Outcome::Judged(Verdict {
+            request_id,
+            public_key,
+            duty,
+            signing_root,
+            ruling,
+        })
     }
 
     pub fn release(&mut self, verdict: Box<Verdict>) {
@@ -147,7 +223,10 @@ impl Node {
             Some(_) if !self.driver.lacks_quorum() => {
                 self.replicate(Some(&self.tally()));
                 if self.is_established() {
-                    self.call_each(self.others(), &Question::Voted(self.disk.vote, self.tally()));
+                    self.call_each(
+                        self.others(),
+                        &Question::Voted(self.disk.vote, self.tally()),
+                    );
                 }
             }
             Some(_) if self.completeness.sees_quorum() => self.replicate(Some(&self.tally())),
@@ -156,8 +235,15 @@ impl Node {
     }
 
     pub fn pong(&self) -> Pong {
-        let overdue = self.lease.overdue(self.id).filter(|_| self.is_established() && !self.driver.lacks_quorum());
-        Pong::new(self.disk.term(), self.disk.committed().map(|committed| committed.index), overdue)
+        let overdue = self
+            .lease
+            .overdue(self.id)
+            .filter(|_| self.is_established() && !self.driver.lacks_quorum());
+        Pong::new(
+            self.disk.term(),
+            self.disk.committed().map(|committed| committed.index),
+            overdue,
+        )
     }
 
     pub fn ponged(&mut self, call: &Call, pong: Pong) {
@@ -170,7 +256,10 @@ impl Node {
     }
 
     fn renew_if_applied(&mut self) {
-        if let Some((_, leader, since)) = self.signing.renewal.take_if(|(index, ..)| *index < self.disk.applied as u64)
+        if let Some((_, leader, since)) = self
+            .signing
+            .renewal
+            .take_if(|(index, ..)| *index < self.disk.applied as u64)
         {
             self.renew(leader, since);
         }
@@ -185,5 +274,8 @@ impl Node {
 /// The batch that is ready now, if any. The queue yields once before it takes one.
 fn next_batch(queue: &mut Queue) -> Option<Batch> {
     let mut next = std::pin::pin!(queue.next());
-    next.as_mut().now_or_never().or_else(|| next.now_or_never()).flatten()
+    next.as_mut()
+        .now_or_never()
+        .or_else(|| next.now_or_never())
+        .flatten()
 }

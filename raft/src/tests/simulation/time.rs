@@ -26,7 +26,10 @@ pub fn true_wall(at: Now) -> Duration {
 
 /// Slots and epochs last a millisecond, so that a duty is named by its true time.
 fn rules() -> Option<TimeRules> {
-    Some(TimeRules { clock: SlotClock::new(GENESIS, 1, 1)?, pauses: false })
+    Some(TimeRules {
+        clock: SlotClock::new(GENESIS, 1, 1)?,
+        pauses: false,
+    })
 }
 
 /// Of a cluster that has just been formed.
@@ -34,7 +37,11 @@ pub fn first_timeline() -> Timeline {
     let mut timeline = Timeline::default();
     timeline.advance(
         millis(true_wall(START)),
-        Some(TimeNote { rules: rules(), quiet_since_ms: None, term: 2 }),
+        Some(TimeNote {
+            rules: rules(),
+            quiet_since_ms: None,
+            term: 2,
+        }),
         |_| None,
     );
     timeline
@@ -48,7 +55,9 @@ impl Node {
         self.wall += passed;
 
         if self.speed != 100 {
-            self.wall = self.wall.clamp(true_wall(at) - ERROR_MAX, true_wall(at) + ERROR_MAX);
+            self.wall = self
+                .wall
+                .clamp(true_wall(at) - ERROR_MAX, true_wall(at) + ERROR_MAX);
         }
     }
 
@@ -57,7 +66,11 @@ impl Node {
     }
 
     pub fn believes(&self, node: u64) -> bool {
-        must_believe(self.disk.log_term(), self.disk.term(), self.peers[node as usize].log_term)
+        must_believe(
+            self.disk.log_term(),
+            self.disk.term(),
+            self.peers[node as usize].log_term,
+        )
     }
 
     pub fn time_note(&mut self) -> Result<Option<TimeNote>, Delay> {

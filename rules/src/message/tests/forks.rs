@@ -23,7 +23,8 @@ fn request(kind: &str, key: &str, object: &Value, [previous, current]: [&str; 2]
 }
 
 fn root_on(network: &Network, body: &Value) -> Result<Root, ParseError> {
-    SignRequest::parse(PublicKey([1; 48]), body.to_string().as_bytes(), network).map(|request| request.signing_root)
+    SignRequest::parse(PublicKey([1; 48]), body.to_string().as_bytes(), network)
+        .map(|request| request.signing_root)
 }
 
 fn root(body: &Value) -> Result<Root, ParseError> {
@@ -38,12 +39,17 @@ fn claiming(body: &Value, root: Root) -> Value {
 
 /// The root computed by a client that knows [`UNKNOWN`], assuming that fork changes no container.
 fn clients_root(body: &Value) -> Root {
-    let text = format!("SECONDS_PER_SLOT: 12\nGENESIS_FORK_VERSION: 0x90000069\nHEZE_FORK_VERSION: {UNKNOWN}\n");
+    let text = format!(
+        "SECONDS_PER_SLOT: 12\nGENESIS_FORK_VERSION: 0x90000069\nHEZE_FORK_VERSION: {UNKNOWN}\n"
+    );
     root_on(&Network::from_yaml(&text, "newer").unwrap(), body).unwrap()
 }
 
 fn unknown() -> Result<Root, ParseError> {
-    Err(ParseError::UnknownFork { network: "sepolia".to_owned(), version: Version([0x90, 0, 0, 0x77]) })
+    Err(ParseError::UnknownFork {
+        network: "sepolia".to_owned(),
+        version: Version([0x90, 0, 0, 0x77]),
+    })
 }
 
 fn vote(epoch: u64) -> Value {
@@ -59,7 +65,12 @@ fn aggregate(epoch: u64) -> Value {
 }
 
 fn aggregation(object: &Value, versions: [&str; 2]) -> Value {
-    request("AGGREGATE_AND_PROOF", "aggregate_and_proof", object, versions)
+    request(
+        "AGGREGATE_AND_PROOF",
+        "aggregate_and_proof",
+        object,
+        versions,
+    )
 }
 
 #[test]
@@ -69,14 +80,21 @@ fn a_bare_aggregate_on_sepolia_has_the_shape_of_gloas_from_its_first_slot() {
     let of = |object: Value| root(&aggregation(&object, [FULU, GLOAS])).unwrap();
     assert_eq!(of(aggregate(GLOAS_EPOCH)).to_string(), expected);
     for (version, epoch) in [("GLOAS", GLOAS_EPOCH), ("FULU", GLOAS_EPOCH - 1)] {
-        assert_eq!(of(aggregate(epoch)), of(json!({"version": version, "data": aggregate(epoch)})));
+        assert_eq!(
+            of(aggregate(epoch)),
+            of(json!({"version": version, "data": aggregate(epoch)}))
+        );
     }
 }
 
 #[test]
 fn a_bare_aggregate_of_an_unknown_fork_is_refused_whatever_root_it_claims() {
     let body = aggregation(&aggregate(GLOAS_EPOCH), [GLOAS, UNKNOWN]);
-    for body in [claiming(&body, clients_root(&body)), claiming(&body, Root([9; 32])), body] {
+    for body in [
+        claiming(&body, clients_root(&body)),
+        claiming(&body, Root([9; 32])),
+        body,
+    ] {
         assert_eq!(root(&body), unknown());
     }
 }
@@ -85,8 +103,16 @@ fn a_bare_aggregate_of_an_unknown_fork_is_refused_whatever_root_it_claims() {
 fn other_duties_of_an_unknown_fork_need_the_clients_root() {
     for (kind, key, object) in [
         ("ATTESTATION", "attestation", vote(GLOAS_EPOCH)),
-        ("RANDAO_REVEAL", "randao_reveal", json!({"epoch": GLOAS_EPOCH})),
-        ("AGGREGATE_AND_PROOF_V2", "aggregate_and_proof", json!({"version": "GLOAS", "data": aggregate(GLOAS_EPOCH)})),
+        (
+            "RANDAO_REVEAL",
+            "randao_reveal",
+            json!({"epoch": GLOAS_EPOCH}),
+        ),
+        (
+            "AGGREGATE_AND_PROOF_V2",
+            "aggregate_and_proof",
+            json!({"version": "GLOAS", "data": aggregate(GLOAS_EPOCH)}),
+        ),
     ] {
         let body = request(kind, key, &object, [GLOAS, UNKNOWN]);
         let expected = clients_root(&body);
@@ -94,26 +120,52 @@ fn other_duties_of_an_unknown_fork_need_the_clients_root() {
         assert_eq!(root(&claiming(&body, Root([9; 32]))), unknown(), "{kind}");
         assert_eq!(root(&claiming(&body, expected)), Ok(expected), "{kind}");
     }
-    let block = request("BLOCK_V2", "beacon_block", &json!({"version": "NEXT"}), [GLOAS, UNKNOWN]);
+    let block = request(
+        "BLOCK_V2",
+        "beacon_block",
+        &json!({"version": "NEXT"}),
+        [GLOAS, UNKNOWN],
+    );
     assert_eq!(root(&block), unknown());
 }
 
 #[test]
 fn only_the_version_that_is_signed_under_must_be_known() {
-    let attestation = |epoch, versions| root(&request("ATTESTATION", "attestation", &vote(epoch), versions));
+    let attestation = |epoch, versions| {
+        root(&request(
+            "ATTESTATION",
+            "attestation",
+            &vote(epoch),
+            versions,
+        ))
+    };
     let before = GLOAS_EPOCH - 1;
-    assert_eq!(attestation(before, [FULU, UNKNOWN]), Ok(attestation(before, [FULU, GLOAS]).unwrap()));
-    assert_eq!(attestation(GLOAS_EPOCH, [UNKNOWN, GLOAS]), Ok(attestation(GLOAS_EPOCH, [FULU, GLOAS]).unwrap()));
+    assert_eq!(
+        attestation(before, [FULU, UNKNOWN]),
+        Ok(attestation(before, [FULU, GLOAS]).unwrap())
+    );
+    assert_eq!(
+        attestation(GLOAS_EPOCH, [UNKNOWN, GLOAS]),
+        Ok(attestation(GLOAS_EPOCH, [FULU, GLOAS]).unwrap())
+    );
     assert_eq!(attestation(before, [UNKNOWN, GLOAS]), unknown());
 }
 
 #[test]
 fn an_exit_keeps_the_capella_domain_or_is_refused() {
     let exit = |epoch: u64, versions| {
-        root(&request("VOLUNTARY_EXIT", "voluntary_exit", &json!({"epoch": epoch, "validator_index": 1}), versions))
+        root(&request(
+            "VOLUNTARY_EXIT",
+            "voluntary_exit",
+            &json!({"epoch": epoch, "validator_index": 1}),
+            versions,
+        ))
     };
     let capella = ["0x90000072"; 2];
-    assert_eq!(exit(GLOAS_EPOCH, [GLOAS, UNKNOWN]), Ok(exit(GLOAS_EPOCH, capella).unwrap()));
+    assert_eq!(
+        exit(GLOAS_EPOCH, [GLOAS, UNKNOWN]),
+        Ok(exit(GLOAS_EPOCH, capella).unwrap())
+    );
     assert_eq!(exit(5, [FULU, GLOAS]), Ok(exit(5, capella).unwrap()));
     assert_eq!(exit(5, [GLOAS, UNKNOWN]), unknown());
 }
@@ -126,12 +178,22 @@ fn a_payload_vote_is_found_under_each_of_its_keys() {
     let expected = under("payload_attestation_message").unwrap();
     assert_eq!(under("payload_attestation"), Ok(expected));
     assert_eq!(under("payload_attestation_data"), Ok(expected));
-    assert_eq!(under("payload").unwrap_err().to_string(), "payload_attestation_message: missing");
+    assert_eq!(
+        under("payload").unwrap_err().to_string(),
+        "payload_attestation_message: missing"
+    );
 }
 
 #[test]
 fn a_request_to_a_builder_has_data() {
-    let auth = |data| root(&json!({"type": "BUILDER_REQUEST_AUTH", "builder_request_auth": {"data": data, "slot": 1}}));
+    let auth = |data| {
+        root(
+            &json!({"type": "BUILDER_REQUEST_AUTH", "builder_request_auth": {"data": data, "slot": 1}}),
+        )
+    };
     assert!(auth("0x00").is_ok());
-    assert_eq!(auth("0x").unwrap_err().to_string(), "builder_request_auth.data: expected at least 1 byte, found none");
+    assert_eq!(
+        auth("0x").unwrap_err().to_string(),
+        "builder_request_auth.data: expected at least 1 byte, found none"
+    );
 }

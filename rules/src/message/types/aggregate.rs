@@ -1,4 +1,5 @@
-//! `AGGREGATE_AND_PROOF` and `AGGREGATE_AND_PROOF_V2`: either shape, bare or `{version, data}`, for either type.
+//! `AGGREGATE_AND_PROOF` and `AGGREGATE_AND_PROOF_V2`: either shape, bare or `{version, data}`, for
+//! either type.
 
 use crate::message::containers::{ATTESTATION, ATTESTATION_DATA, SIGNATURE, UINT64};
 use crate::message::cursor::Cursor;
@@ -14,13 +15,19 @@ const DOMAIN_AGGREGATE_AND_PROOF: DomainType = DomainType([0x06, 0, 0, 0]);
 pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, ParseError> {
     let payload = body.field("aggregate_and_proof")?;
     let object = unwrap(&payload, Fork::Phase0)?;
-    let slot = object.data.field("aggregate")?.field("data")?.field("slot")?.uint64()?;
+    let slot = object
+        .data
+        .field("aggregate")?
+        .field("data")?
+        .field("slot")?
+        .uint64()?;
     let schema = schema_of(&object, slot, body, network, schema)?;
     let object_root = schema.root(&object.data, network)?;
     Message::at_slot(object_root, DOMAIN_AGGREGATE_AND_PROOF, slot, body, network)
 }
 
-/// Electra joined the committees of a slot (EIP-7549); Gloas made the attestation progressive (EIP-7688).
+/// Electra joined the committees of a slot (EIP-7549); Gloas made the attestation progressive
+/// (EIP-7688).
 fn schema(fork: Fork) -> &'static Schema {
     match fork {
         Fork::Phase0 | Fork::Altair | Fork::Bellatrix | Fork::Capella | Fork::Deneb => &PHASE0,
@@ -66,4 +73,5 @@ static GLOAS: Schema = Schema::Container(&[
 static COMMITTEE_BITS: Schema = Schema::Bitvector(|preset| preset.max_committees_per_slot);
 
 /// Members of all committees of a slot.
-const ALL_COMMITTEES: Limit = |preset| preset.max_validators_per_committee * preset.max_committees_per_slot;
+const ALL_COMMITTEES: Limit =
+    |preset| preset.max_validators_per_committee * preset.max_committees_per_slot;

@@ -11,5 +11,11 @@ const DOMAIN_SELECTION_PROOF: DomainType = DomainType([0x05, 0, 0, 0]);
 
 pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, ParseError> {
     let slot = body.field("aggregation_slot")?.field("slot")?.uint64()?;
-    Message::at_slot(uint64_chunk(slot), DOMAIN_SELECTION_PROOF, slot, body, network)
+    Message::at_slot(
+        uint64_chunk(slot),
+        DOMAIN_SELECTION_PROOF,
+        slot,
+        body,
+        network,
+    )
 }

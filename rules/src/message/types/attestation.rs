@@ -11,7 +11,10 @@ use crate::network::Network;
 use crate::primitives::Root;
 use crate::slashing::AgreedDuty;
 
-pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<(Message, AgreedDuty), ParseError> {
+pub(super) fn read(
+    body: &Cursor<'_, '_>,
+    network: &Network,
+) -> Result<(Message, AgreedDuty), ParseError> {
     let attestation = body.field("attestation")?;
     let source_epoch = attestation.field("source")?.field("epoch")?.uint64()?;
     let target_epoch = attestation.field("target")?.field("epoch")?.uint64()?;
@@ -20,13 +23,28 @@ pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<(Message,
         slot,
         index: attestation.field("index")?.uint64()?,
         beacon_block_root: Root(attestation.field("beacon_block_root")?.bytes()?),
-        source: (source_epoch, Root(attestation.field("source")?.field("root")?.bytes()?)),
-        target: (target_epoch, Root(attestation.field("target")?.field("root")?.bytes()?)),
+        source: (
+            source_epoch,
+            Root(attestation.field("source")?.field("root")?.bytes()?),
+        ),
+        target: (
+            target_epoch,
+            Root(attestation.field("target")?.field("root")?.bytes()?),
+        ),
     };
     // Slot, source and target are not checked for consistency, so use the latest.
-    let latest = target_epoch.max(source_epoch).max(network.epoch_at_slot(slot));
+    let latest = target_epoch
+        .max(source_epoch)
+        .max(network.epoch_at_slot(slot));
     let fork_info = ForkInfo::read(body)?;
     let version = fork_info.version_at(target_epoch);
-    let message = Message::on_chain(object, DOMAIN_BEACON_ATTESTER, version, &fork_info).for_epoch(latest, network);
-    Ok((message, AgreedDuty::Attestation { source_epoch, target_epoch }))
+    let message = Message::on_chain(object, DOMAIN_BEACON_ATTESTER, version, &fork_info)
+        .for_epoch(latest, network);
+    Ok((
+        message,
+        AgreedDuty::Attestation {
+            source_epoch,
+            target_epoch,
+        },
+    ))
 }

@@ -1,7 +1,7 @@
 //! `BLOCK` and `BLOCK_V2`: slashable, so they go through the log.
 //!
-//! A header has the same root as its block, so it is accepted for every version. As in Web3Signer, a full block is
-//! accepted only for PHASE0 and ALTAIR.
+//! A header has the same root as its block, so it is accepted for every version. As in Web3Signer,
+//! a full block is accepted only for PHASE0 and ALTAIR.
 
 use crate::message::containers::{
     ATTESTATION, ATTESTATION_DATA, BEACON_BLOCK_HEADER, BYTES32, BYTES48, COMMITTEE, SIGNATURE,
@@ -17,17 +17,29 @@ use crate::primitives::Root;
 use crate::slashing::AgreedDuty;
 
 /// Reads `BLOCK`, which is always a phase 0 block.
-pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<(Message, AgreedDuty), ParseError> {
+pub(super) fn read(
+    body: &Cursor<'_, '_>,
+    network: &Network,
+) -> Result<(Message, AgreedDuty), ParseError> {
     message(body, &body.field("block")?, Some(&PHASE0_BODY), network)
 }
 
 /// Reads `BLOCK_V2`, which carries its version.
-pub(super) fn read_v2(body: &Cursor<'_, '_>, network: &Network) -> Result<(Message, AgreedDuty), ParseError> {
+pub(super) fn read_v2(
+    body: &Cursor<'_, '_>,
+    network: &Network,
+) -> Result<(Message, AgreedDuty), ParseError> {
     let payload = body.field("beacon_block")?;
     let full = match version(&payload.field("version")?)? {
         Fork::Phase0 => Some(&PHASE0_BODY),
         Fork::Altair => Some(&ALTAIR_BODY),
-        Fork::Bellatrix | Fork::Capella | Fork::Deneb | Fork::Electra | Fork::Fulu | Fork::Gloas | Fork::Heze => None,
+        Fork::Bellatrix
+        | Fork::Capella
+        | Fork::Deneb
+        | Fork::Electra
+        | Fork::Fulu
+        | Fork::Gloas
+        | Fork::Heze => None,
     };
     let header = payload.optional("block_header")?;
     if full.is_none() {
@@ -35,7 +47,9 @@ pub(super) fn read_v2(body: &Cursor<'_, '_>, network: &Network) -> Result<(Messa
     }
     match (header, payload.optional("block")?) {
         // Ambiguous: the sender may have checked either of the two.
-        (Some(header), Some(_)) => Err(header.error("given together with \"block\"; give one of them")),
+        (Some(header), Some(_)) => {
+            Err(header.error("given together with \"block\"; give one of them"))
+        }
         (Some(header), None) => message(body, &header, None, network),
         (None, _) => message(body, &payload.field("block")?, full, network),
     }
@@ -45,7 +59,9 @@ pub(super) fn read_v2(body: &Cursor<'_, '_>, network: &Network) -> Result<(Messa
 fn version(at: &Cursor<'_, '_>) -> Result<Fork, ParseError> {
     let name = at.text()?;
     let known = || Fork::ALL.iter().copied();
-    known().find(|fork| fork.name() == name).ok_or_else(|| at.unknown("version", name, known().map(Fork::name)))
+    known()
+        .find(|fork| fork.name() == name)
+        .ok_or_else(|| at.unknown("version", name, known().map(Fork::name)))
 }
 
 /// Reads a full block whose body has this schema, or a header.
@@ -114,14 +130,20 @@ static ETH1_DATA: Schema = Schema::Container(&[
     Field("block_hash", &BYTES32),
 ]);
 
-static PROPOSER_SLASHING: Schema =
-    Schema::Container(&[Field("signed_header_1", &SIGNED_HEADER), Field("signed_header_2", &SIGNED_HEADER)]);
+static PROPOSER_SLASHING: Schema = Schema::Container(&[
+    Field("signed_header_1", &SIGNED_HEADER),
+    Field("signed_header_2", &SIGNED_HEADER),
+]);
 
-static SIGNED_HEADER: Schema =
-    Schema::Container(&[Field("message", &BEACON_BLOCK_HEADER), Field("signature", &SIGNATURE)]);
+static SIGNED_HEADER: Schema = Schema::Container(&[
+    Field("message", &BEACON_BLOCK_HEADER),
+    Field("signature", &SIGNATURE),
+]);
 
-static ATTESTER_SLASHING: Schema =
-    Schema::Container(&[Field("attestation_1", &INDEXED_ATTESTATION), Field("attestation_2", &INDEXED_ATTESTATION)]);
+static ATTESTER_SLASHING: Schema = Schema::Container(&[
+    Field("attestation_1", &INDEXED_ATTESTATION),
+    Field("attestation_2", &INDEXED_ATTESTATION),
+]);
 
 static INDEXED_ATTESTATION: Schema = Schema::Container(&[
     Field("attesting_indices", &Schema::List(&UINT64, COMMITTEE)),
@@ -129,8 +151,10 @@ static INDEXED_ATTESTATION: Schema = Schema::Container(&[
     Field("signature", &SIGNATURE),
 ]);
 
-static DEPOSIT: Schema =
-    Schema::Container(&[Field("proof", &Schema::Vector(&BYTES32, DEPOSIT_PROOF_LENGTH)), Field("data", &DEPOSIT_DATA)]);
+static DEPOSIT: Schema = Schema::Container(&[
+    Field("proof", &Schema::Vector(&BYTES32, DEPOSIT_PROOF_LENGTH)),
+    Field("data", &DEPOSIT_DATA),
+]);
 
 static DEPOSIT_DATA: Schema = Schema::Container(&[
     Field("pubkey", &BYTES48),
@@ -139,10 +163,15 @@ static DEPOSIT_DATA: Schema = Schema::Container(&[
     Field("signature", &SIGNATURE),
 ]);
 
-static SIGNED_VOLUNTARY_EXIT: Schema =
-    Schema::Container(&[Field("message", &VOLUNTARY_EXIT), Field("signature", &SIGNATURE)]);
+static SIGNED_VOLUNTARY_EXIT: Schema = Schema::Container(&[
+    Field("message", &VOLUNTARY_EXIT),
+    Field("signature", &SIGNATURE),
+]);
 
 static SYNC_AGGREGATE: Schema = Schema::Container(&[
-    Field("sync_committee_bits", &Schema::Bitvector(|preset| preset.sync_committee_size)),
+    Field(
+        "sync_committee_bits",
+        &Schema::Bitvector(|preset| preset.sync_committee_size),
+    ),
     Field("sync_committee_signature", &SIGNATURE),
 ]);

@@ -33,5 +33,7 @@ pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, 
 /// Builder specification, `MAX_BUILDER_AUTH_DATA_SIZE`; it allows no empty `data`.
 const MAX_DATA_BYTES: u64 = 4096;
 
-static REQUEST_AUTH: Schema =
-    Schema::Container(&[Field("data", &Schema::ByteList(|_| MAX_DATA_BYTES)), Field("slot", &UINT64)]);
+static REQUEST_AUTH: Schema = Schema::Container(&[
+    Field("data", &Schema::ByteList(|_| MAX_DATA_BYTES)),
+    Field("slot", &UINT64),
+]);

@@ -1,6 +1,8 @@
-//! `COMMIT_BOOST`: a commitment of a Commit-Boost module, in the form of its signer API up to version 0.9.
+//! `COMMIT_BOOST`: a commitment of a Commit-Boost module, in the form of its signer API up to
+//! version 0.9.
 //!
-//! The object is an opaque root. That is safe for the chain because the domain is fixed here, and is that of no duty.
+//! The object is an opaque root. That is safe for the chain because the domain is fixed here, and
+//! is that of no duty.
 
 use crate::message::cursor::Cursor;
 use crate::message::domain::DomainType;
@@ -19,7 +21,11 @@ const PROXY_KEYS: [&str; 2] = ["proxy_bls", "proxy_ecdsa"];
 
 pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, ParseError> {
     let object_root: [u8; 32] = body.field("object_root")?.bytes()?;
-    Ok(Message::without_chain(object_root, DOMAIN_COMMIT_BOOST, network.genesis_fork_version()))
+    Ok(Message::without_chain(
+        object_root,
+        DOMAIN_COMMIT_BOOST,
+        network.genesis_fork_version(),
+    ))
 }
 
 /// The key that a body of `request_signature` names. Its `type` is the kind of that key.
@@ -27,8 +33,13 @@ pub(in crate::message) fn consensus_key(body: &Cursor<'_, '_>) -> Result<PublicK
     let field = body.field("type")?;
     let kind = field.text()?;
 
-    if let Some(proxy) = PROXY_KEYS.iter().find(|proxy| proxy.eq_ignore_ascii_case(kind)) {
-        return Err(field.error(format!("{proxy} keys are not supported; sign with the {CONSENSUS} key")));
+    if let Some(proxy) = PROXY_KEYS
+        .iter()
+        .find(|proxy| proxy.eq_ignore_ascii_case(kind))
+    {
+        return Err(field.error(format!(
+            "{proxy} keys are not supported; sign with the {CONSENSUS} key"
+        )));
     }
     if !kind.eq_ignore_ascii_case(CONSENSUS) {
         return Err(field.unknown("kind of key", kind, [CONSENSUS].into_iter()));

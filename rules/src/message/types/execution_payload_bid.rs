@@ -20,7 +20,8 @@ pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, 
     Message::at_slot(object_root, DOMAIN_BEACON_BUILDER, slot, body, network)
 }
 
-/// Heze added the inclusion list bits. Before Gloas there are no bids; a bare one is read as the first shape.
+/// Heze added the inclusion list bits. Before Gloas there are no bids; a bare one is read as the
+/// first shape.
 fn schema(fork: Fork) -> &'static Schema {
     if fork >= Fork::Heze { &HEZE } else { &GLOAS }
 }
@@ -58,5 +59,8 @@ static HEZE: Schema = Schema::ProgressiveContainer(&[
     Field("execution_payment", &UINT64),
     Field("blob_kzg_commitments", &BLOB_KZG_COMMITMENTS),
     Field("execution_requests_root", &BYTES32),
-    Field("inclusion_list_bits", &Schema::Bitvector(|_| INCLUSION_LIST_COMMITTEE_SIZE)),
+    Field(
+        "inclusion_list_bits",
+        &Schema::Bitvector(|_| INCLUSION_LIST_COMMITTEE_SIZE),
+    ),
 ]);

@@ -1,4 +1,5 @@
-//! `EXECUTION_PAYLOAD_ENVELOPE` (Gloas): the payload of a builder, or of a proposer that builds for itself.
+//! `EXECUTION_PAYLOAD_ENVELOPE` (Gloas): the payload of a builder, or of a proposer that builds for
+//! itself.
 //!
 //! The one body that may be large: megabytes of transactions.
 
@@ -16,7 +17,11 @@ pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, 
     let payload = body.field("execution_payload_envelope")?;
     let object = unwrap(&payload, Fork::Gloas)?;
     // The envelope itself has no slot; the payload's is that of the block.
-    let slot = object.data.field("payload")?.field("slot_number")?.uint64()?;
+    let slot = object
+        .data
+        .field("payload")?
+        .field("slot_number")?
+        .uint64()?;
     let object_root = ENVELOPE.root(&object.data, network)?;
     Message::at_slot(object_root, DOMAIN_BEACON_BUILDER, slot, body, network)
 }
@@ -66,9 +71,18 @@ static WITHDRAWAL: Schema = Schema::Container(&[
 static REQUESTS: Schema = Schema::ProgressiveContainer(&[
     Field("deposits", &Schema::ProgressiveList(&DEPOSIT_REQUEST)),
     Field("withdrawals", &Schema::ProgressiveList(&WITHDRAWAL_REQUEST)),
-    Field("consolidations", &Schema::ProgressiveList(&CONSOLIDATION_REQUEST)),
-    Field("builder_deposits", &Schema::ProgressiveList(&BUILDER_DEPOSIT_REQUEST)),
-    Field("builder_exits", &Schema::ProgressiveList(&BUILDER_EXIT_REQUEST)),
+    Field(
+        "consolidations",
+        &Schema::ProgressiveList(&CONSOLIDATION_REQUEST),
+    ),
+    Field(
+        "builder_deposits",
+        &Schema::ProgressiveList(&BUILDER_DEPOSIT_REQUEST),
+    ),
+    Field(
+        "builder_exits",
+        &Schema::ProgressiveList(&BUILDER_EXIT_REQUEST),
+    ),
 ]);
 
 static DEPOSIT_REQUEST: Schema = Schema::Container(&[

@@ -18,7 +18,13 @@ pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, 
     let object = unwrap(&payload, Fork::Heze)?;
     let slot = object.data.field("slot")?.uint64()?;
     let object_root = INCLUSION_LIST.root(&object.data, network)?;
-    Message::at_slot(object_root, DOMAIN_INCLUSION_LIST_COMMITTEE, slot, body, network)
+    Message::at_slot(
+        object_root,
+        DOMAIN_INCLUSION_LIST_COMMITTEE,
+        slot,
+        body,
+        network,
+    )
 }
 
 static INCLUSION_LIST: Schema = Schema::Container(&[

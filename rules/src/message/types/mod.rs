@@ -1,4 +1,5 @@
-//! The signing types: one row for each, and a file that reads its body. `CONTRIBUTING.md` tells how to add one.
+//! The signing types: one row for each, and a file that reads its body. `CONTRIBUTING.md` tells how
+//! to add one.
 
 mod aggregate;
 mod aggregation_slot;
@@ -28,7 +29,8 @@ macro_rules! signing_types {
         agreed { $($agreed:ident = $agreed_name:literal => $agreed_read:path, $agreed_traits:expr;)+ }
         local { $($local:ident = $name:literal $(| $alias:literal)* => $read:path, $traits:expr;)+ }
     ) => {
-        /// The values of the body's `type` field (remote-signing API, Web3Signer, and what clients send beyond them).
+        /// The values of the body's `type` field (remote-signing API, Web3Signer, and what clients
+        /// send beyond them).
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum SigningType {
             $(#[doc = concat!("`", $agreed_name, "`")] $agreed,)+
@@ -82,8 +84,9 @@ macro_rules! signing_types {
     };
 }
 
-// A row is `Variant = "NAME" | "ALIAS" => reader, traits;`. Aliases are what clients sent before the remote-signing API
-// named the type. Keep the order of the rows: it is the order of a role's operations in the replicated state.
+// A row is `Variant = "NAME" | "ALIAS" => reader, traits;`. Aliases are what clients sent before
+// the remote-signing API named the type. Keep the order of the rows: it is the order of a role's
+// operations in the replicated state.
 signing_types! {
     // Recorded by a quorum before they are signed.
     agreed {
@@ -131,7 +134,8 @@ pub enum SignPath {
 pub enum Priority {
     /// A block: one per slot in the whole network, worth more than a day of attestations.
     Blocks,
-    /// Messages that a proposal depends on: the RANDAO reveal before the block, the payload envelope after it.
+    /// Messages that a proposal depends on: the RANDAO reveal before the block, the payload
+    /// envelope after it.
     Proposals,
     /// Attestations.
     Attestations,
@@ -148,9 +152,16 @@ struct Traits {
     priority: Priority,
 }
 
-const DUTY: Traits =
-    Traits { is_duty: true, is_batchable: false, names_fee_recipient: false, priority: Priority::Others };
-const NOT_A_DUTY: Traits = Traits { is_duty: false, ..DUTY };
+const DUTY: Traits = Traits {
+    is_duty: true,
+    is_batchable: false,
+    names_fee_recipient: false,
+    priority: Priority::Others,
+};
+const NOT_A_DUTY: Traits = Traits {
+    is_duty: false,
+    ..DUTY
+};
 
 impl Traits {
     const fn at(self, priority: Priority) -> Self {
@@ -158,11 +169,17 @@ impl Traits {
     }
 
     const fn batchable(self) -> Self {
-        Self { is_batchable: true, ..self }
+        Self {
+            is_batchable: true,
+            ..self
+        }
     }
 
     const fn with_fee_recipient(self) -> Self {
-        Self { names_fee_recipient: true, ..self }
+        Self {
+            names_fee_recipient: true,
+            ..self
+        }
     }
 }
 
@@ -173,8 +190,8 @@ impl SigningType {
         self.names()[0]
     }
 
-    /// Whether this is a routine message of a validator client. What is irrevocable or moves money is not: a policy
-    /// must grant it by name, and every signature is audited.
+    /// Whether this is a routine message of a validator client. What is irrevocable or moves money
+    /// is not: a policy must grant it by name, and every signature is audited.
     #[must_use]
     pub const fn is_duty(self) -> bool {
         self.traits().is_duty
@@ -186,7 +203,8 @@ impl SigningType {
         self.traits().is_batchable
     }
 
-    /// Whether the message names the proposer's fee recipient. Bids and payloads name the builder's.
+    /// Whether the message names the proposer's fee recipient. Bids and payloads name the
+    /// builder's.
     #[must_use]
     pub const fn names_fee_recipient(self) -> bool {
         self.traits().names_fee_recipient
@@ -200,7 +218,12 @@ impl SigningType {
 
     /// The type of this name or alias, in any case, as Web3Signer reads it.
     pub fn by_name(text: &str) -> Option<Self> {
-        Self::ALL.iter().copied().find(|known| known.names().iter().any(|name| name.eq_ignore_ascii_case(text)))
+        Self::ALL.iter().copied().find(|known| {
+            known
+                .names()
+                .iter()
+                .any(|name| name.eq_ignore_ascii_case(text))
+        })
     }
 }
 

@@ -11,9 +11,13 @@ use crate::network::{Fork, Network};
 
 const DOMAIN_PTC_ATTESTER: DomainType = DomainType([0x0C, 0, 0, 0]);
 
-/// Field names used by the remote-signing API, by Lighthouse, and by Grandine and older Lodestar. The first present
-/// wins.
-const KEYS: [&str; 3] = ["payload_attestation_message", "payload_attestation_data", "payload_attestation"];
+/// Field names used by the remote-signing API, by Lighthouse, and by Grandine and older Lodestar.
+/// The first present wins.
+const KEYS: [&str; 3] = [
+    "payload_attestation_message",
+    "payload_attestation_data",
+    "payload_attestation",
+];
 
 pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, ParseError> {
     let is_given = |key: &&'static str| body.optional(key).is_ok_and(|payload| payload.is_some());

@@ -12,6 +12,11 @@ const DOMAIN_RANDAO: DomainType = DomainType([0x02, 0, 0, 0]);
 pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, ParseError> {
     let epoch = body.field("randao_reveal")?.field("epoch")?.uint64()?;
     let fork_info = ForkInfo::read(body)?;
-    Ok(Message::on_chain(uint64_chunk(epoch), DOMAIN_RANDAO, fork_info.version_at(epoch), &fork_info)
-        .for_epoch(epoch, network))
+    Ok(Message::on_chain(
+        uint64_chunk(epoch),
+        DOMAIN_RANDAO,
+        fork_info.version_at(epoch),
+        &fork_info,
+    )
+    .for_epoch(epoch, network))
 }

@@ -1,7 +1,7 @@
 //! `VALIDATOR_REGISTRATION`: for block builders (builder specification), not for the chain.
 //!
-//! `fork_info` is not read: Nimbus sends one with a zero root, SSV one with `fork: null`, others none. The domain has the
-//! network's genesis fork version.
+//! `fork_info` is not read: Nimbus sends one with a zero root, SSV one with `fork: null`, others
+//! none. The domain has the network's genesis fork version.
 
 use crate::message::containers::{ADDRESS, BYTES48, UINT64};
 use crate::message::cursor::Cursor;
@@ -19,7 +19,10 @@ pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, 
     let object_root = VALIDATOR_REGISTRATION.root(&registration, network)?;
     let fee_recipient = Address(registration.field("fee_recipient")?.bytes()?);
     let version = network.genesis_fork_version();
-    Ok(Message::without_chain(object_root, DOMAIN_APPLICATION_BUILDER, version).paying_to(fee_recipient))
+    Ok(
+        Message::without_chain(object_root, DOMAIN_APPLICATION_BUILDER, version)
+            .paying_to(fee_recipient),
+    )
 }
 
 static VALIDATOR_REGISTRATION: Schema = Schema::Container(&[

@@ -1,8 +1,9 @@
 //! `VOLUNTARY_EXIT`: not slashable but irrevocable, so it goes through the log.
 //!
-//! EIP-7044: from Deneb on, exits always use the Capella domain, whatever fork the client names. This applies if the
-//! exit's epoch is at or after Deneb in the network's schedule. It also applies if `fork_info` names this network's
-//! version of Deneb or a later fork, because an exit may name an epoch long past.
+//! EIP-7044: from Deneb on, exits always use the Capella domain, whatever fork the client names.
+//! This applies if the exit's epoch is at or after Deneb in the network's schedule. It also applies
+//! if `fork_info` names this network's version of Deneb or a later fork, because an exit may name
+//! an epoch long past.
 
 use crate::message::cursor::Cursor;
 use crate::message::domain::ForkInfo;
@@ -13,11 +14,17 @@ use crate::network::{Fork, Network, Version};
 use crate::primitives::Epoch;
 use crate::slashing::AgreedDuty;
 
-pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<(Message, AgreedDuty), ParseError> {
+pub(super) fn read(
+    body: &Cursor<'_, '_>,
+    network: &Network,
+) -> Result<(Message, AgreedDuty), ParseError> {
     let exit = body.field("voluntary_exit")?;
     let epoch = exit.field("epoch")?.uint64()?;
     let validator_index = exit.field("validator_index")?.uint64()?;
-    let object = SignedObject::Exit { epoch, validator_index };
+    let object = SignedObject::Exit {
+        epoch,
+        validator_index,
+    };
     let fork_info = ForkInfo::read(body)?;
     let version = domain_version(epoch, &fork_info, network);
     let mut message = Message::on_chain(object, DOMAIN_VOLUNTARY_EXIT, version, &fork_info);
@@ -27,12 +34,20 @@ pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<(Message,
         message.fork_version = Some(head);
     }
     let message = message.for_epoch(epoch, network);
-    Ok((message, AgreedDuty::VoluntaryExit { epoch, validator_index }))
+    Ok((
+        message,
+        AgreedDuty::VoluntaryExit {
+            epoch,
+            validator_index,
+        },
+    ))
 }
 
 fn domain_version(epoch: Epoch, fork_info: &ForkInfo, network: &Network) -> Version {
     let by_epoch = network.fork_at_epoch(epoch) >= Fork::Deneb;
-    let by_version = network.fork_of_version(fork_info.current_version()).is_some_and(|fork| fork >= Fork::Deneb);
+    let by_version = network
+        .fork_of_version(fork_info.current_version())
+        .is_some_and(|fork| fork >= Fork::Deneb);
     match network.fork_version(Fork::Capella) {
         Some(capella) if by_epoch || by_version => capella,
         Some(_) | None => fork_info.version_at(epoch),

@@ -28,10 +28,15 @@ pub(super) fn clients(node: &Node, roles: &Roles) -> Result<Vec<PolicyClient>, Y
         let client = client(item, roles)?;
         let line = item.at.line();
         if let Some(first) = names.insert(client.name.clone(), line) {
-            return Err(item.at.error(format!("client {} is already defined in line {first}", client.name)));
+            return Err(item.at.error(format!(
+                "client {} is already defined in line {first}",
+                client.name
+            )));
         }
         // The `Debug` text covers every compared field, so it works as a key.
-        if let Some(first) = credentials.insert(format!("{:?}{:?}", client.certificate, client.jwt), line) {
+        if let Some(first) =
+            credentials.insert(format!("{:?}{:?}", client.certificate, client.jwt), line)
+        {
             return Err(item.at.error(format!(
                 "client {} has the same credentials as the client in line {first}; give one entry all the roles",
                 client.name
@@ -43,13 +48,23 @@ pub(super) fn clients(node: &Node, roles: &Roles) -> Result<Vec<PolicyClient>, Y
 }
 
 fn client(node: &Node, known: &Roles) -> Result<PolicyClient, YamlError> {
-    let fields = Fields::of(node, "a client", &["name", "certificate", "jwt", "roles", "rate"])?;
+    let fields = Fields::of(
+        node,
+        "a client",
+        &["name", "certificate", "jwt", "roles", "rate"],
+    )?;
     let certificate = fields.optional("certificate", certificate)?;
     let jwt = fields.optional("jwt", jwt)?;
     if certificate.is_none() && jwt.is_none() {
-        return Err(fields.at().error("a client must be identified by a \"certificate\", a \"jwt\", or both"));
+        return Err(fields
+            .at()
+            .error("a client must be identified by a \"certificate\", a \"jwt\", or both"));
     }
-    let roles = fields.require("roles")?.distinct("roles", ROLES_PER_CALLER_MAX, |item| item.one_of("role", known))?;
+    let roles = fields
+        .require("roles")?
+        .distinct("roles", ROLES_PER_CALLER_MAX, |item| {
+            item.one_of("role", known)
+        })?;
     Ok(PolicyClient {
         name: fields.require("name")?.name("the name of a client")?,
         certificate,
@@ -60,7 +75,11 @@ fn client(node: &Node, known: &Roles) -> Result<PolicyClient, YamlError> {
 }
 
 fn certificate(node: &Node) -> Result<CertificateMatch, YamlError> {
-    let fields = Fields::of(node, "a certificate", &["common-name", "dns", "uri", "fingerprint"])?;
+    let fields = Fields::of(
+        node,
+        "a certificate",
+        &["common-name", "dns", "uri", "fingerprint"],
+    )?;
     let named = CertificateMatch {
         common_name: fields.optional("common-name", |node| node.exact("common-name"))?,
         dns: fields.optional("dns", dns)?,
@@ -94,8 +113,12 @@ fn uri(node: &Node) -> Result<String, YamlError> {
 }
 
 fn is_spiffe_id(scheme: &str, rest: &str) -> bool {
-    let domain = rest.strip_prefix("//").map(|rest| rest.split('/').next().unwrap_or_default());
-    let plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'-' | b'.' | b'_');
+    let domain = rest
+        .strip_prefix("//")
+        .map(|rest| rest.split('/').next().unwrap_or_default());
+    let plain = |byte: u8| {
+        byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'-' | b'.' | b'_')
+    };
     scheme == "spiffe"
         && domain.is_some_and(|domain| !domain.is_empty() && domain.bytes().all(plain))
         && !rest.contains(['?', '#'])
@@ -103,15 +126,25 @@ fn is_spiffe_id(scheme: &str, rest: &str) -> bool {
 }
 
 fn is_scheme(scheme: &str) -> bool {
-    let first = scheme.bytes().next().is_some_and(|byte| byte.is_ascii_alphabetic());
-    first && scheme.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'-' | b'.'))
+    let first = scheme
+        .bytes()
+        .next()
+        .is_some_and(|byte| byte.is_ascii_alphabetic());
+    first
+        && scheme
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'-' | b'.'))
 }
 
 /// Hexadecimal, with colons as openssl prints it or without.
 fn fingerprint(node: &Node) -> Result<[u8; 32], YamlError> {
     node.parsed("fingerprint", |text| {
         let grouped = text.split(':').all(|group| group.len() == 2);
-        let digits = if grouped { text.replace(':', "") } else { text.to_owned() };
+        let digits = if grouped {
+            text.replace(':', "")
+        } else {
+            text.to_owned()
+        };
         decode_fixed(&digits).map_err(|error| format!("is not a SHA-256 fingerprint: {error}"))
     })
 }
@@ -124,9 +157,9 @@ fn jwt(node: &Node) -> Result<JwtMatch, YamlError> {
         claims: fields.optional("claims", claims)?.unwrap_or_default(),
     };
     if named.subject.is_none() && named.claims.is_empty() {
-        return Err(fields
-            .at()
-            .error("a jwt needs a subject or a claim; otherwise any account at the issuer would match"));
+        return Err(fields.at().error(
+            "a jwt needs a subject or a claim; otherwise any account at the issuer would match",
+        ));
     }
     Ok(named)
 }
@@ -134,16 +167,25 @@ fn jwt(node: &Node) -> Result<JwtMatch, YamlError> {
 fn claims(node: &Node) -> Result<BTreeMap<String, BTreeSet<String>>, YamlError> {
     let entries = node.map("claims")?;
     if let Some(extra) = entries.get(CLAIMS_MAX) {
-        return Err(extra.at.error(format!("claims has {} entries; the limit is {CLAIMS_MAX}", entries.len())));
+        return Err(extra.at.error(format!(
+            "claims has {} entries; the limit is {CLAIMS_MAX}",
+            entries.len()
+        )));
     }
     let mut claims = BTreeMap::new();
     for entry in entries {
-        let name = Node { at: entry.at, value: Value::Text(entry.name.clone()) }.exact("the name of a claim")?;
+        let name = Node {
+            at: entry.at,
+            value: Value::Text(entry.name.clone()),
+        }
+        .exact("the name of a claim")?;
         let values = match &entry.node.value {
-            Value::List(_) => {
-                entry.node.distinct("a claim", CLAIM_VALUES_MAX, |item| item.exact("the value of a claim"))?
+            Value::List(_) => entry.node.distinct("a claim", CLAIM_VALUES_MAX, |item| {
+                item.exact("the value of a claim")
+            })?,
+            Value::Null | Value::Text(_) | Value::Map(_) => {
+                vec![entry.node.exact("the value of a claim")?]
             }
-            Value::Null | Value::Text(_) | Value::Map(_) => vec![entry.node.exact("the value of a claim")?],
         };
         claims.insert(name, values.into_iter().collect());
     }
@@ -160,6 +202,8 @@ fn rate(node: &Node) -> Result<Rate, YamlError> {
             .ok_or_else(|| node.at.error(format!("{what} must be at least 1")))
     };
     let per_second = number(fields.require("per-second")?, "per-second")?;
-    let burst = fields.optional("burst", |node| number(node, "burst"))?.unwrap_or(per_second);
+    let burst = fields
+        .optional("burst", |node| number(node, "burst"))?
+        .unwrap_or(per_second);
     Ok(Rate { per_second, burst })
 }

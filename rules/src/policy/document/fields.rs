@@ -21,17 +21,35 @@ pub(super) struct Fields<'n> {
 }
 
 impl<'n> Fields<'n> {
-    pub(super) fn of(node: &'n Node, what: &'static str, known: &[&str]) -> Result<Self, YamlError> {
+    pub(super) fn of(
+        node: &'n Node,
+        what: &'static str,
+        known: &[&str],
+    ) -> Result<Self, YamlError> {
         let entries = node.map(what)?;
-        if let Some(entry) = entries.iter().find(|entry| !known.contains(&entry.name.as_str())) {
-            let problem = unknown(&format!("field of {what}"), &entry.name, known.iter().copied());
+        if let Some(entry) = entries
+            .iter()
+            .find(|entry| !known.contains(&entry.name.as_str()))
+        {
+            let problem = unknown(
+                &format!("field of {what}"),
+                &entry.name,
+                known.iter().copied(),
+            );
             return Err(entry.at.error(problem));
         }
-        Ok(Self { at: node.at, what, entries })
+        Ok(Self {
+            at: node.at,
+            what,
+            entries,
+        })
     }
 
     fn get(&self, name: &str) -> Option<&'n Node> {
-        self.entries.iter().find(|entry| entry.name == name).map(|entry| &entry.node)
+        self.entries
+            .iter()
+            .find(|entry| entry.name == name)
+            .map(|entry| &entry.node)
     }
 
     /// Reads a field that may be absent.
@@ -44,7 +62,10 @@ impl<'n> Fields<'n> {
     }
 
     pub(super) fn require(&self, name: &str) -> Result<&'n Node, YamlError> {
-        self.get(name).ok_or_else(|| self.at.error(format!("{} needs the field \"{name}\"", self.what)))
+        self.get(name).ok_or_else(|| {
+            self.at
+                .error(format!("{} needs the field \"{name}\"", self.what))
+        })
     }
 
     pub(super) const fn at(&self) -> At {
@@ -64,7 +85,10 @@ impl Node {
     pub(super) fn named(&self, what: &str, max: usize) -> Result<&[Entry], YamlError> {
         let entries = self.map(what)?;
         if let Some(extra) = entries.get(max) {
-            return Err(extra.at.error(format!("{what} has {} entries; the limit is {max}", entries.len())));
+            return Err(extra.at.error(format!(
+                "{what} has {} entries; the limit is {max}",
+                entries.len()
+            )));
         }
         match entries.iter().find(|entry| !check_name(&entry.name)) {
             Some(entry) => Err(entry.at.error(no_name(&entry.name))),
@@ -75,11 +99,14 @@ impl Node {
     /// A list with at least one item.
     pub(super) fn list(&self, what: &str, max: usize) -> Result<&[Node], YamlError> {
         match &self.value {
-            Value::List(items) if items.is_empty() => Err(self
-                .at
-                .error(format!("{what} is an empty list, which would allow nothing; add an item or leave it out"))),
+            Value::List(items) if items.is_empty() => Err(self.at.error(format!(
+                "{what} is an empty list, which would allow nothing; add an item or leave it out"
+            ))),
             Value::List(items) => match items.get(max) {
-                Some(extra) => Err(extra.at.error(format!("{what} has {} items; the limit is {max}", items.len()))),
+                Some(extra) => Err(extra.at.error(format!(
+                    "{what} has {} items; the limit is {max}",
+                    items.len()
+                ))),
                 None => Ok(items),
             },
             Value::Null | Value::Text(_) | Value::Map(_) => Err(self.not(what, "a list")),
@@ -98,7 +125,9 @@ impl Node {
         for node in self.list(what, max)? {
             let item = read(node)?;
             if let Some(first) = lines.insert(item.clone(), node.at.line()) {
-                return Err(node.at.error(format!("{what} already lists this in line {first}")));
+                return Err(node
+                    .at
+                    .error(format!("{what} already lists this in line {first}")));
             }
             items.push(item);
         }
@@ -112,7 +141,8 @@ impl Node {
         }
     }
 
-    /// A scalar read by `parse`, whose error continues a sentence that begins with the quoted scalar.
+    /// A scalar read by `parse`, whose error continues a sentence that begins with the quoted
+    /// scalar.
     pub(super) fn parsed<T, E: Display>(
         &self,
         what: &str,
@@ -123,10 +153,16 @@ impl Node {
     }
 
     /// The name of one of the `known` roles or tags.
-    pub(super) fn one_of<T>(&self, kind: &str, known: &BTreeMap<String, T>) -> Result<String, YamlError> {
+    pub(super) fn one_of<T>(
+        &self,
+        kind: &str,
+        known: &BTreeMap<String, T>,
+    ) -> Result<String, YamlError> {
         let name = self.scalar(&format!("a {kind}"))?;
         if !known.contains_key(name) {
-            return Err(self.at.error(unknown(kind, name, known.keys().map(String::as_str))));
+            return Err(self
+                .at
+                .error(unknown(kind, name, known.keys().map(String::as_str))));
         }
         Ok(name.to_owned())
     }
@@ -152,7 +188,9 @@ impl Node {
     pub(super) fn exact(&self, what: &str) -> Result<String, YamlError> {
         let text = self.text(what)?;
         if text.contains('*') {
-            return Err(self.at.error(format!("{what} is matched exactly; wildcards are not supported")));
+            return Err(self.at.error(format!(
+                "{what} is matched exactly; wildcards are not supported"
+            )));
         }
         Ok(text)
     }
@@ -160,7 +198,11 @@ impl Node {
     /// The name of a role, tag or client.
     pub(super) fn name(&self, what: &str) -> Result<String, YamlError> {
         let name = self.scalar(what)?;
-        if check_name(name) { Ok(name.to_owned()) } else { Err(self.at.error(no_name(name))) }
+        if check_name(name) {
+            Ok(name.to_owned())
+        } else {
+            Err(self.at.error(no_name(name)))
+        }
     }
 
     /// A decimal number.
@@ -170,8 +212,12 @@ impl Node {
         let digits = text.bytes().all(|byte| byte.is_ascii_digit());
         match text.parse() {
             Ok(number) if digits && number <= max => Ok(number),
-            Ok(number) if digits => Err(self.at.error(format!("{what} is {number}; the limit is {max}"))),
-            Ok(_) | Err(_) => Err(self.at.error(format!("{what}: {} is not a number", quoted(text)))),
+            Ok(number) if digits => Err(self
+                .at
+                .error(format!("{what} is {number}; the limit is {max}"))),
+            Ok(_) | Err(_) => Err(self
+                .at
+                .error(format!("{what}: {} is not a number", quoted(text)))),
         }
     }
 
@@ -183,11 +229,13 @@ impl Node {
             Value::List(_) => "a list",
             Value::Map(_) => "a mapping",
         };
-        self.at.error(format!("{what} must be {expected}, not {found}"))
+        self.at
+            .error(format!("{what} must be {expected}, not {found}"))
     }
 }
 
-/// Invisible characters allow lookalikes: control characters, direction marks, joiners, the byte order mark.
+/// Invisible characters allow lookalikes: control characters, direction marks, joiners, the byte
+/// order mark.
 fn is_invisible(character: char) -> bool {
     character.is_control()
         || matches!(character, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}')
@@ -195,13 +243,25 @@ fn is_invisible(character: char) -> bool {
 }
 
 /// The message for an unknown name, with the known names and a suggestion.
-pub(super) fn unknown<'a>(kind: &str, word: &str, known: impl Iterator<Item = &'a str> + Clone) -> String {
+pub(super) fn unknown<'a>(
+    kind: &str,
+    word: &str,
+    known: impl Iterator<Item = &'a str> + Clone,
+) -> String {
     let listed: Vec<&str> = known.clone().take(LISTED_MAX).collect();
-    let meant = nearest(word, known).map_or_else(String::new, |meant| format!("did you mean \"{meant}\"? "));
-    let there = if listed.is_empty() { "there are none".to_owned() } else { format!("known: {}", listed.join(", ")) };
+    let meant = nearest(word, known)
+        .map_or_else(String::new, |meant| format!("did you mean \"{meant}\"? "));
+    let there = if listed.is_empty() {
+        "there are none".to_owned()
+    } else {
+        format!("known: {}", listed.join(", "))
+    };
     format!("unknown {kind} {}; {meant}{there}", quoted(word))
 }
 
 fn no_name(text: &str) -> String {
-    format!("{} is not a valid name: use 1 to 64 letters, digits and . _ - @ /", quoted(text))
+    format!(
+        "{} is not a valid name: use 1 to 64 letters, digits and . _ - @ /",
+        quoted(text)
+    )
 }

@@ -1,7 +1,7 @@
 //! Strict parsing and canonical writing of a [`Policy`] as YAML.
 //!
-//! Anything unknown is a [`YamlError`] with line and column, as are YAML anchors, aliases, tags and multiple
-//! documents. No default grants anything.
+//! Anything unknown is a [`YamlError`] with line and column, as are YAML anchors, aliases, tags and
+//! multiple documents. No default grants anything.
 //!
 //! ```text
 //! text -> tree (with positions) -> fields: known names only -> sections: values, names resolved -> Policy
@@ -36,7 +36,9 @@ impl Policy {
     pub fn parse(yaml: &str) -> Result<Self, YamlError> {
         if yaml.len() > POLICY_TEXT_BYTES_MAX {
             let bytes = yaml.len();
-            return Err(At::TOP.error(format!("the policy has {bytes} bytes, more than {POLICY_TEXT_BYTES_MAX}")));
+            return Err(At::TOP.error(format!(
+                "the policy has {bytes} bytes, more than {POLICY_TEXT_BYTES_MAX}"
+            )));
         }
         let root = Node::parse(yaml, DEPTH_MAX)?;
         if matches!(root.value, Value::Null) {
@@ -46,18 +48,22 @@ impl Policy {
         let bytes = codec::encode(&policy).len();
         let written = policy.to_yaml().len();
         if bytes > POLICY_BYTES_MAX {
-            let problem = format!("the policy takes {bytes} bytes in the log, more than {POLICY_BYTES_MAX}");
+            let problem =
+                format!("the policy takes {bytes} bytes in the log, more than {POLICY_BYTES_MAX}");
             return Err(At::TOP.error(problem));
         }
         // The canonical text must fit too, so that it can be edited and applied again.
         if written > POLICY_TEXT_BYTES_MAX {
-            let problem = format!("written out, the policy has {written} bytes, more than {POLICY_TEXT_BYTES_MAX}");
+            let problem = format!(
+                "written out, the policy has {written} bytes, more than {POLICY_TEXT_BYTES_MAX}"
+            );
             return Err(At::TOP.error(problem));
         }
         Ok(policy)
     }
 
-    /// The policy as a document that [`Policy::parse`] reads to the same policy; comments of the original are lost.
+    /// The policy as a document that [`Policy::parse`] reads to the same policy; comments of the
+    /// original are lost.
     #[must_use]
     pub fn to_yaml(&self) -> String {
         write::document(self)
@@ -65,20 +71,36 @@ impl Policy {
 }
 
 fn read(root: &Node) -> Result<Policy, YamlError> {
-    let known = ["version", "hosts", "addresses", "future-slots", "tags", "roles", "clients"];
+    let known = [
+        "version",
+        "hosts",
+        "addresses",
+        "future-slots",
+        "tags",
+        "roles",
+        "clients",
+    ];
     let fields = Fields::of(root, "a policy", &known)?;
     let version = fields.require("version")?;
     let found = version.number("version", u64::MAX)?;
     if found != VERSION {
-        return Err(version.at.error(format!("version {found} is not supported; this binary reads version {VERSION}")));
+        return Err(version.at.error(format!(
+            "version {found} is not supported; this binary reads version {VERSION}"
+        )));
     }
     let tags = fields.optional("tags", sections::tags)?.unwrap_or_default();
-    let roles = fields.optional("roles", |node| sections::roles(node, &tags))?.unwrap_or_default();
+    let roles = fields
+        .optional("roles", |node| sections::roles(node, &tags))?
+        .unwrap_or_default();
     Ok(Policy {
         hosts: fields.optional("hosts", sections::hosts)?,
-        addresses: fields.optional("addresses", sections::addresses)?.unwrap_or_default(),
+        addresses: fields
+            .optional("addresses", sections::addresses)?
+            .unwrap_or_default(),
         future_slots: fields.optional("future-slots", sections::future_slots)?,
-        clients: fields.optional("clients", |node| clients::clients(node, &roles))?.unwrap_or_default(),
+        clients: fields
+            .optional("clients", |node| clients::clients(node, &roles))?
+            .unwrap_or_default(),
         tags,
         roles,
     })

@@ -1,12 +1,18 @@
-//! Parses hosts and networks without DNS lookups. The listeners must accept everything that is accepted here.
+//! Parses hosts and networks without DNS lookups. The listeners must accept everything that is
+//! accepted here.
 
 use std::net::{IpAddr, Ipv6Addr};
 
 /// Normalizes a host: a name in lower case, or an address without brackets.
 pub(super) fn host(text: &str) -> Result<String, &'static str> {
-    let inner = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+    let inner = text
+        .strip_prefix('[')
+        .and_then(|rest| rest.strip_suffix(']'));
     if let Some(inner) = inner {
-        return inner.parse::<Ipv6Addr>().map(|address| address.to_string()).map_err(|_| "is not an IPv6 address");
+        return inner
+            .parse::<Ipv6Addr>()
+            .map(|address| address.to_string())
+            .map_err(|_| "is not an IPv6 address");
     }
     if let Ok(address) = text.parse::<IpAddr>() {
         return Ok(address.to_string());
@@ -33,14 +39,23 @@ pub(super) fn network(text: &str) -> Result<String, String> {
     if address.to_canonical() != address {
         return Err("is an IPv4 address written as IPv6; write it as IPv4".to_owned());
     }
-    let Some(prefix) = prefix else { return Ok(address.to_string()) };
-    let digits = !prefix.is_empty() && prefix.len() <= 3 && prefix.bytes().all(|byte| byte.is_ascii_digit());
-    let bits = prefix.parse::<u32>().ok().filter(|_| digits).ok_or_else(no_network)?;
+    let Some(prefix) = prefix else {
+        return Ok(address.to_string());
+    };
+    let digits =
+        !prefix.is_empty() && prefix.len() <= 3 && prefix.bytes().all(|byte| byte.is_ascii_digit());
+    let bits = prefix
+        .parse::<u32>()
+        .ok()
+        .filter(|_| digits)
+        .ok_or_else(no_network)?;
     let network = truncated(address, bits).ok_or_else(no_network)?;
     if network == address {
         Ok(format!("{network}/{bits}"))
     } else {
-        Err(format!("is not the first address of its network; write {network}/{bits} or the address alone"))
+        Err(format!(
+            "is not the first address of its network; write {network}/{bits} or the address alone"
+        ))
     }
 }
 
@@ -121,7 +136,18 @@ mod tests {
         ] {
             assert_eq!(host(text), Ok(canonical.to_owned()));
         }
-        for text in ["", "*", "all", "NONE", "host:9000", "https://host", "[127.0.0.1]", "[::1", "*.example", "hôst"] {
+        for text in [
+            "",
+            "*",
+            "all",
+            "NONE",
+            "host:9000",
+            "https://host",
+            "[127.0.0.1]",
+            "[::1",
+            "*.example",
+            "hôst",
+        ] {
             assert!(host(text).is_err(), "{text}");
         }
         assert!(host(&"a".repeat(254)).is_err());

@@ -1,6 +1,8 @@
 //! Property tests: every policy survives a round trip, and no text makes the parser panic.
 
-use super::super::model::{Addresses, CertificateMatch, JwtMatch, KeyScope, Policy, PolicyClient, Rate, Role};
+use super::super::model::{
+    Addresses, CertificateMatch, JwtMatch, KeyScope, Policy, PolicyClient, Rate, Role,
+};
 use super::super::operation::{Grant, Operation};
 use super::super::{diff, token::TokenRecord};
 use crate::codec;
@@ -27,27 +29,40 @@ fn keys() -> impl Strategy<Value = PublicKey> {
 }
 
 fn hosts() -> impl Strategy<Value = Option<Vec<String>>> {
-    let host = prop_oneof![Just("::1".to_owned()), Just("10.0.0.1".to_owned()), "[a-z][a-z0-9.-]{0,8}x"];
+    let host = prop_oneof![
+        Just("::1".to_owned()),
+        Just("10.0.0.1".to_owned()),
+        "[a-z][a-z0-9.-]{0,8}x"
+    ];
     option::of(btree_set(host, 1..4).prop_map(|hosts| hosts.into_iter().collect()))
 }
 
 fn networks() -> impl Strategy<Value = Option<Vec<String>>> {
-    let known = ["10.0.0.0/8", "127.0.0.1", "::/0", "fd00::/8", "2001:db8::1"].map(str::to_owned).to_vec();
-    option::of(btree_set(prop::sample::select(known), 1..4).prop_map(|networks| networks.into_iter().collect()))
+    let known = ["10.0.0.0/8", "127.0.0.1", "::/0", "fd00::/8", "2001:db8::1"]
+        .map(str::to_owned)
+        .to_vec();
+    option::of(
+        btree_set(prop::sample::select(known), 1..4)
+            .prop_map(|networks| networks.into_iter().collect()),
+    )
 }
 
 fn addresses() -> impl Strategy<Value = Addresses> {
-    (networks(), networks(), networks(), networks()).prop_map(|(sign, keymanager, admin, metrics)| Addresses {
-        sign,
-        keymanager,
-        admin,
-        metrics,
-    })
+    (networks(), networks(), networks(), networks()).prop_map(
+        |(sign, keymanager, admin, metrics)| Addresses {
+            sign,
+            keymanager,
+            admin,
+            metrics,
+        },
+    )
 }
 
 fn grants() -> impl Strategy<Value = BTreeSet<Grant>> {
-    let all: Vec<Grant> =
-        Operation::all().map(Grant::One).chain([Grant::Duties, Grant::AnyAdmin, Grant::AnyKeyManager]).collect();
+    let all: Vec<Grant> = Operation::all()
+        .map(Grant::One)
+        .chain([Grant::Duties, Grant::AnyAdmin, Grant::AnyKeyManager])
+        .collect();
     btree_set(prop::sample::select(all), 1..6)
 }
 
@@ -60,33 +75,55 @@ fn roles(tags: Vec<String>) -> impl Strategy<Value = BTreeMap<String, Role>> {
         prop_oneof![Just(KeyScope::All), keys, tags].boxed()
     };
     let recipients = btree_set((0_u8..4).prop_map(|number| Address([number; 20])), 1..3);
-    let role = (option::of(scope), grants(), option::of(recipients)).prop_map(|(keys, operations, fee_recipients)| {
-        let needed = operations.iter().any(|grant| grant.is_about_keys());
-        Role { keys: keys.or(needed.then_some(KeyScope::All)), operations, fee_recipients }
-    });
+    let role = (option::of(scope), grants(), option::of(recipients)).prop_map(
+        |(keys, operations, fee_recipients)| {
+            let needed = operations.iter().any(|grant| grant.is_about_keys());
+            Role {
+                keys: keys.or(needed.then_some(KeyScope::All)),
+                operations,
+                fee_recipients,
+            }
+        },
+    );
     btree_map(names(), role, 1..4)
 }
 
 fn clients(roles: Vec<String>) -> impl Strategy<Value = Vec<PolicyClient>> {
-    let certificate = (option::of(texts()), any::<bool>(), any::<bool>(), any::<[u8; 32]>()).prop_map(
-        |(common_name, dns, uri, fingerprint)| CertificateMatch {
+    let certificate = (
+        option::of(texts()),
+        any::<bool>(),
+        any::<bool>(),
+        any::<[u8; 32]>(),
+    )
+        .prop_map(|(common_name, dns, uri, fingerprint)| CertificateMatch {
             common_name: common_name.filter(|name| !name.contains('*')),
             dns: dns.then(|| "vc.example".to_owned()),
             uri: uri.then(|| "spiffe://a.b/vc".to_owned()),
             fingerprint: Some(fingerprint),
-        },
-    );
+        });
     let claims = btree_map(texts(), btree_set(texts(), 1..3), 0..3);
     let jwt = (texts(), texts(), claims).prop_map(|(issuer, subject, claims)| JwtMatch {
         issuer,
         subject: Some(subject),
         claims,
     });
-    let rate = (1_u32..1_000_000, 1_u32..1_000_000).prop_map(|(per_second, burst)| Rate { per_second, burst });
+    let rate = (1_u32..1_000_000, 1_u32..1_000_000)
+        .prop_map(|(per_second, burst)| Rate { per_second, burst });
     let roles = btree_set(prop::sample::select(roles), 1..3);
-    let client = (names(), certificate, option::of(jwt), roles, option::of(rate)).prop_map(
-        |(name, certificate, jwt, roles, rate)| PolicyClient { name, certificate: Some(certificate), jwt, roles, rate },
-    );
+    let client = (
+        names(),
+        certificate,
+        option::of(jwt),
+        roles,
+        option::of(rate),
+    )
+        .prop_map(|(name, certificate, jwt, roles, rate)| PolicyClient {
+            name,
+            certificate: Some(certificate),
+            jwt,
+            roles,
+            rate,
+        });
     vec(client, 0..5).prop_map(|mut clients| {
         let mut seen = BTreeSet::new();
         clients.retain(|client| seen.insert(client.name.clone()));
@@ -103,16 +140,25 @@ pub(crate) fn policies() -> impl Strategy<Value = Policy> {
     })
     .prop_flat_map(|(tags, roles)| {
         let names: Vec<String> = roles.keys().cloned().collect();
-        (Just(tags), Just(roles), clients(names), hosts(), addresses(), option::of(0_u64..1_000))
+        (
+            Just(tags),
+            Just(roles),
+            clients(names),
+            hosts(),
+            addresses(),
+            option::of(0_u64..1_000),
+        )
     })
-    .prop_map(|(tags, roles, clients, hosts, addresses, future_slots)| Policy {
-        hosts,
-        addresses,
-        future_slots,
-        tags,
-        roles,
-        clients,
-    })
+    .prop_map(
+        |(tags, roles, clients, hosts, addresses, future_slots)| Policy {
+            hosts,
+            addresses,
+            future_slots,
+            tags,
+            roles,
+            clients,
+        },
+    )
 }
 
 proptest! {

@@ -22,11 +22,17 @@ const KEYS_MAX: usize = 4_096;
 const FUTURE_SLOTS_MAX: u64 = 10_000_000;
 
 pub(super) fn hosts(node: &Node) -> Result<Vec<String>, YamlError> {
-    node.distinct("hosts", HOSTS_MAX, |item| item.parsed("a host", network::host))
+    node.distinct("hosts", HOSTS_MAX, |item| {
+        item.parsed("a host", network::host)
+    })
 }
 
 pub(super) fn addresses(node: &Node) -> Result<Addresses, YamlError> {
-    let fields = Fields::of(node, "addresses", &["sign", "keymanager", "admin", "metrics"])?;
+    let fields = Fields::of(
+        node,
+        "addresses",
+        &["sign", "keymanager", "admin", "metrics"],
+    )?;
     Ok(Addresses {
         sign: fields.optional("sign", networks)?,
         keymanager: fields.optional("keymanager", networks)?,
@@ -36,7 +42,9 @@ pub(super) fn addresses(node: &Node) -> Result<Addresses, YamlError> {
 }
 
 fn networks(node: &Node) -> Result<Vec<String>, YamlError> {
-    node.distinct("a list of addresses", ADDRESSES_MAX, |item| item.parsed("an address", network::network))
+    node.distinct("a list of addresses", ADDRESSES_MAX, |item| {
+        item.parsed("an address", network::network)
+    })
 }
 
 pub(super) fn future_slots(node: &Node) -> Result<u64, YamlError> {
@@ -48,36 +56,56 @@ pub(super) fn tags(node: &Node) -> Result<BTreeMap<String, BTreeSet<PublicKey>>,
     let mut tags = BTreeMap::new();
     for entry in node.named("tags", TAGS_MAX)? {
         let empty = matches!(&entry.node.value, Value::List(items) if items.is_empty());
-        let keys = if empty { BTreeSet::new() } else { keys(&entry.node, "a tag")? };
+        let keys = if empty {
+            BTreeSet::new()
+        } else {
+            keys(&entry.node, "a tag")?
+        };
         tags.insert(entry.name.clone(), keys);
     }
     Ok(tags)
 }
 
 fn keys(node: &Node, what: &str) -> Result<BTreeSet<PublicKey>, YamlError> {
-    let key = |text: &str| text.parse::<PublicKey>().map_err(|error| format!("is not a public key: {error}"));
-    Ok(node.distinct(what, KEYS_MAX, |item| item.parsed("a key", key))?.into_iter().collect())
+    let key = |text: &str| {
+        text.parse::<PublicKey>()
+            .map_err(|error| format!("is not a public key: {error}"))
+    };
+    Ok(node
+        .distinct(what, KEYS_MAX, |item| item.parsed("a key", key))?
+        .into_iter()
+        .collect())
 }
 
 type Tags = BTreeMap<String, BTreeSet<PublicKey>>;
 
 pub(super) fn roles(node: &Node, tags: &Tags) -> Result<BTreeMap<String, Role>, YamlError> {
     let entries = node.named("roles", ROLES_MAX)?;
-    entries.iter().map(|entry| Ok((entry.name.clone(), role(&entry.node, tags)?))).collect()
+    entries
+        .iter()
+        .map(|entry| Ok((entry.name.clone(), role(&entry.node, tags)?)))
+        .collect()
 }
 
 fn role(node: &Node, tags: &Tags) -> Result<Role, YamlError> {
     let fields = Fields::of(node, "a role", &["keys", "operations", "fee-recipients"])?;
-    let operations = fields.require("operations")?.distinct("operations", OPERATIONS_MAX, |item| {
-        let name = item.scalar("an operation")?;
-        Grant::parse(name).ok_or_else(|| item.at.error(unknown_operation(name)))
-    })?;
+    let operations =
+        fields
+            .require("operations")?
+            .distinct("operations", OPERATIONS_MAX, |item| {
+                let name = item.scalar("an operation")?;
+                Grant::parse(name).ok_or_else(|| item.at.error(unknown_operation(name)))
+            })?;
     let keys = fields.optional("keys", |node| scope(node, tags))?;
     if keys.is_none() && operations.iter().any(|grant| grant.is_about_keys()) {
         return Err(fields.at().error(NO_KEYS));
     }
     let fee_recipients = fields.optional("fee-recipients", fee_recipients)?;
-    Ok(Role { keys, operations: operations.into_iter().collect(), fee_recipients })
+    Ok(Role {
+        keys,
+        operations: operations.into_iter().collect(),
+        fee_recipients,
+    })
 }
 
 /// `keys` has no default for a signing role: both "all" and "none" would surprise somebody.
@@ -95,15 +123,25 @@ fn scope(node: &Node, tags: &Tags) -> Result<KeyScope, YamlError> {
         Value::List(_) => Ok(KeyScope::Keys(keys(node, "keys")?)),
         Value::Map(_) => {
             let fields = Fields::of(node, "keys", &["tags"])?;
-            let names = fields.require("tags")?.distinct("tags", TAGS_OF_ROLE_MAX, |item| item.one_of("tag", tags))?;
+            let names = fields
+                .require("tags")?
+                .distinct("tags", TAGS_OF_ROLE_MAX, |item| item.one_of("tag", tags))?;
             Ok(KeyScope::Tags(names.into_iter().collect()))
         }
-        Value::Text(_) | Value::Null => Err(node.not("keys", "\"all\", a list of keys, or {tags: [..]}")),
+        Value::Text(_) | Value::Null => {
+            Err(node.not("keys", "\"all\", a list of keys, or {tags: [..]}"))
+        }
     }
 }
 
 fn fee_recipients(node: &Node) -> Result<BTreeSet<Address>, YamlError> {
-    let address = |text: &str| text.parse::<Address>().map_err(|error| format!("is not an address: {error}"));
+    let address = |text: &str| {
+        text.parse::<Address>()
+            .map_err(|error| format!("is not an address: {error}"))
+    };
     let read = |item: &Node| item.parsed("a fee recipient", address);
-    Ok(node.distinct("fee-recipients", FEE_RECIPIENTS_MAX, read)?.into_iter().collect())
+    Ok(node
+        .distinct("fee-recipients", FEE_RECIPIENTS_MAX, read)?
+        .into_iter()
+        .collect())
 }

@@ -1,11 +1,20 @@
 //! Writes a policy as canonical YAML that parses back to the same policy.
 
-use crate::policy::model::{Addresses, CertificateMatch, JwtMatch, KeyScope, Policy, PolicyClient, Role};
+use crate::policy::model::{
+    Addresses, CertificateMatch, JwtMatch, KeyScope, Policy, PolicyClient, Role,
+};
 use std::fmt::Write;
 
 /// The whole document.
 pub(super) fn document(policy: &Policy) -> String {
-    let Policy { hosts, addresses, future_slots, tags, roles, clients } = policy;
+    let Policy {
+        hosts,
+        addresses,
+        future_slots,
+        tags,
+        roles,
+        clients,
+    } = policy;
     let mut text = Lines(String::new());
     text.line(0, "version: 1");
     if let Some(hosts) = hosts {
@@ -59,7 +68,11 @@ fn write_role(text: &mut Lines, name: &str, role: &Role) {
             text.list(3, "tags", tags);
         }
     }
-    text.list(2, "operations", role.operations.iter().map(|grant| grant.name()));
+    text.list(
+        2,
+        "operations",
+        role.operations.iter().map(|grant| grant.name()),
+    );
     if let Some(recipients) = &role.fee_recipients {
         text.list(2, "fee-recipients", recipients);
     }
@@ -67,16 +80,32 @@ fn write_role(text: &mut Lines, name: &str, role: &Role) {
 
 fn write_client(text: &mut Lines, client: &PolicyClient) {
     text.line(1, &format!("- name: {}", scalar(&client.name)));
-    if let Some(CertificateMatch { common_name, dns, uri, fingerprint }) = &client.certificate {
+    if let Some(CertificateMatch {
+        common_name,
+        dns,
+        uri,
+        fingerprint,
+    }) = &client.certificate
+    {
         text.line(2, "certificate:");
         let fingerprint = fingerprint.map(hex::encode);
-        for (name, value) in [("common-name", common_name), ("dns", dns), ("uri", uri), ("fingerprint", &fingerprint)] {
+        for (name, value) in [
+            ("common-name", common_name),
+            ("dns", dns),
+            ("uri", uri),
+            ("fingerprint", &fingerprint),
+        ] {
             if let Some(value) = value {
                 text.line(3, &format!("{name}: {}", scalar(value)));
             }
         }
     }
-    if let Some(JwtMatch { issuer, subject, claims }) = &client.jwt {
+    if let Some(JwtMatch {
+        issuer,
+        subject,
+        claims,
+    }) = &client.jwt
+    {
         text.line(2, "jwt:");
         text.line(3, &format!("issuer: {}", scalar(issuer)));
         if let Some(subject) = subject {
@@ -91,7 +120,13 @@ fn write_client(text: &mut Lines, client: &PolicyClient) {
     }
     text.list(2, "roles", &client.roles);
     if let Some(rate) = client.rate {
-        text.line(2, &format!("rate: {{per-second: {}, burst: {}}}", rate.per_second, rate.burst));
+        text.line(
+            2,
+            &format!(
+                "rate: {{per-second: {}, burst: {}}}",
+                rate.per_second, rate.burst
+            ),
+        );
     }
 }
 
@@ -107,7 +142,10 @@ impl Lines {
     }
 
     fn list<T: ToString>(&mut self, depth: usize, name: &str, items: impl IntoIterator<Item = T>) {
-        let items: Vec<String> = items.into_iter().map(|item| scalar(&item.to_string())).collect();
+        let items: Vec<String> = items
+            .into_iter()
+            .map(|item| scalar(&item.to_string()))
+            .collect();
         if items.is_empty() {
             return self.line(depth, &format!("{name}: []"));
         }
@@ -121,10 +159,15 @@ impl Lines {
 /// Words that a YAML parser may not treat as strings.
 const WORDS: [&str; 9] = ["null", "true", "false", "yes", "no", "on", "off", "y", "n"];
 
-/// A scalar that every YAML parser reads as this string: bare if it is a simple word, else double-quoted.
+/// A scalar that every YAML parser reads as this string: bare if it is a simple word, else
+/// double-quoted.
 fn scalar(text: &str) -> String {
     let simple = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
-    let word = text.bytes().next().is_some_and(|byte| byte.is_ascii_alphabetic()) && text.bytes().all(simple);
+    let word = text
+        .bytes()
+        .next()
+        .is_some_and(|byte| byte.is_ascii_alphabetic())
+        && text.bytes().all(simple);
     if word && !WORDS.contains(&text.to_ascii_lowercase().as_str()) {
         return text.to_owned();
     }

@@ -21,17 +21,24 @@ pub fn files(folder: &str) -> Vec<(String, Value)> {
     json_files(&need::vectors(folder))
 }
 
-/// The files of `tests/known-roots`, by name. They are in the repository, so their tests are in the quick suite.
+/// The files of `tests/known-roots`, by name. They are in the repository, so their tests are in the
+/// quick suite.
 pub fn known_roots() -> Vec<(String, Value)> {
     json_files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/known-roots"))
 }
 
 fn json_files(folder: &Path) -> Vec<(String, Value)> {
-    let mut paths: Vec<_> = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let mut paths: Vec<_> = std::fs::read_dir(folder)
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+        .collect();
     paths.sort();
     let read = |path: PathBuf| {
         let name = path.file_stem().unwrap().to_str().unwrap().to_owned();
-        (name, serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap())
+        (
+            name,
+            serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap(),
+        )
     };
     paths.into_iter().map(read).collect()
 }
@@ -39,18 +46,26 @@ fn json_files(folder: &Path) -> Vec<(String, Value)> {
 pub fn kats() -> Vec<Kat> {
     let kat = |(name, mut value): (String, Value)| {
         let signing_root = field(&value["expected"], "signing_root");
-        Kat { name, request: value["request"].take(), signing_root }
+        Kat {
+            name,
+            request: value["request"].take(),
+            signing_root,
+        }
     };
     files("signing-kat").into_iter().map(kat).collect()
 }
 
 pub fn network_file(name: &str) -> Network {
-    let text = std::fs::read_to_string(need::vectors("networks").join(format!("{name}.yaml"))).unwrap();
+    let text =
+        std::fs::read_to_string(need::vectors("networks").join(format!("{name}.yaml"))).unwrap();
     Network::from_yaml(&text, name).unwrap()
 }
 
 pub fn field(value: &Value, name: &str) -> String {
-    value[name].as_str().unwrap_or_else(|| panic!("{name} in {value}")).to_owned()
+    value[name]
+        .as_str()
+        .unwrap_or_else(|| panic!("{name} in {value}"))
+        .to_owned()
 }
 
 pub fn parse(body: &Value, network: &Network) -> Result<SignRequest, ParseError> {
@@ -66,8 +81,15 @@ pub fn flip_last_digit(root: &str) -> String {
 pub fn places(value: &Value) -> Vec<String> {
     fn walk(value: &Value, here: &str, found: &mut Vec<String>) {
         let inner: Vec<(String, &Value)> = match value {
-            Value::Object(fields) => fields.iter().map(|(name, value)| (name.clone(), value)).collect(),
-            Value::Array(items) => items.iter().enumerate().map(|(index, value)| (index.to_string(), value)).collect(),
+            Value::Object(fields) => fields
+                .iter()
+                .map(|(name, value)| (name.clone(), value))
+                .collect(),
+            Value::Array(items) => items
+                .iter()
+                .enumerate()
+                .map(|(index, value)| (index.to_string(), value))
+                .collect(),
             Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => Vec::new(),
         };
         for (name, value) in inner {

@@ -1,22 +1,30 @@
-//! The naive oracle: keeps everything ever signed or imported and knows the slashing conditions of the consensus
-//! specification, and nothing about watermarks.
+//! The naive oracle: keeps everything ever signed or imported and knows the slashing conditions of
+//! the consensus specification, and nothing about watermarks.
 
 use consigner_rules::{AgreedDuty, Epoch, Root, Slot};
 
 /// A message of one validator. Without a root it stands for any message of its slot or epochs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Message {
-    Block { slot: Slot, root: Option<Root> },
-    Attestation { source: Epoch, target: Epoch, root: Option<Root> },
+    Block {
+        slot: Slot,
+        root: Option<Root>,
+    },
+    Attestation {
+        source: Epoch,
+        target: Epoch,
+        root: Option<Root>,
+    },
 }
 
 impl Message {
     pub fn duty(&self) -> AgreedDuty {
         match *self {
             Self::Block { slot, .. } => AgreedDuty::Block { slot },
-            Self::Attestation { source, target, .. } => {
-                AgreedDuty::Attestation { source_epoch: source, target_epoch: target }
-            }
+            Self::Attestation { source, target, .. } => AgreedDuty::Attestation {
+                source_epoch: source,
+                target_epoch: target,
+            },
         }
     }
 
@@ -26,14 +34,24 @@ impl Message {
         }
     }
 
-    /// Whether the pair is slashable (consensus specification: `is_slashable_attestation_data`, or two block headers at
-    /// one slot), or might be because a root is missing.
+    /// Whether the pair is slashable (consensus specification: `is_slashable_attestation_data`, or
+    /// two block headers at one slot), or might be because a root is missing.
     pub fn slashable_with(&self, other: &Self) -> bool {
         match (*self, *other) {
-            (Self::Block { slot: a, root: one }, Self::Block { slot: b, root: two }) => a == b && differ(one, two),
+            (Self::Block { slot: a, root: one }, Self::Block { slot: b, root: two }) => {
+                a == b && differ(one, two)
+            }
             (
-                Self::Attestation { source: s1, target: t1, root: one },
-                Self::Attestation { source: s2, target: t2, root: two },
+                Self::Attestation {
+                    source: s1,
+                    target: t1,
+                    root: one,
+                },
+                Self::Attestation {
+                    source: s2,
+                    target: t2,
+                    root: two,
+                },
             ) => {
                 let double = t1 == t2 && (s1 != s2 || differ(one, two));
                 double || (s1 < s2 && t2 < t1) || (s2 < s1 && t1 < t2)
@@ -42,7 +60,8 @@ impl Message {
         }
     }
 
-    /// Whether this is above everything in `others` of its kind, so that refusing it would be needless.
+    /// Whether this is above everything in `others` of its kind, so that refusing it would be
+    /// needless.
     fn is_fresh(&self, others: impl Iterator<Item = Self>) -> bool {
         let mut others = others;
         match *self {
@@ -50,7 +69,11 @@ impl Message {
                 Self::Block { slot, .. } => new > slot,
                 Self::Attestation { .. } => true,
             }),
-            Self::Attestation { source: s, target: t, .. } => {
+            Self::Attestation {
+                source: s,
+                target: t,
+                ..
+            } => {
                 s <= t
                     && others.all(|other| match other {
                         Self::Attestation { source, target, .. } => s >= source && t > target,
@@ -97,10 +120,19 @@ impl Oracle {
             if self.imported.contains(message) || !is_sound(message) {
                 return Demand::Refuse;
             }
-            return if message.is_fresh(others().copied()) { Demand::AllowFresh } else { Demand::Either };
+            return if message.is_fresh(others().copied()) {
+                Demand::AllowFresh
+            } else {
+                Demand::Either
+            };
         }
         let newest = self.signed.iter().rfind(|other| same_kind(other, message)) == Some(message);
-        if newest && self.imported.iter().all(|import| import == message || message.is_fresh([*import].into_iter())) {
+        if newest
+            && self
+                .imported
+                .iter()
+                .all(|import| import == message || message.is_fresh([*import].into_iter()))
+        {
             Demand::AllowRepeat
         } else {
             Demand::NotFresh
@@ -118,6 +150,7 @@ fn is_sound(message: &Message) -> bool {
 fn same_kind(one: &Message, two: &Message) -> bool {
     matches!(
         (one, two),
-        (Message::Block { .. }, Message::Block { .. }) | (Message::Attestation { .. }, Message::Attestation { .. })
+        (Message::Block { .. }, Message::Block { .. })
+            | (Message::Attestation { .. }, Message::Attestation { .. })
     )
 }

@@ -1,8 +1,8 @@
-//! The handshake of a node that has started. The caller asks its peers, passes their answers to [`Handshake::step`], and
-//! does what that returns.
+//! The handshake of a node that has started. The caller asks its peers, passes their answers to
+//! [`Handshake::step`], and does what that returns.
 //!
-//! The first round only asks, so that a copy that one member refuses replaces the original nowhere. Members store the
-//! start in a second round. No leader is needed.
+//! The first round only asks, so that a copy that one member refuses replaces the original nowhere.
+//! Members store the start in a second round. No leader is needed.
 
 #[cfg(test)]
 mod tests;
@@ -12,14 +12,16 @@ use crate::primitives::LogPosition;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How long a quorum that cannot know whether it holds every record waits for the others. A validator loses at most
-/// this time plus the rest of an epoch.
+/// How long a quorum that cannot know whether it holds every record waits for the others. A
+/// validator loses at most this time plus the rest of an epoch.
 pub const UNKNOWN_MAX: Duration = Duration::from_secs(30);
 
-/// A floor that is due is computed this far ahead of the clock. Nodes whose clocks differ by more set none together.
+/// A floor that is due is computed this far ahead of the clock. Nodes whose clocks differ by more
+/// set none together.
 pub const FLOOR_MARGIN_MS: u64 = 12_000;
 
-/// How long a silent member's last report stays valid. Later it may have taken part in what this node did not see.
+/// How long a silent member's last report stays valid. Later it may have taken part in what this
+/// node did not see.
 const REPORT_MAX: Duration = Duration::from_secs(10);
 
 /// How far apart the clocks of members that kept running may seem, the time of a call included.
@@ -111,10 +113,11 @@ pub enum Wait {
 /// The terms on which a node takes part.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Terms {
-    /// If set, the node must first store a floor as due on its own disk and with a quorum out of these members. Any of
-    /// them may lead, even one that never restarted.
+    /// If set, the node must first store a floor as due on its own disk and with a quorum out of
+    /// these members. Any of them may lead, even one that never restarted.
     pub floor_with: Option<BTreeSet<u64>>,
-    /// Whether it must take a [`branch_term`](crate::lineage::Lineage::branch_term), because an absent voter may hold more.
+    /// Whether it must take a [`branch_term`](crate::lineage::Lineage::branch_term), because an
+    /// absent voter may hold more.
     pub starts_branch: bool,
     /// See [`Admission::Enter`].
     pub reach: Option<LogPosition>,
@@ -140,13 +143,18 @@ pub struct Handshake {
 impl Handshake {
     /// For node `me`, whose previous start may have left a floor due.
     pub fn new(me: u64, was_floor_due: bool) -> Self {
-        Self { me, was_floor_due, ..Self::default() }
+        Self {
+            me,
+            was_floor_due,
+            ..Self::default()
+        }
     }
 
     /// Takes a round of a node that takes no part yet.
     pub fn step(&mut self, local: &LocalView, round: &Round) -> Action {
         let is_registered = std::mem::take(&mut self.is_registering);
-        // A slow member may be the one that objects, so it is asked twice before this start is stored anywhere.
+        // A slow member may be the one that objects, so it is asked twice before this start is
+        // stored anywhere.
         let is_asked_twice = round.silent.keys().all(|node| self.silent.contains(node));
         self.silent = round.silent.keys().copied().collect();
 
@@ -161,11 +169,13 @@ impl Handshake {
         }
     }
 
-    /// Whether a node that takes part has been short of [`Terms::reach`], with no leader to catch up from, for too long.
-    /// The nodes that held that position may be gone for good. If so, it must ask a round for [`Self::give_up_reach`].
+    /// Whether a node that takes part has been short of [`Terms::reach`], with no leader to catch
+    /// up from, for too long. The nodes that held that position may be gone for good. If so, it
+    /// must ask a round for [`Self::give_up_reach`].
     pub fn is_stranded(&mut self, now: Duration, lags_without_leader: bool) -> bool {
         self.stranded_since = lags_without_leader.then(|| self.stranded_since.unwrap_or(now));
-        self.stranded_since.is_some_and(|since| now.saturating_sub(since) >= UNKNOWN_MAX)
+        self.stranded_since
+            .is_some_and(|since| now.saturating_sub(since) >= UNKNOWN_MAX)
     }
 
     /// The terms on which a stranded node continues as if no node had known more.
@@ -183,17 +193,26 @@ impl Handshake {
     fn terms(&mut self, local: &LocalView, round: &Round) -> Result<Terms, Wait> {
         let responses = self.responses(local, round);
         // A few lost answers do not restart the countdown.
-        self.unknown.take_if(|(_, latest)| local.now.saturating_sub(*latest) >= REPORT_MAX);
+        self.unknown
+            .take_if(|(_, latest)| local.now.saturating_sub(*latest) >= REPORT_MAX);
 
         match judge(&local.voters, self.me, &responses) {
             Admission::Wait => Err(Wait::Members),
             Admission::Enter { reach } => {
-                // A node that relies on a disk with a due floor needs the floor too. If only this node has one due, and
-                // others held every record throughout, that floor is in the past and stays unchanged.
+                // A node that relies on a disk with a due floor needs the floor too. If only this
+                // node has one due, and others held every record throughout, that floor is in the
+                // past and stays unchanged.
                 let needs_floor = responses.holdings.values().any(|peer| peer.is_floor_due)
                     || (local.is_floor_due && !responses.is_nothing_lost());
-                let floor_with = needs_floor.then(|| self.floor_quorum(local, &responses)).transpose()?;
-                Ok(Terms { floor_with, starts_branch: false, reach, is_complete: local.last >= reach })
+                let floor_with = needs_floor
+                    .then(|| self.floor_quorum(local, &responses))
+                    .transpose()?;
+                Ok(Terms {
+                    floor_with,
+                    starts_branch: false,
+                    reach,
+                    is_complete: local.last >= reach,
+                })
             }
             Admission::Unknown => {
                 let since = self.unknown.map_or(local.now, |(since, _)| since);
@@ -202,21 +221,37 @@ impl Handshake {
 
                 let left = (since + UNKNOWN_MAX).saturating_sub(local.now);
                 let has_peer_waited = local.is_floor_due && !self.was_floor_due;
-                if left.is_zero() || has_peer_waited { Ok(terms) } else { Err(Wait::Countdown(left)) }
+                if left.is_zero() || has_peer_waited {
+                    Ok(terms)
+                } else {
+                    Err(Wait::Countdown(left))
+                }
             }
         }
     }
 
     fn branch(&self, local: &LocalView, responses: &Responses) -> Result<Terms, Wait> {
-        Ok(Terms { floor_with: Some(self.floor_quorum(local, responses)?), starts_branch: true, ..Terms::default() })
+        Ok(Terms {
+            floor_with: Some(self.floor_quorum(local, responses)?),
+            starts_branch: true,
+            ..Terms::default()
+        })
     }
 
-    /// The members that can set a floor with this node. A wrong clock would make it too low, or silence all validators
-    /// for days, so its member counts as absent.
-    fn floor_quorum(&self, local: &LocalView, responses: &Responses) -> Result<BTreeSet<u64>, Wait> {
+    /// The members that can set a floor with this node. A wrong clock would make it too low, or
+    /// silence all validators for days, so its member counts as absent.
+    fn floor_quorum(
+        &self,
+        local: &LocalView,
+        responses: &Responses,
+    ) -> Result<BTreeSet<u64>, Wait> {
         let mut able = BTreeSet::new();
         let mut apart = BTreeSet::new();
-        for (node, peer) in responses.holdings.iter().filter(|(node, _)| responses.welcomed.contains(node)) {
+        for (node, peer) in responses
+            .holdings
+            .iter()
+            .filter(|(node, _)| responses.welcomed.contains(node))
+        {
             if peer.ahead_ms.unsigned_abs() > FLOOR_MARGIN_MS {
                 apart.insert(*node);
             } else if !peer.is_legacy {
@@ -225,31 +260,68 @@ impl Handshake {
         }
 
         if !is_quorum_with(&local.voters, self.me, &able) {
-            return Err(if apart.is_empty() { Wait::Upgrade } else { Wait::Clocks(apart) });
+            return Err(if apart.is_empty() {
+                Wait::Upgrade
+            } else {
+                Wait::Clocks(apart)
+            });
         }
-        if local.has_genesis_time { Ok(able) } else { Err(Wait::GenesisTime) }
+        if local.has_genesis_time {
+            Ok(able)
+        } else {
+            Err(Wait::GenesisTime)
+        }
     }
 
     /// Combines a round with recent reports.
     fn responses(&mut self, local: &LocalView, round: &Round) -> Responses {
-        self.reports.extend(round.holdings.iter().map(|(node, holdings)| (*node, (local.now, *holdings))));
-        // A member that asked and was refused may be gone by now, but its disk's position is still known.
+        self.reports.extend(
+            round
+                .holdings
+                .iter()
+                .map(|(node, holdings)| (*node, (local.now, *holdings))),
+        );
+        // A member that asked and was refused may be gone by now, but its disk's position is still
+        // known.
         for (node, (at, last)) in &local.hellos {
-            self.reports.entry(*node).or_insert((*at, Holdings { last: *last, ..Holdings::default() }));
+            self.reports.entry(*node).or_insert((
+                *at,
+                Holdings {
+                    last: *last,
+                    ..Holdings::default()
+                },
+            ));
         }
-        self.reports.retain(|_, (at, _)| local.now.saturating_sub(*at) < REPORT_MAX);
+        self.reports
+            .retain(|_, (at, _)| local.now.saturating_sub(*at) < REPORT_MAX);
 
         let mut holdings = BTreeMap::new();
         for (node, (_, report)) in &self.reports {
-            // A member whose clock is far off may have been rolled back, and cannot know what happened since. But if
-            // another member's clock agrees with it, this node's clock is the wrong one.
-            let others = self.reports.iter().filter(|(other, _)| *other != node).map(|(_, (_, other))| other.ahead_ms);
-            let is_confirmed =
-                others.chain([0]).any(|other| other.abs_diff(report.ahead_ms) <= RUNNING_CLOCKS_APART_MS);
-            holdings.insert(*node, Holdings { is_complete: report.is_complete && is_confirmed, ..*report });
+            // A member whose clock is far off may have been rolled back, and cannot know what
+            // happened since. But if another member's clock agrees with it, this node's clock is
+            // the wrong one.
+            let others = self
+                .reports
+                .iter()
+                .filter(|(other, _)| *other != node)
+                .map(|(_, (_, other))| other.ahead_ms);
+            let is_confirmed = others
+                .chain([0])
+                .any(|other| other.abs_diff(report.ahead_ms) <= RUNNING_CLOCKS_APART_MS);
+            holdings.insert(
+                *node,
+                Holdings {
+                    is_complete: report.is_complete && is_confirmed,
+                    ..*report
+                },
+            );
         }
 
         let is_refused = round.is_expelled || !round.held_back.is_empty();
-        Responses { welcomed: round.welcomed.clone(), is_refused, holdings }
+        Responses {
+            welcomed: round.welcomed.clone(),
+            is_refused,
+            holdings,
+        }
     }
 }

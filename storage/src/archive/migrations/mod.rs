@@ -1,4 +1,5 @@
-//! The migrations, in order, as they are compiled in. Forward only: a change is a new file, never an edit.
+//! The migrations, in order, as they are compiled in. Forward only: a change is a new file, never
+//! an edit.
 
 use aws_lc_rs::digest;
 
@@ -16,21 +17,35 @@ pub struct Migration {
 impl Migration {
     /// SHA-256 of its statements.
     pub(super) fn checksum(&self) -> Vec<u8> {
-        digest::digest(&digest::SHA256, self.sql.as_bytes()).as_ref().to_vec()
+        digest::digest(&digest::SHA256, self.sql.as_bytes())
+            .as_ref()
+            .to_vec()
     }
 }
 
 /// All migrations, oldest first.
 pub(super) const MIGRATIONS: &[Migration] = &[
-    Migration { version: 1, name: "schema", sql: include_str!("0001_schema.sql") },
-    Migration { version: 2, name: "views", sql: include_str!("0002_views.sql") },
+    Migration {
+        version: 1,
+        name: "schema",
+        sql: include_str!("0001_schema.sql"),
+    },
+    Migration {
+        version: 2,
+        name: "views",
+        sql: include_str!("0002_views.sql"),
+    },
 ];
 
 /// Schemas beside `consigner` that hold views for readers.
 pub(super) const VIEW_SCHEMAS: &[&str] = &["consigner_view", "web3signer"];
 
 /// The version that this binary reads and writes.
-#[expect(clippy::cast_possible_truncation, clippy::cast_possible_wrap, reason = "a handful")]
+#[expect(
+    clippy::cast_possible_truncation,
+    clippy::cast_possible_wrap,
+    reason = "a handful"
+)]
 pub(super) const VERSION: i32 = MIGRATIONS.len() as i32;
 
 #[cfg(test)]
@@ -39,6 +54,10 @@ mod tests {
 
     #[test]
     fn numbers_have_no_holes() {
-        assert!((1..).zip(MIGRATIONS).all(|(number, migration)| migration.version == number));
+        assert!(
+            (1..)
+                .zip(MIGRATIONS)
+                .all(|(number, migration)| migration.version == number)
+        );
     }
 }

@@ -17,17 +17,24 @@ fn number() -> impl Strategy<Value = u64> {
 fn duty() -> impl Strategy<Value = AgreedDuty> {
     prop_oneof![
         number().prop_map(|slot| AgreedDuty::Block { slot }),
-        (number(), number())
-            .prop_map(|(source_epoch, target_epoch)| AgreedDuty::Attestation { source_epoch, target_epoch }),
-        (number(), number()).prop_map(|(epoch, validator_index)| AgreedDuty::VoluntaryExit { epoch, validator_index }),
+        (number(), number()).prop_map(|(source_epoch, target_epoch)| AgreedDuty::Attestation {
+            source_epoch,
+            target_epoch
+        }),
+        (number(), number()).prop_map(|(epoch, validator_index)| AgreedDuty::VoluntaryExit {
+            epoch,
+            validator_index
+        }),
     ]
 }
 
 fn violation() -> impl Strategy<Value = Violation> {
-    (number(), number(), number()).prop_map(|(asked, target_epoch, stored)| Violation::SourceBelow {
-        asked,
-        target_epoch,
-        stored,
+    (number(), number(), number()).prop_map(|(asked, target_epoch, stored)| {
+        Violation::SourceBelow {
+            asked,
+            target_epoch,
+            stored,
+        }
     })
 }
 
@@ -40,38 +47,98 @@ fn history() -> impl Strategy<Value = HistoryImport> {
     let block = (number(), proptest::option::of(root()));
     let block = block.prop_map(|(slot, signing_root)| ImportedBlock { slot, signing_root });
     let vote = (number(), number(), proptest::option::of((number(), root())));
-    let vote = vote.prop_map(|(max_source_epoch, max_target_epoch, at_max_target)| ImportedAttestation {
-        max_source_epoch,
-        max_target_epoch,
-        at_max_target,
-    });
-    (key(), proptest::option::of(block), proptest::option::of(vote))
-        .prop_map(|(public_key, block, attestation)| HistoryImport { public_key, block, attestation })
+    let vote =
+        vote.prop_map(
+            |(max_source_epoch, max_target_epoch, at_max_target)| ImportedAttestation {
+                max_source_epoch,
+                max_target_epoch,
+                at_max_target,
+            },
+        );
+    (
+        key(),
+        proptest::option::of(block),
+        proptest::option::of(vote),
+    )
+        .prop_map(|(public_key, block, attestation)| HistoryImport {
+            public_key,
+            block,
+            attestation,
+        })
 }
 
 fn recorded() -> impl Strategy<Value = Change> {
-    let what = (key(), duty(), root(), text(), violation(), number(), 0..4_u8);
-    what.prop_map(|(public_key, duty, signing_root, peer, violation, node, which)| match which {
-        0 => Change::Signed { public_key, duty, signing_root, peer },
-        1 => Change::SignedVia { public_key, duty, signing_root, peer, node },
-        2 => Change::Refused { public_key, duty, signing_root, peer, violation },
-        _ => Change::RefusedVia { public_key, duty, signing_root, peer, violation, node },
-    })
+    let what = (
+        key(),
+        duty(),
+        root(),
+        text(),
+        violation(),
+        number(),
+        0..4_u8,
+    );
+    what.prop_map(
+        |(public_key, duty, signing_root, peer, violation, node, which)| match which {
+            0 => Change::Signed {
+                public_key,
+                duty,
+                signing_root,
+                peer,
+            },
+            1 => Change::SignedVia {
+                public_key,
+                duty,
+                signing_root,
+                peer,
+                node,
+            },
+            2 => Change::Refused {
+                public_key,
+                duty,
+                signing_root,
+                peer,
+                violation,
+            },
+            _ => Change::RefusedVia {
+                public_key,
+                duty,
+                signing_root,
+                peer,
+                violation,
+                node,
+            },
+        },
+    )
 }
 
 fn event() -> impl Strategy<Value = Change> {
     use consigner_rules::command::{AuditAnchor, ClusterIdentity};
     use consigner_rules::primitives::ClusterId;
-    let identity = (any::<[u8; 16]>(), text(), root()).prop_map(|(id, network, genesis_validators_root)| {
-        Change::ClusterInitialised(ClusterIdentity { cluster_id: ClusterId(id), network, genesis_validators_root })
-    });
-    let anchor =
-        (number(), any::<[u8; 32]>(), number(), any::<[u8; 32]>()).prop_map(|(node, public_key, sequence, hash)| {
-            Change::AuditAnchored(AuditAnchor { node, public_key, sequence, hash })
+    let identity =
+        (any::<[u8; 16]>(), text(), root()).prop_map(|(id, network, genesis_validators_root)| {
+            Change::ClusterInitialised(ClusterIdentity {
+                cluster_id: ClusterId(id),
+                network,
+                genesis_validators_root,
+            })
         });
+    let anchor = (number(), any::<[u8; 32]>(), number(), any::<[u8; 32]>()).prop_map(
+        |(node, public_key, sequence, hash)| {
+            Change::AuditAnchored(AuditAnchor {
+                node,
+                public_key,
+                sequence,
+                hash,
+            })
+        },
+    );
     let limit = proptest::option::of((number(), number()));
     let limit = limit.prop_map(|limit| limit.map(|(epoch, slot)| HighWatermark { epoch, slot }));
-    let floor = (number(), number(), number()).prop_map(|(slot, source, target)| Floor { slot, source, target });
+    let floor = (number(), number(), number()).prop_map(|(slot, source, target)| Floor {
+        slot,
+        source,
+        target,
+    });
     let token = || (any::<[u8; 8]>(), text());
     let join = || (any::<[u8; 8]>(), number());
     prop_oneof![
@@ -79,7 +146,8 @@ fn event() -> impl Strategy<Value = Change> {
         anchor,
         any::<[u8; 16]>().prop_map(Change::DataKeyAdded),
         any::<[u8; 16]>().prop_map(Change::DataKeyRemoved),
-        (any::<[u8; 16]>(), number()).prop_map(|(data_key, keys)| Change::KeysResealed { data_key, keys }),
+        (any::<[u8; 16]>(), number())
+            .prop_map(|(data_key, keys)| Change::KeysResealed { data_key, keys }),
         key().prop_map(Change::KeyAdded),
         key().prop_map(Change::KeyRemoved),
         history().prop_map(Change::HistoryMerged),
@@ -90,10 +158,12 @@ fn event() -> impl Strategy<Value = Change> {
         any::<u32>().prop_map(Change::RulesRaised),
         join().prop_map(|(id, node)| Change::JoinTokenAdded { id, node }),
         join().prop_map(|(id, node)| Change::JoinTokenRevoked { id, node }),
-        (number(), text(), any::<[u8; 16]>()).prop_map(|(node, name, incarnation)| Change::NodeAdmitted {
-            node,
-            name,
-            incarnation
+        (number(), text(), any::<[u8; 16]>()).prop_map(|(node, name, incarnation)| {
+            Change::NodeAdmitted {
+                node,
+                name,
+                incarnation,
+            }
         }),
         number().prop_map(|node| Change::NodeRetired { node }),
         floor.prop_map(Change::Resumed),
@@ -138,19 +208,36 @@ proptest! {
 
 #[test]
 fn a_text_that_was_never_escaped_is_refused() {
-    assert_eq!([unescape("\\x"), unescape("\\"), unescape("\0")], [None, None, None]);
+    assert_eq!(
+        [unescape("\\x"), unescape("\\"), unescape("\0")],
+        [None, None, None]
+    );
 }
 
 #[test]
 fn each_change_has_its_table() {
     let key = PublicKey([1; 48]);
     let (signing_root, peer) = (Root([2; 32]), "client".to_owned());
-    let signed = |duty| Change::Signed { public_key: key, duty, signing_root, peer: peer.clone() };
-    let votes = AgreedDuty::Attestation { source_epoch: 1, target_epoch: 2 };
+    let signed = |duty| Change::Signed {
+        public_key: key,
+        duty,
+        signing_root,
+        peer: peer.clone(),
+    };
+    let votes = AgreedDuty::Attestation {
+        source_epoch: 1,
+        target_epoch: 2,
+    };
     for (change, table) in [
         (signed(AgreedDuty::Block { slot: 1 }), Table::Blocks),
         (signed(votes), Table::Attestations),
-        (signed(AgreedDuty::VoluntaryExit { epoch: 1, validator_index: 2 }), Table::Exits),
+        (
+            signed(AgreedDuty::VoluntaryExit {
+                epoch: 1,
+                validator_index: 2,
+            }),
+            Table::Exits,
+        ),
         (Change::KeyAdded(key), Table::KeyEvents),
         (Change::PolicyRenewed(7), Table::PolicyEvents),
         (Change::RulesRaised(3), Table::ClusterEvents),

@@ -10,14 +10,20 @@ const RUNS: u64 = 60;
 /// Lines sent between two cuts.
 const LINES: u64 = 40;
 
-/// Sends lines until the machine is off; returns those acknowledged, and the anchor that the cluster had last.
+/// Sends lines until the machine is off; returns those acknowledged, and the anchor that the
+/// cluster had last.
 fn live(disk: &SimDisk, life: u64, seed: u64) -> (Vec<(u64, String)>, Option<AuditAnchor>) {
-    let Ok(log) = open(disk) else { return (Vec::new(), None) };
+    let Ok(log) = open(disk) else {
+        return (Vec::new(), None);
+    };
     let acknowledged = Arc::new(Mutex::new(Vec::new()));
     let mut known = None;
     for number in 0..LINES {
         let reason = format!("seed {seed} life {life} line {number}");
-        let event = AuditEntry { reason: reason.clone(), ..entry(number) };
+        let event = AuditEntry {
+            reason: reason.clone(),
+            ..entry(number)
+        };
         if number % 3 == 0 {
             log.append(event);
         } else if number % 3 == 1 {
@@ -57,18 +63,34 @@ fn nothing_acknowledged_is_lost_and_the_chain_stays_whole() {
             } else {
                 disk.power_cut()
             }
-            let log = open(&disk).unwrap_or_else(|error| panic!("seed {seed}, life {life}: {error}"));
-            assert_eq!(log.stats().breaks, 0, "seed {seed}, life {life}: a crash is no break");
+            let log =
+                open(&disk).unwrap_or_else(|error| panic!("seed {seed}, life {life}: {error}"));
+            assert_eq!(
+                log.stats().breaks,
+                0,
+                "seed {seed}, life {life}: a crash is no break"
+            );
             drop(log);
             disk.power_cut();
         }
-        let expect = Expect { anchors: Some(known.iter().cloned().collect()), ..Expect::default() };
+        let expect = Expect {
+            anchors: Some(known.iter().cloned().collect()),
+            ..Expect::default()
+        };
         let report = check(&disk, &expect).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
-        assert_eq!(report.anchor, known.map(|anchor| anchor.sequence), "seed {seed}");
-        let kept: Vec<String> = numbers(&disk).into_iter().flat_map(|number| lines(&disk, number)).collect();
+        assert_eq!(
+            report.anchor,
+            known.map(|anchor| anchor.sequence),
+            "seed {seed}"
+        );
+        let kept: Vec<String> = numbers(&disk)
+            .into_iter()
+            .flat_map(|number| lines(&disk, number))
+            .collect();
         for (number, reason) in acknowledged {
             let line = kept.iter().find(|line| seq(line) == number);
-            let line = line.unwrap_or_else(|| panic!("seed {seed}: line {number} was acknowledged"));
+            let line =
+                line.unwrap_or_else(|| panic!("seed {seed}: line {number} was acknowledged"));
             assert_eq!(field(line, "reason"), reason, "seed {seed}: line {number}");
         }
     }

@@ -14,15 +14,30 @@ fn after_a_failed_write_or_fsync_a_fresh_file_says_what_is_missing() {
         assert!(matches!(error, AuditError::Io(_)), "{error}");
         eventually("a fresh file", || !log.stats().failing);
         let next = durably(&log, entry(3)).unwrap();
-        assert!(next > last + 2, "{next} after {last}: the number of the lost line is not used again");
+        assert!(
+            next > last + 2,
+            "{next} after {last}: the number of the lost line is not used again"
+        );
         let stats = log.stats();
-        assert!(stats.write_errors >= 1 && stats.left_out >= 1 && stats.breaks == 0, "{stats:?}");
+        assert!(
+            stats.write_errors >= 1 && stats.left_out >= 1 && stats.breaks == 0,
+            "{stats:?}"
+        );
         drop(log);
         disk.power_cut();
         assert_eq!(numbers(&disk), [1, 2], "{fault:?}");
         let report = verified(&disk);
-        let says = |what: &str| report.notices.iter().any(|notice| notice.what.contains(what));
-        assert!(says(&format!("the disk failed after line {last}")) && says("left out: the disk failed"), "{report:?}");
+        let says = |what: &str| {
+            report
+                .notices
+                .iter()
+                .any(|notice| notice.what.contains(what))
+        };
+        assert!(
+            says(&format!("the disk failed after line {last}"))
+                && says("left out: the disk failed"),
+            "{report:?}"
+        );
         let log = open(&disk).unwrap();
         assert_eq!((log.stats().breaks, log.stats().torn), (0, 0));
     }
@@ -37,17 +52,33 @@ fn a_full_disk_is_asked_again_until_there_is_room() {
     assert!(durably(&log, entry(2)).is_err());
     // While the disk fails, waiting callers are refused at once and other lines stay queued.
     eventually("several tries", || log.stats().write_errors > 3);
-    assert!(matches!(durably(&log, entry(3)), Err(AuditError::Failing(_))));
+    assert!(matches!(
+        durably(&log, entry(3)),
+        Err(AuditError::Failing(_))
+    ));
     log.append(entry(4));
     disk.set_capacity(None);
     eventually("room", || !log.stats().failing);
     durably(&log, entry(5)).unwrap();
     drop(log);
     let report = verified(&disk);
-    assert!(report.notices.iter().any(|notice| notice.what.contains("left out")), "{report:?}");
-    let kept: Vec<String> = numbers(&disk).into_iter().flat_map(|number| lines(&disk, number)).collect();
+    assert!(
+        report
+            .notices
+            .iter()
+            .any(|notice| notice.what.contains("left out")),
+        "{report:?}"
+    );
+    let kept: Vec<String> = numbers(&disk)
+        .into_iter()
+        .flat_map(|number| lines(&disk, number))
+        .collect();
     for (reason, there) in [("reason 4", true), ("reason 5", true)] {
-        assert_eq!(kept.iter().any(|line| line.contains(reason)), there, "{reason}");
+        assert_eq!(
+            kept.iter().any(|line| line.contains(reason)),
+            there,
+            "{reason}"
+        );
     }
 }
 

@@ -63,7 +63,11 @@ fn entry(number: u64) -> AuditEntry {
         operation: "BLOCK_V2",
         key: Some(format!("0x{:096x}", number % 5).parse().unwrap()),
         log_index: Some(number),
-        outcome: if number.is_multiple_of(4) { "refused" } else { "done" },
+        outcome: if number.is_multiple_of(4) {
+            "refused"
+        } else {
+            "done"
+        },
         reason: format!("reason {number}"),
         ..AuditEntry::default()
     }
@@ -73,7 +77,9 @@ fn entry(number: u64) -> AuditEntry {
 fn durably(log: &AuditLog, entry: AuditEntry) -> Result<u64, AuditError> {
     let (answer, answered) = mpsc::channel();
     log.append_durably(entry, Box::new(move |result| answer.send(result).unwrap()));
-    answered.recv_timeout(DEADLINE).expect("no answer within the deadline")
+    answered
+        .recv_timeout(DEADLINE)
+        .expect("no answer within the deadline")
 }
 
 /// Writes this many lines, waiting for each.
@@ -127,7 +133,10 @@ fn lines(disk: &SimDisk, number: u64) -> Vec<String> {
 fn rewrite(disk: &SimDisk, number: u64, change: impl FnOnce(&mut Vec<String>)) {
     let mut changed = lines(disk, number);
     change(&mut changed);
-    disk.corrupt(&path(number), |bytes| *bytes = changed.concat().into_bytes()).unwrap();
+    disk.corrupt(&path(number), |bytes| {
+        *bytes = changed.concat().into_bytes()
+    })
+    .unwrap();
 }
 
 /// A field of a line.

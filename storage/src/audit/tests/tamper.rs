@@ -12,8 +12,7 @@ use proptest::sample::Index;
 const ALTERED: &str = "altered: the bytes of this line do not give its hash";
 const REPLACED: &str = "replaced: the next line follows another line than this one";
 const UNFINISHED: &str = "cut off: this line has no end";
-const UNSIGNED_DELETION: &str =
-    "forged: this line says that a file was deleted, and no signed checkpoint stands right behind it";
+const UNSIGNED_DELETION: &str = "forged: this line says that a file was deleted, and no signed checkpoint stands right behind it";
 
 fn removed(seq: u64) -> String {
     format!("removed: lines {seq} to {seq} are missing before this line")
@@ -25,12 +24,22 @@ fn cut_off(from: u64, upto: u64, witness: &str) -> String {
 
 /// The chain, if it ends with this line.
 fn head_at(line: &str) -> ChainHead {
-    ChainHead { seq: seq(line), hash: hex::decode(field(line, "hash").as_str().unwrap()).unwrap().try_into().unwrap() }
+    ChainHead {
+        seq: seq(line),
+        hash: hex::decode(field(line, "hash").as_str().unwrap())
+            .unwrap()
+            .try_into()
+            .unwrap(),
+    }
 }
 
 /// Signs with the key on the disk.
 fn own_signer(disk: &SimDisk, node: u64) -> RecordSigner {
-    RecordSigner { key: AuditKey::read(dir_on(disk)).unwrap().unwrap(), node, cluster: CLUSTER }
+    RecordSigner {
+        key: AuditKey::read(dir_on(disk)).unwrap().unwrap(),
+        node,
+        cluster: CLUSTER,
+    }
 }
 
 fn compose(signer: RecordSigner, after: ChainHead, body: &Body) -> String {
@@ -48,7 +57,11 @@ fn whole(seed: u64) -> SimDisk {
 
 /// File, line and sequence number of a finding.
 fn place(failure: &Finding<LineLocation>) -> (PathBuf, u64, Option<u64>) {
-    (failure.location.file.clone(), failure.location.line, failure.location.seq)
+    (
+        failure.location.file.clone(),
+        failure.location.line,
+        failure.location.seq,
+    )
 }
 
 #[test]
@@ -64,7 +77,10 @@ fn a_removed_line_is_named() {
 #[test]
 fn the_first_and_the_last_line_of_a_file_are_missed_too() {
     let disk = whole(21);
-    let (first, last) = (seq(&lines(&disk, 2)[0]), seq(lines(&disk, 1).last().unwrap()));
+    let (first, last) = (
+        seq(&lines(&disk, 2)[0]),
+        seq(lines(&disk, 1).last().unwrap()),
+    );
     let other = disk.fork();
     rewrite(&disk, 2, |lines| drop(lines.remove(0)));
     assert_eq!(broken(&disk).what, removed(first));
@@ -80,11 +96,18 @@ fn the_first_and_the_last_line_of_a_file_are_missed_too() {
 fn an_altered_line_is_named() {
     let disk = whole(22);
     let altered = seq(&lines(&disk, 1)[12]);
-    rewrite(&disk, 1, |lines| lines[12] = lines[12].replace("reason", "season"));
+    rewrite(&disk, 1, |lines| {
+        lines[12] = lines[12].replace("reason", "season")
+    });
     let failure = broken(&disk);
-    assert_eq!((place(&failure), failure.what.clone()), ((path(1), 13, Some(altered)), ALTERED.to_owned()));
+    assert_eq!(
+        (place(&failure), failure.what.clone()),
+        ((path(1), 13, Some(altered)), ALTERED.to_owned())
+    );
     assert!(
-        failure.to_string().contains(&format!("audit-00000001.jsonl line 13 (seq {altered}): altered")),
+        failure.to_string().contains(&format!(
+            "audit-00000001.jsonl line 13 (seq {altered}): altered"
+        )),
         "{failure}"
     );
 }
@@ -92,16 +115,28 @@ fn an_altered_line_is_named() {
 /// Recomputes the hash of an edited line.
 fn rehash(line: &str) -> String {
     let head = &line[..line.len() - 76];
-    format!("{head},\"hash\":\"{}\"}}\n", hex::encode(hash_of(head.as_bytes())))
+    format!(
+        "{head},\"hash\":\"{}\"}}\n",
+        hex::encode(hash_of(head.as_bytes()))
+    )
 }
 
 #[test]
 fn a_line_that_was_altered_with_its_hash_is_named() {
     let disk = whole(23);
-    let at = lines(&disk, 1).iter().position(|line| field(line, "kind") == "event").unwrap() + 3;
-    rewrite(&disk, 1, |lines| lines[at] = rehash(&lines[at].replace("vc-", "xx-")));
+    let at = lines(&disk, 1)
+        .iter()
+        .position(|line| field(line, "kind") == "event")
+        .unwrap()
+        + 3;
+    rewrite(&disk, 1, |lines| {
+        lines[at] = rehash(&lines[at].replace("vc-", "xx-"))
+    });
     let failure = broken(&disk);
-    assert_eq!((failure.location.line, failure.what), (at as u64 + 1, REPLACED.to_owned()));
+    assert_eq!(
+        (failure.location.line, failure.what),
+        (at as u64 + 1, REPLACED.to_owned())
+    );
 }
 
 #[test]
@@ -113,13 +148,22 @@ fn a_line_that_was_altered_with_all_hashes_after_it_is_found_at_the_next_checkpo
         lines[at] = rehash(&lines[at].replace("vc-", "xx-"));
         for next in at + 1..lines.len() {
             let (old, new) = (field(&lines[next], "prev"), field(&lines[next - 1], "hash"));
-            lines[next] = rehash(&lines[next].replacen(old.as_str().unwrap(), new.as_str().unwrap(), 1));
+            lines[next] =
+                rehash(&lines[next].replacen(old.as_str().unwrap(), new.as_str().unwrap(), 1));
         }
-        checkpoint = lines.iter().skip(at).position(|line| field(line, "kind") == "checkpoint").unwrap() + at;
+        checkpoint = lines
+            .iter()
+            .skip(at)
+            .position(|line| field(line, "kind") == "checkpoint")
+            .unwrap()
+            + at;
     });
     let failure = broken(&disk);
     let forged = "forged: the signature of this checkpoint does not fit; it, or a line since line 1, was rewritten";
-    assert_eq!((failure.location.line, failure.what.as_str()), (checkpoint as u64 + 1, forged));
+    assert_eq!(
+        (failure.location.line, failure.what.as_str()),
+        (checkpoint as u64 + 1, forged)
+    );
 }
 
 #[test]
@@ -131,13 +175,19 @@ fn swapped_and_repeated_lines_are_named() {
     let failure = broken(&disk);
     assert_eq!(
         (place(&failure), failure.what),
-        ((path(1), 5, Some(expected + 1)), format!("moved: line {expected} belongs here, and stands behind it"))
+        (
+            (path(1), 5, Some(expected + 1)),
+            format!("moved: line {expected} belongs here, and stands behind it")
+        )
     );
     rewrite(&other, 1, |lines| lines.insert(5, lines[4].clone()));
     let failure = broken(&other);
     assert_eq!(
         (place(&failure), failure.what),
-        ((path(1), 6, Some(expected)), format!("repeated or moved: line {} belongs here", expected + 1))
+        (
+            (path(1), 6, Some(expected)),
+            format!("repeated or moved: line {} belongs here", expected + 1)
+        )
     );
 }
 
@@ -150,35 +200,62 @@ fn a_file_cut_at_a_line_end_or_in_a_line_is_named() {
     let upto = seq(&lines(&disk, last)[count - 1]);
     rewrite(&at_end, last, |lines| lines.truncate(count - 2));
     let failure = broken(&at_end);
-    assert_eq!(place(&failure), (path(last), count as u64 - 1, Some(upto - 1)));
+    assert_eq!(
+        place(&failure),
+        (path(last), count as u64 - 1, Some(upto - 1))
+    );
     assert_eq!(failure.what, cut_off(upto - 1, upto, "the head file"));
-    inside.corrupt(&path(last), |bytes| bytes.truncate(bytes.len() - 5)).unwrap();
+    inside
+        .corrupt(&path(last), |bytes| bytes.truncate(bytes.len() - 5))
+        .unwrap();
     let failure = broken(&inside);
-    assert_eq!((place(&failure), failure.what), ((path(last), count as u64, Some(upto)), UNFINISHED.to_owned()));
+    assert_eq!(
+        (place(&failure), failure.what),
+        (
+            (path(last), count as u64, Some(upto)),
+            UNFINISHED.to_owned()
+        )
+    );
     // Also in a file that is not the last.
-    disk.corrupt(&path(1), |bytes| bytes.truncate(bytes.len() - 5)).unwrap();
+    disk.corrupt(&path(1), |bytes| bytes.truncate(bytes.len() - 5))
+        .unwrap();
     let failure = broken(&disk);
-    assert_eq!((failure.location.file, failure.what), (path(1), UNFINISHED.to_owned()));
+    assert_eq!(
+        (failure.location.file, failure.what),
+        (path(1), UNFINISHED.to_owned())
+    );
 }
 
 /// A key that is not the node's.
 fn foreign_key() -> AuditKey {
     let disk = SimDisk::new(0);
     disk.create_dir(Path::new("/other")).unwrap();
-    AuditKey::open(Directory::new(&disk, Path::new("/other"))).unwrap().0
+    AuditKey::open(Directory::new(&disk, Path::new("/other")))
+        .unwrap()
+        .0
 }
 
 /// All lines from `from` (an index) on, signed and chained by somebody else.
 fn forge(lines: &mut [String], key: &AuditKey, from: usize) {
     for at in from..lines.len() {
         let line: serde_json::Value = serde_json::from_str(&lines[at]).unwrap();
-        let prev = if at == 0 { "0".repeat(64) } else { field(&lines[at - 1], "hash").as_str().unwrap().to_owned() };
+        let prev = if at == 0 {
+            "0".repeat(64)
+        } else {
+            field(&lines[at - 1], "hash").as_str().unwrap().to_owned()
+        };
         if line["kind"] == "checkpoint" {
             let (head, _) = lines[at].split_once(",\"signature\":\"").unwrap();
             let head = head.replacen(line["prev"].as_str().unwrap(), &prev, 1);
-            let mut head = head.replace(line["public_key"].as_str().unwrap(), &hex::encode(key.public));
+            let mut head = head.replace(
+                line["public_key"].as_str().unwrap(),
+                &hex::encode(key.public),
+            );
             key.sign("consigner audit checkpoint 1", &mut head);
-            lines[at] = format!("{head},\"hash\":\"{}\"}}\n", hex::encode(hash_of(head.as_bytes())));
+            lines[at] = format!(
+                "{head},\"hash\":\"{}\"}}\n",
+                hex::encode(hash_of(head.as_bytes()))
+            );
         } else {
             lines[at] = rehash(&lines[at].replacen(line["prev"].as_str().unwrap(), &prev, 1));
         }
@@ -189,12 +266,23 @@ fn forge(lines: &mut [String], key: &AuditKey, from: usize) {
 fn a_checkpoint_signed_by_another_key_is_named() {
     let disk = whole(27);
     let key = foreign_key();
-    let at = lines(&disk, 1).iter().skip(1).position(|line| field(line, "kind") == "checkpoint").unwrap() + 1;
+    let at = lines(&disk, 1)
+        .iter()
+        .skip(1)
+        .position(|line| field(line, "kind") == "checkpoint")
+        .unwrap()
+        + 1;
     rewrite(&disk, 1, |lines| forge(lines, &key, at));
     let failure = broken(&disk);
-    assert_eq!((failure.location.file.clone(), failure.location.line), (path(1), at as u64 + 1));
+    assert_eq!(
+        (failure.location.file.clone(), failure.location.line),
+        (path(1), at as u64 + 1)
+    );
     assert!(
-        failure.what.starts_with(&format!("forged: signed with the key {},", hex::encode(key.public))),
+        failure.what.starts_with(&format!(
+            "forged: signed with the key {},",
+            hex::encode(key.public)
+        )),
         "{failure}"
     );
 }
@@ -205,15 +293,25 @@ fn a_whole_file_that_is_gone_is_named() {
         let disk = whole(28);
         disk.remove(&path(number)).unwrap();
         let failure = broken(&disk);
-        assert_eq!((failure.location.file, failure.what), (path(number), FILE_GONE.to_owned()));
+        assert_eq!(
+            (failure.location.file, failure.what),
+            (path(number), FILE_GONE.to_owned())
+        );
     }
     let disk = whole(28);
     let last = *numbers(&disk).last().unwrap();
     let first_gone = seq(&lines(&disk, last)[0]);
     disk.remove(&path(last)).unwrap();
     let failure = broken(&disk);
-    assert_eq!((failure.location.file, failure.location.seq), (path(last - 1), Some(first_gone)));
-    assert!(failure.what.starts_with(&format!("cut off: lines {first_gone} to ")));
+    assert_eq!(
+        (failure.location.file, failure.location.seq),
+        (path(last - 1), Some(first_gone))
+    );
+    assert!(
+        failure
+            .what
+            .starts_with(&format!("cut off: lines {first_gone} to "))
+    );
 }
 
 #[test]
@@ -222,11 +320,24 @@ fn a_replaced_key_file_or_head_is_named() {
     let key = foreign_key();
     for file in [KEY, PUBLIC_KEY] {
         let disk = whole.fork();
-        let text = if file == KEY { "11".repeat(32) } else { hex::encode(key.public) };
-        disk.corrupt(&dir().join(file), |bytes| *bytes = format!("{text}\n").into_bytes()).unwrap();
+        let text = if file == KEY {
+            "11".repeat(32)
+        } else {
+            hex::encode(key.public)
+        };
+        disk.corrupt(&dir().join(file), |bytes| {
+            *bytes = format!("{text}\n").into_bytes()
+        })
+        .unwrap();
         let failure = broken(&disk);
-        assert_eq!((failure.location.file.clone(), failure.location.seq), (dir().join(file), Some(1)));
-        assert!(failure.what.starts_with("replaced: it holds the key "), "{failure}");
+        assert_eq!(
+            (failure.location.file.clone(), failure.location.seq),
+            (dir().join(file), Some(1))
+        );
+        assert!(
+            failure.what.starts_with("replaced: it holds the key "),
+            "{failure}"
+        );
     }
     let disk = whole.fork();
     disk.remove(&dir().join("head")).unwrap();
@@ -234,7 +345,12 @@ fn a_replaced_key_file_or_head_is_named() {
     // A copy of the lines without the secret verifies, and says what was not compared.
     let disk = whole.fork();
     disk.remove(&dir().join(KEY)).unwrap();
-    assert!(verified(&disk).notices.iter().any(|notice| notice.what.contains("key file was not compared")));
+    assert!(
+        verified(&disk)
+            .notices
+            .iter()
+            .any(|notice| notice.what.contains("key file was not compared"))
+    );
 }
 
 /// An attacker with the key can write a valid log, but the cluster's anchor names the original.
@@ -245,8 +361,10 @@ fn a_log_rewritten_with_the_nodes_own_key_is_found_by_the_clusters_anchor() {
     fill(&log, 20);
     let anchor = log.head();
     drop(log);
-    let expect =
-        Expect { anchors: Some(vec![AuditAnchor { node: 99, ..anchor }, anchor.clone()]), ..Expect::default() };
+    let expect = Expect {
+        anchors: Some(vec![AuditAnchor { node: 99, ..anchor }, anchor.clone()]),
+        ..Expect::default()
+    };
     assert_eq!(check(&disk, &expect).unwrap().anchor, Some(anchor.sequence));
 
     let signer = own_signer(&disk, NODE);
@@ -260,14 +378,26 @@ fn a_log_rewritten_with_the_nodes_own_key_is_found_by_the_clusters_anchor() {
     verified(&rewritten);
     let failure = broken_with(&rewritten, &expect);
     assert_eq!(failure.location.seq, Some(anchor.sequence));
-    assert!(failure.what.starts_with("rewritten: the cluster knows this line"), "{failure}");
+    assert!(
+        failure
+            .what
+            .starts_with("rewritten: the cluster knows this line"),
+        "{failure}"
+    );
 
     // Or starts over, with fewer lines.
     let emptied = SimDisk::new(31);
     written(&emptied, 2);
-    emptied.corrupt(&dir().join(KEY), |bytes| *bytes = read_file(&disk, &dir().join(KEY)).unwrap()).unwrap();
+    emptied
+        .corrupt(&dir().join(KEY), |bytes| {
+            *bytes = read_file(&disk, &dir().join(KEY)).unwrap()
+        })
+        .unwrap();
     let failure = broken_with(&emptied, &expect);
-    assert!(failure.what.starts_with("forged: signed with the key "), "{failure}");
+    assert!(
+        failure.what.starts_with("forged: signed with the key "),
+        "{failure}"
+    );
     let cut = disk.fork();
     rewrite(&cut, 1, |lines| lines.truncate(11));
     let at = lines(&cut, 1).last().unwrap().clone();
@@ -283,10 +413,16 @@ fn a_line_of_another_node_does_not_fit() {
     written(&disk, 5);
     let signer = own_signer(&disk, NODE + 1);
     rewrite(&disk, 1, |lines| {
-        let body = Body::LeftOut { count: 1, reason: String::new() };
+        let body = Body::LeftOut {
+            count: 1,
+            reason: String::new(),
+        };
         lines.push(compose(signer, head_at(lines.last().unwrap()), &body));
     });
-    assert_eq!(broken(&disk).what, "foreign: this line is of node 4, the lines before it are of node 3");
+    assert_eq!(
+        broken(&disk).what,
+        "foreign: this line is of node 4, the lines before it are of node 3"
+    );
 }
 
 /// An attacker names another node in every line, and signs with a new key.
@@ -297,25 +433,68 @@ fn a_log_rewritten_for_another_node_is_foreign() {
     fill(&log, 20);
     let anchor = log.head();
     drop(log);
-    let options = AuditOptions { node_id: 99, ..small() };
+    let options = AuditOptions {
+        node_id: 99,
+        ..small()
+    };
     let forged = SimDisk::new(35);
     drop(AuditLog::open(Arc::new(forged.clone()), options).unwrap());
     verified(&forged);
 
-    let anchored = Expect { anchors: Some(vec![anchor]), ..Expect::default() };
+    let anchored = Expect {
+        anchors: Some(vec![anchor]),
+        ..Expect::default()
+    };
     let failure = broken_with(&forged, &anchored);
     assert!(
-        failure.what.starts_with("foreign: the cluster remembers logs of node 3, and none of node 99 "),
+        failure
+            .what
+            .starts_with("foreign: the cluster remembers logs of node 3, and none of node 99 "),
         "{failure}"
     );
-    let failure = broken_with(&forged, &Expect { node: Some(NODE), ..Expect::default() });
+    let failure = broken_with(
+        &forged,
+        &Expect {
+            node: Some(NODE),
+            ..Expect::default()
+        },
+    );
     assert_eq!((failure.location.line, failure.location.seq), (1, Some(1)));
-    assert_eq!(failure.what, "foreign: this is the log of node 99, not of node 3");
-    let failure = broken_with(&disk, &Expect { cluster: Some([8; 16]), ..Expect::default() });
-    assert!(failure.what.starts_with("foreign: this is the log of cluster 0707"), "{failure}");
-    check(&disk, &Expect { node: Some(NODE), cluster: Some(CLUSTER), ..anchored }).unwrap();
+    assert_eq!(
+        failure.what,
+        "foreign: this is the log of node 99, not of node 3"
+    );
+    let failure = broken_with(
+        &disk,
+        &Expect {
+            cluster: Some([8; 16]),
+            ..Expect::default()
+        },
+    );
+    assert!(
+        failure
+            .what
+            .starts_with("foreign: this is the log of cluster 0707"),
+        "{failure}"
+    );
+    check(
+        &disk,
+        &Expect {
+            node: Some(NODE),
+            cluster: Some(CLUSTER),
+            ..anchored
+        },
+    )
+    .unwrap();
     // A new cluster has no anchors yet.
-    check(&disk, &Expect { anchors: Some(Vec::new()), ..Expect::default() }).unwrap();
+    check(
+        &disk,
+        &Expect {
+            anchors: Some(Vec::new()),
+            ..Expect::default()
+        },
+    )
+    .unwrap();
 }
 
 #[test]
@@ -325,10 +504,20 @@ fn a_record_that_is_gone_is_missed_by_whoever_remembers_it() {
     fill(&log, 5);
     let anchor = log.head();
     drop(log);
-    let expect = Expect { anchors: Some(vec![anchor.clone()]), node: Some(NODE), ..Expect::default() };
+    let expect = Expect {
+        anchors: Some(vec![anchor.clone()]),
+        node: Some(NODE),
+        ..Expect::default()
+    };
     disk.remove(&path(1)).unwrap();
-    let at_head = Expect { anchors: None, ..expect.clone() };
-    assert_eq!(broken_with(&disk, &at_head).what, cut_off(1, anchor.sequence + 1, "the head file"));
+    let at_head = Expect {
+        anchors: None,
+        ..expect.clone()
+    };
+    assert_eq!(
+        broken_with(&disk, &at_head).what,
+        cut_off(1, anchor.sequence + 1, "the head file")
+    );
     disk.remove(&dir().join("head")).unwrap();
     let gone = cut_off(1, anchor.sequence, "the cluster");
     assert_eq!(broken_with(&disk, &expect).what, gone);
@@ -337,14 +526,23 @@ fn a_record_that_is_gone_is_missed_by_whoever_remembers_it() {
         other => panic!("must not hold: {other:?}"),
     }
     // Node 4 has no anchor.
-    let other = Expect { node: Some(NODE + 1), ..expect };
+    let other = Expect {
+        node: Some(NODE + 1),
+        ..expect
+    };
     assert!(matches!(check(&disk, &other), Err(AuditError::Nothing(_))));
 }
 
 /// Appends a chained but unsigned line, as anybody with the disk can.
 fn append(disk: &SimDisk, number: u64, body: &Body) {
-    let signer = RecordSigner { key: foreign_key(), node: NODE, cluster: CLUSTER };
-    rewrite(disk, number, |lines| lines.push(compose(signer, head_at(lines.last().unwrap()), body)));
+    let signer = RecordSigner {
+        key: foreign_key(),
+        node: NODE,
+        cluster: CLUSTER,
+    };
+    rewrite(disk, number, |lines| {
+        lines.push(compose(signer, head_at(lines.last().unwrap()), body))
+    });
 }
 
 #[test]
@@ -352,40 +550,96 @@ fn a_deletion_that_nobody_signed_hides_no_file() {
     let disk = whole(37);
     let last = *numbers(&disk).last().unwrap();
     let upto = seq(&lines(&disk, 2)[0]) - 1;
-    append(&disk, last, &Body::Deleted { file: name(1), upto });
+    append(
+        &disk,
+        last,
+        &Body::Deleted {
+            file: name(1),
+            upto,
+        },
+    );
     let at = lines(&disk, last).len() as u64;
     disk.remove(&path(1)).unwrap();
     let failure = broken(&disk);
-    assert_eq!(place(&failure), (path(last), at, Some(seq(lines(&disk, last).last().unwrap()))));
+    assert_eq!(
+        place(&failure),
+        (
+            path(last),
+            at,
+            Some(seq(lines(&disk, last).last().unwrap()))
+        )
+    );
     assert_eq!(failure.what, UNSIGNED_DELETION.to_owned());
     // Also with a line after it.
     let other = disk.fork();
-    append(&other, last, &Body::LeftOut { count: 1, reason: String::new() });
+    append(
+        &other,
+        last,
+        &Body::LeftOut {
+            count: 1,
+            reason: String::new(),
+        },
+    );
     let failure = broken(&other);
-    assert_eq!((failure.location.line, failure.what), (at, UNSIGNED_DELETION.to_owned()));
+    assert_eq!(
+        (failure.location.line, failure.what),
+        (at, UNSIGNED_DELETION.to_owned())
+    );
     // The node's next start does not sign it.
     for disk in [disk, other] {
         let log = open(&disk).unwrap();
         assert_eq!(log.stats().torn, 1);
         drop(log);
         let failure = broken(&disk);
-        assert_eq!((failure.location.file, failure.what), (path(1), FILE_GONE.to_owned()));
+        assert_eq!(
+            (failure.location.file, failure.what),
+            (path(1), FILE_GONE.to_owned())
+        );
     }
 }
 
 #[test]
 fn a_deletion_is_signed_at_once_and_none_is_believed_where_all_files_are_kept() {
     let disk = SimDisk::new(38);
-    let log = AuditLog::open(Arc::new(disk.clone()), AuditOptions { files_max: 2, ..small() }).unwrap();
+    let log = AuditLog::open(
+        Arc::new(disk.clone()),
+        AuditOptions {
+            files_max: 2,
+            ..small()
+        },
+    )
+    .unwrap();
     fill(&log, 150);
     drop(log);
-    let all: Vec<String> = numbers(&disk).into_iter().flat_map(|number| lines(&disk, number)).collect();
-    let at = all.iter().position(|line| field(line, "kind") == "deleted").unwrap();
+    let all: Vec<String> = numbers(&disk)
+        .into_iter()
+        .flat_map(|number| lines(&disk, number))
+        .collect();
+    let at = all
+        .iter()
+        .position(|line| field(line, "kind") == "deleted")
+        .unwrap();
     assert_eq!(field(&all[at + 1], "why"), "deleted");
-    check(&disk, &Expect { files_max: Some(2), ..Expect::default() }).unwrap();
-    let failure = broken_with(&disk, &Expect { files_max: Some(0), ..Expect::default() });
+    check(
+        &disk,
+        &Expect {
+            files_max: Some(2),
+            ..Expect::default()
+        },
+    )
+    .unwrap();
+    let failure = broken_with(
+        &disk,
+        &Expect {
+            files_max: Some(0),
+            ..Expect::default()
+        },
+    );
     let never = "forged: this line says that a file was deleted, and audit.files-max is 0: this node deletes none";
-    assert_eq!((failure.location.seq, failure.what.as_str()), (Some(seq(&all[at])), never));
+    assert_eq!(
+        (failure.location.seq, failure.what.as_str()),
+        (Some(seq(&all[at])), never)
+    );
 }
 
 #[test]
@@ -394,15 +648,33 @@ fn lines_that_a_start_adopts_unsigned_are_counted_in_its_checkpoint() {
     written(&disk, 5);
     let last = verified(&disk).last_seq;
     for _ in 0..2 {
-        append(&disk, 1, &Body::LeftOut { count: 1, reason: String::new() });
+        append(
+            &disk,
+            1,
+            &Body::LeftOut {
+                count: 1,
+                reason: String::new(),
+            },
+        );
     }
     drop(open(&disk).unwrap());
     let all = lines(&disk, 1);
-    let start = all.iter().rfind(|line| field(line, "why") == "start").unwrap();
-    let says =
-        format!("2 lines that no checkpoint had signed were adopted, from line {} to line {}", last + 1, last + 2);
+    let start = all
+        .iter()
+        .rfind(|line| field(line, "why") == "start")
+        .unwrap();
+    let says = format!(
+        "2 lines that no checkpoint had signed were adopted, from line {} to line {}",
+        last + 1,
+        last + 2
+    );
     assert_eq!(field(start, "reason"), says);
-    assert!(verified(&disk).notices.iter().any(|notice| notice.what == says));
+    assert!(
+        verified(&disk)
+            .notices
+            .iter()
+            .any(|notice| notice.what == says)
+    );
 }
 
 #[test]
@@ -412,11 +684,22 @@ fn numbers_that_no_log_reaches_are_refused() {
     for far in [u64::MAX, (1 << 53) + 1] {
         let disk = disk.fork();
         rewrite(&disk, 1, |lines| {
-            let body = Body::LeftOut { count: 1, reason: String::new() };
+            let body = Body::LeftOut {
+                count: 1,
+                reason: String::new(),
+            };
             let first = compose(own_signer(&disk, NODE), ChainHead::default(), &body);
-            lines.push(rehash(&first.replacen("\"seq\":1,", &format!("\"seq\":{far},"), 1)));
+            lines.push(rehash(&first.replacen(
+                "\"seq\":1,",
+                &format!("\"seq\":{far},"),
+                1,
+            )));
         });
-        assert!(broken(&disk).what.starts_with("damaged: this is no line of an audit log (its number is above"));
+        assert!(
+            broken(&disk)
+                .what
+                .starts_with("damaged: this is no line of an audit log (its number is above")
+        );
         drop(open(&disk).unwrap());
     }
 }

@@ -30,7 +30,9 @@ impl DiskFile for SimFile {
         let mut world = self.world()?;
         let offset = usize::try_from(offset).map_err(io::Error::other)?;
         let content = &world.inode(self.inode)?.current;
-        let end = offset.checked_add(buffer.len()).ok_or(ErrorKind::InvalidInput)?;
+        let end = offset
+            .checked_add(buffer.len())
+            .ok_or(ErrorKind::InvalidInput)?;
         buffer.copy_from_slice(content.get(offset..end).ok_or(ErrorKind::UnexpectedEof)?);
         Ok(())
     }
@@ -40,13 +42,24 @@ impl DiskFile for SimFile {
         let offset = usize::try_from(offset).map_err(io::Error::other)?;
         world.step(Some(Fault::Write))?;
         let short = world.trip(Fault::ShortWrite).err();
-        let room = world.capacity.map(|capacity| capacity.saturating_sub(world.used()));
+        let room = world
+            .capacity
+            .map(|capacity| capacity.saturating_sub(world.used()));
         let inode = world.inode(self.inode)?;
-        let fits = room.map_or(usize::MAX, |room| (inode.current.len() + room).saturating_sub(offset));
-        let wanted = if short.is_some() { bytes.len() / 2 } else { bytes.len() };
+        let fits = room.map_or(usize::MAX, |room| {
+            (inode.current.len() + room).saturating_sub(offset)
+        });
+        let wanted = if short.is_some() {
+            bytes.len() / 2
+        } else {
+            bytes.len()
+        };
         let written = bytes.get(..wanted.min(fits)).unwrap_or(bytes);
         put(&mut inode.current, offset, written);
-        inode.pending.push(Pending::Write { offset, bytes: written.to_vec() });
+        inode.pending.push(Pending::Write {
+            offset,
+            bytes: written.to_vec(),
+        });
         match short {
             Some(error) => Err(error),
             None if written.len() < bytes.len() => Err(io::Error::from_raw_os_error(ENOSPC)),

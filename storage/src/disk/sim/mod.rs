@@ -1,11 +1,11 @@
 //! An in-memory [`Disk`] that simulates power cuts and injected failures.
 //!
 //! It models the behaviour that the log's rules depend on:
-//! - Contents are durable after `sync_data`, names after `sync_dir`. [`SimDisk::power_cut`] keeps a seeded random part
-//!   of everything else: each write whole, not at all, by sector, or up to some byte; each rename, creation and removal
-//!   whole or not at all.
-//! - After a *failed* fsync the kernel marks the pages clean: they can still be read and a later fsync succeeds, but
-//!   they are not on the disk ("fsyncgate").
+//! - Contents are durable after `sync_data`, names after `sync_dir`. [`SimDisk::power_cut`] keeps a
+//!   seeded random part of everything else: each write whole, not at all, by sector, or up to some
+//!   byte; each rename, creation and removal whole or not at all.
+//! - After a *failed* fsync the kernel marks the pages clean: they can still be read and a later
+//!   fsync succeeds, but they are not on the disk ("fsyncgate").
 //! - On a full disk, a write that needs new blocks writes what fits and fails.
 //!
 //! Permissions, links and concurrency (there is one mutex) are not modelled.
@@ -47,7 +47,12 @@ impl SimDisk {
     /// An empty disk with a root directory; all its randomness comes from `seed`.
     pub fn new(seed: u64) -> SimDisk {
         let names = BTreeMap::from([(PathBuf::from("/"), Node::Dir)]);
-        SimDisk(Arc::new(Mutex::new(World { durable_names: names.clone(), names, random: seed, ..World::default() })))
+        SimDisk(Arc::new(Mutex::new(World {
+            durable_names: names.clone(),
+            names,
+            random: seed,
+            ..World::default()
+        })))
     }
 
     fn world(&self) -> MutexGuard<'_, World> {
@@ -119,7 +124,9 @@ impl Disk for SimDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Box<dyn DiskFile>> {
         let mut world = self.world();
         let inode = match (mode, world.file(path)) {
-            (OpenMode::Replace | OpenMode::ReplaceWith(_), Err(error)) if error.kind() == ErrorKind::NotFound => {
+            (OpenMode::Replace | OpenMode::ReplaceWith(_), Err(error))
+                if error.kind() == ErrorKind::NotFound =>
+            {
                 world.step(None)?;
                 world.inodes.push(Inode::default());
                 let inode = world.inodes.len() - 1;
@@ -135,7 +142,11 @@ impl Disk for SimDisk {
             }
             (_, found) => found?,
         };
-        Ok(Box::new(SimFile { disk: self.clone(), inode, life: world.life }))
+        Ok(Box::new(SimFile {
+            disk: self.clone(),
+            inode,
+            life: world.life,
+        }))
     }
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
@@ -154,7 +165,9 @@ impl Disk for SimDisk {
             return Err(ErrorKind::NotFound.into());
         }
         let inside = world.names.keys().filter(|path| path.parent() == Some(dir));
-        Ok(inside.filter_map(|path| Some(path.file_name()?.to_str()?.to_owned())).collect())
+        Ok(inside
+            .filter_map(|path| Some(path.file_name()?.to_str()?.to_owned()))
+            .collect())
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {
@@ -193,13 +206,19 @@ impl Disk for SimDisk {
 
     fn lock(&self, path: &Path) -> io::Result<Option<Box<dyn DiskLock>>> {
         drop(match self.open(path, OpenMode::ReadWrite) {
-            Err(error) if error.kind() == ErrorKind::NotFound => self.open(path, OpenMode::Replace)?,
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                self.open(path, OpenMode::Replace)?
+            }
             found => found?,
         });
         let mut world = self.world();
         if !world.locks.insert(path.to_path_buf()) {
             return Ok(None);
         }
-        Ok(Some(Box::new(SimLock { disk: self.clone(), path: path.to_path_buf(), life: world.life })))
+        Ok(Some(Box::new(SimLock {
+            disk: self.clone(),
+            path: path.to_path_buf(),
+            life: world.life,
+        })))
     }
 }

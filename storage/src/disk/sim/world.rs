@@ -81,7 +81,9 @@ impl World {
     }
 
     pub(super) fn inode(&mut self, inode: usize) -> io::Result<&mut Inode> {
-        self.inodes.get_mut(inode).ok_or_else(|| ErrorKind::NotFound.into())
+        self.inodes
+            .get_mut(inode)
+            .ok_or_else(|| ErrorKind::NotFound.into())
     }
 
     /// Counts an operation; fails when the machine is off or a fault is due.
@@ -135,8 +137,11 @@ impl World {
         }
         self.names = self.durable_names.clone();
         for number in 0..self.inodes.len() {
-            let pending =
-                self.inodes.get_mut(number).map(|inode| std::mem::take(&mut inode.pending)).unwrap_or_default();
+            let pending = self
+                .inodes
+                .get_mut(number)
+                .map(|inode| std::mem::take(&mut inode.pending))
+                .unwrap_or_default();
             for op in pending {
                 self.tear(number, op);
             }
@@ -163,15 +168,25 @@ impl World {
         let kept: Vec<(usize, usize)> = match mode {
             0 => Vec::new(),
             1 => vec![(0, bytes.len())],
-            2 => vec![(0, usize::try_from(self.random(bytes.len() as u64 + 1)).unwrap_or(0))],
+            2 => vec![(
+                0,
+                usize::try_from(self.random(bytes.len() as u64 + 1)).unwrap_or(0),
+            )],
             _ => {
                 let sectors = sectors(offset, bytes.len());
-                sectors.into_iter().filter(|_| self.random(2) == 0).collect()
+                sectors
+                    .into_iter()
+                    .filter(|_| self.random(2) == 0)
+                    .collect()
             }
         };
         if let Some(inode) = self.inodes.get_mut(number) {
             for (from, to) in kept {
-                put(&mut inode.durable, offset + from, bytes.get(from..to).unwrap_or_default());
+                put(
+                    &mut inode.durable,
+                    offset + from,
+                    bytes.get(from..to).unwrap_or_default(),
+                );
             }
         }
     }
@@ -218,7 +233,9 @@ pub(super) fn apply_name(names: &mut BTreeMap<PathBuf, Node>, op: &NameOp) {
 impl NameOp {
     pub(super) fn is_in(&self, dir: &Path) -> bool {
         match self {
-            NameOp::Set(path, _) | NameOp::Remove(path) | NameOp::Rename(path, _) => path.parent() == Some(dir),
+            NameOp::Set(path, _) | NameOp::Remove(path) | NameOp::Rename(path, _) => {
+                path.parent() == Some(dir)
+            }
         }
     }
 }
@@ -228,7 +245,8 @@ const SECTOR: usize = 512;
 pub(super) const EIO: i32 = 5;
 pub(super) const ENOSPC: i32 = 28;
 
-/// `content.resize(len, 0)`, which goes byte by byte without optimization and then takes most of a test's time.
+/// `content.resize(len, 0)`, which goes byte by byte without optimization and then takes most of a
+/// test's time.
 pub(super) fn set_len(content: &mut Vec<u8>, len: usize) {
     content.truncate(len);
     content.append(&mut vec![0; len - content.len()]);

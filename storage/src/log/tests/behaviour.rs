@@ -7,7 +7,10 @@ use crate::log::IndexRule;
 fn everything_is_there_again_after_a_power_cut() {
     let disk = disk(21);
     let wal = open(&disk).unwrap();
-    assert_eq!((wal.vote(), wal.last(), wal.purged(), wal.committed()), (None, None, None, None));
+    assert_eq!(
+        (wal.vote(), wal.last(), wal.purged(), wal.committed()),
+        (None, None, None, None)
+    );
     vote(&wal, "first").unwrap();
     append(&wal, entries(1, 0..100)).unwrap();
     truncate(&wal, 60).unwrap();
@@ -20,8 +23,14 @@ fn everything_is_there_again_after_a_power_cut() {
     let wal = open(&disk).unwrap();
     assert_eq!(wal.vote().unwrap(), "second");
     assert_eq!(wal.committed(), Some(at(2, 70)));
-    assert_eq!((wal.purged(), wal.first(), wal.last()), (Some(at(1, 19)), Some(at(1, 20)), Some(at(2, 79))));
-    let expected: Vec<_> = entries(1, 20..60).into_iter().chain(entries(2, 60..80)).collect();
+    assert_eq!(
+        (wal.purged(), wal.first(), wal.last()),
+        (Some(at(1, 19)), Some(at(1, 20)), Some(at(2, 79)))
+    );
+    let expected: Vec<_> = entries(1, 20..60)
+        .into_iter()
+        .chain(entries(2, 60..80))
+        .collect();
     assert_eq!(all(&wal), expected);
 }
 
@@ -31,7 +40,10 @@ fn entries_can_be_read_before_they_are_durable() {
     let (release, held) = mpsc::channel::<()>();
     wal.append(entries(1, 0..1), Box::new(move |_| held.recv().unwrap()));
     let (answer, answered) = mpsc::channel();
-    wal.append(entries(1, 1..4), Box::new(move |result| answer.send(result).unwrap()));
+    wal.append(
+        entries(1, 1..4),
+        Box::new(move |result| answer.send(result).unwrap()),
+    );
     assert_eq!(all(&wal), entries(1, 0..4));
     assert_eq!(wal.last(), Some(at(1, 3)));
     assert!(answered.try_recv().is_err(), "the writer is held");
@@ -47,9 +59,13 @@ fn calls_that_wait_together_share_one_fsync() {
     let (answer, answers) = mpsc::channel();
     for index in 1..65 {
         let answer = answer.clone();
-        wal.append(entries(1, index..index + 1), Box::new(move |result| answer.send((index, result)).unwrap()));
+        wal.append(
+            entries(1, index..index + 1),
+            Box::new(move |result| answer.send((index, result)).unwrap()),
+        );
     }
-    // The held call was taken alone, or together with some of the others; either way two frames at most.
+    // The held call was taken alone, or together with some of the others; either way two frames at
+    // most.
     release.send(()).unwrap();
     for expected in 1..65 {
         let (index, result) = answers.recv_timeout(DEADLINE).unwrap();
@@ -90,7 +106,9 @@ fn the_committed_position_alone_writes_nothing() {
 #[test]
 fn reads_stop_at_the_byte_limit_but_give_at_least_one() {
     let wal = open(&disk(25)).unwrap();
-    let entries: Vec<_> = (0..10).map(|index| (at(1, index), Bytes::from(vec![1; 100]))).collect();
+    let entries: Vec<_> = (0..10)
+        .map(|index| (at(1, index), Bytes::from(vec![1; 100])))
+        .collect();
     append(&wal, entries.clone()).unwrap();
     assert_eq!(wal.read(2..8, 350).unwrap(), entries[2..5]);
     assert_eq!(wal.read(2..8, 1).unwrap(), entries[2..3]);
@@ -105,7 +123,15 @@ fn reads_stop_at_the_byte_limit_but_give_at_least_one() {
 #[test]
 fn evicted_entries_are_read_back_from_their_segments() {
     let disk = disk(26);
-    let wal = Wal::open(Arc::new(disk.clone()), dir(), WalOptions { cache_bytes: 50, ..small() }).unwrap();
+    let wal = Wal::open(
+        Arc::new(disk.clone()),
+        dir(),
+        WalOptions {
+            cache_bytes: 50,
+            ..small()
+        },
+    )
+    .unwrap();
     for index in 0..60 {
         append(&wal, vec![entry(1, index)]).unwrap();
     }
@@ -113,10 +139,21 @@ fn evicted_entries_are_read_back_from_their_segments() {
     truncate(&wal, 30).unwrap();
     append(&wal, entries(2, 30..50)).unwrap();
     purge(&wal, at(1, 9)).unwrap();
-    let expected: Vec<_> = entries(1, 10..30).into_iter().chain(entries(2, 30..50)).collect();
+    let expected: Vec<_> = entries(1, 10..30)
+        .into_iter()
+        .chain(entries(2, 30..50))
+        .collect();
     assert_eq!(all(&wal), expected);
     drop(wal);
-    let wal = Wal::open(Arc::new(disk), dir(), WalOptions { cache_bytes: 50, ..small() }).unwrap();
+    let wal = Wal::open(
+        Arc::new(disk),
+        dir(),
+        WalOptions {
+            cache_bytes: 50,
+            ..small()
+        },
+    )
+    .unwrap();
     assert_eq!(all(&wal), expected);
 }
 
@@ -141,7 +178,13 @@ fn senseless_calls_are_refused_and_harm_nothing() {
     append(&wal, entries(1, 0..5)).unwrap();
     assert!(refused(append(&wal, entries(1, 6..7))), "a gap");
     assert!(refused(append(&wal, entries(1, 4..6))), "an overlap");
-    assert!(refused(append(&wal, vec![(at(1, 5), Bytes::from(vec![0; crate::log::options::MAX_PAYLOAD_BYTES + 1]))])));
+    assert!(refused(append(
+        &wal,
+        vec![(
+            at(1, 5),
+            Bytes::from(vec![0; crate::log::options::MAX_PAYLOAD_BYTES + 1])
+        )]
+    )));
     purge(&wal, at(1, 2)).unwrap();
     assert!(refused(truncate(&wal, 2)), "purged");
     purge(&wal, at(1, 1)).unwrap();
@@ -154,7 +197,10 @@ fn senseless_calls_are_refused_and_harm_nothing() {
 #[test]
 fn rising_indexes_survive_a_restart() {
     let disk = disk(29);
-    let options = WalOptions { indexes: IndexRule::Rising, ..small() };
+    let options = WalOptions {
+        indexes: IndexRule::Rising,
+        ..small()
+    };
     let wal = Wal::open(Arc::new(disk.clone()), dir(), options.clone()).unwrap();
     append(&wal, vec![entry(1, 2), entry(1, 5)]).unwrap();
     purge(&wal, at(1, 1)).unwrap();
@@ -169,7 +215,10 @@ fn dropping_the_log_writes_what_is_queued() {
     let disk = disk(30);
     let wal = open(&disk).unwrap();
     for index in 0..50 {
-        wal.append(entries(1, index..index + 1), Box::new(|result| result.unwrap()));
+        wal.append(
+            entries(1, index..index + 1),
+            Box::new(|result| result.unwrap()),
+        );
     }
     drop(wal);
     disk.power_cut();
@@ -191,7 +240,10 @@ fn purging_frees_segments_and_votes_live_on_without_them() {
     drop(wal);
     let wal = open(&disk).unwrap();
     assert_eq!(wal.vote().unwrap(), "the vote");
-    assert_eq!((wal.purged(), wal.last(), wal.entries()), (Some(at(1, 199)), Some(at(1, 199)), 0));
+    assert_eq!(
+        (wal.purged(), wal.last(), wal.entries()),
+        (Some(at(1, 199)), Some(at(1, 199)), 0)
+    );
     append(&wal, entries(1, 200..201)).unwrap();
     assert_eq!(all(&wal), entries(1, 200..201));
 }
@@ -218,7 +270,11 @@ fn purged_entries_leave_the_disk_once_their_segment_has_ended() {
         assert!(any_file_contains(&disk, b"entry 1/2"));
         wait(|done| wal.end_segment(done)).unwrap();
         append(&wal, entries(2, 3..4)).unwrap();
-        assert_eq!(any_file_contains(&disk, b"entry 1/2"), !purge_first, "an entry stays until it is purged");
+        assert_eq!(
+            any_file_contains(&disk, b"entry 1/2"),
+            !purge_first,
+            "an entry stays until it is purged"
+        );
         purge(&wal, at(1, 2)).unwrap();
         assert_eq!(wal.segment_numbers(), 2..=2);
 

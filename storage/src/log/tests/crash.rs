@@ -1,7 +1,7 @@
 //! Random histories with random crashes: everything acknowledged survives, and nothing is invented.
 //!
-//! A failing run prints its seed; `CONSIGNER_STORAGE_SEED=N` repeats it. Calls, faults and cuts are then the same, but
-//! their grouping into frames is not, so a rare failure may need a few tries.
+//! A failing run prints its seed; `CONSIGNER_STORAGE_SEED=N` repeats it. Calls, faults and cuts are
+//! then the same, but their grouping into frames is not, so a rare failure may need a few tries.
 
 use super::*;
 use crate::disk::Fault;
@@ -22,7 +22,11 @@ struct Model {
 
 impl Model {
     fn of(wal: &Wal) -> Model {
-        Model { vote: wal.vote(), purged: wal.purged(), entries: all(wal) }
+        Model {
+            vote: wal.vote(),
+            purged: wal.purged(),
+            entries: all(wal),
+        }
     }
 
     fn next(&self) -> u64 {
@@ -96,7 +100,11 @@ impl Random {
             5 if self.below(4) == 0 => Call::EndSegment,
             _ => {
                 let count = 1 + self.below(4);
-                Call::Append((next..next + count).map(|index| (at(term, index), self.payload())).collect())
+                Call::Append(
+                    (next..next + count)
+                        .map(|index| (at(term, index), self.payload()))
+                        .collect(),
+                )
             }
         }
     }
@@ -125,8 +133,8 @@ fn arm(disk: &SimDisk, random: &mut Random) {
     }
 }
 
-/// Makes calls until the log stops or enough were made. Returns the state after each call and the number of
-/// acknowledged calls.
+/// Makes calls until the log stops or enough were made. Returns the state after each call and the
+/// number of acknowledged calls.
 fn live(wal: &Wal, start: Model, random: &mut Random, term: u64) -> (Vec<Model>, usize) {
     let mut states = vec![start];
     let answers = Arc::new(Mutex::new(Vec::new()));
@@ -139,7 +147,9 @@ fn live(wal: &Wal, start: Model, random: &mut Random, term: u64) -> (Vec<Model>,
             wal.save_committed(states.last().unwrap().purged);
         }
         let noted = Arc::clone(&answers);
-        let note = move |result: &Result<(), WalError>| noted.lock().unwrap().push((number, result.is_ok()));
+        let note = move |result: &Result<(), WalError>| {
+            noted.lock().unwrap().push((number, result.is_ok()))
+        };
         if random.below(2) == 0 {
             let both = |done: Done| -> Done {
                 Box::new(move |result| {
@@ -154,16 +164,24 @@ fn live(wal: &Wal, start: Model, random: &mut Random, term: u64) -> (Vec<Model>,
             make(wal, call, Box::new(move |result| note(&result)));
         }
     }
-    // A final empty call completes after all others, except that a poisoned log fails it at once and the rest later.
+    // A final empty call completes after all others, except that a poisoned log fails it at once
+    // and the rest later.
     let _ = append(wal, Vec::new());
     (states, check_answers(&answers.lock().unwrap()))
 }
 
 /// Checks that the acknowledged calls are a prefix, in order; returns their number.
 fn check_answers(answers: &[(u64, bool)]) -> usize {
-    let acknowledged: Vec<_> = answers.iter().filter(|(_, ok)| *ok).map(|(number, _)| *number).collect();
+    let acknowledged: Vec<_> = answers
+        .iter()
+        .filter(|(_, ok)| *ok)
+        .map(|(number, _)| *number)
+        .collect();
     let first: Vec<_> = (0..acknowledged.len() as u64).collect();
-    assert_eq!(acknowledged, first, "an answer out of order, or after a failure");
+    assert_eq!(
+        acknowledged, first,
+        "an answer out of order, or after a failure"
+    );
     acknowledged.len()
 }
 
@@ -173,7 +191,11 @@ fn run(seed: u64) {
     let mut model = Model::default();
     for life in 0..LIVES {
         let wal = open(&disk).unwrap_or_else(|error| panic!("seed {seed}, life {life}: {error}"));
-        assert_eq!(Model::of(&wal), model, "seed {seed}, life {life}: the log opened twice says two things");
+        assert_eq!(
+            Model::of(&wal),
+            model,
+            "seed {seed}, life {life}: the log opened twice says two things"
+        );
         arm(&disk, &mut random);
         let (states, acknowledged) = live(&wal, model, &mut random, life + 1);
         drop(wal);
@@ -187,13 +209,22 @@ fn run(seed: u64) {
             // A crash during recovery, too.
             disk.die_after(random.below(12));
             drop(open(&disk));
-            if random.below(2) == 0 { disk.process_restart() } else { disk.power_cut() }
+            if random.below(2) == 0 {
+                disk.process_restart()
+            } else {
+                disk.power_cut()
+            }
         }
         let wal = open(&disk).unwrap_or_else(|error| panic!("seed {seed}, life {life}: {error}"));
         let found = Model::of(&wal);
         let place = states.iter().rposition(|state| *state == found);
-        let place = place.unwrap_or_else(|| panic!("seed {seed}, life {life}: a state that never was: {found:?}"));
-        assert!(place >= acknowledged, "seed {seed}, life {life}: {acknowledged} acknowledged, {place} found");
+        let place = place.unwrap_or_else(|| {
+            panic!("seed {seed}, life {life}: a state that never was: {found:?}")
+        });
+        assert!(
+            place >= acknowledged,
+            "seed {seed}, life {life}: {acknowledged} acknowledged, {place} found"
+        );
         model = found;
         drop(wal);
         disk.power_cut(); // what was served stays
@@ -203,7 +234,10 @@ fn run(seed: u64) {
 #[test]
 #[ignore = "slow computation"]
 fn nothing_acknowledged_is_lost_and_nothing_wrong_appears() {
-    if let Some(seed) = std::env::var("CONSIGNER_STORAGE_SEED").ok().and_then(|seed| seed.parse().ok()) {
+    if let Some(seed) = std::env::var("CONSIGNER_STORAGE_SEED")
+        .ok()
+        .and_then(|seed| seed.parse().ok())
+    {
         return run(seed);
     }
     seed::series(RUNS).for_each(run);

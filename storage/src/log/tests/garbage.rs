@@ -11,11 +11,12 @@ use crate::log::segment::SegmentHead;
 use crate::log::tail;
 
 fn record() -> impl Strategy<Value = Record> {
-    let position =
-        (any::<u64>(), any::<u64>(), any::<u64>()).prop_map(|(term, node, index)| LogPosition { term, node, index });
+    let position = (any::<u64>(), any::<u64>(), any::<u64>())
+        .prop_map(|(term, node, index)| LogPosition { term, node, index });
     let payload = prop::collection::vec(any::<u8>(), 0..300).prop_map(Bytes::from);
     prop_oneof![
-        (position.clone(), payload.clone()).prop_map(|(position, payload)| Record::Entry(position, payload)),
+        (position.clone(), payload.clone())
+            .prop_map(|(position, payload)| Record::Entry(position, payload)),
         payload.prop_map(Record::Vote),
         any::<u64>().prop_map(Record::Truncate),
         position.clone().prop_map(Record::Purge),
@@ -25,7 +26,11 @@ fn record() -> impl Strategy<Value = Record> {
 }
 
 fn expected() -> impl Strategy<Value = Expected> {
-    (any::<u64>(), any::<u64>(), any::<u32>()).prop_map(|(nonce, sequence, chain)| Expected { nonce, sequence, chain })
+    (any::<u64>(), any::<u64>(), any::<u32>()).prop_map(|(nonce, sequence, chain)| Expected {
+        nonce,
+        sequence,
+        chain,
+    })
 }
 
 proptest! {
@@ -85,7 +90,8 @@ proptest! {
         }).unwrap();
         if let Ok(wal) = open(&disk) {
             let found = all(&wal);
-            // The documented limit: junk over the whole last frame reads as a write that never finished.
+            // The documented limit: junk over the whole last frame reads as a write that never
+            // finished.
             prop_assert!(found == entries(1, 0..3) || (place < end && found.is_empty()));
         }
     }

@@ -33,7 +33,10 @@ fn disk(seed: u64) -> SimDisk {
 
 /// Small segments, so that a short test uses many.
 fn small() -> WalOptions {
-    WalOptions { segment_bytes: MIN_SEGMENT_BYTES, ..WalOptions::default() }
+    WalOptions {
+        segment_bytes: MIN_SEGMENT_BYTES,
+        ..WalOptions::default()
+    }
 }
 
 fn open(disk: &SimDisk) -> Result<Wal, WalError> {
@@ -41,11 +44,18 @@ fn open(disk: &SimDisk) -> Result<Wal, WalError> {
 }
 
 fn at(term: u64, index: u64) -> LogPosition {
-    LogPosition { term, node: 1, index }
+    LogPosition {
+        term,
+        node: 1,
+        index,
+    }
 }
 
 fn entry(term: u64, index: u64) -> (LogPosition, Bytes) {
-    (at(term, index), Bytes::from(format!("entry {term}/{index}")))
+    (
+        at(term, index),
+        Bytes::from(format!("entry {term}/{index}")),
+    )
 }
 
 fn entries(term: u64, range: std::ops::Range<u64>) -> Vec<(LogPosition, Bytes)> {
@@ -56,7 +66,9 @@ fn entries(term: u64, range: std::ops::Range<u64>) -> Vec<(LogPosition, Bytes)> 
 fn wait(call: impl FnOnce(Done)) -> Result<(), WalError> {
     let (answer, answered) = mpsc::channel();
     call(Box::new(move |result| answer.send(result).unwrap()));
-    answered.recv_timeout(DEADLINE).expect("no answer within the deadline")
+    answered
+        .recv_timeout(DEADLINE)
+        .expect("no answer within the deadline")
 }
 
 fn append(wal: &Wal, entries: Vec<(LogPosition, Bytes)>) -> Result<(), WalError> {
@@ -95,7 +107,10 @@ fn used(disk: &SimDisk, path: &Path) -> usize {
 fn hooked() -> (WalOptions, Arc<Mutex<Vec<String>>>) {
     let told = Arc::new(Mutex::new(Vec::new()));
     let hook = Arc::clone(&told);
-    let options = WalOptions { on_fatal: Arc::new(move |why| hook.lock().unwrap().push(why.into())), ..small() };
+    let options = WalOptions {
+        on_fatal: Arc::new(move |why| hook.lock().unwrap().push(why.into())),
+        ..small()
+    };
     (options, told)
 }
 

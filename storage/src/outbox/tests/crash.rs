@@ -5,8 +5,8 @@ use crate::disk::Fault;
 use consigner_testkit::seed;
 use proptest::prelude::*;
 
-/// The store survives whole, the segment only as far as it was made durable: rows that left the store too early are
-/// gone.
+/// The store survives whole, the segment only as far as it was made durable: rows that left the
+/// store too early are gone.
 #[test]
 fn rows_leave_the_store_only_after_their_segment_is_durable() {
     for seed in 0..6 {
@@ -22,9 +22,17 @@ fn rows_leave_the_store_only_after_their_segment_is_durable() {
             bench.sim.power_cut();
             bench.reopen();
             let all: Vec<u64> = (1..=applied).collect();
-            assert_eq!(bench.indexes(), all, "seed {seed}, cut after {operations} operations");
+            assert_eq!(
+                bench.indexes(),
+                all,
+                "seed {seed}, cut after {operations} operations"
+            );
             assert_eq!((bench.since(), bench.outbox.holes().unwrap()), (0, vec![]));
-            assert!(bench.outbox.faults().is_empty(), "{:?}", bench.outbox.faults());
+            assert!(
+                bench.outbox.faults().is_empty(),
+                "{:?}",
+                bench.outbox.faults()
+            );
             operations += 1;
         }
         assert!(operations > 6, "the cuts came in between");
@@ -36,12 +44,22 @@ fn rows_leave_the_store_only_after_their_segment_is_durable() {
 
 #[test]
 fn a_failed_step_leaves_the_rows_where_they_are() {
-    for fault in [Fault::Write, Fault::ShortWrite, Fault::Sync, Fault::SyncDir, Fault::Rename] {
+    for fault in [
+        Fault::Write,
+        Fault::ShortWrite,
+        Fault::Sync,
+        Fault::SyncDir,
+        Fault::Rename,
+    ] {
         let mut bench = Bench::with(1..=10);
         bench.sim.inject(fault, 0);
         assert!(bench.outbox.spill(EVERYTHING, 10).is_err(), "{fault:?}");
         assert!(!bench.sim.is_armed(fault));
-        assert_eq!((bench.store.outbox_len(), bench.outbox.segments()), (10, 0), "{fault:?}");
+        assert_eq!(
+            (bench.store.outbox_len(), bench.outbox.segments()),
+            (10, 0),
+            "{fault:?}"
+        );
         bench.spill(10);
         bench.sim.power_cut();
         bench.reopen();
@@ -61,7 +79,10 @@ fn a_full_disk_loses_nothing() {
     }
     bench.sim.set_capacity(None);
     bench.reopen();
-    assert!(bench.sim.list(Path::new(DIR)).unwrap().is_empty(), "what was half written is removed");
+    assert!(
+        bench.sim.list(Path::new(DIR)).unwrap().is_empty(),
+        "what was half written is removed"
+    );
     bench.spill(10);
     assert_eq!(bench.indexes().len(), 10);
 }
@@ -75,7 +96,10 @@ fn rows_that_come_again_leave_the_store_once_they_are_seen_to_be_the_same() {
     bench.reopen();
     assert_eq!(bench.store.outbox_len(), 20);
     assert_eq!(bench.indexes(), (1..=30).collect::<Vec<_>>(), "each once");
-    let limits = SpillLimits { rows: 1000, bytes: u64::MAX };
+    let limits = SpillLimits {
+        rows: 1000,
+        bytes: u64::MAX,
+    };
     assert_eq!(bench.outbox.spill(limits, 30).unwrap(), 0);
     assert_eq!((bench.store.outbox_len(), bench.outbox.rows()), (10, 30));
     assert_eq!((bench.since(), bench.indexes().len()), (0, 30));
@@ -89,11 +113,24 @@ fn another_row_of_the_same_index_is_named_and_nothing_behind_it_is_given() {
     bench.store.outbox_put(7, &row(70)).unwrap();
     assert_eq!(bench.outbox.read_whole(0, 100).unwrap().len(), 6);
     let conflict = bench.outbox.read_whole(6, 100);
-    assert!(matches!(conflict, Err(OutboxError::Segment(SegmentError::Conflict(7)))), "{conflict:?}");
+    assert!(
+        matches!(
+            conflict,
+            Err(OutboxError::Segment(SegmentError::Conflict(7)))
+        ),
+        "{conflict:?}"
+    );
     bench.spill(20);
-    assert_eq!(bench.store.outbox_len(), 1, "it is kept, and the rest goes on");
+    assert_eq!(
+        bench.store.outbox_len(),
+        1,
+        "it is kept, and the rest goes on"
+    );
     let faults = bench.outbox.faults();
-    assert!(faults.len() == 1 && (faults[0].after, faults[0].upto) == (6, 7), "{faults:?}");
+    assert!(
+        faults.len() == 1 && (faults[0].after, faults[0].upto) == (6, 7),
+        "{faults:?}"
+    );
     bench.outbox.purge(&chain(begin(), 1..=8)).unwrap();
     assert!(bench.outbox.faults().is_empty());
 }
@@ -118,12 +155,25 @@ fn a_rebuilt_store_and_its_segments_still_have_everything() {
     store.outbox_begins(10).unwrap();
     (11..=25).for_each(|index| commit(&store, index));
     let outbox = open(&sim, &store).unwrap();
-    assert_eq!((outbox.since().unwrap(), outbox.holes().unwrap()), (0, vec![]), "nothing is asked for again");
-    let indexes =
-        |outbox: &Outbox| outbox.read_whole(0, 100).unwrap().iter().map(|(index, _)| *index).collect::<Vec<_>>();
+    assert_eq!(
+        (outbox.since().unwrap(), outbox.holes().unwrap()),
+        (0, vec![]),
+        "nothing is asked for again"
+    );
+    let indexes = |outbox: &Outbox| {
+        outbox
+            .read_whole(0, 100)
+            .unwrap()
+            .iter()
+            .map(|(index, _)| *index)
+            .collect::<Vec<_>>()
+    };
     assert_eq!(indexes(&outbox), (1..=25).collect::<Vec<_>>());
     outbox.spill(EVERYTHING, 25).unwrap();
-    assert_eq!((indexes(&outbox), store.outbox_len()), ((1..=25).collect(), 0));
+    assert_eq!(
+        (indexes(&outbox), store.outbox_len()),
+        ((1..=25).collect(), 0)
+    );
 }
 
 #[derive(Debug, Clone)]
@@ -150,7 +200,8 @@ fn step() -> impl Strategy<Value = Step> {
 proptest! {
     #![proptest_config(seed::cases(24))]
 
-    /// After any steps, every row after the cursor that no snapshot skipped exists once, and `since` and `holes` agree.
+    /// After any steps, every row after the cursor that no snapshot skipped exists once, and
+    /// `since` and `holes` agree.
     #[test]
     fn nothing_is_lost_and_nothing_is_claimed(steps in prop::collection::vec(step(), 1..25), seed in any::<u64>()) {
         let mut bench = Bench::new(seed);

@@ -1,5 +1,5 @@
-//! A hung disk blocks readers of a segment, and anything that moves rows after them. It does not block signing: rows of
-//! new entries still go to the store.
+//! A hung disk blocks readers of a segment, and anything that moves rows after them. It does not
+//! block signing: rows of new entries still go to the store.
 
 use super::*;
 use crate::disk::{DiskFile, DiskLock, OpenMode};
@@ -78,7 +78,10 @@ fn a_segment_that_hangs_keeps_no_new_row_out_of_the_store() {
     let bench = Bench::with(1..=6);
     bench.spill(6);
     let gate = Arc::new(Gate::default());
-    let disk = Arc::new(HungDisk { disk: bench.sim.clone(), gate: Arc::clone(&gate) });
+    let disk = Arc::new(HungDisk {
+        disk: bench.sim.clone(),
+        gate: Arc::clone(&gate),
+    });
     let outbox = Outbox::open_on(disk, bench.store.clone(), Path::new(DIR), CLUSTER_ID).unwrap();
     gate.shut(true);
     std::thread::scope(|scope| {

@@ -1,6 +1,12 @@
 //! The outbox over a real state store and a simulated disk that loses what a power cut may lose.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing, reason = "tests")]
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::indexing_slicing,
+    reason = "tests"
+)]
 
 mod course;
 mod crash;
@@ -38,7 +44,12 @@ impl Bench {
         store.outbox_begins(0).unwrap();
         let (sim, store) = (SimDisk::new(seed), Arc::new(store));
         let outbox = open(&sim, &store).unwrap();
-        Self { _home: home, sim, store, outbox }
+        Self {
+            _home: home,
+            sim,
+            store,
+            outbox,
+        }
     }
 
     /// A bench with rows of these entries in the store.
@@ -64,7 +75,10 @@ impl Bench {
 
     fn indexes(&self) -> Vec<u64> {
         let rows = self.outbox.read_after(0, usize::MAX).unwrap();
-        assert!(rows.iter().all(|(index, found)| *found == row(*index)), "each row is what was written");
+        assert!(
+            rows.iter().all(|(index, found)| *found == row(*index)),
+            "each row is what was written"
+        );
         rows.into_iter().map(|(index, _)| index).collect()
     }
 
@@ -79,12 +93,21 @@ impl Bench {
     /// Paths of the segments, oldest first.
     fn files(&self) -> Vec<PathBuf> {
         let names = self.sim.list(Path::new(DIR)).unwrap();
-        names.into_iter().filter(|name| name.ends_with(".seg")).map(|name| Path::new(DIR).join(name)).collect()
+        names
+            .into_iter()
+            .filter(|name| name.ends_with(".seg"))
+            .map(|name| Path::new(DIR).join(name))
+            .collect()
     }
 }
 
 fn open(sim: &SimDisk, store: &Arc<StateStore>) -> Result<Outbox, OutboxError> {
-    Outbox::open_on(Arc::new(sim.clone()), store.clone(), Path::new(DIR), CLUSTER_ID)
+    Outbox::open_on(
+        Arc::new(sim.clone()),
+        store.clone(),
+        Path::new(DIR),
+        CLUSTER_ID,
+    )
 }
 
 /// The row of an entry: two changes, proposed at a second per entry.
@@ -93,14 +116,22 @@ fn row(index: u64) -> Vec<u8> {
 }
 
 fn changes(index: u64) -> Vec<Change> {
-    vec![Change::PolicyRenewed(index), Change::KeysResealed { data_key: [3; 16], keys: index }]
+    vec![
+        Change::PolicyRenewed(index),
+        Change::KeysResealed {
+            data_key: [3; 16],
+            keys: index,
+        },
+    ]
 }
 
 /// A row so long that two of them are more than a block.
 fn long_row(index: u64) -> Vec<u8> {
     let mut state = index;
     let mut letters = || {
-        state = state.wrapping_mul(0x5851_F42D_4C95_7F2D).wrapping_add(0x1405_7B7E_F767_814F);
+        state = state
+            .wrapping_mul(0x5851_F42D_4C95_7F2D)
+            .wrapping_add(0x1405_7B7E_F767_814F);
         char::from(b'a' + u8::try_from(state >> 60).unwrap())
     };
     let name: String = (0..600 * 1024).map(|_| letters()).collect();
@@ -123,7 +154,9 @@ impl Outbox {
     /// Reads as the exporter does: the rows first, then how far they are complete.
     fn read_whole(&self, after: u64, max: usize) -> Result<Vec<Row>, OutboxError> {
         let mut rows = self.read_after(after, max)?;
-        let complete = self.covered_after(after)?.filter(|(since, _)| *since == after);
+        let complete = self
+            .covered_after(after)?
+            .filter(|(since, _)| *since == after);
         rows.retain(|(index, _)| complete.is_some_and(|(_, upto)| *index <= upto));
         Ok(rows)
     }

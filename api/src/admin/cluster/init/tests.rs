@@ -20,7 +20,10 @@ fn judged(body: &serde_json::Value) -> Result<BTreeMap<u64, Member>, String> {
 fn a_member_list_is_understood() {
     let mut body = members(&[1, 2, 3]);
     body["members"][1]["api_url"] = json!("https://node2.example:9000/");
-    body["members"][2].as_object_mut().unwrap().remove("api_url");
+    body["members"][2]
+        .as_object_mut()
+        .unwrap()
+        .remove("api_url");
     let understood = judged(&body).unwrap();
     assert_eq!(understood.keys().copied().collect::<Vec<_>>(), [1, 2, 3]);
     assert_eq!(understood[&1].peer_addr, "127.0.0.1:9002");
@@ -43,13 +46,31 @@ fn what_is_wrong_is_named() {
         (with("id", json!(0)), "members[1].id"),
         (with("name", json!("")), "members[1].name"),
         (with("name", json!("node1")), "members[1].name"),
-        (with("peer_addr", json!("127.0.0.1")), "members[1].peer_addr"),
-        (with("peer_addr", json!("127.0.0.1:0")), "members[1].peer_addr"),
+        (
+            with("peer_addr", json!("127.0.0.1")),
+            "members[1].peer_addr",
+        ),
+        (
+            with("peer_addr", json!("127.0.0.1:0")),
+            "members[1].peer_addr",
+        ),
         (with("peer_addr", json!(":9001")), "members[1].peer_addr"),
-        (with("peer_addr", json!("127.0.0.1:9002")), "members[1].peer_addr"),
-        (with("api_url", json!("http://127.0.0.1:9000")), "members[1].api_url"),
-        (with("api_url", json!("https://127.0.0.1:9000/base")), "members[1].api_url"),
-        (with("api_url", json!("https://user@127.0.0.1:9000")), "members[1].api_url"),
+        (
+            with("peer_addr", json!("127.0.0.1:9002")),
+            "members[1].peer_addr",
+        ),
+        (
+            with("api_url", json!("http://127.0.0.1:9000")),
+            "members[1].api_url",
+        ),
+        (
+            with("api_url", json!("https://127.0.0.1:9000/base")),
+            "members[1].api_url",
+        ),
+        (
+            with("api_url", json!("https://user@127.0.0.1:9000")),
+            "members[1].api_url",
+        ),
         (with("adress", json!("x")), "unknown field `adress`"),
         (json!({"nodes": []}), "unknown field `nodes`"),
         (json!([]), "invalid"),

@@ -31,14 +31,43 @@ fn ends_of_tokens() {
 
 #[test]
 fn what_was_proved_of_a_record() {
-    let report = VerifyReport { lines: 7, anchor: Some(5), ..VerifyReport::default() };
-    let location = consigner_storage::audit::LineLocation { file: "/a".into(), line: 3, seq: Some(3) };
-    let broken = consigner_storage::records::Finding { location, what: "altered".to_owned() };
+    let report = VerifyReport {
+        lines: 7,
+        anchor: Some(5),
+        ..VerifyReport::default()
+    };
+    let location = consigner_storage::audit::LineLocation {
+        file: "/a".into(),
+        line: 3,
+        seq: Some(3),
+    };
+    let broken = consigner_storage::records::Finding {
+        location,
+        what: "altered".to_owned(),
+    };
     for (verified, asked, status, said) in [
-        (Ok(report.clone()), true, Pass, "7 lines hold; the cluster remembers line 5"),
-        (Ok(VerifyReport { anchor: None, ..report.clone() }), true, Pass, "none of it yet"),
+        (
+            Ok(report.clone()),
+            true,
+            Pass,
+            "7 lines hold; the cluster remembers line 5",
+        ),
+        (
+            Ok(VerifyReport {
+                anchor: None,
+                ..report.clone()
+            }),
+            true,
+            Pass,
+            "none of it yet",
+        ),
         (Ok(report), false, Warn, "not compared"),
-        (Err(AuditError::Broken(broken)), true, Fail, "/a line 3 (seq 3)"),
+        (
+            Err(AuditError::Broken(broken)),
+            true,
+            Fail,
+            "/a line 3 (seq 3)",
+        ),
         (Err(AuditError::Nothing("/a".into())), true, Skip, "/a"),
     ] {
         let verdict = record(&verified, asked);
