@@ -7,7 +7,6 @@ use serde::{Deserialize, Serialize};
 
 /// Why the keyholder refuses a request or a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages say it")]
 pub enum Refusal {
     #[error("a connection to the keyholder did not complete its TLS handshake")]
     Handshake,

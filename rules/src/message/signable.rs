@@ -25,7 +25,6 @@ pub struct Signable {
 
 /// What is signed. The fields are those of the consensus specification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[expect(missing_docs, reason = "the specification's names")]
 pub enum SignedObject {
     /// `BeaconBlockHeader`, which has the root of its block.
     Block {
