@@ -63,15 +63,16 @@ impl ArchiveCursor {
 
     /// Advances over one row. Rows must come in order of log index, then ordinal.
     pub fn add(&mut self, row: &ArchiveRow) {
-        let place = [row.index.to_be_bytes(), row.proposed_at_ms.to_be_bytes()];
+        let index_and_time = [row.index.to_be_bytes(), row.proposed_at_ms.to_be_bytes()];
         let parts: [&[u8]; 6] = [
             &[ROW],
             self.chain.as_bytes(),
-            &place[0],
+            &index_and_time[0],
             &row.ordinal.to_be_bytes(),
-            &place[1],
+            &index_and_time[1],
             &codec::encode(&row.change),
         ];
+
         self.chain = Root(Sha256::digest(parts.concat()).into());
         self.rows = self.rows.saturating_add(1);
         self.pass(row.index);
@@ -89,6 +90,7 @@ impl ArchiveCursor {
         if upto <= self.index {
             return;
         }
+
         let from = self.index.to_be_bytes();
         let to = upto.to_be_bytes();
         let parts: [&[u8]; 4] = [&[GAP], self.chain.as_bytes(), &from, &to];

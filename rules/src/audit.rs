@@ -5,7 +5,8 @@ use crate::primitives::{Epoch, PublicKey, Slot};
 use serde::Serialize;
 use std::net::SocketAddr;
 
-/// One decision. Never a secret: what is written here is shipped elsewhere and read by many.
+/// One decision. It must never hold a secret, because the audit log is shipped elsewhere and widely
+/// read.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
 pub struct AuditEntry {
     /// When it happened, in milliseconds since 1970 by this machine's clock; information only.
@@ -27,7 +28,7 @@ pub struct AuditEntry {
     pub log_index: Option<u64>,
     /// `done`, `refused`, ...
     pub outcome: &'static str,
-    /// Details for people.
+    /// Human-readable details.
     pub reason: String,
     /// The slot of the message to sign, if it has one.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -102,12 +102,14 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
     if *version != FORMAT_VERSION {
         return Err(DecodeError::Version { found: *version });
     }
+
     let mut cursor = std::io::Cursor::new(body);
     let value = rmp_serde::decode::from_read(&mut cursor).map_err(DecodeError::classify)?;
-    let read = usize::try_from(cursor.position()).unwrap_or(usize::MAX);
-    if read < body.len() {
-        return Err(DecodeError::Trailing(body.len() - read));
+    let consumed = usize::try_from(cursor.position()).unwrap_or(usize::MAX);
+    if consumed < body.len() {
+        return Err(DecodeError::Trailing(body.len() - consumed));
     }
+
     Ok(value)
 }
 
@@ -125,6 +127,7 @@ mod tests {
     fn what_is_no_record_is_refused_with_the_reason() {
         let bytes = encode(&7_u64);
         assert_eq!(decode::<u64>(&bytes).unwrap(), 7);
+
         assert!(matches!(decode::<u64>(&[]), Err(DecodeError::Empty)));
         assert!(matches!(
             decode::<u64>(&[2, 7]),
@@ -154,6 +157,7 @@ mod tests {
             assert!(decode::<String>(&bytes).is_err());
             assert!(decode::<PublicKey>(&bytes).is_err());
         }
+
         let mut deep = vec![0x91; 100_000];
         deep.insert(0, FORMAT_VERSION);
         assert!(decode::<CommandBatch>(&deep).is_err());
@@ -177,6 +181,7 @@ mod tests {
                 }),
             }),
         };
+
         let expected = format!("01929207c09303cd012c9203c420{}", "aa".repeat(32));
         assert_eq!(hex::encode(encode(&history)), expected);
         assert_eq!(
@@ -202,6 +207,7 @@ mod tests {
             checkpoint: None,
             commands,
         };
+
         let name = hex::encode("ImportHistory");
         let key = "01".repeat(48);
         let root = "bb".repeat(32);

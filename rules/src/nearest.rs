@@ -11,6 +11,7 @@ const CANDIDATES_MAX: usize = 1_024;
 pub fn nearest<'a>(word: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let word: String = word.to_lowercase().chars().take(WORD_CHARS_MAX).collect();
     let limit = (word.chars().count() / 3).max(2);
+
     known
         .take(CANDIDATES_MAX)
         .map(|candidate| {
@@ -20,7 +21,7 @@ pub fn nearest<'a>(word: &str, known: impl Iterator<Item = &'a str>) -> Option<&
             )
         })
         .min()
-        .filter(|(far, _)| *far <= limit)
+        .filter(|(distance, _)| *distance <= limit)
         .map(|(_, candidate)| candidate)
 }
 
@@ -31,7 +32,7 @@ mod tests {
     #[test]
     fn a_slip_is_recognised_and_another_word_is_not() {
         let known = || ["version", "hosts", "addresses", "ATTESTATION"].into_iter();
-        for (word, meant) in [
+        for (word, expected) in [
             ("hsots", Some("hosts")),
             ("host", Some("hosts")),
             ("Version", Some("version")),
@@ -41,8 +42,9 @@ mod tests {
             ("clients", None),
             ("", None),
         ] {
-            assert_eq!(nearest(word, known()), meant, "{word}");
+            assert_eq!(nearest(word, known()), expected, "{word}");
         }
+
         assert_eq!(
             nearest("abc", ["abd", "abc", "abe"].into_iter()),
             Some("abc")

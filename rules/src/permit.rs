@@ -43,8 +43,8 @@ impl SignPermit {
         Self::new(request.public_key, request.signing_root, false)
     }
 
-    /// Mints a permit in the keyholder, which goes by its own `history` of the key, and records the
-    /// message there. `clippy.toml` forbids this call elsewhere.
+    /// Mints a permit in the keyholder, which checks the message against its own `history` of the
+    /// key and records it there. `clippy.toml` forbids this call elsewhere.
     pub fn from_watermarks(
         public_key: PublicKey,
         signable: &Signable,

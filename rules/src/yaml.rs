@@ -35,7 +35,6 @@ pub struct At {
 pub struct Node {
     /// Where the value starts.
     pub at: At,
-    /// The value.
     pub value: Value,
 }
 
@@ -59,7 +58,6 @@ pub struct Entry {
     pub name: String,
     /// Where the key starts.
     pub at: At,
-    /// The value.
     pub node: Node,
 }
 
@@ -99,6 +97,7 @@ impl Node {
             parser: Parser::new_from_str(text),
             depth_max,
         };
+
         let mut root = None;
         loop {
             let (event, at) = reader.next()?;
@@ -111,6 +110,7 @@ impl Node {
                 event => root = Some(reader.node(event, at, 0)?),
             }
         }
+
         Ok(root.unwrap_or(Self {
             at: At::TOP,
             value: Value::Null,
@@ -139,6 +139,7 @@ impl<'t> Reader<'t> {
         if depth > self.depth_max {
             return Err(at.error("nested too deeply"));
         }
+
         let value = match event {
             Event::Scalar(text, style, 0, None) => scalar(&text, style),
             Event::SequenceStart(_, 0, None) => self.list(depth)?,
@@ -150,6 +151,7 @@ impl<'t> Reader<'t> {
                 return Err(at.error("anchors and YAML tags are not accepted; write the value out"));
             }
         };
+
         Ok(Node { at, value })
     }
 
@@ -177,6 +179,7 @@ impl<'t> Reader<'t> {
             if let Some(first) = lines.insert(name.clone(), at.line) {
                 return Err(at.error(format!("{} is already set in line {first}", quoted(&name))));
             }
+
             let (event, value_at) = self.next()?;
             let node = self.node(event, value_at, depth + 1)?;
             entries.push(Entry { name, at, node });

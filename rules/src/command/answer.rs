@@ -18,14 +18,12 @@ pub enum Outcome {
     DataKeyHeld,
     /// The key is held and enabled.
     KeyImported {
-        /// The validator.
         public_key: PublicKey,
         /// Whether it was held before; its history was merged either way.
         duplicate: bool,
     },
     /// History was merged.
     HistoryMerged {
-        /// The validator.
         public_key: PublicKey,
         /// Whether any watermark rose (or a newest root became unrepeatable).
         raised: bool,
@@ -36,7 +34,6 @@ pub enum Outcome {
     PolicyRenewed(u64),
     /// The key was deleted or was already absent; its history is kept.
     KeyDeleted {
-        /// The validator.
         public_key: PublicKey,
         /// What the deletion found.
         status: KeyDeletion,
@@ -139,10 +136,7 @@ pub enum Rejection {
     },
     /// Keys are still sealed under the data key that was to be removed.
     #[error("{keys} validator keys are still sealed under the data key")]
-    DataKeyInUse {
-        /// How many.
-        keys: u64,
-    },
+    DataKeyInUse { keys: u64 },
     /// The policy changed after the command was built.
     #[error("the policy changed meanwhile, to version {version}; review it and try again")]
     PolicyChangedMeanwhile {
@@ -183,10 +177,7 @@ pub enum Rejection {
     },
     /// The key that signs the audit log belongs to another node's log.
     #[error("the audit key belongs to the log of node {node}")]
-    AuditKeyOfAnother {
-        /// The node.
-        node: u64,
-    },
+    AuditKeyOfAnother { node: u64 },
     /// The anchor limit is reached.
     #[error("the cluster already holds {} audit anchors", super::AUDIT_ANCHORS_MAX)]
     TooManyAudits,
@@ -221,10 +212,7 @@ pub enum Rejection {
     TooManyJoinTokens,
     /// Node ids are used once.
     #[error("the id {node} was used by a node before; choose an unused id")]
-    NodeIdUsed {
-        /// The id.
-        node: u64,
-    },
+    NodeIdUsed { node: u64 },
     /// The limit on nodes, present and past, is reached.
     #[error("the cluster has reached its limit of {} node ids", super::NODES_MAX)]
     TooManyNodes,
@@ -241,7 +229,7 @@ pub enum Rejection {
         /// The cursor's log index; 0 if nothing is archived.
         index: u64,
     },
-    /// The operator's word reached the log too late.
+    /// The operator's correction reached the log too late.
     #[error(
         "the request was delayed, or the clock of the node that took it is wrong; check the clocks and repeat it"
     )]
@@ -255,7 +243,6 @@ pub enum Change {
     ClusterInitialised(ClusterIdentity),
     /// A message was recorded and its signature may be released.
     Signed {
-        /// The validator.
         public_key: PublicKey,
         /// What was recorded.
         duty: AgreedDuty,
@@ -266,15 +253,13 @@ pub enum Change {
     },
     /// A message was permanently refused.
     Refused {
-        /// The validator.
         public_key: PublicKey,
-        /// What was asked.
+        /// The duty that was requested.
         duty: AgreedDuty,
         /// What the signature would have covered.
         signing_root: Root,
         /// The client that asked.
         peer: String,
-        /// The reason.
         violation: crate::slashing::Violation,
     },
     /// A data key was added.
@@ -324,7 +309,6 @@ pub enum Change {
         /// The token's public part.
         #[serde(with = "serde_bytes")]
         id: [u8; 8],
-        /// The node.
         node: u64,
     },
     /// A join token was revoked.
@@ -332,12 +316,10 @@ pub enum Change {
         /// The token's public part.
         #[serde(with = "serde_bytes")]
         id: [u8; 8],
-        /// The node.
         node: u64,
     },
     /// A node was admitted and its join token used up.
     NodeAdmitted {
-        /// The node.
         node: u64,
         /// Name in its certificate.
         name: String,
@@ -346,15 +328,11 @@ pub enum Change {
         incarnation: [u8; 16],
     },
     /// A node left permanently.
-    NodeRetired {
-        /// The node.
-        node: u64,
-    },
+    NodeRetired { node: u64 },
     /// After a restore, all histories were raised to this floor and signing resumed.
     Resumed(Floor),
     /// [`Change::Signed`] since rules version 3.
     SignedVia {
-        /// The validator.
         public_key: PublicKey,
         /// What was recorded.
         duty: AgreedDuty,
@@ -367,15 +345,13 @@ pub enum Change {
     },
     /// [`Change::Refused`] since rules version 3.
     RefusedVia {
-        /// The validator.
         public_key: PublicKey,
-        /// What was asked.
+        /// The duty that was requested.
         duty: AgreedDuty,
         /// What the signature would have covered.
         signing_root: Root,
         /// The client that asked.
         peer: String,
-        /// The reason.
         violation: crate::slashing::Violation,
         /// The node that received the request ([`crate::primitives::RequestId::node`]).
         node: u64,
@@ -384,12 +360,10 @@ pub enum Change {
     FloorSet {
         /// The validator; `None` for the floor of all.
         public_key: Option<PublicKey>,
-        /// The floor.
         floor: ActiveFloor,
     },
     /// [`ActiveFloor::corrected`] was applied to the floor of every single key.
     KeyFloorsCorrected {
-        /// The limit.
         limit: Floor,
         /// The justified epoch, if the operator named it.
         justified: Option<Epoch>,

@@ -29,7 +29,7 @@ pub const NODES_MAX: usize = 1_024;
 /// Permission for one new node to join. The cluster stores only the token's hash.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinToken {
-    /// Its public part.
+    /// The token's public part.
     #[serde(with = "serde_bytes")]
     pub id: [u8; 8],
     /// The only node id that may join with it.
@@ -52,7 +52,7 @@ pub struct NodePosition {
     pub term: u64,
     /// The leader that proposed it.
     pub leader: u64,
-    /// Its index.
+    /// Index of the entry.
     pub index: u64,
 }
 

@@ -80,7 +80,6 @@ pub enum Command {
     RenewPolicy,
     /// Removes one validator's sealed key. Its history is kept forever.
     DeleteKey {
-        /// The validator.
         public_key: PublicKey,
         /// As in [`Command::ImportKey`]: a key that was deleted and reimported since is not deleted
         /// again.
@@ -100,7 +99,6 @@ pub enum Command {
     },
     /// Adds a bearer token.
     AddToken {
-        /// The token.
         token: TokenRecord,
         /// The policy version when the token was created. Every revocation raises the version, so a
         /// duplicated or delayed proposal cannot restore a revoked token.
@@ -108,29 +106,23 @@ pub enum Command {
     },
     /// Removes a bearer token and makes every admission before it stale.
     RevokeToken {
-        /// The token.
         #[serde(with = "serde_bytes")]
         id: [u8; 8],
     },
     /// Records the head of a node's audit log, so that truncation or rewriting is detected.
     AnchorAudit(AuditAnchor),
     /// Raises the rules version. Proposed once every member supports it.
-    RaiseRules {
-        /// The version.
-        version: u32,
-    },
+    RaiseRules { version: u32 },
     /// Lets one node join, once.
     AddJoinToken(JoinToken),
     /// Revokes a join token.
     RevokeJoinToken {
-        /// The token.
         #[serde(with = "serde_bytes")]
         id: [u8; 8],
     },
     /// Admits a node that presented a join token. Neither the token nor the node id can be used
     /// again.
     AdmitNode {
-        /// The node.
         node: u64,
         /// Name in its certificate.
         name: String,
@@ -142,10 +134,7 @@ pub enum Command {
         token: [u8; 8],
     },
     /// Records that a node left: its id cannot be reused, and its position is dropped.
-    RetireNode {
-        /// The node.
-        node: u64,
-    },
+    RetireNode { node: u64 },
     /// Records the nodes' log positions, to detect a node that restarts with less. Positions only
     /// rise.
     NotePositions(BTreeMap<u64, NodePosition>),
@@ -161,17 +150,15 @@ pub enum Command {
     },
     /// Sets the cluster's random instance id. Only the first such command has an effect.
     SetInstance(InstanceId),
-    /// Qualifies the time of the entry. It has an effect only as the entry's first command.
+    /// Says how the entry's timestamp is to be treated. It has an effect only as the entry's first
+    /// command.
     NoteTime(TimeNote),
     /// Raises the cluster's floor after a restart that may have lost records.
     RaiseFloor(Floor),
     /// Ends the wait after a restore or a long gap, and corrects all floors.
     CorrectFloors(Correction),
     /// See [`crate::timeline::Timeline::voters_returned`].
-    VotersReturned {
-        /// The gap.
-        gap: u64,
-    },
+    VotersReturned { gap: u64 },
     /// [`Command::ImportKey`] for a key whose history may be incomplete. A key that is already held
     /// gets no floor.
     ImportKeyWithFloor {
@@ -206,7 +193,6 @@ pub struct AuditAnchor {
 pub struct SignIntent {
     /// Matches the verdict to this request.
     pub request_id: RequestId,
-    /// The validator.
     pub public_key: PublicKey,
     /// The parts of the message that the slashing rule needs.
     pub duty: AgreedDuty,
@@ -238,7 +224,6 @@ pub struct DataKey {
 pub struct SealedKey {
     /// Layout of associated data and ciphertext; 1 in this version.
     pub format: u8,
-    /// The validator.
     pub public_key: PublicKey,
     /// The data key that encrypts it.
     #[serde(with = "serde_bytes")]

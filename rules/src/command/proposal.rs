@@ -35,6 +35,7 @@ pub fn remove_data_key(id: [u8; 16]) -> Proposal<bool> {
             None
         }
     };
+
     Proposal {
         command: Command::RemoveDataKey(id),
         answer,
@@ -74,6 +75,7 @@ pub fn delete_key(public_key: PublicKey, deletions_seen: u64) -> Proposal<KeyDel
             None
         }
     };
+
     Proposal {
         command: Command::DeleteKey {
             public_key,
@@ -101,6 +103,7 @@ pub fn import_history(history: HistoryImport) -> Proposal<bool> {
             None
         }
     };
+
     Proposal {
         command: Command::ImportHistory(history),
         answer,
@@ -125,6 +128,7 @@ pub fn set_policy(policy: Box<Policy>, replaces: u64) -> Proposal<u64> {
             None
         }
     };
+
     Proposal {
         command: Command::SetPolicy { policy, replaces },
         answer,
@@ -151,6 +155,7 @@ pub fn revoke_token(id: [u8; 8]) -> Proposal<(bool, u64)> {
         };
         Some((was_held, version))
     };
+
     Proposal {
         command: Command::RevokeToken { id },
         answer,
@@ -175,6 +180,7 @@ pub fn revoke_join_token(id: [u8; 8]) -> Proposal<bool> {
             None
         }
     };
+
     Proposal {
         command: Command::RevokeJoinToken { id },
         answer,
@@ -213,6 +219,7 @@ pub fn resume(floor: Floor) -> Proposal<u64> {
             None
         }
     };
+
     Proposal {
         command: Command::Resume(floor),
         answer,

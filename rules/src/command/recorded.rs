@@ -11,7 +11,6 @@ use crate::slashing::{AgreedDuty, Violation};
 /// A recorded message, whose signature may have been released.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SignedRecord<'a> {
-    /// The validator.
     pub public_key: PublicKey,
     /// What was recorded.
     pub duty: AgreedDuty,
@@ -26,15 +25,13 @@ pub struct SignedRecord<'a> {
 /// A permanently refused message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RefusedRecord<'a> {
-    /// The validator.
     pub public_key: PublicKey,
-    /// What was asked.
+    /// The duty that was requested.
     pub duty: AgreedDuty,
     /// What the signature would have covered.
     pub signing_root: Root,
     /// The client that asked.
     pub peer: &'a str,
-    /// The reason.
     pub violation: Violation,
     /// The node that received the request; `None` before rules version 3.
     pub node: Option<u64>,
@@ -81,6 +78,7 @@ impl Change {
             | Self::KeyFloorsCorrected { .. }
             | Self::Resumed(_) => return None,
         };
+
         Some(SignedRecord {
             public_key: *public_key,
             duty: *duty,
@@ -132,6 +130,7 @@ impl Change {
             | Self::KeyFloorsCorrected { .. }
             | Self::Resumed(_) => return None,
         };
+
         let public_key = *public_key;
         let duty = *duty;
         let signing_root = *signing_root;

@@ -19,6 +19,7 @@ pub fn add_change(file: &mut Interchange, change: &Change) -> usize {
     if let Some(record) = change.signed() {
         return add_signed(file, &record);
     }
+
     if let Change::HistoryMerged(import) = change {
         add_history(file, import)
     } else {
@@ -29,6 +30,7 @@ pub fn add_change(file: &mut Interchange, change: &Change) -> usize {
 fn add_signed(file: &mut Interchange, record: &SignedRecord<'_>) -> usize {
     let public_key = record.public_key;
     let signing_root = Some(record.signing_root);
+
     match record.duty {
         AgreedDuty::Block { slot } => file
             .records_mut(public_key)
@@ -47,19 +49,22 @@ fn add_signed(file: &mut Interchange, record: &SignedRecord<'_>) -> usize {
         }
         AgreedDuty::VoluntaryExit { .. } => return 0,
     }
+
     1
 }
 
 /// Adds a history known only by its maxima and returns the number of records.
 pub fn add_history(file: &mut Interchange, history: &HistoryImport) -> usize {
     let minimal = Interchange::minimal(*file.genesis_validators_root(), [history.clone()]);
+
     let mut added = 0;
     for (public_key, records) in minimal.validators() {
-        let known = file.records_mut(*public_key);
-        known.blocks.extend(&records.blocks);
-        known.attestations.extend(&records.attestations);
+        let existing = file.records_mut(*public_key);
+        existing.blocks.extend(&records.blocks);
+        existing.attestations.extend(&records.attestations);
         added += records.blocks.len() + records.attestations.len();
     }
+
     added
 }
 
@@ -98,6 +103,7 @@ impl Complete {
         if let Change::Resumed(floor) = change {
             self.floor = Some(floor.max(self.floor.unwrap_or(*floor)));
         }
+
         self.floors.add(change);
         add_change(&mut self.file, change)
     }
@@ -111,24 +117,27 @@ impl Complete {
     /// applies to every validator, whether added before or after it.
     #[must_use]
     pub fn finish(mut self, only: Option<&BTreeSet<PublicKey>>) -> Interchange {
-        let named: BTreeSet<PublicKey> = self
+        let public_keys: BTreeSet<PublicKey> = self
             .file
             .validators
             .keys()
             .copied()
             .chain(self.keys)
             .collect();
-        for public_key in named {
+
+        for public_key in public_keys {
             let merged = self.floor.map(|floor| floor.as_import(public_key));
             for floor in merged.into_iter().chain(self.floors.of(public_key)) {
                 add_history(&mut self.file, &floor);
             }
         }
+
         if let Some(only) = only {
             self.file
                 .validators
                 .retain(|public_key, _| only.contains(public_key));
         }
+
         self.file
     }
 }
@@ -143,6 +152,7 @@ impl Floors {
         if let Change::FloorSet { public_key, floor } = change {
             self.0.insert(*public_key, *floor);
         }
+
         if let Change::KeyFloorsCorrected { limit, justified } = change {
             for (_, floor) in self
                 .0
@@ -159,7 +169,7 @@ impl Floors {
     pub fn of(&self, public_key: PublicKey) -> Option<HistoryImport> {
         let floors = [None, Some(public_key)]
             .into_iter()
-            .filter_map(|whose| Some(self.0.get(&whose)?.marks));
+            .filter_map(|owner| Some(self.0.get(&owner)?.marks));
         Some(floors.reduce(Floor::max)?.as_import(public_key))
     }
 }

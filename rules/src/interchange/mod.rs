@@ -125,12 +125,14 @@ impl Interchange {
     /// chain.
     pub fn merge(&mut self, other: Self) -> Result<(), InterchangeError> {
         other.check_genesis(&self.genesis_validators_root)?;
-        for (public_key, more) in other.validators {
+
+        for (public_key, other_records) in other.validators {
             let records = self.records_mut(public_key);
-            records.blocks.extend(more.blocks);
-            records.attestations.extend(more.attestations);
-            records.unusable_roots += more.unusable_roots;
+            records.blocks.extend(other_records.blocks);
+            records.attestations.extend(other_records.attestations);
+            records.unusable_roots += other_records.unusable_roots;
         }
+
         Ok(())
     }
 
@@ -141,6 +143,7 @@ impl Interchange {
         if self.genesis_validators_root == *expected {
             return Ok(());
         }
+
         Err(InterchangeError::OtherChain {
             found: self.genesis_validators_root,
             expected: *expected,

@@ -29,6 +29,7 @@ impl Interchange {
                 text.len()
             )));
         }
+
         // Windows editors prepend a byte-order mark.
         let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
         let root = Path::Root;
@@ -39,8 +40,10 @@ impl Interchange {
             check_deleted(&file.data)?;
             file = object(inner.as_bytes(), &root.field("slashing_protection"))?;
         }
+
         let genesis_validators_root = metadata(file.metadata, &root.field("metadata"))?;
         let mut interchange = Self::new(genesis_validators_root);
+
         let data = root.field("data");
         for (index, validator) in require(file.data, &data, "an array")?
             .0
@@ -49,15 +52,16 @@ impl Interchange {
         {
             interchange.take_validator(validator, &data.index(index))?;
         }
+
         Ok(interchange)
     }
 
     fn take_validator(
         &mut self,
-        given: Given<raw::Validator>,
+        raw: Given<raw::Validator>,
         path: &Path<'_>,
     ) -> Result<(), InterchangeError> {
-        let validator = require(given, path, "an object")?;
+        let validator = require(raw, path, "an object")?;
         let public_key = hex(
             validator.pubkey,
             &path.field("pubkey"),
@@ -65,25 +69,27 @@ impl Interchange {
         )?;
         let records = self.records_mut(public_key);
         let unknown = validator.unknown.as_deref();
+
         let blocks = path.field("signed_blocks");
-        for (index, given) in list(validator.signed_blocks, &blocks, unknown)?
+        for (index, raw) in list(validator.signed_blocks, &blocks, unknown)?
             .into_iter()
             .enumerate()
         {
             let path = blocks.index(index);
-            let block = require(given, &path, "an object")?;
+            let block = require(raw, &path, "an object")?;
             let slot = number(block.slot, &path.field("slot"))?;
             let signing_root =
                 signing_root(block.signing_root, &path, &mut records.unusable_roots)?;
             records.blocks.push(SignedBlock { slot, signing_root });
         }
+
         let attestations = path.field("signed_attestations");
-        for (index, given) in list(validator.signed_attestations, &attestations, unknown)?
+        for (index, raw) in list(validator.signed_attestations, &attestations, unknown)?
             .into_iter()
             .enumerate()
         {
             let path = attestations.index(index);
-            let vote = require(given, &path, "an object")?;
+            let vote = require(raw, &path, "an object")?;
             let source_epoch = number(vote.source_epoch, &path.field("source_epoch"))?;
             let target_epoch = number(vote.target_epoch, &path.field("target_epoch"))?;
             let signing_root = signing_root(vote.signing_root, &path, &mut records.unusable_roots)?;
@@ -93,6 +99,7 @@ impl Interchange {
                 signing_root,
             });
         }
+
         Ok(())
     }
 }
@@ -127,6 +134,7 @@ fn check_deleted(data: &Given<List<raw::Validator>>) -> Result<(), InterchangeEr
     let Given::Value(List(keys)) = data else {
         return Ok(());
     };
+
     let has_failed = |key: &Given<raw::Validator>| match key {
         Given::Value(raw::Validator {
             status: Given::Value(Scalar::Text(status)),
@@ -134,6 +142,7 @@ fn check_deleted(data: &Given<List<raw::Validator>>) -> Result<(), InterchangeEr
         }) => status.eq_ignore_ascii_case("error"),
         Given::Value(_) | Given::Missing | Given::Null | Given::Other(_) => false,
     };
+
     match keys.iter().position(has_failed) {
         Some(index) => Err(Path::Root.field("data").index(index).refuse(
             "the other signer could not delete this key and may still sign with it: repeat the deletion there",
@@ -143,8 +152,8 @@ fn check_deleted(data: &Given<List<raw::Validator>>) -> Result<(), InterchangeEr
 }
 
 /// Checks the version first: the fields of another version may have other names.
-fn metadata(given: Given<raw::Metadata>, path: &Path<'_>) -> Result<Root, InterchangeError> {
-    let metadata = require(given, path, "an object")?;
+fn metadata(raw: Given<raw::Metadata>, path: &Path<'_>) -> Result<Root, InterchangeError> {
+    let metadata = require(raw, path, "an object")?;
     let version = path.field("interchange_format_version");
     let found = match require(
         metadata.interchange_format_version,
@@ -154,6 +163,7 @@ fn metadata(given: Given<raw::Metadata>, path: &Path<'_>) -> Result<Root, Interc
         Scalar::Text(text) => text,
         Scalar::Number(number) => number.to_string(),
     };
+
     if found != FORMAT_VERSION {
         return Err(version.refuse(format!(
             "version \"{}\" is not supported, only \"{FORMAT_VERSION}\"; export the history again with a current release \
@@ -161,6 +171,7 @@ fn metadata(given: Given<raw::Metadata>, path: &Path<'_>) -> Result<Root, Interc
             shorten(&found)
         )));
     }
+
     hex(
         metadata.genesis_validators_root,
         &path.field("genesis_validators_root"),
@@ -169,11 +180,11 @@ fn metadata(given: Given<raw::Metadata>, path: &Path<'_>) -> Result<Root, Interc
 }
 
 fn require<T>(
-    given: Given<T>,
+    raw: Given<T>,
     path: &Path<'_>,
     expected: &'static str,
 ) -> Result<T, InterchangeError> {
-    match given {
+    match raw {
         Given::Value(value) => Ok(value),
         Given::Missing => Err(path.refuse("missing")),
         Given::Null => Err(path.mistyped(expected, "null")),
@@ -184,22 +195,22 @@ fn require<T>(
 /// A list of records. Go programs write an empty one as `null` or omit it. Omitting it is an error
 /// if there is an unknown field, so that a mistyped name is not read as "nothing was signed".
 fn list<T>(
-    given: Given<List<T>>,
+    raw: Given<List<T>>,
     path: &Path<'_>,
     unknown: Option<&str>,
 ) -> Result<Vec<Given<T>>, InterchangeError> {
-    match (given, unknown) {
+    match (raw, unknown) {
         (Given::Null, _) | (Given::Missing, None) => Ok(Vec::new()),
         (Given::Missing, Some(name)) => Err(path.refuse(format!(
             "missing, and the field \"{}\" is unknown: rename it if it holds these records, or else remove it",
             shorten(name)
         ))),
-        (given, _) => require(given, path, "an array").map(|list| list.0),
+        (raw, _) => require(raw, path, "an array").map(|list| list.0),
     }
 }
 
-fn number(given: Given<Decimal>, path: &Path<'_>) -> Result<u64, InterchangeError> {
-    let Decimal(number) = require(given, path, "a decimal number as text")?;
+fn number(raw: Given<Decimal>, path: &Path<'_>) -> Result<u64, InterchangeError> {
+    let Decimal(number) = require(raw, path, "a decimal number as text")?;
     number.map_err(|text| {
         path.refuse(format!(
             "expected a decimal number from 0 to {}, got \"{}\"",
@@ -210,14 +221,14 @@ fn number(given: Given<Decimal>, path: &Path<'_>) -> Result<u64, InterchangeErro
 }
 
 fn hex<T>(
-    given: Given<Scalar>,
+    raw: Given<Scalar>,
     path: &Path<'_>,
     expected: &'static str,
 ) -> Result<T, InterchangeError>
 where
     T: FromStr<Err = HexError>,
 {
-    match require(given, path, expected)? {
+    match require(raw, path, expected)? {
         Scalar::Text(text) => text.parse().map_err(|error: HexError| path.refuse(error)),
         Scalar::Number(_) => Err(path.mistyped(expected, "a number")),
     }
@@ -227,19 +238,21 @@ where
 /// safe: it cannot equal any of our roots, and an unknown root conflicts with every message at its
 /// slot or target.
 fn signing_root(
-    given: Given<Scalar>,
+    raw: Given<Scalar>,
     record: &Path<'_>,
     unusable: &mut usize,
 ) -> Result<Option<Root>, InterchangeError> {
     let path = record.field("signing_root");
-    if matches!(given, Given::Missing | Given::Null) {
+    if matches!(raw, Given::Missing | Given::Null) {
         return Ok(None);
     }
+
     let expected = "hexadecimal text or null";
-    let text = match require(given, &path, expected)? {
+    let text = match require(raw, &path, expected)? {
         Scalar::Text(text) => text,
         Scalar::Number(_) => return Err(path.mistyped(expected, "a number")),
     };
+
     match decode_fixed(&text) {
         Ok(bytes) => Ok(Some(Root(bytes))),
         Err(HexError::Length { .. }) if is_hexadecimal(&text) => {

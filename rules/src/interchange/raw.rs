@@ -140,8 +140,8 @@ impl Accept<'_> for Decimal {
 
     fn text(text: &str) -> Given<Self> {
         // `u64::from_str` alone would accept a sign.
-        let digits = text.bytes().all(|byte| byte.is_ascii_digit());
-        let number = digits.then(|| text.parse().ok()).flatten();
+        let all_digits = text.bytes().all(|byte| byte.is_ascii_digit());
+        let number = all_digits.then(|| text.parse().ok()).flatten();
         Given::Value(Self(number.ok_or_else(|| text.to_owned())))
     }
 }
@@ -162,6 +162,7 @@ impl<'de, T: Accept<'de>> Accept<'de> for List<T> {
                 while items.next_element::<IgnoredAny>()?.is_some() {}
             }
         }
+
         Ok(Given::Value(Self(list)))
     }
 }
@@ -193,6 +194,7 @@ impl<'de> Accept<'de> for Validator {
                 }
             }
         }
+
         Ok(Given::Value(validator))
     }
 }
@@ -229,6 +231,7 @@ impl<'de> Accept<'de> for Record {
                 RecordField::Unknown => entries.next_value::<IgnoredAny>().map(drop)?,
             }
         }
+
         Ok(Given::Value(record))
     }
 }

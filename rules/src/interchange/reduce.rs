@@ -21,6 +21,7 @@ fn newest_block(blocks: &[SignedBlock]) -> Option<ImportedBlock> {
         .iter()
         .filter(|block| block.slot == slot)
         .map(|block| block.signing_root);
+
     Some(ImportedBlock {
         slot,
         signing_root: common_value(at_newest).flatten(),
@@ -40,6 +41,7 @@ fn attestation_maxima(attestations: &[SignedAttestation]) -> Option<ImportedAtte
             vote.signing_root
                 .map(|root: Root| (vote.source_epoch, root))
         });
+
     Some(ImportedAttestation {
         max_source_epoch,
         max_target_epoch,

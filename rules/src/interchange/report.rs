@@ -15,7 +15,6 @@ const WARNINGS_PER_KIND_MAX: usize = 8;
 /// The report on one validator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ValidatorReport {
-    /// The validator.
     pub public_key: PublicKey,
     /// Block records, duplicates included.
     pub blocks: usize,
@@ -51,10 +50,7 @@ pub enum Warning {
     /// An attestation whose source lies after its target.
     SourceAfterTarget(SignedAttestation),
     /// Signing roots that are not 32 bytes long and count as unknown.
-    UnusableRoots {
-        /// How many.
-        count: usize,
-    },
+    UnusableRoots { count: usize },
 }
 
 impl fmt::Display for Warning {
@@ -67,8 +63,8 @@ impl fmt::Display for Warning {
                 )
             }
             Self::DoubleVote { target_epoch } => {
-                let doubt = "two different attestations, or attestations without signing root";
-                write!(formatter, "target epoch {target_epoch}: {doubt}")
+                let problem = "two different attestations, or attestations without signing root";
+                write!(formatter, "target epoch {target_epoch}: {problem}")
             }
             Self::Surround { outer, inner } => {
                 write!(formatter, "attestation {outer} surrounds {inner}")
@@ -90,6 +86,7 @@ pub(super) fn report(public_key: PublicKey, records: &Records) -> ValidatorRepor
     let mut warnings = double_blocks(&records.blocks);
     warnings.extend(double_votes(&records.attestations));
     warnings.extend(surrounds(&records.attestations));
+
     let reversed = records
         .attestations
         .iter()
@@ -99,11 +96,13 @@ pub(super) fn report(public_key: PublicKey, records: &Records) -> ValidatorRepor
             .take(WARNINGS_PER_KIND_MAX)
             .map(|vote| Warning::SourceAfterTarget(*vote)),
     );
+
     if records.unusable_roots > 0 {
         warnings.push(Warning::UnusableRoots {
             count: records.unusable_roots,
         });
     }
+
     let blocks = records
         .blocks
         .iter()
@@ -114,6 +113,7 @@ pub(super) fn report(public_key: PublicKey, records: &Records) -> ValidatorRepor
         .map(|vote| (vote.target_epoch, vote.signing_root));
     let two_signers =
         warnings.iter().any(Warning::is_proven_surround) || contradict(blocks) || contradict(votes);
+
     ValidatorReport {
         public_key,
         blocks: records.blocks.len(),
@@ -139,17 +139,18 @@ impl Records {
     /// Whether one of these records is slashable together with the newest block or attestation that
     /// was signed here.
     ///
-    /// Ask before merging, which forgets the roots that were contradicted.
+    /// Call this before merging, which forgets the roots that were contradicted.
     #[must_use]
     pub fn contradict(&self, own: &History) -> bool {
-        let is_rival_block = |block: &SignedBlock| {
+        let block_conflicts = |block: &SignedBlock| {
             let mark = own.block?;
             Some(
                 block.slot == mark.max_slot
                     && known_root(block.signing_root)? != mark.signed_root?,
             )
         };
-        let is_rival_vote = |vote: &SignedAttestation| {
+
+        let vote_conflicts = |vote: &SignedAttestation| {
             let mark = own.attestation?;
             let newest = mark.newest?;
             let root = known_root(vote.signing_root)?;
@@ -162,11 +163,11 @@ impl Records {
 
         self.blocks
             .iter()
-            .any(|block| is_rival_block(block) == Some(true))
+            .any(|block| block_conflicts(block) == Some(true))
             || self
                 .attestations
                 .iter()
-                .any(|vote| is_rival_vote(vote) == Some(true))
+                .any(|vote| vote_conflicts(vote) == Some(true))
     }
 }
 
@@ -180,6 +181,7 @@ impl Warning {
 fn double_blocks(blocks: &[SignedBlock]) -> Vec<Warning> {
     let mut sorted = blocks.to_vec();
     sorted.sort_unstable();
+
     let doubles = sorted
         .chunk_by(|one, other| one.slot == other.slot)
         .filter(|group| may_differ(group, |block| block.signing_root.is_some()));
@@ -193,6 +195,7 @@ fn double_blocks(blocks: &[SignedBlock]) -> Vec<Warning> {
 fn double_votes(attestations: &[SignedAttestation]) -> Vec<Warning> {
     let mut sorted = attestations.to_vec();
     sorted.sort_unstable_by_key(|vote| vote.target_epoch);
+
     let doubles = sorted
         .chunk_by(|one, other| one.target_epoch == other.target_epoch)
         .filter(|group| may_differ(group, |vote| vote.signing_root.is_some()));
@@ -222,6 +225,7 @@ fn may_differ<T: PartialEq>(group: &[T], has_root: impl Fn(&T) -> bool) -> bool 
 fn surrounds(attestations: &[SignedAttestation]) -> Vec<Warning> {
     let mut sorted = attestations.to_vec();
     sorted.sort_unstable_by_key(|vote| vote.source_epoch);
+
     let mut found = Vec::new();
     let mut widest: Option<SignedAttestation> = None;
     for group in sorted.chunk_by(|one, other| one.source_epoch == other.source_epoch) {
@@ -234,6 +238,7 @@ fn surrounds(attestations: &[SignedAttestation]) -> Vec<Warning> {
                 inner: *inner,
             }));
         }
+
         if found.len() >= WARNINGS_PER_KIND_MAX {
             break;
         }
@@ -243,6 +248,7 @@ fn surrounds(attestations: &[SignedAttestation]) -> Vec<Warning> {
             .chain(widest)
             .max_by_key(|vote| vote.target_epoch);
     }
+
     found.truncate(WARNINGS_PER_KIND_MAX);
     found
 }

@@ -21,6 +21,7 @@ impl Interchange {
             if history.block.is_none() && history.attestation.is_none() {
                 continue;
             }
+
             let records = interchange.records_mut(history.public_key);
             records
                 .blocks
@@ -29,6 +30,7 @@ impl Interchange {
                 .attestations
                 .extend(history.attestation.as_ref().map(covering_attestation));
         }
+
         interchange
     }
 
@@ -51,6 +53,7 @@ impl Interchange {
                 .map(|(public_key, records)| Validator::new(public_key, records))
                 .collect(),
         };
+
         let mut text = serde_json::to_string_pretty(&file).expect("texts and lists are JSON");
         text.push('\n');
         text
@@ -74,9 +77,11 @@ pub fn for_other_signers(mut history: HistoryImport) -> HistoryImport {
     if !has_block && !history.attestation.is_some_and(is_from_here) {
         return history;
     }
+
     if let Some(block) = history.block.as_mut().filter(|_| !has_block) {
         block.slot = block.slot.saturating_add(1);
     }
+
     let is_unknown =
         |votes: &&mut ImportedAttestation| covering_attestation(votes).signing_root.is_none();
     if let Some(votes) = history.attestation.as_mut().filter(is_unknown) {
@@ -86,6 +91,7 @@ pub fn for_other_signers(mut history: HistoryImport) -> HistoryImport {
             .saturating_add(1);
         votes.at_max_target = None;
     }
+
     history
 }
 
@@ -109,6 +115,7 @@ fn covering_attestation(maxima: &ImportedAttestation) -> SignedAttestation {
         .at_max_target
         .filter(|(source, _)| *source == source_epoch && target_epoch == maxima.max_target_epoch)
         .map(|(_, root)| root);
+
     SignedAttestation {
         source_epoch,
         target_epoch,

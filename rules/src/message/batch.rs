@@ -15,12 +15,13 @@ use std::collections::BTreeMap;
 pub struct SignBatch {
     /// The keys as the client wrote them.
     pub identifiers: Vec<String>,
-    /// One for each identifier, in order. No key comes twice.
+    /// One per identifier, in the same order. No key appears twice.
     pub requests: Vec<SignRequest>,
 }
 
 impl SignBatch {
-    /// The most keys in a batch: as many as one log entry holds commands.
+    /// Maximum number of keys in a batch, which equals the number of commands that fit in one log
+    /// entry.
     pub const KEYS_MAX: usize = 1_024;
 
     /// Parses a request body and computes its signing root. The error text is meant for the client
@@ -32,8 +33,10 @@ impl SignBatch {
             identifiers(&body.field("identifiers")?)?
                 .into_iter()
                 .unzip();
+
         let message = body.field("signing_request")?;
         check_batchable(&message.field("type")?)?;
+
         // No signing root depends on the key that signs it.
         let common = SignRequest::read(PublicKey([0; PublicKey::LENGTH]), &message, network)?;
         let requests = keys
@@ -43,6 +46,7 @@ impl SignBatch {
                 ..common.clone()
             })
             .collect();
+
         Ok(Self {
             identifiers,
             requests,
@@ -62,6 +66,7 @@ fn identifiers(list: &Cursor<'_, '_>) -> Result<Vec<(String, PublicKey)>, ParseE
             "{count} keys, but a batch takes at most {max}; send several batches"
         )));
     }
+
     let mut seen = BTreeMap::new();
     let read = |(position, element): (usize, Cursor<'_, '_>)| {
         let key = PublicKey(element.bytes()?);
@@ -76,17 +81,18 @@ fn identifiers(list: &Cursor<'_, '_>) -> Result<Vec<(String, PublicKey)>, ParseE
 }
 
 fn check_batchable(at: &Cursor<'_, '_>) -> Result<(), ParseError> {
-    let asked = signing_type(at)?;
-    if asked.is_batchable() {
+    let requested = signing_type(at)?;
+    if requested.is_batchable() {
         return Ok(());
     }
+
     let batchable: Vec<&str> = SigningType::ALL
         .iter()
         .filter(|known| known.is_batchable())
         .map(|known| known.name())
         .collect();
     Err(at.error(format!(
-        "{asked} is a message of one validator: send it to /api/v1/eth2/sign/{{identifier}}. A batch takes {}",
+        "{requested} is a message of one validator: send it to /api/v1/eth2/sign/{{identifier}}. A batch takes {}",
         batchable.join(", ")
     )))
 }

@@ -31,6 +31,7 @@ impl<'j> Cursor<'j, '_> {
             parent: None,
             step: Step::Field("body"),
         };
+
         if matches!(json, Json::Object(_)) {
             Ok(top)
         } else {
@@ -67,6 +68,7 @@ impl<'j, 'p> Cursor<'j, 'p> {
         if !matches!(self.json, Json::Object(_)) {
             return Err(self.shape("an object"));
         }
+
         Ok(self.json.get(name).map(|json| Cursor {
             json,
             parent: Some(self),
@@ -84,6 +86,7 @@ impl<'j, 'p> Cursor<'j, 'p> {
         let Json::Array(items) = self.json else {
             return Err(self.shape("an array"));
         };
+
         Ok(items.iter().enumerate().map(move |(index, json)| Cursor {
             json,
             parent: Some(self),
@@ -114,11 +117,12 @@ impl<'j, 'p> Cursor<'j, 'p> {
         if let Json::Integer(value) = self.json {
             return Ok(*value);
         }
+
         let text = self.text()?;
         // `parse` would accept a sign.
-        let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
+        let all_digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
         match text.parse() {
-            Ok(value) if digits => Ok(value),
+            Ok(value) if all_digits => Ok(value),
             Ok(_) | Err(_) => Err(self.error(format!(
                 "expected a decimal number below 2^64 (as a string), found \"{}\"",
                 clip(text)
@@ -131,6 +135,7 @@ impl<'j, 'p> Cursor<'j, 'p> {
         if let Json::Integer(value) = self.json {
             return Ok(super::merkle::uint64_chunk(*value));
         }
+
         let text = self.text()?;
         parse_uint256(text).ok_or_else(|| {
             self.error(format!(
@@ -149,6 +154,7 @@ impl<'j, 'p> Cursor<'j, 'p> {
             .or_else(|| text.strip_prefix("0X"))
             .unwrap_or(text)
             .as_bytes();
+
         if digits.len().is_multiple_of(2) {
             Ok(digits)
         } else {
@@ -162,6 +168,7 @@ impl<'j, 'p> Cursor<'j, 'p> {
         if digits.len() != 2 * N {
             return Err(self.error(format!("expected {N} bytes, found {}", digits.len() / 2)));
         }
+
         let mut bytes = [0_u8; N];
         self.decode(digits, &mut bytes)?;
         Ok(bytes)
@@ -213,6 +220,7 @@ impl<'j, 'p> Cursor<'j, 'p> {
         if let Some(parent) = self.parent {
             parent.write_path(path);
         }
+
         match self.step {
             // The root appears in a path only if the error is in the root itself.
             Step::Field(name) => {
@@ -239,6 +247,7 @@ fn parse_uint256(text: &str) -> Option<Chunk> {
     if text.is_empty() || text.len() > DIGITS_MAX {
         return None;
     }
+
     let mut limbs = [0_u64; 4];
     for byte in text.bytes() {
         let mut carry = u128::from(byte.checked_sub(b'0').filter(|digit| *digit < 10)?);
@@ -251,6 +260,7 @@ fn parse_uint256(text: &str) -> Option<Chunk> {
             return None;
         }
     }
+
     let mut chunk = [0_u8; CHUNK_BYTES];
     for (bytes, limb) in chunk.chunks_exact_mut(8).zip(limbs) {
         bytes.copy_from_slice(&limb.to_le_bytes());

@@ -66,6 +66,7 @@ pub(super) fn check_known(
     if is_other_chain || network.fork_of_version(version).is_some() {
         return Ok(());
     }
+
     Err(ParseError::UnknownFork {
         network: network.name().to_owned(),
         version,
@@ -77,6 +78,7 @@ pub(super) fn domain(kind: DomainType, version: Version, genesis_validators_root
     let mut padded_version = [0_u8; CHUNK_BYTES];
     padded_version[..4].copy_from_slice(&version.0);
     let fork_data_root = hash_pair(&padded_version, &genesis_validators_root.0);
+
     let mut domain = [0_u8; CHUNK_BYTES];
     domain[..4].copy_from_slice(&kind.0);
     domain[4..].copy_from_slice(&fork_data_root[..28]);

@@ -52,6 +52,7 @@ impl<'a> Json<'a> {
         let Self::Object(fields) = self else {
             return None;
         };
+
         fields
             .iter()
             .find(|(key, _)| key == name)
@@ -70,13 +71,14 @@ impl<'de> DeserializeSeed<'de> for Tree<'_> {
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Json<'de>, D::Error> {
         match self.values.get().checked_sub(1) {
-            Some(left) => self.values.set(left),
+            Some(remaining) => self.values.set(remaining),
             None => {
                 return Err(D::Error::custom(format_args!(
                     "more than {VALUES_MAX} values in one body"
                 )));
             }
         }
+
         deserializer.deserialize_any(self)
     }
 }
@@ -140,11 +142,13 @@ impl<'de> Visitor<'de> for Tree<'_> {
                     "more than {FIELDS_MAX} fields in one object"
                 )));
             }
+
             let value = access.next_value_seed(Tree {
                 values: self.values,
             })?;
             fields.push((key, value));
         }
+
         Ok(Json::Object(fields))
     }
 }
@@ -157,6 +161,7 @@ struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
 pub(super) fn clip(text: &str) -> Cow<'_, str> {
     /// Maximum characters of untrusted text in an error message.
     const CLIP_CHARS: usize = 40;
+
     match text.char_indices().nth(CLIP_CHARS) {
         Some((end, _)) => Cow::Owned(format!("{}...", &text[..end])),
         None => Cow::Borrowed(text),

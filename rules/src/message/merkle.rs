@@ -110,6 +110,7 @@ impl Tree {
                 if nodes.count == 0 {
                     return zero;
                 }
+
                 let last = hash_pair(&nodes.root(*depth), &zero);
                 full.iter()
                     .rev()
@@ -139,6 +140,7 @@ impl Nodes {
         let node = self.pending[..level]
             .iter()
             .fold(chunk, |node, left| hash_pair(left, &node));
+
         self.pending[level] = node;
         self.count += 1;
     }
@@ -146,8 +148,8 @@ impl Nodes {
     fn root(&self, depth: u32) -> Chunk {
         let mut right: Option<Chunk> = None;
         for level in 0..depth as usize {
-            let waits = self.count >> level & 1 == 1;
-            right = match (waits, right) {
+            let has_pending = self.count >> level & 1 == 1;
+            right = match (has_pending, right) {
                 (true, right) => Some(hash_pair(
                     &self.pending[level],
                     right.as_ref().unwrap_or(zero_hash(level)),
@@ -156,6 +158,7 @@ impl Nodes {
                 (false, None) => None,
             };
         }
+
         match right {
             Some(root) => root,
             None if self.count == 0 => *zero_hash(depth as usize),
@@ -173,5 +176,6 @@ fn zero_hash(level: usize) -> &'static Chunk {
             .take(DEPTHS)
             .collect()
     });
+
     &ROOTS[level]
 }

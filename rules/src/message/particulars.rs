@@ -14,11 +14,9 @@ pub struct Particulars {
 /// The slot or epoch of a message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Moment {
-    /// A slot.
     Slot(Slot),
     /// An epoch; of several, the latest that the message names.
     Epoch {
-        /// The epoch.
         epoch: Epoch,
         /// Its first slot.
         first_slot: Slot,

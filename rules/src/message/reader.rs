@@ -1,4 +1,4 @@
-//! What the reader of a signing type makes of a body.
+//! The result of parsing a body as one signing type.
 
 use super::cursor::Cursor;
 use super::domain::{DomainType, ForkInfo, domain};

@@ -21,7 +21,6 @@ const BLS_TO_EXECUTION_CHANGE: &str = "BLS_TO_EXECUTION_CHANGE";
 /// A parsed sign request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SignRequest {
-    /// The validator.
     pub public_key: PublicKey,
     /// The body's `type`.
     pub signing_type: SigningType,
@@ -42,11 +41,9 @@ pub struct SignRequest {
 /// [`UnslashableType`] has no such case.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unslashable {
-    /// The validator.
     pub public_key: PublicKey,
     /// What the signature would cover.
     pub signing_root: Root,
-    /// The signing type.
     pub kind: UnslashableType,
 }
 
@@ -96,6 +93,7 @@ impl SignRequest {
             .read(body, network)
             .map_err(|error| unknown_fork(body, network).unwrap_or(error))?;
         let signing_root = message.signable.signing_root();
+
         let is_confirmed = compare_with_claim(body, signing_root);
         // An unknown fork may have changed any container; only a matching root from the client
         // shows otherwise.
@@ -106,6 +104,7 @@ impl SignRequest {
             domain::check_known(version, chain, network)?;
         }
         is_confirmed?;
+
         let Message {
             signable,
             genesis_validators_root,
@@ -142,6 +141,7 @@ pub(super) fn signing_type(at: &Cursor<'_, '_>) -> Result<SigningType, ParseErro
     if name.eq_ignore_ascii_case(BLS_TO_EXECUTION_CHANGE) {
         return Err(ParseError::BlsToExecutionChange);
     }
+
     let known = SigningType::ALL.iter().map(|known| known.name());
     SigningType::by_name(name).ok_or_else(|| at.unknown("signing type", name, known))
 }
@@ -159,6 +159,7 @@ fn compare_with_claim(body: &Cursor<'_, '_>, computed: Root) -> Result<bool, Par
             is_confirmed = true;
         }
     }
+
     Ok(is_confirmed)
 }
 

@@ -120,12 +120,14 @@ fn list_root(
     let elements = at.elements()?;
     let count = elements.len() as u64;
     check_limit(at, "elements", limit, count)?;
+
     let packed = matches!(element, Schema::Uint64);
     let mut tree = match limit {
         Some(limit) if packed => Tree::bounded(limit.div_ceil(UINT64_PER_CHUNK)),
         Some(limit) => Tree::bounded(limit),
         None => Tree::progressive(),
     };
+
     if packed {
         let mut chunk = [0_u8; CHUNK_BYTES];
         for (index, element) in elements.enumerate() {
@@ -140,6 +142,7 @@ fn list_root(
             tree.push(hash_tree_root(element, &item, preset)?);
         }
     }
+
     Ok(mix_in_length(&tree.root(), count))
 }
 
@@ -156,6 +159,7 @@ fn vector_root(
             elements.len()
         )));
     }
+
     let mut tree = Tree::bounded(length);
     for item in elements {
         tree.push(hash_tree_root(element, &item, preset)?);
@@ -166,6 +170,7 @@ fn vector_root(
 fn bytes_root(at: &Cursor<'_, '_>, length: u64) -> Result<Chunk, ParseError> {
     let digits = at.hex_digits()?;
     check_length(at, length, digits)?;
+
     let mut tree = Tree::bounded(length.div_ceil(CHUNK_BYTES as u64));
     push_bytes(&mut tree, at, digits)?;
     Ok(tree.root())
@@ -175,6 +180,7 @@ fn byte_list_root(at: &Cursor<'_, '_>, limit: Option<u64>) -> Result<Chunk, Pars
     let digits = at.hex_digits()?;
     let length = digits.len() as u64 / 2;
     check_limit(at, "bytes", limit, length)?;
+
     let mut tree = match limit {
         Some(limit) => Tree::bounded(limit.div_ceil(CHUNK_BYTES as u64)),
         None => Tree::progressive(),
@@ -186,10 +192,12 @@ fn byte_list_root(at: &Cursor<'_, '_>, limit: Option<u64>) -> Result<Chunk, Pars
 fn bitvector_root(at: &Cursor<'_, '_>, bits: u64) -> Result<Chunk, ParseError> {
     let digits = at.hex_digits()?;
     check_length(at, bits.div_ceil(8), digits)?;
+
     let used_in_last = bits % 8;
     if used_in_last > 0 && last_byte(at, digits)? >> used_in_last != 0 {
         return Err(at.error(format!("bits beyond the length of {bits} bits are set")));
     }
+
     let mut tree = Tree::bounded(bits.div_ceil(CHUNK_BITS));
     push_bytes(&mut tree, at, digits)?;
     Ok(tree.root())
@@ -206,16 +214,20 @@ fn bitlist_root(at: &Cursor<'_, '_>, limit: Option<u64>) -> Result<Chunk, ParseE
     let Some(delimiter) = last.checked_ilog2() else {
         return Err(at.error("a bit list must end with a delimiter bit"));
     };
+
     let length = (digits.len() as u64 / 2 - 1) * 8 + u64::from(delimiter);
     check_limit(at, "bits", limit, length)?;
+
     let mut tree = match limit {
         Some(limit) => Tree::bounded(limit.div_ceil(CHUNK_BITS)),
         None => Tree::progressive(),
     };
+
     // Push the chunks before the delimiter's, then the last chunk without the delimiter. Skip that
     // chunk if it holds no other bits: it would change the shape of a progressive tree.
     let last_chunk = (digits.len() - 1) / (2 * CHUNK_BYTES) * 2 * CHUNK_BYTES;
     push_bytes(&mut tree, at, &digits[..last_chunk])?;
+
     let mut chunk = [0_u8; CHUNK_BYTES];
     let rest = &digits[last_chunk..];
     let used = rest.len() / 2;
@@ -224,6 +236,7 @@ fn bitlist_root(at: &Cursor<'_, '_>, limit: Option<u64>) -> Result<Chunk, ParseE
     if used > 1 || delimiter > 0 {
         tree.push(chunk);
     }
+
     Ok(mix_in_length(&tree.root(), length))
 }
 

@@ -1,8 +1,8 @@
 //! A message in the form that the keyholder checks: never a bare signing root, but what is hashed
 //! into it.
 //!
-//! Blocks, attestations and exits come with their fields, so their slot or epochs are proved by the
-//! root and need not be believed.
+//! Blocks, attestations and exits carry their fields, so the signing root proves their slot or
+//! epochs and the keyholder need not trust the caller.
 
 use super::domain::{DomainType, signing_root};
 use super::merkle::{Chunk, Tree, hash_pair, uint64_chunk};
@@ -55,22 +55,22 @@ impl Signable {
         signing_root(&self.object.root(), &self.domain.0)
     }
 
-    /// Whether the object belongs into its domain. A block, an attestation or an exit cannot pass
-    /// as anything else.
+    /// Whether the object matches its domain. A block, an attestation or an exit cannot pass as
+    /// anything else.
     #[must_use]
     pub fn fits_domain(&self) -> bool {
-        let is = |kind: &DomainType| self.domain.0.starts_with(&kind.0);
+        let has_domain_type = |kind: &DomainType| self.domain.0.starts_with(&kind.0);
         match self.object {
-            SignedObject::Block { .. } => is(&DOMAIN_BEACON_PROPOSER),
-            SignedObject::Attestation { .. } => is(&DOMAIN_BEACON_ATTESTER),
-            SignedObject::Exit { .. } => is(&DOMAIN_VOLUNTARY_EXIT),
+            SignedObject::Block { .. } => has_domain_type(&DOMAIN_BEACON_PROPOSER),
+            SignedObject::Attestation { .. } => has_domain_type(&DOMAIN_BEACON_ATTESTER),
+            SignedObject::Exit { .. } => has_domain_type(&DOMAIN_VOLUNTARY_EXIT),
             SignedObject::Other(_) => ![
                 DOMAIN_BEACON_PROPOSER,
                 DOMAIN_BEACON_ATTESTER,
                 DOMAIN_VOLUNTARY_EXIT,
             ]
             .iter()
-            .any(is),
+            .any(has_domain_type),
         }
     }
 }
@@ -182,6 +182,7 @@ mod tests {
             ([2, 0, 0, 0], 3),
             ([0, 0, 0, 1], 3),
         ];
+
         for (kind, fitting) in kinds {
             let mut domain = root;
             domain.0[..4].copy_from_slice(&kind);
@@ -192,6 +193,7 @@ mod tests {
                 }
                 .fits_domain()
             };
+
             assert_eq!(
                 (0..objects.len()).filter(fits).collect::<Vec<_>>(),
                 [fitting],

@@ -1,8 +1,8 @@
 //! Selects the fork whose SSZ shape an object has. This never affects the domain, which comes from
 //! `fork_info` alone.
 //!
-//! The chain decides, not our calendar: a fork's date may have moved since this binary or the
-//! network file was made.
+//! The chain takes precedence over our fork schedule, because a fork's date may have moved since
+//! this binary or the network file was made.
 //!
 //! - A bare object has the fork whose version `fork_info` gives for its slot. An unknown version is
 //!   rejected.
@@ -40,6 +40,7 @@ where
             version: None,
         });
     };
+
     let name = version.text()?;
     let known = || Fork::ALL.iter().copied().filter(|fork| *fork >= first);
     match known().find(|fork| fork.name().eq_ignore_ascii_case(name)) {

@@ -39,6 +39,7 @@ pub(super) fn by_name(name: &str) -> Option<Network> {
     let builtin = BUILTIN
         .iter()
         .find(|known| known.name.eq_ignore_ascii_case(name))?;
+
     let mut forks = [ForkEntry::UNKNOWN; Fork::COUNT];
     for (entry, (version, epoch)) in forks.iter_mut().zip(builtin.forks) {
         *entry = ForkEntry {
@@ -46,6 +47,7 @@ pub(super) fn by_name(name: &str) -> Option<Network> {
             epoch: *epoch,
         };
     }
+
     Some(Network {
         name: builtin.name.to_owned(),
         preset: builtin.preset,

@@ -60,6 +60,7 @@ pub(super) fn read(text: &str, name: &str) -> Result<Network, NetworkError> {
     {
         keys = data;
     }
+
     let slot_duration_ms = match (
         keys.uint64("SLOT_DURATION_MS")?,
         keys.uint64("SECONDS_PER_SLOT")?,
@@ -124,6 +125,7 @@ fn check_slot_length_is_constant(keys: &Keys, network: &Network) -> Result<(), N
             }
         }
     }
+
     Ok(())
 }
 
@@ -132,6 +134,7 @@ fn check_forks_are_known(keys: &Keys, network: &Network) -> Result<(), NetworkEr
         let Some(fork) = key.strip_suffix("_FORK_EPOCH") else {
             continue;
         };
+
         let is_known = fork == "GENESIS" || Fork::ALL.iter().any(|known| known.name() == fork);
         if !is_known && let Some(epoch) = scheduled_epoch(keys, network, fork)? {
             return Err(NetworkError::UnknownFork {
@@ -140,6 +143,7 @@ fn check_forks_are_known(keys: &Keys, network: &Network) -> Result<(), NetworkEr
             });
         }
     }
+
     Ok(())
 }
 
@@ -176,12 +180,14 @@ fn parse<T: DeserializeOwned>(text: &str) -> Result<T, serde_saphyr::Error> {
 fn preset(keys: &Keys) -> Result<Preset, NetworkError> {
     /// Keeps the product of two limits from overflowing; no network comes close.
     const LIMIT_MAX: u64 = 1 << 24;
+
     let base = keys
         .text("PRESET_BASE")
         .unwrap_or("mainnet")
         .to_ascii_lowercase();
     let mut preset = Preset::by_name(&base)
         .ok_or_else(|| keys.invalid("PRESET_BASE", &format!("one of {:?}", Preset::NAMES)))?;
+
     for (key, value) in [
         ("SLOTS_PER_EPOCH", &mut preset.slots_per_epoch),
         (
@@ -195,11 +201,12 @@ fn preset(keys: &Keys) -> Result<Preset, NetworkError> {
         ("SYNC_COMMITTEE_SIZE", &mut preset.sync_committee_size),
     ] {
         match keys.uint64(key)? {
-            Some(given) if (1..=LIMIT_MAX).contains(&given) => *value = given,
+            Some(number) if (1..=LIMIT_MAX).contains(&number) => *value = number,
             Some(_) => return Err(keys.invalid(key, &format!("a number from 1 to {LIMIT_MAX}"))),
             None => {}
         }
     }
+
     Ok(preset)
 }
 
@@ -210,12 +217,14 @@ fn schedule(keys: &Keys) -> Result<[ForkEntry; Fork::COUNT], NetworkError> {
             "GENESIS_FORK_VERSION: missing".to_owned(),
         ));
     }
+
     let mut forks = [ForkEntry::UNKNOWN; Fork::COUNT];
     forks[Fork::Phase0 as usize] = ForkEntry {
         version: genesis,
         epoch: 0,
     };
-    let mut before = Fork::Phase0;
+
+    let mut previous = Fork::Phase0;
     for fork in Fork::ALL.iter().copied().skip(1) {
         let version = keys.version(fork)?;
         let epoch = keys.fork_epoch(fork.name())?;
@@ -224,14 +233,16 @@ fn schedule(keys: &Keys) -> Result<[ForkEntry; Fork::COUNT], NetworkError> {
                 "{fork}_FORK_EPOCH is {epoch}, but {fork}_FORK_VERSION is missing"
             )));
         }
-        if epoch < forks[before as usize].epoch {
+        if epoch < forks[previous as usize].epoch {
             return Err(NetworkError::Invalid(format!(
-                "{fork}_FORK_EPOCH is {epoch}, before {before}_FORK_EPOCH"
+                "{fork}_FORK_EPOCH is {epoch}, before {previous}_FORK_EPOCH"
             )));
         }
+
         forks[fork as usize] = ForkEntry { version, epoch };
-        before = fork;
+        previous = fork;
     }
+
     Ok(forks)
 }
 
@@ -269,6 +280,7 @@ impl Keys {
             "MAX_VALIDATORS_PER_COMMITTEE",
             "SYNC_COMMITTEE_SIZE",
         ];
+
         SINGLE.contains(&key)
             || SLOT_LENGTHS.iter().any(|(name, _)| key.starts_with(name))
             || key.ends_with("_FORK_VERSION")
@@ -304,6 +316,7 @@ impl Keys {
         let Some(text) = self.text(&key) else {
             return Ok(None);
         };
+
         let all: Vec<&str> = Fork::ALL
             .iter()
             .filter_map(|fork| self.text(&version_key(*fork)))
@@ -321,6 +334,7 @@ impl Keys {
 
     fn invalid(&self, key: &str, expected: &str) -> NetworkError {
         const SHOWN_CHARS: usize = 100;
+
         let found: String = self
             .text(key)
             .unwrap_or_default()
@@ -334,6 +348,7 @@ impl Keys {
 impl<'de> Deserialize<'de> for Keys {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct KeysVisitor;
+
         impl<'de> Visitor<'de> for KeysVisitor {
             type Value = Keys;
 
@@ -366,6 +381,7 @@ impl<'de> Deserialize<'de> for Keys {
                 Ok(keys)
             }
         }
+
         deserializer.deserialize_map(KeysVisitor)
     }
 }

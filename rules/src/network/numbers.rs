@@ -24,12 +24,13 @@ impl Readings {
         }
     }
 
-    /// Eight digits fit both readings. Uses `all` versions in the file, from genesis on, to choose
-    /// one.
+    /// Eight digits are valid both as decimal and as hexadecimal. Chooses between the two from
+    /// `all` versions in the file, starting with that of genesis.
     pub(super) fn settle(self, all: &[&str]) -> Option<Version> {
         if self.hexadecimal.is_none() || self.decimal.is_none() {
             return self.hexadecimal.or(self.decimal);
         }
+
         let has_decimal = all.iter().any(|text| Self::of(text).hexadecimal.is_none());
         match (
             has_decimal || differ_in_first_byte(all),
@@ -49,6 +50,7 @@ fn differ_in_first_byte(all: &[&str]) -> bool {
     let [genesis, later @ ..] = all else {
         return false;
     };
+
     !later.is_empty()
         && later
             .iter()
@@ -60,19 +62,22 @@ fn lacks_prefixes(all: &[&str]) -> bool {
     let [genesis, later @ ..] = all else {
         return false;
     };
+
     let is_bare = |text: &&str| text.len() == 8 && Readings::of(text).decimal.is_none();
     let mut public = Network::NAMES
         .iter()
         .filter_map(|name| Network::by_name(name));
     let is_public =
         public.any(|network| network.genesis_fork_version().to_string() == format!("0x{genesis}"));
+
     // Most networks count their forks in the first byte, which changes every digit of a decimal
     // number.
-    let share_their_end = !later.is_empty()
+    let share_suffix = !later.is_empty()
         && later
             .iter()
             .all(|text| text != genesis && text.get(2..) == genesis.get(2..));
-    all.iter().any(is_bare) || (genesis.len() == 8 && (is_public || share_their_end))
+
+    all.iter().any(is_bare) || (genesis.len() == 8 && (is_public || share_suffix))
 }
 
 /// Parses an integer, also if it was rewritten as a float.
@@ -88,5 +93,6 @@ pub(super) fn epoch(text: &str) -> Option<Epoch> {
     let is_infinite = [".inf", "inf", "infinity"]
         .iter()
         .any(|word| word.eq_ignore_ascii_case(text));
+
     uint64(text).or((is_rounded || is_infinite).then_some(FAR_FUTURE_EPOCH))
 }

@@ -52,6 +52,7 @@ impl NetworkSpec {
             ),
             ("SYNC_COMMITTEE_SIZE", preset.sync_committee_size),
         ];
+
         let values = numbers
             .into_iter()
             .chain(
@@ -67,7 +68,8 @@ impl NetworkSpec {
                     .map(|root| (ROOT, root.to_string())),
             )
             .chain([(GENESIS_VERSION, network.genesis_fork_version().to_string())]);
-        let dated = |fork: &Fork| {
+
+        let scheduled = |fork: &Fork| {
             let version = network
                 .fork_version(*fork)
                 .filter(|_| network.is_scheduled(*fork))?;
@@ -76,10 +78,11 @@ impl NetworkSpec {
                 (version.to_string(), network.fork_epoch(*fork)),
             ))
         };
+
         Self {
             name: network.name().to_owned(),
             values: values.map(|(key, value)| (key.to_owned(), value)).collect(),
-            forks: Fork::ALL.iter().skip(1).filter_map(dated).collect(),
+            forks: Fork::ALL.iter().skip(1).filter_map(scheduled).collect(),
         }
     }
 
@@ -97,6 +100,7 @@ impl NetworkSpec {
                 public.genesis_fork_version().to_string(),
             );
         }
+
         self.check(
             &Self {
                 name: identity.network.clone(),
@@ -120,8 +124,8 @@ impl NetworkSpec {
         self.compare(expected, now_ms, is_settled)
     }
 
-    /// Like [`Self::check`], but every fork that has begun needs the same date, as earlier versions
-    /// demand.
+    /// Like [`Self::check`], but every fork that has begun must have the same date, as earlier
+    /// versions require.
     #[must_use]
     pub fn shares_past_with(&self, expected: &Self, now_ms: u64) -> bool {
         self.compare(expected, now_ms, |_| true).is_ok()
@@ -133,13 +137,14 @@ impl NetworkSpec {
         now_ms: u64,
         needs_same_date: impl Fn(&str) -> bool,
     ) -> Result<(), OtherNetwork> {
-        let other = |key: &str, found_value: String, expected_value: String| OtherNetwork {
+        let mismatch = |key: &str, found_value: String, expected_value: String| OtherNetwork {
             found: self.name.clone(),
             expected: expected.name.clone(),
             key: key.to_owned(),
             found_value,
             expected_value,
         };
+
         for key in [ROOT, GENESIS_VERSION]
             .into_iter()
             .chain(self.values.keys().map(String::as_str))
@@ -147,9 +152,10 @@ impl NetworkSpec {
             if let (Some(found), Some(wanted)) = (self.values.get(key), expected.values.get(key))
                 && found != wanted
             {
-                return Err(other(key, found.clone(), wanted.clone()));
+                return Err(mismatch(key, found.clone(), wanted.clone()));
             }
         }
+
         let now = self.epoch_at(now_ms).or_else(|| expected.epoch_at(now_ms));
         for (fork, wanted) in &expected.forks {
             let found = self.forks.get(fork);
@@ -158,15 +164,17 @@ impl NetworkSpec {
             // active at genesis.
             let has_begun = now.map_or(found.is_some() || first == 0, |now| first <= now);
             let has_other_version = found.is_some_and(|found| found.0 != wanted.0);
+
             if has_begun && (has_other_version || (found != Some(wanted) && needs_same_date(fork)))
             {
-                return Err(other(
+                return Err(mismatch(
                     &format!("fork {fork}"),
                     schedule(found),
                     schedule(Some(wanted)),
                 ));
             }
         }
+
         Ok(())
     }
 
@@ -185,11 +193,13 @@ impl NetworkSpec {
                 )
             })
         });
+
         let [here, there] = [self, other].map(|spec| {
             spec.values
                 .get(GENESIS_TIME)
                 .map_or("not set", String::as_str)
         });
+
         forks
             .chain(
                 (here != there).then(|| format!("{GENESIS_TIME} is {there} there and {here} here")),
@@ -225,8 +235,9 @@ mod tests {
     const NOW_MS: u64 = 1_000 + 100 * 32 * 12_000;
     const ALTAIR: &str = "ALTAIR_FORK_VERSION: 0x01000009\nALTAIR_FORK_EPOCH:";
 
-    fn devnet(more: &str, has_clock: bool) -> NetworkSpec {
-        let text = format!("GENESIS_FORK_VERSION: 0x00000009\nSECONDS_PER_SLOT: 12\n{more}\n");
+    fn devnet(extra_keys: &str, has_clock: bool) -> NetworkSpec {
+        let text =
+            format!("GENESIS_FORK_VERSION: 0x00000009\nSECONDS_PER_SLOT: 12\n{extra_keys}\n");
         let network = Network::from_yaml(&text, "devnet").unwrap();
         NetworkSpec::of(
             &network
@@ -238,7 +249,7 @@ mod tests {
 
     #[test]
     fn what_never_changes_must_be_equal() {
-        for (more, said) in [
+        for (extra_keys, expected) in [
             (
                 "SLOT_DURATION_MS: 6000",
                 "SLOT_DURATION_MS is 6000, not 12000",
@@ -249,11 +260,12 @@ mod tests {
                 "SYNC_COMMITTEE_SIZE is 32, not 512",
             ),
         ] {
-            let refused = devnet(more, true)
+            let error = devnet(extra_keys, true)
                 .check(&devnet("", true), NOW_MS)
                 .unwrap_err();
-            assert!(refused.to_string().ends_with(said), "{refused}");
+            assert!(error.to_string().ends_with(expected), "{error}");
         }
+
         assert_eq!(
             devnet("CONFIG_NAME: renamed", false).check(&devnet("", true), NOW_MS),
             Ok(())
@@ -272,6 +284,7 @@ mod tests {
             assert_eq!(spec(found).differences(&spec(expected)).len(), 1);
             spec(found).check(&spec(expected), NOW_MS).is_ok()
         };
+
         assert!(
             fits(Some(101), None, true)
                 && fits(None, Some(101), true)
@@ -304,6 +317,7 @@ mod tests {
             assert_eq!(corrected.check(&outdated, NOW_MS), Ok(()));
             assert!(!corrected.shares_past_with(&outdated, NOW_MS));
         }
+
         assert_eq!(
             with_gloas("0x07000001", 90)
                 .check(&outdated, NOW_MS)
@@ -323,6 +337,7 @@ mod tests {
             genesis_validators_root,
         };
         let check = |network: &Network| NetworkSpec::of(network, true).check_identity(&identity);
+
         assert_eq!(check(&mainnet), Ok(()));
         let hoodi = Network::by_name("hoodi").unwrap();
         assert_eq!(check(&hoodi).unwrap_err().key, ROOT);

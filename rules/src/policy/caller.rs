@@ -45,24 +45,25 @@ impl Caller<'_> {
     /// Describes the credentials for a denial and the audit log. Never includes a secret.
     #[must_use]
     pub fn describe(&self) -> String {
-        let mut seen = Vec::new();
+        let mut credentials = Vec::new();
         if let Some(certificate) = &self.certificate {
-            seen.push(certificate.describe());
+            credentials.push(certificate.describe());
         }
         if let Some(token) = self.token {
-            seen.push(format!("token {} ({})", token.name, hex::encode(token.id)));
+            credentials.push(format!("token {} ({})", token.name, hex::encode(token.id)));
         }
         if let Some(claims) = self.claims {
-            seen.push(format!(
+            credentials.push(format!(
                 "JWT of subject {} by {}",
                 quoted(&claims.subject),
                 quoted(&claims.issuer)
             ));
         }
-        if seen.is_empty() {
+
+        if credentials.is_empty() {
             "no certificate, token or JWT".to_owned()
         } else {
-            seen.join(" and ")
+            credentials.join(" and ")
         }
     }
 }
@@ -73,6 +74,7 @@ impl CertificateNames<'_> {
             Some(name) => format!("certificate CN {}", quoted(name)),
             None => "certificate without CN".to_owned(),
         };
+
         // Writing to a string does not fail.
         if let Some(name) = self.dns_names.first() {
             let _ = write!(text, ", DNS {}", quoted(name));
@@ -83,6 +85,7 @@ impl CertificateNames<'_> {
         if let Some(fingerprint) = self.fingerprint {
             let _ = write!(text, ", SHA-256 {}", hex::encode(fingerprint));
         }
+
         text
     }
 }

@@ -16,7 +16,6 @@ use std::borrow::Cow;
 pub struct Permission {
     /// The client whose role grants it; `token:NAME` for a token.
     pub client: String,
-    /// The role.
     pub role: String,
     /// That client's rate limit, if any.
     pub rate: Option<Rate>,
@@ -35,7 +34,6 @@ pub enum Denial {
     /// No role of the client has the operation.
     #[error("the policy does not grant {operation} to {client}")]
     NotGranted {
-        /// The client.
         client: String,
         /// What was asked for.
         operation: Operation,
@@ -43,17 +41,14 @@ pub enum Denial {
     /// Roles of the client have the operation, but not for this key.
     #[error("the policy does not grant {operation} with key {key} to {client}")]
     KeyNotGranted {
-        /// The client.
         client: String,
         /// What was asked for.
         operation: Operation,
-        /// The key.
         key: PublicKey,
     },
     /// Roles of the client have operation and key, but not with this fee recipient.
     #[error("the policy does not let {client} name the fee recipient {fee_recipient}")]
     FeeRecipient {
-        /// The client.
         client: String,
         /// The fee recipient in the message.
         fee_recipient: Address,
@@ -143,6 +138,7 @@ impl Policy {
                 &token.roles,
             )
         });
+
         let mut first = None;
         let mut entitled = Vec::new();
         for (client, rate, roles) in clients.chain(token) {
@@ -158,6 +154,7 @@ impl Policy {
                 role,
             }));
         }
+
         match first {
             Some((client, rate)) => Ok(Rights {
                 policy: self,
@@ -215,6 +212,7 @@ impl Rights<'_> {
     pub fn admit(&self, request: &SignRequest, now: Option<Slot>) -> Result<Permission, Denial> {
         let operation = Operation::Sign(request.signing_type);
         let permission = self.decide(operation, Some(&request.public_key))?;
+
         let permission = match (
             request.signing_type.names_fee_recipient(),
             request.particulars.fee_recipient,
@@ -229,6 +227,7 @@ impl Rights<'_> {
                 })?,
             (true, None) | (false, _) => permission,
         };
+
         self.check_bound(request, now)?;
         Ok(permission)
     }
@@ -238,6 +237,7 @@ impl Rights<'_> {
         else {
             return Ok(());
         };
+
         let now = now.ok_or(Denial::NoClock)?;
         let asked = moment.slot();
         // A client asks at the start of its slot, when a clock that is a little behind still shows
@@ -264,6 +264,7 @@ impl Rights<'_> {
         if granting.peek().is_none() {
             return Err(self.not_granted(operation));
         }
+
         Ok(granting.filter(move |entitled| entitled.role.reaches(self.policy, key)))
     }
 
@@ -319,16 +320,18 @@ impl PolicyClient {
     /// matches nobody.
     fn is_proved_by(&self, caller: &Caller<'_>) -> bool {
         let certificate = self.certificate.as_ref();
-        let certificate = certificate.map(|named| {
+        let certificate = certificate.map(|required| {
             caller
                 .certificate
                 .as_ref()
-                .is_some_and(|shown| named.is(shown))
+                .is_some_and(|presented| required.is(presented))
         });
-        let jwt = self
-            .jwt
-            .as_ref()
-            .map(|named| caller.claims.is_some_and(|shown| named.is(shown)));
+        let jwt = self.jwt.as_ref().map(|required| {
+            caller
+                .claims
+                .is_some_and(|presented| required.is(presented))
+        });
+
         matches!(
             (certificate, jwt),
             (Some(true), None | Some(true)) | (None, Some(true))
@@ -337,45 +340,47 @@ impl PolicyClient {
 }
 
 impl CertificateMatch {
-    fn is(&self, shown: &CertificateNames<'_>) -> bool {
+    fn is(&self, presented: &CertificateNames<'_>) -> bool {
         let Self {
             common_name,
             dns,
             uri,
             fingerprint,
         } = self;
-        let named =
+        let has_criteria =
             common_name.is_some() || dns.is_some() || uri.is_some() || fingerprint.is_some();
-        named
+
+        has_criteria
             && common_name
                 .as_deref()
-                .is_none_or(|name| shown.common_name == Some(name))
+                .is_none_or(|name| presented.common_name == Some(name))
             && dns.as_ref().is_none_or(|name| {
-                shown
+                presented
                     .dns_names
                     .iter()
-                    .any(|shown| shown.eq_ignore_ascii_case(name))
+                    .any(|presented| presented.eq_ignore_ascii_case(name))
             })
-            && uri.as_ref().is_none_or(|uri| shown.uris.contains(uri))
-            && fingerprint.is_none_or(|fingerprint| shown.fingerprint == Some(fingerprint))
+            && uri.as_ref().is_none_or(|uri| presented.uris.contains(uri))
+            && fingerprint.is_none_or(|fingerprint| presented.fingerprint == Some(fingerprint))
     }
 }
 
 impl JwtMatch {
-    fn is(&self, shown: &Claims) -> bool {
-        let holds = |(name, wanted): (&String, &std::collections::BTreeSet<String>)| {
-            shown
+    fn is(&self, presented: &Claims) -> bool {
+        let has_claim = |(name, wanted): (&String, &std::collections::BTreeSet<String>)| {
+            presented
                 .values
                 .get(name)
                 .is_some_and(|values| wanted.iter().all(|value| values.contains(value)))
         };
+
         // The issuer alone proves only that somebody has an account there.
         (self.subject.is_some() || !self.claims.is_empty())
-            && shown.issuer == self.issuer
+            && presented.issuer == self.issuer
             && self
                 .subject
                 .as_ref()
-                .is_none_or(|subject| *subject == shown.subject)
-            && self.claims.iter().all(holds)
+                .is_none_or(|subject| *subject == presented.subject)
+            && self.claims.iter().all(has_claim)
     }
 }

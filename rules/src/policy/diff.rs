@@ -10,14 +10,16 @@ const NAMED_MAX: usize = 8;
 /// The changes from `old` to `new`, as lines that start with `+`, `-` or `~`, in a fixed order.
 #[must_use]
 pub fn diff(old: Option<&Policy>, new: &Policy) -> Vec<String> {
-    let nothing = Policy::default();
+    let empty = Policy::default();
     let mut lines = Lines(Vec::new());
+
     if old.is_none() {
         lines.push(
             "+ a policy: from now on, everything that it does not grant is denied".to_owned(),
         );
     }
-    let old = old.unwrap_or(&nothing);
+    let old = old.unwrap_or(&empty);
+
     lines.value(
         "hosts",
         old.hosts.as_ref().map(|list| list.join(", ")),
@@ -33,6 +35,7 @@ pub fn diff(old: Option<&Policy>, new: &Policy) -> Vec<String> {
         lines.value(&format!("addresses.{listener}"), text(old), text(new));
     }
     lines.value("future-slots", old.future_slots, new.future_slots);
+
     lines.map(
         "tag",
         &old.tags,
@@ -48,9 +51,11 @@ pub fn diff(old: Option<&Policy>, new: &Policy) -> Vec<String> {
         |client| describe_client(client),
         |old, new| client_changes(old, new),
     );
+
     if order(old, new) != order(new, old) {
         lines.push("~ the order of clients (the first that matches names the caller)".to_owned());
     }
+
     lines.0
 }
 
@@ -101,14 +106,15 @@ impl Lines {
         describe: impl Fn(&T) -> String,
         changes: impl Fn(&T, &T) -> Vec<String>,
     ) {
-        for (name, gone) in old.iter().filter(|(name, _)| !new.contains_key(*name)) {
-            self.push(format!("- {kind} {name}: {}", describe(gone)));
+        for (name, removed) in old.iter().filter(|(name, _)| !new.contains_key(*name)) {
+            self.push(format!("- {kind} {name}: {}", describe(removed)));
         }
-        for (name, now) in new {
+
+        for (name, current) in new {
             match old.get(name) {
-                None => self.push(format!("+ {kind} {name}: {}", describe(now))),
-                Some(before) if before != now => {
-                    let changes = changes(before, now);
+                None => self.push(format!("+ {kind} {name}: {}", describe(current))),
+                Some(before) if before != current => {
+                    let changes = changes(before, current);
                     self.0.extend(
                         changes
                             .into_iter()
@@ -132,6 +138,7 @@ fn set_changes<T: Ord + Display>(name: &str, old: &BTreeSet<T>, new: &BTreeSet<T
         let items: Vec<&T> = left.difference(right).collect();
         (!items.is_empty()).then(|| format!("{prefix}{sign} {}", listed(items.into_iter())))
     };
+
     [part('+', new, old), part('-', old, new)]
         .into_iter()
         .flatten()
@@ -141,12 +148,13 @@ fn set_changes<T: Ord + Display>(name: &str, old: &BTreeSet<T>, new: &BTreeSet<T
 /// The first few items and a count of the rest.
 fn listed<T: Display>(items: impl ExactSizeIterator<Item = T>) -> String {
     let more = items.len().saturating_sub(NAMED_MAX);
-    let named: Vec<String> = items.take(NAMED_MAX).map(|item| item.to_string()).collect();
-    let named = named.join(", ");
+    let shown: Vec<String> = items.take(NAMED_MAX).map(|item| item.to_string()).collect();
+    let shown = shown.join(", ");
+
     if more > 0 {
-        format!("{named} and {more} more")
+        format!("{shown} and {more} more")
     } else {
-        named
+        shown
     }
 }
 
@@ -177,6 +185,7 @@ fn role_changes(old: &Role, new: &Role) -> Vec<String> {
             .collect::<BTreeSet<_>>()
     };
     let mut changes = set_changes("operations", &names(old), &names(new));
+
     match (&old.keys, &new.keys) {
         (Some(KeyScope::Keys(old)), Some(KeyScope::Keys(new))) => {
             changes.extend(set_changes("keys", old, new))
@@ -194,12 +203,14 @@ fn role_changes(old: &Role, new: &Role) -> Vec<String> {
         }
         (_, _) => {}
     }
+
     match (&old.fee_recipients, &new.fee_recipients) {
         (Some(old), Some(new)) => changes.extend(set_changes("fee recipients", old, new)),
         (None, Some(new)) => changes.push(format!("fee recipients any -> {}", listed(new.iter()))),
         (Some(_), None) => changes.push("fee recipients any".to_owned()),
         (None, None) => {}
     }
+
     changes
 }
 
@@ -212,13 +223,13 @@ fn describe_client(client: &PolicyClient) -> String {
     parts.join("; ")
 }
 
-fn describe_certificate(named: &CertificateMatch) -> String {
+fn describe_certificate(criteria: &CertificateMatch) -> String {
     let CertificateMatch {
         common_name,
         dns,
         uri,
         fingerprint,
-    } = named;
+    } = criteria;
     let fingerprint = fingerprint.map(hex::encode);
     let parts = [
         ("CN", common_name),
@@ -226,23 +237,24 @@ fn describe_certificate(named: &CertificateMatch) -> String {
         ("URI", uri),
         ("SHA-256", &fingerprint),
     ];
-    let named: Vec<String> = parts
+
+    let criteria: Vec<String> = parts
         .into_iter()
         .filter_map(|(kind, value)| value.as_ref().map(|value| format!("{kind} {value}")))
         .collect();
-    format!("certificate {}", named.join(" and "))
+    format!("certificate {}", criteria.join(" and "))
 }
 
-fn describe_jwt(named: &JwtMatch) -> String {
-    let mut parts = vec![format!("issuer {}", named.issuer)];
+fn describe_jwt(criteria: &JwtMatch) -> String {
+    let mut parts = vec![format!("issuer {}", criteria.issuer)];
     parts.extend(
-        named
+        criteria
             .subject
             .as_ref()
             .map(|subject| format!("subject {subject}")),
     );
     parts.extend(
-        named
+        criteria
             .claims
             .iter()
             .map(|(name, values)| format!("{name} {}", listed(values.iter()))),
@@ -259,21 +271,23 @@ fn describe_rate(rate: Rate) -> String {
 
 fn client_changes(old: &PolicyClient, new: &PolicyClient) -> Vec<String> {
     let mut changes = Vec::new();
-    let mut moved = |old: Option<String>, new: Option<String>, none: &str| {
+    let mut push_change = |old: Option<String>, new: Option<String>, none: &str| {
         if old != new {
             let text = |value: Option<String>| value.unwrap_or_else(|| none.to_owned());
             changes.push(format!("{} -> {}", text(old), text(new)));
         }
     };
+
     let certificate = |client: &PolicyClient| client.certificate.as_ref().map(describe_certificate);
-    moved(certificate(old), certificate(new), "no certificate");
+    push_change(certificate(old), certificate(new), "no certificate");
     let jwt = |client: &PolicyClient| client.jwt.as_ref().map(describe_jwt);
-    moved(jwt(old), jwt(new), "no JWT");
-    moved(
+    push_change(jwt(old), jwt(new), "no JWT");
+    push_change(
         old.rate.map(describe_rate),
         new.rate.map(describe_rate),
         "no rate limit of its own",
     );
+
     changes.extend(set_changes("roles", &old.roles, &new.roles));
     changes
 }

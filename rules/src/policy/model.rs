@@ -32,8 +32,8 @@ impl Policy {
     /// Whether any of these roles grants the operation, ignoring keys.
     #[must_use]
     pub fn grants(&self, roles: &BTreeSet<String>, operation: Operation) -> bool {
-        let mut held = roles.iter().filter_map(|role| self.roles.get(role));
-        held.any(|role| {
+        let mut known_roles = roles.iter().filter_map(|role| self.roles.get(role));
+        known_roles.any(|role| {
             role.operations
                 .iter()
                 .any(|grant| grant.includes(operation))
@@ -105,9 +105,7 @@ pub struct PolicyClient {
     pub certificate: Option<CertificateMatch>,
     /// The required JWT.
     pub jwt: Option<JwtMatch>,
-    /// Its roles.
     pub roles: BTreeSet<String>,
-    /// Its rate limit.
     pub rate: Option<Rate>,
 }
 

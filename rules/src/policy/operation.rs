@@ -150,7 +150,7 @@ impl Grant {
             (Self::Duties, Operation::Sign(signing_type)) => signing_type.is_duty(),
             (Self::AnyKeyManager, Operation::KeyManager(_))
             | (Self::AnyAdmin, Operation::Admin(_)) => true,
-            (Self::One(granted), asked) => granted == asked,
+            (Self::One(granted), requested) => granted == requested,
             (
                 Self::Duties,
                 Operation::ListKeys | Operation::KeyManager(_) | Operation::Admin(_),

@@ -18,12 +18,10 @@ pub struct TokenRecord {
     /// Random public part of the token.
     #[serde(with = "serde_bytes")]
     pub id: [u8; 8],
-    /// The token's name.
     pub name: String,
     /// SHA-256 of the whole token text.
     #[serde(with = "serde_bytes")]
     pub hash: [u8; 32],
-    /// Its roles.
     pub roles: BTreeSet<String>,
     /// Creation time in milliseconds since the Unix epoch; informational.
     pub created_ms: u64,
@@ -55,6 +53,7 @@ impl TokenRecord {
         if let Some(bad) = names.into_iter().find(|name| !check_name(name)) {
             return Err(BadToken::Name(bad.chars().take(NAME_BYTES_MAX).collect()));
         }
+
         if (1..=ROLES_PER_CALLER_MAX).contains(&self.roles.len()) {
             Ok(())
         } else {
@@ -67,7 +66,7 @@ impl TokenRecord {
 /// YAML, logs or shells.
 #[must_use]
 pub fn check_name(name: &str) -> bool {
-    let named =
+    let is_allowed =
         |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-' | b'@' | b'/');
-    (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(named)
+    (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed)
 }

@@ -10,28 +10,32 @@ impl Policy {
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = Vec::new();
-        let given: BTreeSet<&String> = self
+
+        let assigned_roles: BTreeSet<&String> = self
             .clients
             .iter()
             .flat_map(|client| &client.roles)
             .collect();
         for (name, role) in &self.roles {
-            if !given.contains(name) {
+            if !assigned_roles.contains(name) {
                 warnings.push(format!(
                     "role {name} is given to no client; only tokens can have it"
                 ));
             }
             warnings.extend(self.role_warnings(name, role));
         }
-        let named: BTreeSet<&String> = self.roles.values().filter_map(tags).flatten().collect();
-        let unused = self.tags.keys().filter(|tag| !named.contains(tag));
+
+        let used_tags: BTreeSet<&String> = self.roles.values().filter_map(tags).flatten().collect();
+        let unused = self.tags.keys().filter(|tag| !used_tags.contains(tag));
         warnings.extend(unused.map(|tag| format!("tag {tag} is not used by any role")));
+
         if !self.can_be_changed() {
             warnings.push(format!(
                 "no client has {}: only a token can change this policy again",
                 Operation::Admin(AdminVerb::PolicyWrite)
             ));
         }
+
         warnings
     }
 
@@ -42,43 +46,51 @@ impl Policy {
                 .iter()
                 .any(|grant| grant.includes(operation))
         };
+
         let registers = grants(Operation::Sign(SigningType::ValidatorRegistration));
         if registers && role.fee_recipients.is_none() {
             warnings.push(format!(
                 "role {name} may register any fee recipient; set fee-recipients to restrict them"
             ));
         }
-        let names_one = SigningType::ALL
+
+        let names_fee_recipient = SigningType::ALL
             .iter()
             .any(|kind| kind.names_fee_recipient() && grants(Operation::Sign(*kind)));
-        if role.fee_recipients.is_some() && !names_one {
+        if role.fee_recipients.is_some() && !names_fee_recipient {
             warnings.push(format!(
                 "role {name} has fee-recipients, but none of its operations has a fee recipient"
             ));
         }
+
         if grants(Operation::Sign(SigningType::VoluntaryExit)) && role.keys == Some(KeyScope::All) {
             warnings.push(format!(
                 "role {name} may exit every validator, which cannot be undone"
             ));
         }
-        let empty = tags(role)
+
+        let empty_tags = tags(role)
             .into_iter()
             .flatten()
             .filter(|tag| self.tags.get(*tag).is_none_or(BTreeSet::is_empty));
-        warnings.extend(empty.map(|tag| format!("role {name} names tag {tag}, which has no keys")));
+        warnings.extend(
+            empty_tags.map(|tag| format!("role {name} names tag {tag}, which has no keys")),
+        );
+
         warnings
     }
 
     fn can_be_changed(&self) -> bool {
-        let writes = |grant: &Grant| grant.includes(Operation::Admin(AdminVerb::PolicyWrite));
-        let can = |role: &String| {
+        let grants_write = |grant: &Grant| grant.includes(Operation::Admin(AdminVerb::PolicyWrite));
+        let can_write = |role: &String| {
             self.roles
                 .get(role)
-                .is_some_and(|role| role.operations.iter().any(writes))
+                .is_some_and(|role| role.operations.iter().any(grants_write))
         };
+
         self.clients
             .iter()
-            .any(|client| client.roles.iter().any(can))
+            .any(|client| client.roles.iter().any(can_write))
     }
 }
 

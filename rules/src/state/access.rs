@@ -17,13 +17,13 @@ impl State {
     /// The policy, if one was applied.
     #[must_use]
     pub fn policy(&self) -> Option<&Arc<Policy>> {
-        self.policy.as_ref().map(|held| &held.policy)
+        self.policy.as_ref().map(|stored| &stored.policy)
     }
 
     /// The version at which the current policy was applied, if there is one.
     #[must_use]
     pub fn policy_since(&self) -> Option<u64> {
-        self.policy.as_ref().map(|held| held.since)
+        self.policy.as_ref().map(|stored| stored.since)
     }
 
     /// A token by its id, expired or not.
@@ -59,32 +59,37 @@ impl Step<'_> {
 
     pub(super) fn set_policy(&mut self, policy: &Policy, replaces: u64) -> Outcome {
         let version = self.state.cluster.policy_version;
-        if let Some(held) = &self.state.policy
-            && Some(held.since) == replaces.checked_add(1)
-            && *held.policy == *policy
+        if let Some(stored) = &self.state.policy
+            && Some(stored.since) == replaces.checked_add(1)
+            && *stored.policy == *policy
         {
             // A retry of the same proposal after a lost response.
-            return Outcome::PolicyRenewed(held.since);
+            return Outcome::PolicyRenewed(stored.since);
         }
+
         if replaces != version {
             return Outcome::Rejected(Rejection::PolicyChangedMeanwhile { version });
         }
+
         let bytes = codec::encode(policy).len();
         if bytes > POLICY_BYTES_MAX {
             return Outcome::Rejected(Rejection::PolicyTooLarge {
                 bytes: bytes as u64,
             });
         }
+
         let since = self.raise_policy_version();
-        let held = HeldPolicy {
+        let stored = HeldPolicy {
             since,
             policy: Arc::new(policy.clone()),
         };
+
         let before = self.state.policy.as_ref().map(records::policy_record);
         self.state
             .digest
-            .replace(before, records::policy_record(&held));
-        self.state.policy = Some(held);
+            .replace(before, records::policy_record(&stored));
+        self.state.policy = Some(stored);
+
         Outcome::PolicyRenewed(since)
     }
 
@@ -92,6 +97,7 @@ impl Step<'_> {
         if let Err(rejection) = self.check_token(token, policy_version) {
             return Outcome::Rejected(rejection);
         }
+
         if !self.state.tokens.contains_key(&token.id) {
             self.state
                 .digest
@@ -103,28 +109,33 @@ impl Step<'_> {
                 name: token.name.clone(),
             });
         }
+
         Outcome::TokenHeld
     }
 
     fn check_token(&self, token: &TokenRecord, policy_version: u64) -> Result<(), Rejection> {
         match self.state.tokens.get(&token.id) {
-            Some(held) if **held == *token => return Ok(()),
+            Some(existing) if **existing == *token => return Ok(()),
             Some(_) => return Err(Rejection::TokenConflict),
             None => {}
         }
+
         let version = self.state.cluster.policy_version;
         if policy_version != version {
             return Err(Rejection::PolicyChangedMeanwhile { version });
         }
+
         token.check().map_err(Rejection::BadToken)?;
-        let known = |role: &&String| {
+
+        let is_known = |role: &&String| {
             self.state
                 .policy()
                 .is_some_and(|policy| policy.roles.contains_key(*role))
         };
-        if let Some(role) = token.roles.iter().find(|role| !known(role)) {
+        if let Some(role) = token.roles.iter().find(|role| !is_known(role)) {
             return Err(Rejection::UnknownRole(role.clone()));
         }
+
         if self.state.tokens.len() >= TOKENS_MAX {
             Err(Rejection::TooManyTokens)
         } else {
@@ -139,11 +150,13 @@ impl Step<'_> {
                 version: self.state.cluster.policy_version,
             };
         };
+
         self.state.digest.remove(&records::token_record(&token));
         self.changes.push(Change::TokenRevoked {
             id: *id,
             name: token.name.clone(),
         });
+
         Outcome::TokenRevoked {
             was_held: true,
             version: self.raise_policy_version(),
@@ -152,15 +165,17 @@ impl Step<'_> {
 
     /// An anchor only advances, so a truncated or rewritten log cannot reset it.
     pub(super) fn anchor_audit(&mut self, anchor: &AuditAnchor) -> Outcome {
-        let held = self.state.audit_anchors.get(&anchor.public_key);
-        match held {
-            Some(held) if held == anchor => return Outcome::AuditAnchored,
-            Some(held) if held.node != anchor.node => {
-                return Outcome::Rejected(Rejection::AuditKeyOfAnother { node: held.node });
+        let existing = self.state.audit_anchors.get(&anchor.public_key);
+        match existing {
+            Some(existing) if existing == anchor => return Outcome::AuditAnchored,
+            Some(existing) if existing.node != anchor.node => {
+                return Outcome::Rejected(Rejection::AuditKeyOfAnother {
+                    node: existing.node,
+                });
             }
-            Some(held) if held.sequence >= anchor.sequence => {
+            Some(existing) if existing.sequence >= anchor.sequence => {
                 return Outcome::Rejected(Rejection::AuditWentBack {
-                    sequence: held.sequence,
+                    sequence: existing.sequence,
                 });
             }
             None if self.state.audit_anchors.len() >= AUDIT_ANCHORS_MAX => {
@@ -168,7 +183,8 @@ impl Step<'_> {
             }
             Some(_) | None => {}
         }
-        let before = held.map(records::audit_anchor_record);
+
+        let before = existing.map(records::audit_anchor_record);
         self.state
             .digest
             .replace(before, records::audit_anchor_record(anchor));
@@ -176,6 +192,7 @@ impl Step<'_> {
             .audit_anchors
             .insert(anchor.public_key, anchor.clone());
         self.changes.push(Change::AuditAnchored(anchor.clone()));
+
         Outcome::AuditAnchored
     }
 }

@@ -61,6 +61,7 @@ impl Step<'_> {
         if let Command::Initialise(identity) = command {
             return self.initialise(identity);
         }
+
         if self.state.cluster.identity.is_none() {
             return Outcome::Rejected(Rejection::NotInitialised);
         }
@@ -68,6 +69,7 @@ impl Step<'_> {
         if needed > self.state.rules_version() {
             return Outcome::Rejected(Rejection::NeedsRules { needed });
         }
+
         match command {
             Command::Initialise(identity) => self.initialise(identity),
             Command::Sign(intent) => Outcome::Judged(self.sign(intent)),
@@ -130,15 +132,17 @@ impl Step<'_> {
     }
 
     fn initialise(&mut self, identity: &ClusterIdentity) -> Outcome {
-        if let Some(present) = &self.state.cluster.identity {
-            return Outcome::Rejected(Rejection::AlreadyInitialised(present.cluster_id));
+        if let Some(existing) = &self.state.cluster.identity {
+            return Outcome::Rejected(Rejection::AlreadyInitialised(existing.cluster_id));
         }
+
         self.replace_cluster(Cluster {
             identity: Some(identity.clone()),
             ..self.state.cluster.clone()
         });
         self.changes
             .push(Change::ClusterInitialised(identity.clone()));
+
         Outcome::Initialised
     }
 
@@ -147,6 +151,7 @@ impl Step<'_> {
         let ruling = self.judge(intent);
         self.changes
             .extend(recorded(intent, &ruling, self.state.rules_version()));
+
         Verdict {
             request_id: intent.request_id,
             public_key: intent.public_key,
@@ -160,12 +165,14 @@ impl Step<'_> {
         if self.state.awaiting_floor() {
             return Ruling::AwaitingFloor;
         }
+
         let cluster = &self.state.cluster;
         if intent.policy_version != cluster.policy_version {
             return Ruling::Stale {
                 policy_version: cluster.policy_version,
             };
         }
+
         let limit = cluster.high_watermark;
         let Some(validator) = self
             .state
@@ -175,6 +182,7 @@ impl Step<'_> {
         else {
             return Ruling::UnknownKey;
         };
+
         let mut history = validator.history;
         let message = (&intent.duty, &intent.signing_root);
         let ruling = self.state.timeline.judge(
@@ -184,6 +192,7 @@ impl Step<'_> {
             limit.as_ref(),
         );
         self.replace_history(&intent.public_key, history);
+
         ruling
     }
 
@@ -191,37 +200,42 @@ impl Step<'_> {
         let mut history = self
             .state
             .validator(&import.public_key)
-            .map_or_else(History::default, |known| known.history);
+            .map_or_else(History::default, |validator| validator.history);
         let raised = history.merge(import);
+
         if raised {
             self.replace_history(&import.public_key, history);
             self.changes.push(Change::HistoryMerged(import.clone()));
         }
+
         raised
     }
 
     fn set_high_watermark(&mut self, limit: Option<HighWatermark>) -> Outcome {
         if let Some(limit) = &limit {
-            let covered = |history: &History| {
+            let is_below_limit = |history: &History| {
                 history.block.is_none_or(|mark| mark.max_slot < limit.slot)
                     && history
                         .attestation
                         .is_none_or(|mark| mark.max_target.max(mark.max_source) < limit.epoch)
             };
+
             if let Some((key, _)) = self
                 .state
                 .validators
                 .iter()
-                .find(|(_, known)| !covered(&known.history))
+                .find(|(_, validator)| !is_below_limit(&validator.history))
             {
                 return Outcome::Rejected(Rejection::HighWatermarkBelowHistory(*key));
             }
         }
+
         self.replace_cluster(Cluster {
             high_watermark: limit,
             ..self.state.cluster.clone()
         });
         self.changes.push(Change::HighWatermarkSet(limit));
+
         Outcome::HighWatermarkSet
     }
 
@@ -239,6 +253,7 @@ impl Step<'_> {
         if validator.history == history {
             return;
         }
+
         let before = (validator.history != History::default())
             .then(|| records::history_record(public_key, &validator.history));
         validator.history = history;
@@ -259,6 +274,7 @@ fn recorded(intent: &SignIntent, ruling: &Ruling, rules: u32) -> Option<Change> 
     } = *intent;
     let node = request_id.node();
     let peer = intent.peer.clone();
+
     match *ruling {
         Ruling::Safe if rules < RULES_VERSION_WITH_NODE_IDS => Some(Change::Signed {
             public_key,

@@ -22,21 +22,24 @@ impl Step<'_> {
     /// Advances the cursor if it is still at `after`. Of two concurrent exporters, the later is
     /// rejected.
     pub(super) fn advance_archive(&mut self, after: u64, mark: &ArchiveCursor) -> Outcome {
-        let held = self.state.archive_cursor;
+        let current = self.state.archive_cursor;
         // A retry of the same proposal after a lost response.
-        if held.as_ref() == Some(mark) {
+        if current.as_ref() == Some(mark) {
             return Outcome::ArchiveAdvanced;
         }
-        let index = held.map_or(0, |held| held.index);
+
+        let index = current.map_or(0, |current| current.index);
         // The row count may fall: an archive that was lost and started again counts from zero.
         if after != index || mark.index <= after {
             return Outcome::Rejected(Rejection::ArchiveMoved { index });
         }
+
         self.state.digest.replace(
-            held.as_ref().map(records::archive_mark_record),
+            current.as_ref().map(records::archive_mark_record),
             records::archive_mark_record(mark),
         );
         self.state.archive_cursor = Some(*mark);
+
         Outcome::ArchiveAdvanced
     }
 }

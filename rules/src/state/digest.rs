@@ -40,6 +40,7 @@ impl Digest {
         preimage.extend_from_slice(&(record.key.len() as u64).to_le_bytes());
         preimage.extend_from_slice(&record.key);
         preimage.extend_from_slice(&record.value);
+
         for (lane, chunk) in self
             .0
             .iter_mut()

@@ -49,12 +49,12 @@ impl State {
     /// Keeps histories, deletion counts, the high watermark and the policy. Drops bearer tokens,
     /// join tokens, node records, positions and audit anchors. Also drops the archive cursor, which
     /// belongs to the old cluster id, and the instance id, since the old cluster may still run.
-    /// Admissions under the old policy version become stale. Keys not in `rebirth` are dropped, and
+    /// Admissions under the old policy version become stale. Keys not in `input` are dropped, and
     /// so are floors: the next one covers them.
     #[must_use]
-    pub fn reborn(self, rebirth: Rebirth) -> Self {
+    pub fn reborn(self, input: Rebirth) -> Self {
         let cluster = Cluster {
-            identity: Some(rebirth.identity),
+            identity: Some(input.identity),
             rules_version: super::supported_rules(),
             policy_version: self.cluster.policy_version.saturating_add(1),
             high_watermark: self.cluster.high_watermark,
@@ -69,9 +69,10 @@ impl State {
                 },
             )
         };
-        let mut reborn = Self {
+
+        let mut state = Self {
             cluster,
-            data_keys: rebirth
+            data_keys: input
                 .data_keys
                 .into_iter()
                 .map(|data_key| (data_key.id, data_key))
@@ -82,16 +83,18 @@ impl State {
             timeline: Timeline::of_new_cluster(),
             ..Self::default()
         };
-        for sealed in rebirth.keys {
+
+        for sealed in input.keys {
             let public_key = sealed.public_key;
-            reborn.validators.entry(public_key).or_default().key = Some(Arc::new(sealed));
+            state.validators.entry(public_key).or_default().key = Some(Arc::new(sealed));
         }
+
         // A validator without key, history or deletions has no record, so a reload would drop it
         // too.
-        reborn
+        state
             .validators
             .retain(|_, validator| *validator != Validator::default());
-        reborn.with_derived()
+        state.with_derived()
     }
 }
 
@@ -108,18 +111,21 @@ impl Step<'_> {
                 return Outcome::Rejected(Rejection::NotAwaitingFloor);
             }
         }
+
         let before = self.state.floor.as_ref().map(records::floor_record);
-        let held = HeldFloor::Raised(*floor);
+        let raised_floor = HeldFloor::Raised(*floor);
         self.state
             .digest
-            .replace(before, records::floor_record(&held));
-        self.state.floor = Some(held);
+            .replace(before, records::floor_record(&raised_floor));
+        self.state.floor = Some(raised_floor);
+
         let validators: Vec<PublicKey> = self.state.validators.keys().copied().collect();
         let raised = validators
             .iter()
             .filter(|public_key| self.raise_to_floor(public_key))
             .count() as u64;
         self.changes.push(Change::Resumed(*floor));
+
         Outcome::Resumed { raised }
     }
 
@@ -129,14 +135,17 @@ impl Step<'_> {
         let Some(floor) = self.state.floor() else {
             return false;
         };
+
         let mut history = self
             .state
             .validator(public_key)
-            .map_or_else(History::default, |known| known.history);
+            .map_or_else(History::default, |validator| validator.history);
         let raised = history.merge(&floor.as_import(*public_key));
+
         if raised {
             self.replace_history(public_key, history);
         }
+
         raised
     }
 }

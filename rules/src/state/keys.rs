@@ -52,7 +52,7 @@ impl State {
 impl Step<'_> {
     pub(super) fn add_data_key(&mut self, data_key: &DataKey) -> Outcome {
         match self.state.data_keys.get(&data_key.id) {
-            Some(present) if present == data_key => Outcome::DataKeyHeld,
+            Some(existing) if existing == data_key => Outcome::DataKeyHeld,
             Some(_) => Outcome::Rejected(Rejection::DataKeyConflict),
             None => {
                 self.state
@@ -66,12 +66,13 @@ impl Step<'_> {
         }
     }
 
-    /// A key without its data key could never be opened again.
+    /// Refuses while the data key is in use: the keys sealed under it could never be opened again.
     pub(super) fn remove_data_key(&mut self, id: &[u8; 16]) -> Outcome {
         let keys = self.state.keys_under(id);
         if keys > 0 {
             return Outcome::Rejected(Rejection::DataKeyInUse { keys });
         }
+
         self.state.key_counts.remove(id);
         let removed = self.state.data_keys.remove(id);
         if let Some(data_key) = &removed {
@@ -81,6 +82,7 @@ impl Step<'_> {
             self.touched.data_keys.insert(*id);
             self.changes.push(Change::DataKeyRemoved(*id));
         }
+
         Outcome::DataKeyRemoved {
             was_held: removed.is_some(),
         }
@@ -100,23 +102,28 @@ impl Step<'_> {
             let history = history.public_key;
             return Outcome::Rejected(Rejection::ForeignHistory { key, history });
         }
+
         if !self.state.data_keys.contains_key(&sealed.data_key) {
             return Outcome::Rejected(Rejection::UnknownDataKey);
         }
+
         let public_key = sealed.public_key;
         let deletions = self.state.deletions(&public_key);
         if deletions > deletions_seen {
             return Outcome::Rejected(Rejection::DeletedMeanwhile { deletions });
         }
+
         if let Some(history) = history {
             self.merge_history(history);
         }
+
         let duplicate = self.state.holds(&public_key);
         if !duplicate {
             self.raise_to_floor(&public_key);
             if let Some(floor) = floor {
                 self.set_key_floor(public_key, floor);
             }
+
             self.state.digest.replace(None, records::key_record(sealed));
             self.state.validators.entry(public_key).or_default().key =
                 Some(Arc::new(sealed.clone()));
@@ -124,6 +131,7 @@ impl Step<'_> {
             self.touched.keys.insert(public_key);
             self.changes.push(Change::KeyAdded(public_key));
         }
+
         Outcome::KeyImported {
             public_key,
             duplicate,
@@ -139,6 +147,7 @@ impl Step<'_> {
                 status: KeyDeletion::NotFound,
             };
         };
+
         let deletions = validator.deletions;
         let has_floor = self.state.timeline.floor_with(validator.floor).is_some();
         let status = match (
@@ -152,16 +161,20 @@ impl Step<'_> {
             (None, false) => KeyDeletion::NotActive,
             (None, true) => KeyDeletion::NotFound,
         };
+
         if let Some(sealed) = validator.key.take() {
             validator.deletions = deletions.saturating_add(1);
+
             let before = (deletions > 0).then(|| records::deletions_record(&public_key, deletions));
             let after = records::deletions_record(&public_key, validator.deletions);
             self.state.digest.replace(before, after);
             self.state.digest.remove(&records::key_record(&sealed));
+
             self.state.count_key(&sealed, -1);
             self.touched.keys.insert(public_key);
             self.changes.push(Change::KeyRemoved(public_key));
         }
+
         Outcome::KeyDeleted { public_key, status }
     }
 
@@ -172,12 +185,14 @@ impl Step<'_> {
                 *moved.entry(sealed.data_key).or_default() += 1;
             }
         }
+
         let replaced: u64 = moved.values().sum();
         self.changes.extend(
             moved
                 .into_iter()
                 .map(|(data_key, keys)| Change::KeysResealed { data_key, keys }),
         );
+
         Outcome::Resealed {
             replaced,
             skipped: resealed.len() as u64 - replaced,
@@ -192,14 +207,15 @@ impl Step<'_> {
         let Some(validator) = self.state.validators.get_mut(&sealed.public_key) else {
             return false;
         };
-        let Some(present) = validator
+        let Some(existing) = validator
             .key
             .as_mut()
-            .filter(|present| present.data_key == *from)
+            .filter(|existing| existing.data_key == *from)
         else {
             return false;
         };
-        let before = std::mem::replace(present, Arc::new(sealed.clone()));
+
+        let before = std::mem::replace(existing, Arc::new(sealed.clone()));
         self.state.count_key(&before, -1);
         self.state.count_key(sealed, 1);
         self.touched.keys.insert(sealed.public_key);
@@ -207,6 +223,7 @@ impl Step<'_> {
             Some(records::key_record(&before)),
             records::key_record(sealed),
         );
+
         true
     }
 }

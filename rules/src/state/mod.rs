@@ -120,7 +120,8 @@ struct HeldPolicy {
     policy: Arc<Policy>,
 }
 
-/// The wait of a restored cluster, and how rules 2 to 4 ended it.
+/// Whether a restored cluster still waits for its floor or, under rules 2 to 4, which floor ended
+/// the wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 enum HeldFloor {
     /// None yet: nothing is signed.
@@ -185,7 +186,7 @@ impl State {
     pub fn holds(&self, public_key: &PublicKey) -> bool {
         self.validators
             .get(public_key)
-            .is_some_and(|known| known.key.is_some())
+            .is_some_and(|validator| validator.key.is_some())
     }
 
     /// A key's deletion count. An import or deletion must carry it to take effect.
@@ -193,7 +194,7 @@ impl State {
     pub fn deletions(&self, public_key: &PublicKey) -> u64 {
         self.validators
             .get(public_key)
-            .map_or(0, |known| known.deletions)
+            .map_or(0, |validator| validator.deletions)
     }
 
     /// All validators with a history or a key, or that had a key, by public key.
@@ -244,7 +245,7 @@ impl State {
             .map(|(public_key, validator)| export(public_key, &validator.history))
     }
 
-    /// What another signer has to be told: every history, raised to its floor.
+    /// Every history raised to its floor: what another signer must import to be safe.
     pub fn covered_histories(&self) -> impl Iterator<Item = HistoryImport> {
         self.validators
             .iter()

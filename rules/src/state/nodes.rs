@@ -61,16 +61,18 @@ impl State {
 impl Step<'_> {
     pub(super) fn add_join_token(&mut self, token: &JoinToken) -> Outcome {
         match self.state.join_tokens.get(&token.id) {
-            Some(held) if held == token => return Outcome::JoinTokenHeld,
+            Some(existing) if existing == token => return Outcome::JoinTokenHeld,
             Some(_) => return Outcome::Rejected(Rejection::TokenConflict),
             None => {}
         }
+
         if self.state.nodes.contains_key(&token.node) {
             return Outcome::Rejected(Rejection::NodeIdUsed { node: token.node });
         }
         if self.state.join_tokens.len() >= JOIN_TOKENS_MAX {
             return Outcome::Rejected(Rejection::TooManyJoinTokens);
         }
+
         self.state
             .digest
             .replace(None, records::join_token_record(token));
@@ -79,6 +81,7 @@ impl Step<'_> {
             id: token.id,
             node: token.node,
         });
+
         Outcome::JoinTokenHeld
     }
 
@@ -86,6 +89,7 @@ impl Step<'_> {
         let Some(token) = self.state.join_tokens.remove(id) else {
             return Outcome::JoinTokenRevoked { was_held: false };
         };
+
         self.state
             .digest
             .remove(&records::join_token_record(&token));
@@ -93,6 +97,7 @@ impl Step<'_> {
             id: *id,
             node: token.node,
         });
+
         Outcome::JoinTokenRevoked { was_held: true }
     }
 
@@ -107,22 +112,28 @@ impl Step<'_> {
             incarnation: Some(*incarnation),
             retired: false,
         };
+
         match self.state.nodes.get(&node) {
             // A retry of the same proposal after a lost response; its token is already consumed.
             Some(record) if *record == admitted => return Outcome::NodeAdmitted,
             Some(_) => return Outcome::Rejected(Rejection::NodeIdUsed { node }),
             None => {}
         }
+
         match self.state.join_tokens.get(token) {
             None => return Outcome::Rejected(Rejection::JoinTokenUnknown),
-            Some(held) if held.node != node => {
-                return Outcome::Rejected(Rejection::JoinTokenOfOtherNode { node: held.node });
+            Some(join_token) if join_token.node != node => {
+                return Outcome::Rejected(Rejection::JoinTokenOfOtherNode {
+                    node: join_token.node,
+                });
             }
             Some(_) => {}
         }
+
         if self.state.nodes.len() >= NODES_MAX {
             return Outcome::Rejected(Rejection::TooManyNodes);
         }
+
         self.forget_join_tokens_of(node);
         self.replace_node(node, admitted);
         self.changes.push(Change::NodeAdmitted {
@@ -130,6 +141,7 @@ impl Step<'_> {
             name: name.to_owned(),
             incarnation: *incarnation,
         });
+
         Outcome::NodeAdmitted
     }
 
@@ -141,12 +153,14 @@ impl Step<'_> {
         if before.is_none() && self.state.nodes.len() >= NODES_MAX {
             return Outcome::Rejected(Rejection::TooManyNodes);
         }
+
         self.forget_join_tokens_of(node);
         if let Some(position) = self.state.positions.remove(&node) {
             self.state
                 .digest
                 .remove(&records::position_record(node, &position));
         }
+
         self.replace_node(
             node,
             NodeRecord {
@@ -156,6 +170,7 @@ impl Step<'_> {
         );
         self.state.timeline.member_left();
         self.changes.push(Change::NodeRetired { node });
+
         Outcome::NodeRetired
     }
 
@@ -163,22 +178,24 @@ impl Step<'_> {
     /// [`Change`]: this runs every few seconds and is irrelevant to the archive.
     pub(super) fn note_positions(&mut self, positions: &BTreeMap<u64, NodePosition>) -> Outcome {
         for (node, position) in positions {
-            let held = self.state.positions.get(node).copied();
-            let retired = self
+            let current = self.state.positions.get(node).copied();
+            let is_retired = self
                 .state
                 .nodes
                 .get(node)
                 .is_some_and(|record| record.retired);
-            let full = held.is_none() && self.state.positions.len() >= NODES_MAX;
-            if retired || full || held >= Some(*position) {
+            let is_full = current.is_none() && self.state.positions.len() >= NODES_MAX;
+            if is_retired || is_full || current >= Some(*position) {
                 continue;
             }
-            let before = held.map(|held| records::position_record(*node, &held));
+
+            let before = current.map(|current| records::position_record(*node, &current));
             self.state
                 .digest
                 .replace(before, records::position_record(*node, position));
             self.state.positions.insert(*node, *position);
         }
+
         Outcome::PositionsNoted
     }
 
@@ -202,6 +219,7 @@ impl Step<'_> {
             .filter(|token| token.node == node)
             .map(|token| token.id)
             .collect();
+
         for token in ids
             .iter()
             .filter_map(|id| self.state.join_tokens.remove(id))

@@ -62,7 +62,6 @@ pub enum CorruptRecord {
     Value {
         /// First byte of the key.
         kind: char,
-        /// The cause.
         #[source]
         source: DecodeError,
     },
@@ -220,10 +219,12 @@ impl State {
                 .chain(deletions)
                 .chain(floor)
         });
+
         let policy = self.policy.as_ref().map(policy_record);
         let tokens = self.tokens.values().map(|token| token_record(token));
         let anchors = self.audit_anchors.values().map(audit_anchor_record);
         let access = policy.into_iter().chain(tokens).chain(anchors);
+
         // A follower checks the timeline in the first part of a snapshot, before it gives up its
         // own log.
         let timeline = timeline_record(&self.timeline);
@@ -249,6 +250,7 @@ impl State {
             .map(|(node, position)| position_record(*node, position));
         let mark = self.archive_cursor.as_ref().map(archive_mark_record);
         let instance = self.instance.as_ref().map(instance_record);
+
         floor
             .into_iter()
             .chain(join_tokens)
@@ -267,21 +269,23 @@ impl State {
         V: AsRef<[u8]>,
     {
         let mut state = Self::default();
-        let mut first = None;
+        let mut first_error = None;
         for (key, value) in records {
             let key = key.as_ref();
             let value = value.as_ref();
             // Newer rules add unknown record kinds, so prefer the error about the rules version.
-            if first.is_none() || key == [CLUSTER] {
-                first = state.load(key, value).err().or(first);
+            if first_error.is_none() || key == [CLUSTER] {
+                first_error = state.load(key, value).err().or(first_error);
             }
         }
+
         if state.cluster.rules_version > supported_rules() {
             return Err(CorruptRecord::NewerRules {
                 found: state.cluster.rules_version,
             });
         }
-        match first {
+
+        match first_error {
             Some(corrupt) => Err(corrupt),
             None => Ok(state.with_derived()),
         }
@@ -293,6 +297,7 @@ impl State {
         for record in self.records() {
             digest.add(&record);
         }
+
         Self {
             digest,
             key_counts: self.count_keys(),
@@ -364,6 +369,7 @@ impl State {
             }
             _ => return Err(CorruptRecord::UnknownKey(key.len())),
         }
+
         Ok(())
     }
 }

@@ -50,7 +50,7 @@ pub(super) const INITIAL_RULES_VERSION: u32 = 1;
     supported_rules()
 )]
 pub struct TooNew {
-    /// The version that the batch asks for.
+    /// The version that the batch requires.
     pub found: u32,
 }
 
@@ -72,13 +72,14 @@ impl State {
     /// # Errors
     /// [`TooNew`]: the node must stop with the batch unapplied.
     pub fn knows(batch: &CommandBatch) -> Result<(), TooNew> {
-        let asked = batch.commands.iter().filter_map(|command| {
+        let requested_versions = batch.commands.iter().filter_map(|command| {
             let Command::RaiseRules { version } = command else {
                 return None;
             };
             Some(*version)
         });
-        match asked.max() {
+
+        match requested_versions.max() {
             Some(found) if found > supported_rules() => Err(TooNew { found }),
             Some(_) | None => Ok(()),
         }
@@ -92,6 +93,7 @@ impl Step<'_> {
         if version < current {
             return Outcome::Rejected(Rejection::RulesWentBack { current });
         }
+
         if version > current {
             self.replace_cluster(Cluster {
                 rules_version: version,
@@ -99,6 +101,7 @@ impl Step<'_> {
             });
             self.changes.push(Change::RulesRaised(version));
         }
+
         if (current + 1..=version).contains(&RULES_WITH_TIMELINE) {
             // An earlier release would have raised the rules to its own version right after forming
             // the cluster.
@@ -107,6 +110,7 @@ impl Step<'_> {
             }
             self.advance_time(None);
         }
+
         Outcome::RulesRaised(version)
     }
 

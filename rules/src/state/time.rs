@@ -34,6 +34,7 @@ impl State {
             // A merge does not read the key.
             history.merge(&floor.marks.as_import(PublicKey([0; PublicKey::LENGTH])));
         }
+
         history
     }
 
@@ -60,7 +61,8 @@ impl State {
 }
 
 impl Step<'_> {
-    /// Applies the time of the entry whose first command this is.
+    /// Advances the timeline to the time of this entry. `first` is its first command, which may be
+    /// a time note.
     pub(super) fn advance_time(&mut self, first: Option<&Command>) {
         if !self.state.has_timeline() || self.now_ms == 0 {
             return;
@@ -71,6 +73,7 @@ impl Step<'_> {
         } else {
             None
         };
+
         let mut timeline = std::mem::take(&mut self.state.timeline);
         timeline.advance(self.now_ms, note, |epoch| {
             stalled_at(self.state.highest_vote(epoch))
@@ -86,6 +89,7 @@ impl Step<'_> {
                 .digest
                 .replace(records::timeline_record(before), record);
         }
+
         if let Some(floor) = after.floor().filter(|floor| before.floor() != Some(*floor)) {
             self.changes.push(Change::FloorSet {
                 public_key: None,
@@ -104,13 +108,14 @@ impl Step<'_> {
             },
             stall,
         );
+
         Outcome::TimelineUpdated
     }
 
     pub(super) fn set_key_floor(&mut self, public_key: PublicKey, marks: Floor) {
-        let held = &mut self.state.validators.entry(public_key).or_default().floor;
-        // The source may be the operator's word, which replaces an earlier guess.
-        let marks = held.map_or(marks, |earlier| Floor {
+        let key_floor = &mut self.state.validators.entry(public_key).or_default().floor;
+        // The new source may have been stated by the operator, so it replaces an earlier guess.
+        let marks = key_floor.map_or(marks, |earlier| Floor {
             source: marks.source,
             ..earlier.marks.max(marks)
         });
@@ -120,12 +125,13 @@ impl Step<'_> {
             set_at_ms: self.now_ms,
         };
 
-        let before = held
+        let before = key_floor
             .replace(floor)
             .map(|before| records::key_floor_record(&public_key, &before));
         self.state
             .digest
             .replace(before, records::key_floor_record(&public_key, &floor));
+
         self.changes.push(Change::FloorSet {
             public_key: Some(public_key),
             floor,
@@ -138,8 +144,9 @@ impl Step<'_> {
         let Some(limit) = state.timeline.resume(self.now_ms, correction, is_restored) else {
             return Outcome::Rejected(Rejection::CorrectionOutdated);
         };
-        if let Some(wait) = state.floor.take_if(|_| is_restored) {
-            state.digest.remove(&records::floor_record(&wait));
+
+        if let Some(awaited) = state.floor.take_if(|_| is_restored) {
+            state.digest.remove(&records::floor_record(&awaited));
         }
 
         let mut is_any_corrected = false;
@@ -147,6 +154,7 @@ impl Step<'_> {
             let Some(floor) = &mut validator.floor else {
                 continue;
             };
+
             let corrected = floor.corrected(limit, correction.justified);
             if corrected != *floor {
                 let before = records::key_floor_record(public_key, floor);

@@ -21,6 +21,7 @@ pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, 
         .field("data")?
         .field("slot")?
         .uint64()?;
+
     let schema = schema_of(&object, slot, body, network, schema)?;
     let object_root = schema.root(&object.data, network)?;
     Message::at_slot(object_root, DOMAIN_AGGREGATE_AND_PROOF, slot, body, network)

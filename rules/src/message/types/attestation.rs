@@ -32,14 +32,17 @@ pub(super) fn read(
             Root(attestation.field("target")?.field("root")?.bytes()?),
         ),
     };
+
     // Slot, source and target are not checked for consistency, so use the latest.
     let latest = target_epoch
         .max(source_epoch)
         .max(network.epoch_at_slot(slot));
+
     let fork_info = ForkInfo::read(body)?;
     let version = fork_info.version_at(target_epoch);
     let message = Message::on_chain(object, DOMAIN_BEACON_ATTESTER, version, &fork_info)
         .for_epoch(latest, network);
+
     Ok((
         message,
         AgreedDuty::Attestation {

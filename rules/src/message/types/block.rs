@@ -30,7 +30,7 @@ pub(super) fn read_v2(
     network: &Network,
 ) -> Result<(Message, AgreedDuty), ParseError> {
     let payload = body.field("beacon_block")?;
-    let full = match version(&payload.field("version")?)? {
+    let body_schema = match version(&payload.field("version")?)? {
         Fork::Phase0 => Some(&PHASE0_BODY),
         Fork::Altair => Some(&ALTAIR_BODY),
         Fork::Bellatrix
@@ -41,17 +41,19 @@ pub(super) fn read_v2(
         | Fork::Gloas
         | Fork::Heze => None,
     };
+
     let header = payload.optional("block_header")?;
-    if full.is_none() {
+    if body_schema.is_none() {
         return message(body, &payload.field("block_header")?, None, network);
     }
+
     match (header, payload.optional("block")?) {
         // Ambiguous: the sender may have checked either of the two.
         (Some(header), Some(_)) => {
             Err(header.error("given together with \"block\"; give one of them"))
         }
         (Some(header), None) => message(body, &header, None, network),
-        (None, _) => message(body, &payload.field("block")?, full, network),
+        (None, _) => message(body, &payload.field("block")?, body_schema, network),
     }
 }
 
@@ -82,6 +84,7 @@ fn message(
             None => block.field("body_root")?.bytes()?,
         }),
     };
+
     let message = Message::at_slot(object, DOMAIN_BEACON_PROPOSER, slot, body, network)?;
     Ok((message, AgreedDuty::Block { slot }))
 }

@@ -21,10 +21,12 @@ pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, 
     };
     let object = unwrap(&payload, Fork::Gloas)?;
     let object_root = REQUEST_AUTH.root(&object.data, network)?;
+
     let data = object.data.field("data")?;
     if data.hex_digits()?.is_empty() {
         return Err(data.error("expected at least 1 byte, found none"));
     }
+
     let slot = object.data.field("slot")?.uint64()?;
     let version = network.genesis_fork_version();
     Ok(Message::without_chain(object_root, DOMAIN_BUILDER_REQUEST_AUTH, version).for_slot(slot))

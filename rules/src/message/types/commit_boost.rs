@@ -1,8 +1,8 @@
 //! `COMMIT_BOOST`: a commitment of a Commit-Boost module, in the form of its signer API up to
 //! version 0.9.
 //!
-//! The object is an opaque root. That is safe for the chain because the domain is fixed here, and
-//! is that of no duty.
+//! The object is an opaque root. That is safe because the domain is fixed here and no validator
+//! duty uses it.
 
 use crate::message::cursor::Cursor;
 use crate::message::domain::DomainType;
@@ -44,5 +44,6 @@ pub(in crate::message) fn consensus_key(body: &Cursor<'_, '_>) -> Result<PublicK
     if !kind.eq_ignore_ascii_case(CONSENSUS) {
         return Err(field.unknown("kind of key", kind, [CONSENSUS].into_iter()));
     }
+
     Ok(PublicKey(body.field("pubkey")?.bytes()?))
 }

@@ -15,6 +15,7 @@ pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, 
     let payload = body.field("execution_payload_bid")?;
     let object = unwrap(&payload, Fork::Gloas)?;
     let slot = object.data.field("slot")?.uint64()?;
+
     let schema = schema_of(&object, slot, body, network, schema)?;
     let object_root = schema.root(&object.data, network)?;
     Message::at_slot(object_root, DOMAIN_BEACON_BUILDER, slot, body, network)

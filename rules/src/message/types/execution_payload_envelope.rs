@@ -22,6 +22,7 @@ pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, 
         .field("payload")?
         .field("slot_number")?
         .uint64()?;
+
     let object_root = ENVELOPE.root(&object.data, network)?;
     Message::at_slot(object_root, DOMAIN_BEACON_BUILDER, slot, body, network)
 }

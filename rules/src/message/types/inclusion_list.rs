@@ -17,6 +17,7 @@ pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, 
     let payload = body.field("inclusion_list")?;
     let object = unwrap(&payload, Fork::Heze)?;
     let slot = object.data.field("slot")?.uint64()?;
+
     let object_root = INCLUSION_LIST.root(&object.data, network)?;
     Message::at_slot(
         object_root,

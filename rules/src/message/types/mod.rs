@@ -197,7 +197,8 @@ impl SigningType {
         self.traits().is_duty
     }
 
-    /// Whether several validators sign the same message of this type: it names none of them.
+    /// Whether several validators can sign the same message of this type, because it names none of
+    /// them.
     #[must_use]
     pub const fn is_batchable(self) -> bool {
         self.traits().is_batchable

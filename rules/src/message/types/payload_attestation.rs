@@ -23,6 +23,7 @@ pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, 
     let is_given = |key: &&'static str| body.optional(key).is_ok_and(|payload| payload.is_some());
     let payload = body.field(KEYS.into_iter().find(is_given).unwrap_or(KEYS[0]))?;
     let object = unwrap(&payload, Fork::Gloas)?;
+
     let slot = object.data.field("slot")?.uint64()?;
     let object_root = PAYLOAD_ATTESTATION_DATA.root(&object.data, network)?;
     Message::at_slot(object_root, DOMAIN_PTC_ATTESTER, slot, body, network)

@@ -18,6 +18,7 @@ pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, 
     let slot = object.data.field("proposal_slot")?.uint64()?;
     let object_root = PROPOSER_PREFERENCES.root(&object.data, network)?;
     let fee_recipient = Address(object.data.field("fee_recipient")?.bytes()?);
+
     Ok(Message::at_slot(
         object_root,
         DOMAIN_PROPOSER_PREFERENCES,

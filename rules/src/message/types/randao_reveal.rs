@@ -12,6 +12,7 @@ const DOMAIN_RANDAO: DomainType = DomainType([0x02, 0, 0, 0]);
 pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, ParseError> {
     let epoch = body.field("randao_reveal")?.field("epoch")?.uint64()?;
     let fork_info = ForkInfo::read(body)?;
+
     Ok(Message::on_chain(
         uint64_chunk(epoch),
         DOMAIN_RANDAO,

@@ -32,6 +32,7 @@ pub(super) fn read_selection_proof(
     let data = body.field("sync_aggregator_selection_data")?;
     let slot = data.field("slot")?.uint64()?;
     let object_root = SELECTION_DATA.root(&data, network)?;
+
     Message::at_slot(
         object_root,
         DOMAIN_SYNC_COMMITTEE_SELECTION_PROOF,
@@ -49,6 +50,7 @@ pub(super) fn read_contribution(
     let proof = body.field("contribution_and_proof")?;
     let slot = proof.field("contribution")?.field("slot")?.uint64()?;
     let object_root = CONTRIBUTION_AND_PROOF.root(&proof, network)?;
+
     Message::at_slot(
         object_root,
         DOMAIN_CONTRIBUTION_AND_PROOF,

@@ -18,6 +18,7 @@ pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, 
     let registration = body.field("validator_registration")?;
     let object_root = VALIDATOR_REGISTRATION.root(&registration, network)?;
     let fee_recipient = Address(registration.field("fee_recipient")?.bytes()?);
+
     let version = network.genesis_fork_version();
     Ok(
         Message::without_chain(object_root, DOMAIN_APPLICATION_BUILDER, version)

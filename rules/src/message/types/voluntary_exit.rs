@@ -25,14 +25,17 @@ pub(super) fn read(
         epoch,
         validator_index,
     };
+
     let fork_info = ForkInfo::read(body)?;
     let version = domain_version(epoch, &fork_info, network);
     let mut message = Message::on_chain(object, DOMAIN_VOLUNTARY_EXIT, version, &fork_info);
+
     // Whether an earlier exit has the Capella domain depends on where the chain's head is.
     let head = fork_info.current_version();
     if network.fork_at_epoch(epoch) < Fork::Deneb && network.fork_of_version(head).is_none() {
         message.fork_version = Some(head);
     }
+
     let message = message.for_epoch(epoch, network);
     Ok((
         message,
@@ -48,6 +51,7 @@ fn domain_version(epoch: Epoch, fork_info: &ForkInfo, network: &Network) -> Vers
     let by_version = network
         .fork_of_version(fork_info.current_version())
         .is_some_and(|fork| fork >= Fork::Deneb);
+
     match network.fork_version(Fork::Capella) {
         Some(capella) if by_epoch || by_version => capella,
         Some(_) | None => fork_info.version_at(epoch),

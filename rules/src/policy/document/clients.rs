@@ -21,6 +21,7 @@ pub(super) fn clients(node: &Node, roles: &Roles) -> Result<Vec<PolicyClient>, Y
     if matches!(&node.value, Value::List(items) if items.is_empty()) {
         return Ok(Vec::new());
     }
+
     let mut names = BTreeMap::new();
     let mut credentials = BTreeMap::new();
     let mut clients = Vec::new();
@@ -33,6 +34,7 @@ pub(super) fn clients(node: &Node, roles: &Roles) -> Result<Vec<PolicyClient>, Y
                 client.name
             )));
         }
+
         // The `Debug` text covers every compared field, so it works as a key.
         if let Some(first) =
             credentials.insert(format!("{:?}{:?}", client.certificate, client.jwt), line)
@@ -42,8 +44,10 @@ pub(super) fn clients(node: &Node, roles: &Roles) -> Result<Vec<PolicyClient>, Y
                 client.name
             )));
         }
+
         clients.push(client);
     }
+
     Ok(clients)
 }
 
@@ -53,6 +57,7 @@ fn client(node: &Node, known: &Roles) -> Result<PolicyClient, YamlError> {
         "a client",
         &["name", "certificate", "jwt", "roles", "rate"],
     )?;
+
     let certificate = fields.optional("certificate", certificate)?;
     let jwt = fields.optional("jwt", jwt)?;
     if certificate.is_none() && jwt.is_none() {
@@ -60,11 +65,13 @@ fn client(node: &Node, known: &Roles) -> Result<PolicyClient, YamlError> {
             .at()
             .error("a client must be identified by a \"certificate\", a \"jwt\", or both"));
     }
+
     let roles = fields
         .require("roles")?
         .distinct("roles", ROLES_PER_CALLER_MAX, |item| {
             item.one_of("role", known)
         })?;
+
     Ok(PolicyClient {
         name: fields.require("name")?.name("the name of a client")?,
         certificate,
@@ -80,18 +87,21 @@ fn certificate(node: &Node) -> Result<CertificateMatch, YamlError> {
         "a certificate",
         &["common-name", "dns", "uri", "fingerprint"],
     )?;
-    let named = CertificateMatch {
+
+    let criteria = CertificateMatch {
         common_name: fields.optional("common-name", |node| node.exact("common-name"))?,
         dns: fields.optional("dns", dns)?,
         uri: fields.optional("uri", uri)?,
         fingerprint: fields.optional("fingerprint", fingerprint)?,
     };
-    if named == CertificateMatch::default() {
+
+    if criteria == CertificateMatch::default() {
         return Err(fields.at().error(
             "a certificate needs one of common-name, dns, uri, fingerprint; otherwise any certificate would match",
         ));
     }
-    Ok(named)
+
+    Ok(criteria)
 }
 
 fn dns(node: &Node) -> Result<String, YamlError> {
@@ -116,21 +126,22 @@ fn is_spiffe_id(scheme: &str, rest: &str) -> bool {
     let domain = rest
         .strip_prefix("//")
         .map(|rest| rest.split('/').next().unwrap_or_default());
-    let plain = |byte: u8| {
+    let is_allowed = |byte: u8| {
         byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'-' | b'.' | b'_')
     };
+
     scheme == "spiffe"
-        && domain.is_some_and(|domain| !domain.is_empty() && domain.bytes().all(plain))
+        && domain.is_some_and(|domain| !domain.is_empty() && domain.bytes().all(is_allowed))
         && !rest.contains(['?', '#'])
         && !rest.ends_with('/')
 }
 
 fn is_scheme(scheme: &str) -> bool {
-    let first = scheme
+    let starts_with_letter = scheme
         .bytes()
         .next()
         .is_some_and(|byte| byte.is_ascii_alphabetic());
-    first
+    starts_with_letter
         && scheme
             .bytes()
             .all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'-' | b'.'))
@@ -151,17 +162,19 @@ fn fingerprint(node: &Node) -> Result<[u8; 32], YamlError> {
 
 fn jwt(node: &Node) -> Result<JwtMatch, YamlError> {
     let fields = Fields::of(node, "a jwt", &["issuer", "subject", "claims"])?;
-    let named = JwtMatch {
+    let criteria = JwtMatch {
         issuer: fields.require("issuer")?.exact("issuer")?,
         subject: fields.optional("subject", |node| node.exact("subject"))?,
         claims: fields.optional("claims", claims)?.unwrap_or_default(),
     };
-    if named.subject.is_none() && named.claims.is_empty() {
+
+    if criteria.subject.is_none() && criteria.claims.is_empty() {
         return Err(fields.at().error(
             "a jwt needs a subject or a claim; otherwise any account at the issuer would match",
         ));
     }
-    Ok(named)
+
+    Ok(criteria)
 }
 
 fn claims(node: &Node) -> Result<BTreeMap<String, BTreeSet<String>>, YamlError> {
@@ -172,6 +185,7 @@ fn claims(node: &Node) -> Result<BTreeMap<String, BTreeSet<String>>, YamlError> 
             entries.len()
         )));
     }
+
     let mut claims = BTreeMap::new();
     for entry in entries {
         let name = Node {
@@ -187,8 +201,10 @@ fn claims(node: &Node) -> Result<BTreeMap<String, BTreeSet<String>>, YamlError> 
                 vec![entry.node.exact("the value of a claim")?]
             }
         };
+
         claims.insert(name, values.into_iter().collect());
     }
+
     Ok(claims)
 }
 
@@ -201,6 +217,7 @@ fn rate(node: &Node) -> Result<Rate, YamlError> {
             .filter(|number| *number > 0)
             .ok_or_else(|| node.at.error(format!("{what} must be at least 1")))
     };
+
     let per_second = number(fields.require("per-second")?, "per-second")?;
     let burst = fields
         .optional("burst", |node| number(node, "burst"))?

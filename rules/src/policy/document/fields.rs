@@ -38,6 +38,7 @@ impl<'n> Fields<'n> {
             );
             return Err(entry.at.error(problem));
         }
+
         Ok(Self {
             at: node.at,
             what,
@@ -90,6 +91,7 @@ impl Node {
                 entries.len()
             )));
         }
+
         match entries.iter().find(|entry| !check_name(&entry.name)) {
             Some(entry) => Err(entry.at.error(no_name(&entry.name))),
             None => Ok(entries),
@@ -131,6 +133,7 @@ impl Node {
             }
             items.push(item);
         }
+
         Ok(items)
     }
 
@@ -164,6 +167,7 @@ impl Node {
                 .at
                 .error(unknown(kind, name, known.keys().map(String::as_str))));
         }
+
         Ok(name.to_owned())
     }
 
@@ -181,6 +185,7 @@ impl Node {
         } else {
             return Ok(text.to_owned());
         };
+
         Err(self.at.error(format!("{what} {problem}")))
     }
 
@@ -192,6 +197,7 @@ impl Node {
                 "{what} is matched exactly; wildcards are not supported"
             )));
         }
+
         Ok(text)
     }
 
@@ -209,10 +215,10 @@ impl Node {
     pub(super) fn number(&self, what: &str, max: u64) -> Result<u64, YamlError> {
         let text = self.scalar(what)?;
         // `parse` would accept a sign.
-        let digits = text.bytes().all(|byte| byte.is_ascii_digit());
+        let all_digits = text.bytes().all(|byte| byte.is_ascii_digit());
         match text.parse() {
-            Ok(number) if digits && number <= max => Ok(number),
-            Ok(number) if digits => Err(self
+            Ok(number) if all_digits && number <= max => Ok(number),
+            Ok(number) if all_digits => Err(self
                 .at
                 .error(format!("{what} is {number}; the limit is {max}"))),
             Ok(_) | Err(_) => Err(self
@@ -249,14 +255,19 @@ pub(super) fn unknown<'a>(
     known: impl Iterator<Item = &'a str> + Clone,
 ) -> String {
     let listed: Vec<&str> = known.clone().take(LISTED_MAX).collect();
-    let meant = nearest(word, known)
-        .map_or_else(String::new, |meant| format!("did you mean \"{meant}\"? "));
-    let there = if listed.is_empty() {
+    let suggestion = nearest(word, known).map_or_else(String::new, |suggestion| {
+        format!("did you mean \"{suggestion}\"? ")
+    });
+    let alternatives = if listed.is_empty() {
         "there are none".to_owned()
     } else {
         format!("known: {}", listed.join(", "))
     };
-    format!("unknown {kind} {}; {meant}{there}", quoted(word))
+
+    format!(
+        "unknown {kind} {}; {suggestion}{alternatives}",
+        quoted(word)
+    )
 }
 
 fn no_name(text: &str) -> String {

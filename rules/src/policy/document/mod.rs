@@ -40,25 +40,29 @@ impl Policy {
                 "the policy has {bytes} bytes, more than {POLICY_TEXT_BYTES_MAX}"
             )));
         }
+
         let root = Node::parse(yaml, DEPTH_MAX)?;
         if matches!(root.value, Value::Null) {
             return Err(At::TOP.error("the policy is empty"));
         }
+
         let policy = read(&root)?;
+
         let bytes = codec::encode(&policy).len();
-        let written = policy.to_yaml().len();
+        let text_bytes = policy.to_yaml().len();
         if bytes > POLICY_BYTES_MAX {
             let problem =
                 format!("the policy takes {bytes} bytes in the log, more than {POLICY_BYTES_MAX}");
             return Err(At::TOP.error(problem));
         }
         // The canonical text must fit too, so that it can be edited and applied again.
-        if written > POLICY_TEXT_BYTES_MAX {
+        if text_bytes > POLICY_TEXT_BYTES_MAX {
             let problem = format!(
-                "written out, the policy has {written} bytes, more than {POLICY_TEXT_BYTES_MAX}"
+                "written out, the policy has {text_bytes} bytes, more than {POLICY_TEXT_BYTES_MAX}"
             );
             return Err(At::TOP.error(problem));
         }
+
         Ok(policy)
     }
 
@@ -81,6 +85,7 @@ fn read(root: &Node) -> Result<Policy, YamlError> {
         "clients",
     ];
     let fields = Fields::of(root, "a policy", &known)?;
+
     let version = fields.require("version")?;
     let found = version.number("version", u64::MAX)?;
     if found != VERSION {
@@ -88,10 +93,12 @@ fn read(root: &Node) -> Result<Policy, YamlError> {
             "version {found} is not supported; this binary reads version {VERSION}"
         )));
     }
+
     let tags = fields.optional("tags", sections::tags)?.unwrap_or_default();
     let roles = fields
         .optional("roles", |node| sections::roles(node, &tags))?
         .unwrap_or_default();
+
     Ok(Policy {
         hosts: fields.optional("hosts", sections::hosts)?,
         addresses: fields

@@ -14,15 +14,18 @@ pub(super) fn host(text: &str) -> Result<String, &'static str> {
             .map(|address| address.to_string())
             .map_err(|_| "is not an IPv6 address");
     }
+
     if let Ok(address) = text.parse::<IpAddr>() {
         return Ok(address.to_string());
     }
+
     let lower = text.to_ascii_lowercase();
     if matches!(lower.as_str(), "*" | "all" | "none") {
         return Err("is not a host; leave the list out to allow every host");
     }
-    let plausible = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_');
-    if (1..=253).contains(&lower.len()) && lower.bytes().all(plausible) {
+
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_');
+    if (1..=253).contains(&lower.len()) && lower.bytes().all(is_allowed) {
         Ok(lower)
     } else {
         Err("is not a host name or address (no port, no scheme)")
@@ -39,16 +42,18 @@ pub(super) fn network(text: &str) -> Result<String, String> {
     if address.to_canonical() != address {
         return Err("is an IPv4 address written as IPv6; write it as IPv4".to_owned());
     }
+
     let Some(prefix) = prefix else {
         return Ok(address.to_string());
     };
-    let digits =
+    let all_digits =
         !prefix.is_empty() && prefix.len() <= 3 && prefix.bytes().all(|byte| byte.is_ascii_digit());
     let bits = prefix
         .parse::<u32>()
         .ok()
-        .filter(|_| digits)
+        .filter(|_| all_digits)
         .ok_or_else(no_network)?;
+
     let network = truncated(address, bits).ok_or_else(no_network)?;
     if network == address {
         Ok(format!("{network}/{bits}"))
@@ -98,6 +103,7 @@ mod tests {
         ] {
             assert_eq!(network(text).as_deref(), Ok(canonical));
         }
+
         for text in [
             "",
             "/",
@@ -136,6 +142,7 @@ mod tests {
         ] {
             assert_eq!(host(text), Ok(canonical.to_owned()));
         }
+
         for text in [
             "",
             "*",

@@ -16,7 +16,7 @@ const TAGS_OF_ROLE_MAX: usize = 64;
 const ROLES_MAX: usize = 256;
 const OPERATIONS_MAX: usize = 64;
 const FEE_RECIPIENTS_MAX: usize = 256;
-/// As many as fit into the longest text.
+/// As many as fit in a document of the maximum size.
 const KEYS_MAX: usize = 4_096;
 /// A mainnet year has 2.6 million slots; a larger bound would be meaningless.
 const FUTURE_SLOTS_MAX: u64 = 10_000_000;
@@ -55,14 +55,15 @@ pub(super) fn future_slots(node: &Node) -> Result<u64, YamlError> {
 pub(super) fn tags(node: &Node) -> Result<BTreeMap<String, BTreeSet<PublicKey>>, YamlError> {
     let mut tags = BTreeMap::new();
     for entry in node.named("tags", TAGS_MAX)? {
-        let empty = matches!(&entry.node.value, Value::List(items) if items.is_empty());
-        let keys = if empty {
+        let is_empty = matches!(&entry.node.value, Value::List(items) if items.is_empty());
+        let keys = if is_empty {
             BTreeSet::new()
         } else {
             keys(&entry.node, "a tag")?
         };
         tags.insert(entry.name.clone(), keys);
     }
+
     Ok(tags)
 }
 
@@ -96,10 +97,12 @@ fn role(node: &Node, tags: &Tags) -> Result<Role, YamlError> {
                 let name = item.scalar("an operation")?;
                 Grant::parse(name).ok_or_else(|| item.at.error(unknown_operation(name)))
             })?;
+
     let keys = fields.optional("keys", |node| scope(node, tags))?;
     if keys.is_none() && operations.iter().any(|grant| grant.is_about_keys()) {
         return Err(fields.at().error(NO_KEYS));
     }
+
     let fee_recipients = fields.optional("fee-recipients", fee_recipients)?;
     Ok(Role {
         keys,

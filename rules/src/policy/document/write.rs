@@ -15,6 +15,7 @@ pub(super) fn document(policy: &Policy) -> String {
         roles,
         clients,
     } = policy;
+
     let mut text = Lines(String::new());
     text.line(0, "version: 1");
     if let Some(hosts) = hosts {
@@ -24,24 +25,28 @@ pub(super) fn document(policy: &Policy) -> String {
     if let Some(slots) = future_slots {
         text.line(0, &format!("future-slots: {slots}"));
     }
+
     if !tags.is_empty() {
         text.line(0, "tags:");
         for (name, keys) in tags {
             text.list(1, &scalar(name), keys);
         }
     }
+
     if !roles.is_empty() {
         text.line(0, "roles:");
         for (name, role) in roles {
             write_role(&mut text, name, role);
         }
     }
+
     if !clients.is_empty() {
         text.line(0, "clients:");
         for client in clients {
             write_client(&mut text, client);
         }
     }
+
     text.0
 }
 
@@ -49,6 +54,7 @@ fn write_addresses(text: &mut Lines, addresses: &Addresses) {
     if *addresses == Addresses::default() {
         return;
     }
+
     text.line(0, "addresses:");
     for (name, list) in addresses.by_listener() {
         if let Some(list) = list {
@@ -68,6 +74,7 @@ fn write_role(text: &mut Lines, name: &str, role: &Role) {
             text.list(3, "tags", tags);
         }
     }
+
     text.list(
         2,
         "operations",
@@ -80,6 +87,7 @@ fn write_role(text: &mut Lines, name: &str, role: &Role) {
 
 fn write_client(text: &mut Lines, client: &PolicyClient) {
     text.line(1, &format!("- name: {}", scalar(&client.name)));
+
     if let Some(CertificateMatch {
         common_name,
         dns,
@@ -100,6 +108,7 @@ fn write_client(text: &mut Lines, client: &PolicyClient) {
             }
         }
     }
+
     if let Some(JwtMatch {
         issuer,
         subject,
@@ -118,6 +127,7 @@ fn write_client(text: &mut Lines, client: &PolicyClient) {
             }
         }
     }
+
     text.list(2, "roles", &client.roles);
     if let Some(rate) = client.rate {
         text.line(
@@ -149,6 +159,7 @@ impl Lines {
         if items.is_empty() {
             return self.line(depth, &format!("{name}: []"));
         }
+
         self.line(depth, &format!("{name}:"));
         for item in items {
             self.line(depth + 1, &format!("- {item}"));
@@ -162,15 +173,16 @@ const WORDS: [&str; 9] = ["null", "true", "false", "yes", "no", "on", "off", "y"
 /// A scalar that every YAML parser reads as this string: bare if it is a simple word, else
 /// double-quoted.
 fn scalar(text: &str) -> String {
-    let simple = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
-    let word = text
+    let is_simple = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
+    let is_word = text
         .bytes()
         .next()
         .is_some_and(|byte| byte.is_ascii_alphabetic())
-        && text.bytes().all(simple);
-    if word && !WORDS.contains(&text.to_ascii_lowercase().as_str()) {
+        && text.bytes().all(is_simple);
+    if is_word && !WORDS.contains(&text.to_ascii_lowercase().as_str()) {
         return text.to_owned();
     }
+
     let mut quoted = String::with_capacity(text.len() + 2);
     quoted.push('"');
     for character in text.chars() {
@@ -182,6 +194,7 @@ fn scalar(text: &str) -> String {
             _ => drop(write!(quoted, "\\U{:08X}", u32::from(character))),
         }
     }
+
     quoted.push('"');
     quoted
 }
