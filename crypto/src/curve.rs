@@ -56,11 +56,12 @@ impl Point {
 ///
 /// No point may be infinity, and no pair equal or opposite: one such pair makes all results wrong.
 pub(super) fn add_each(sums: &mut [Point], terms: &[Point]) {
-    let runs = sums
+    let x_differences = sums
         .iter()
         .zip(terms)
         .map(|(sum, term)| Element(sub(&term.0.x, &sum.0.x)));
-    let inverses = invert_each(&Zeroizing::new(runs.collect::<Vec<_>>()));
+    let inverses = invert_each(&Zeroizing::new(x_differences.collect::<Vec<_>>()));
+
     for ((Point(sum), Point(term)), Element(inverse)) in
         sums.iter_mut().zip(terms).zip(inverses.iter())
     {
@@ -72,20 +73,24 @@ pub(super) fn add_each(sums: &mut [Point], terms: &[Point]) {
 }
 
 fn invert_each(elements: &[Element]) -> Zeroizing<Vec<Element>> {
-    // First the product of all elements up to each, then its inverse in that place.
+    // Compute the prefix products first, then walk back and replace each with its element's
+    // inverse.
     let mut results = Zeroizing::new(elements.to_vec());
     for next in 1..results.len() {
         results[next].0 = mul(&results[next - 1].0, &elements[next].0);
     }
+
     let Some(product) = results.last() else {
         return results;
     };
+
     let mut inverse = invert(&product.0);
     for last in (1..results.len()).rev() {
         results[last].0 = mul(&inverse, &results[last - 1].0);
         inverse = mul(&inverse, &elements[last].0);
     }
     results[0].0 = inverse;
+
     results
 }
 
@@ -97,6 +102,7 @@ pub(super) fn doublings(point: &blst_p2, count: usize) -> Vec<Point> {
         unsafe { blst_p2_double(&mut doubled.0, &point.0) };
         Some(doubled)
     };
+
     to_affine(
         &std::iter::successors(Some(Jacobian(*point)), double)
             .take(count)
@@ -116,6 +122,7 @@ pub(super) fn join_parts(points: &[Point], length: usize) -> Vec<Point> {
         }
         sum
     };
+
     to_affine(&Zeroizing::new(
         points.chunks_exact(length).map(join).collect::<Vec<_>>(),
     ))
@@ -124,7 +131,7 @@ pub(super) fn join_parts(points: &[Point], length: usize) -> Vec<Point> {
 /// In G2, multiplying by [`Z`] conjugates the coordinates and scales them by two constants.
 //= Galbraith and Scott, "Exponentiation in pairing-friendly groups using homomorphisms", 2008, section 5.
 fn times_z(point: &blst_p2) -> blst_p2 {
-    /// They are the same for all points, so the generator shows them.
+    /// The constants are the same for all points, so they can be derived from the generator.
     static SCALE: LazyLock<blst_p2_affine> = LazyLock::new(|| {
         let mut product = Jacobian::default();
         // SAFETY: the generator is a constant of blst, `product` is live, and the scalar has 64
@@ -138,6 +145,7 @@ fn times_z(point: &blst_p2) -> blst_p2 {
             );
             Jacobian(*blst_p2_generator())
         };
+
         let points = to_affine(&[generator, product]);
         let scale = |from: &blst_fp2, to: &blst_fp2| mul(to, &invert(&conjugate(from)));
         blst_p2_affine {
@@ -145,6 +153,7 @@ fn times_z(point: &blst_p2) -> blst_p2 {
             y: scale(&points[0].0.y, &points[1].0.y),
         }
     });
+
     blst_p2 {
         x: mul(&conjugate(&point.x), &SCALE.x),
         y: mul(&conjugate(&point.y), &SCALE.y),

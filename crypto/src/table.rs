@@ -21,7 +21,7 @@
 //! safe. The four parts are joined by blst's complete addition, which is right for any two points.
 //! (`P` has order `r` unless the hash gave infinity: one root in 2^255.)
 //!
-//! # Why it tells nothing of the secret
+//! # Why it leaks nothing about the secret
 //! Every secret takes the same steps at the same addresses: no digit is zero, a row is read whole
 //! and masked, the division is by shifts and masks, and the arithmetic is blst's, in constant time.
 //! blst's own multiplication by tables is not used, since it takes the digit for an address. Keys
@@ -54,10 +54,11 @@ const OFFSET: blst_fr = blst_fr {
 pub struct Table(Vec<[Point; MULTIPLES]>);
 
 impl Table {
-    /// Costs as much as two signatures without it.
+    /// Builds the table, which costs as much as two signatures made without it.
     pub fn of(root: &blst_p2) -> Self {
         let powers = doublings(root, DIGITS * DIGIT_BITS);
         let times = |bit: usize| powers.iter().skip(bit).step_by(DIGIT_BITS).copied();
+
         // Each round adds an even multiple to all odd ones below it, which doubles their number.
         let mut multiples: Vec<Point> = times(0).collect();
         for bit in 1..DIGIT_BITS {
@@ -65,6 +66,7 @@ impl Table {
             add_each(&mut higher, &multiples);
             multiples.append(&mut higher);
         }
+
         Self(
             (0..DIGITS)
                 .map(|row| std::array::from_fn(|multiple| multiples[multiple * DIGITS + row]))
@@ -82,6 +84,7 @@ impl Table {
             all_parts.extend_from_slice(parts(secret).as_slice());
         }
         let width = all_parts.len();
+
         // One line of `width` points for each digit.
         let mut points = Zeroizing::new(Vec::with_capacity(DIGITS * width));
         for (digit, row) in self.0.iter().enumerate() {
@@ -91,6 +94,7 @@ impl Table {
                     .map(|part| look_up(row, part >> (digit * DIGIT_BITS))),
             );
         }
+
         // The upper lines are added to the lower ones until one is left.
         let mut lines = DIGITS;
         while lines > 1 {
@@ -98,6 +102,7 @@ impl Table {
             add_each(&mut lower[..upper.len()], upper);
             lines = lines.div_ceil(2);
         }
+
         join_parts(&points[..width], PARTS)
             .into_iter()
             .map(|point| point.0)
@@ -114,43 +119,49 @@ fn parts(secret: &[u8; 32]) -> Zeroizing<[u64; PARTS]> {
     let mut number = blst_fr {
         l: std::array::from_fn(|limb| u64::from_le_bytes(limbs[limb])),
     };
-    let at = &raw mut number;
+
+    let number_ptr = &raw mut number;
     // SAFETY: both numbers are live and below `r`, and blst lets the result be an operand. Adding
     // and halving modulo `r` are the same in and out of Montgomery form.
     unsafe {
-        blst_fr_add(at, at, &OFFSET);
-        blst_fr_rshift(at, at, 1);
+        blst_fr_add(number_ptr, number_ptr, &OFFSET);
+        blst_fr_rshift(number_ptr, number_ptr, 1);
     }
+
     let parts = Zeroizing::new(std::array::from_fn(|done| {
         divide_by_z(&mut number.l[..PARTS - done])
     }));
     number.l.zeroize();
+
     parts
 }
 
 /// Divides a little-endian number in place, bit by bit, and returns the remainder.
 fn divide_by_z(limbs: &mut [u64]) -> u64 {
-    let mut rest = 0_u128;
+    let mut remainder = 0_u128;
     for limb in limbs.iter_mut().rev() {
         for _ in 0..u64::BITS {
-            rest = rest << 1 | u128::from(*limb >> 63);
-            let fits = mask((rest.wrapping_sub(Z.into()) >> 127) as u64 ^ 1);
-            rest = rest.wrapping_sub((Z & fits).into());
+            remainder = remainder << 1 | u128::from(*limb >> 63);
+            let fits = mask((remainder.wrapping_sub(Z.into()) >> 127) as u64 ^ 1);
+            remainder = remainder.wrapping_sub((Z & fits).into());
             *limb = *limb << 1 | fits & 1;
         }
     }
-    rest as u64
+
+    remainder as u64
 }
 
 /// The row's point for the digit that the lowest six bits stand for.
 fn look_up(row: &[Point; MULTIPLES], bits: u64) -> Point {
     let negative = !bits >> (DIGIT_BITS - 1) & 1;
     let wanted = (bits ^ mask(negative)) % MULTIPLES as u64;
+
     let mut point = Point::default();
     for (position, multiple) in (0_u64..).zip(row) {
         let is_wanted = (position ^ wanted).wrapping_sub(1) >> 63;
         point.or_masked(multiple, mask(is_wanted));
     }
+
     point.negate_if(negative == 1);
     point
 }

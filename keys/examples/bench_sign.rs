@@ -27,6 +27,7 @@ fn main() {
         .nth(1)
         .map_or(10_000, |number| number.parse().unwrap());
     signatures();
+
     let (data_key, sealed) = sealed_keys(keys);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
@@ -36,12 +37,14 @@ fn main() {
 }
 
 fn signatures() {
-    let yardstick = ReferenceSigner::new();
+    let reference = ReferenceSigner::new();
     let root = |number: u32| Root(std::array::from_fn(|index| number.to_le_bytes()[index % 4]));
     let hashed = hash_to_curve(&root(0));
-    let plain = per_round(|number| yardstick.sign_plain(&root(number)));
-    let cached = per_round(|_| yardstick.sign_hashed(&hashed));
-    let derive = per_round(|_| yardstick.public_key());
+
+    let plain = per_round(|number| reference.sign_plain(&root(number)));
+    let cached = per_round(|_| reference.sign_hashed(&hashed));
+    let derive = per_round(|_| reference.public_key());
+
     println!(
         "CPU us: plain signature {plain:.1}, root hashed already {cached:.1}, public key {derive:.1}"
     );
@@ -65,6 +68,7 @@ fn sealed_keys(keys: u64) -> (PlainDataKey, Vec<SealedKey>) {
         .unwrap()
         .new_data_key(&CLUSTER)
         .unwrap();
+
     let sealed = (0..keys)
         .map(|index| seal(&data_key, &CLUSTER, &interop_secret(index)).unwrap())
         .collect();
@@ -77,37 +81,41 @@ async fn keyring(data_key: PlainDataKey, sealed: &[SealedKey]) {
     for sealed in sealed {
         keyring.insert(sealed, &data_key, &CLUSTER).unwrap();
     }
-    let (took, grown) = (start.elapsed(), resident_bytes() - before);
+
+    let (elapsed, grown) = (start.elapsed(), resident_bytes() - before);
     assert_eq!(keyring.len(), sealed.len());
     println!(
         "{} keys: opened in {:.1} ms, {} bytes of memory each, locked: {}",
         sealed.len(),
-        took.as_secs_f64() * 1e3,
+        elapsed.as_secs_f64() * 1e3,
         grown / sealed.len() as u64,
         keyring.is_memory_locked()
     );
-    let names: Vec<PublicKey> = sealed
+
+    let public_keys: Vec<PublicKey> = sealed
         .iter()
         .take(1000)
         .map(|sealed| sealed.public_key)
         .collect();
-    for (what, root) in [
+
+    for (label, root) in [
         ("first use of each key", 1),
         ("same root, keys checked", 2),
         ("once more", 3),
     ] {
         let (start, cpu) = (Instant::now(), cpu_us());
-        let calls: Vec<_> = names
+        let calls: Vec<_> = public_keys
             .iter()
-            .map(|name| call(&keyring, *name, Root([root; 32])))
+            .map(|public_key| call(&keyring, *public_key, Root([root; 32])))
             .collect();
         for call in calls {
             call.await.unwrap();
         }
-        let each = (cpu_us() - cpu) / names.len() as f64;
+
+        let each = (cpu_us() - cpu) / public_keys.len() as f64;
         println!(
-            "burst of {} through the keyring, {what}: {each:.1} CPU us each, {:.1?}",
-            names.len(),
+            "burst of {} through the keyring, {label}: {each:.1} CPU us each, {:.1?}",
+            public_keys.len(),
             start.elapsed()
         );
     }

@@ -29,6 +29,7 @@ fn main() {
         .enable_all()
         .build()
         .unwrap();
+
     // PBKDF2 takes a fifteenth of scrypt's time.
     for (name, kdf, count) in [
         ("scrypt", Kdf::SCRYPT, keystores),
@@ -38,6 +39,7 @@ fn main() {
             runtime.block_on(import(name, kdf, count, threads));
         }
     }
+
     derive();
 }
 
@@ -45,10 +47,12 @@ async fn import(name: &str, kdf: Kdf, count: u64, threads: NonZeroUsize) {
     let password = Password::new("a password of usual length");
     // One keystore serves for all: its content does not affect the cost, and encrypting is as slow
     // as decrypting.
-    let made = Keystore::encrypt(&interop_secret(0), &password, "m/12381/3600/0/0/0", kdf).unwrap();
-    let mut unnamed: serde_json::Value = serde_json::from_str(&made.to_json()).unwrap();
+    let encrypted =
+        Keystore::encrypt(&interop_secret(0), &password, "m/12381/3600/0/0/0", kdf).unwrap();
+    let mut unnamed: serde_json::Value = serde_json::from_str(&encrypted.to_json()).unwrap();
     unnamed.as_object_mut().unwrap().remove("pubkey");
     let keystore = Keystore::parse(unnamed.to_string().as_bytes()).unwrap();
+
     let candidate = |index: u64| {
         let material = Material::Keystore {
             keystore: Box::new(keystore.clone()),
@@ -57,13 +61,15 @@ async fn import(name: &str, kdf: Kdf, count: u64, threads: NonZeroUsize) {
         Candidate::new(index.to_string(), None, material)
     };
     let pool = DecryptPool::new(threads, GIBIBYTE);
+
     let (cpu, start) = (cpu_s(), Instant::now());
     let mut loading = Loading::new((0..count).map(candidate).collect(), pool, None, |_| false);
     while let Some(loaded) = loading.next().await {
         assert!(!matches!(loaded.outcome, Outcome::Failed(_)), "{loaded:?}");
     }
     let (cpu, wall) = (cpu_s() - cpu, start.elapsed().as_secs_f64());
-    let (count, memory) = (count as f64, made.memory_bytes() >> 20);
+
+    let (count, memory) = (count as f64, encrypted.memory_bytes() >> 20);
     println!(
         "{name}, {memory} MiB, {threads} threads: {:.2} keystores/s, {:.3} CPU s each, {:.2} keystores per CPU s",
         count / wall,
@@ -78,6 +84,7 @@ fn derive() {
     for index in 0..DERIVED {
         std::hint::black_box(seed.validator(index).unwrap());
     }
+
     println!(
         "keys of one validator from a mnemonic: {:.2} CPU ms",
         (cpu_s() - start) * 1e3 / f64::from(DERIVED)

@@ -13,6 +13,7 @@ pub fn interop_secret(index: u64) -> SecretKey {
     let mut preimage = [0_u8; 32];
     preimage[..8].copy_from_slice(&index.to_le_bytes());
     let mut hash: [u8; 32] = Sha256::digest(preimage).into();
+
     loop {
         if let Some(secret) = SecretKey::reduced(&hash) {
             return secret;
@@ -29,7 +30,7 @@ pub fn interop_secret(index: u64) -> SecretKey {
 pub struct ReferenceSigner(SecretKey);
 
 impl ReferenceSigner {
-    /// A yardstick with interop key 0.
+    /// A signer with interop key 0.
     #[must_use]
     pub fn new() -> Self {
         Self(interop_secret(0))

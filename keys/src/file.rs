@@ -24,6 +24,7 @@ pub(crate) fn create_private(path: &Path, content: &[u8]) -> io::Result<()> {
         .create_new(true)
         .mode(0o600)
         .open(path)?;
+
     let parent = path
         .parent()
         .filter(|parent| !parent.as_os_str().is_empty())
@@ -32,6 +33,7 @@ pub(crate) fn create_private(path: &Path, content: &[u8]) -> io::Result<()> {
         .write_all(content)
         .and_then(|()| file.sync_all())
         .and_then(|()| File::open(parent)?.sync_all());
+
     if written.is_err() {
         let _ = fs::remove_file(path);
     }

@@ -1,4 +1,5 @@
-//! What a user may do with a file, and whether a secret file is that user's alone.
+//! File permission checks: what a user may do with a file, and whether a secret file is private to
+//! that user.
 
 use rustix::process::{getegid, geteuid, getgroups};
 use std::fs::Metadata;
@@ -17,7 +18,6 @@ pub struct FileUser {
 }
 
 impl FileUser {
-    /// This process.
     #[must_use]
     pub fn this_process() -> Self {
         let mut groups = vec![getegid().as_raw()];
@@ -84,6 +84,7 @@ impl Permissions {
         if user.uid == self.owner {
             return has(self.mode >> 6);
         }
+
         let mask = self.mode >> 3;
         if let Some((_, bits, _)) = self
             .acl
@@ -92,6 +93,7 @@ impl Permissions {
         {
             return has(bits & mask);
         }
+
         let owning = self
             .acl
             .iter()
@@ -102,12 +104,13 @@ impl Permissions {
             .iter()
             .filter(|(tag, ..)| *tag == NAMED_GROUP)
             .map(|(_, bits, id)| (*bits, *id));
-        let mut joined = named
+        let mut memberships = named
             .chain([(owning, self.group)])
             .filter(|(_, id)| user.groups.contains(id))
             .peekable();
-        if joined.peek().is_some() {
-            joined.any(|(bits, _)| has(bits & mask))
+
+        if memberships.peek().is_some() {
+            memberships.any(|(bits, _)| has(bits & mask))
         } else {
             has(self.mode)
         }
@@ -139,6 +142,7 @@ impl Permissions {
 fn acl(path: &Path) -> Vec<AclEntry> {
     let mut bytes = [0_u8; 4096];
     let length = rustix::fs::getxattr(path, "system.posix_acl_access", &mut bytes[..]).unwrap_or(0);
+
     // A version number comes first.
     let (entries, _) = bytes.get(4..length).unwrap_or_default().as_chunks::<8>();
     let entry = |&[t0, t1, bits, _, i0, i1, i2, i3]: &[u8; 8]| {
@@ -171,6 +175,7 @@ mod tests {
             uid: 1000,
             groups: vec![1000, 2000],
         };
+
         for &(mode, owner, group, acl, expected) in cases {
             let permissions = Permissions {
                 mode,
@@ -244,6 +249,7 @@ mod tests {
             ),
         ];
         check(cases, Permissions::are_private_to);
+
         // Root needs no group bit.
         let permissions = Permissions {
             mode: 0o440,

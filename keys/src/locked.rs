@@ -99,6 +99,7 @@ impl Arena {
             if let Some(slot) = chunks.iter().rev().find_map(|chunk| self.take(chunk)) {
                 return slot;
             }
+
             let memory = Box::new(Chunk64K(
                 [const { [const { AtomicU64::new(0) }; WORDS_PER_SLOT] }; SLOTS_PER_CHUNK],
             ));
@@ -123,9 +124,11 @@ impl Arena {
                 self.unlocked.store(true, Ordering::Relaxed);
                 warn_once(error);
             });
+
             pages.locks.push(lock.ok());
             pages.free.extend((first..first + page.len()).rev());
         }
+
         Some(Slot {
             chunk: Arc::clone(chunk),
             index: pages.free.pop()?,
@@ -154,6 +157,7 @@ impl Drop for Slot {
             word.store(0, Ordering::Relaxed);
         }
         compiler_fence(Ordering::SeqCst);
+
         self.chunk
             .pages
             .lock()
@@ -177,6 +181,7 @@ fn warn_once(error: &region::Error) {
     if !tracing::enabled!(tracing::Level::WARN) {
         return;
     }
+
     WARNED.call_once(|| {
         let limit = getrlimit(Resource::Memlock).current;
         let limit = limit.map_or_else(|| "unlimited".to_owned(), |bytes| format!("{} KiB", bytes >> 10));
@@ -203,14 +208,16 @@ mod tests {
         let slots: Vec<Slot> = (0..2 * SLOTS_PER_CHUNK + 1)
             .map(|number| arena.store(&secret(number)))
             .collect();
+
         for (number, slot) in slots.iter().enumerate() {
             assert_eq!(*slot.read(), secret(number), "slot {number}");
         }
-        let places: HashSet<*const Words> = slots
+
+        let addresses: HashSet<*const Words> = slots
             .iter()
             .map(|slot| std::ptr::from_ref(slot.words()))
             .collect();
-        assert_eq!(places.len(), slots.len());
+        assert_eq!(addresses.len(), slots.len());
         assert_eq!(
             arena
                 .chunks
@@ -234,6 +241,7 @@ mod tests {
         let keyring = counting();
         let _keys: Vec<Slot> = (0..100_000).map(|_| keyring.store(&[7; 32])).collect();
         let _data_key = counting().store(&[7; 32]);
+
         assert_eq!(LOCKED.load(Ordering::Relaxed), locked_bytes(100_000, 1));
         assert!((3_200_000..=3200 << 10).contains(&locked_bytes(100_000, 1)));
     }
@@ -250,6 +258,7 @@ mod tests {
                 .map(|word| word.load(Ordering::Relaxed))
         };
         assert_eq!(words(), [0xA5A5_A5A5_A5A5_A5A5; WORDS_PER_SLOT]);
+
         drop(slot);
         assert_eq!(words(), [0; WORDS_PER_SLOT]);
         assert_eq!(arena.store(&[1; 32]).index, index);
@@ -268,6 +277,7 @@ mod tests {
                 "the limit of this machine forbids locking"
             );
         }
+
         let status = std::fs::read_to_string("/proc/self/status").unwrap();
         let line = status
             .lines()
@@ -281,6 +291,7 @@ mod tests {
     fn memory_that_cannot_be_locked_still_serves_and_says_so() {
         let arena = Arena::with_locker(|_, _| Err(region::Error::SystemCall(12)));
         assert!(!arena.is_locked(), "known before the first secret");
+
         let slot = arena.store(&[7; 32]);
         assert_eq!(*slot.read(), [7; 32]);
     }

@@ -10,19 +10,20 @@ const SCRUBBED_STACK_BYTES: usize = 128 << 10;
 /// Runs `work` and overwrites the stack that it used: a move copies a secret, and only the last
 /// copy erases itself.
 ///
-/// Keep `work` narrow: a value that is built on a used stack takes what lay there to the heap, in
-/// its unused bytes.
+/// Keep `work` small: a value built on dirty stack carries the old contents to the heap in its
+/// padding bytes.
 pub fn scrubbed<T>(work: impl FnOnce() -> T) -> T {
     #[inline(never)]
     fn apart<T>(work: impl FnOnce() -> T) -> T {
         work()
     }
+
     let result = apart(work);
     erase_stack::<SCRUBBED_STACK_BYTES>();
     result
 }
 
-/// Overwrites what calls that have returned left on the stack.
+/// Overwrites the stack left behind by calls that have returned.
 #[inline(never)]
 pub(crate) fn erase_stack<const BYTES: usize>() {
     std::hint::black_box(&mut [0_u8; BYTES]);
@@ -53,6 +54,7 @@ impl fmt::Display for Hardening {
             Ok(()) => formatter.write_str("core dumps are off")?,
             Err(error) => write!(formatter, "core dumps could not be limited ({error})")?,
         }
+
         match &self.not_dumpable {
             Ok(()) => formatter.write_str(", the process cannot be dumped or traced"),
             Err(error) => write!(
@@ -66,12 +68,12 @@ impl fmt::Display for Hardening {
 /// Turns core dumps off and forbids tracing. Call once, before the first secret is read. Undone by
 /// `execve`.
 pub fn harden_process() -> Hardening {
-    let none = Rlimit {
+    let zero = Rlimit {
         current: Some(0),
         maximum: Some(0),
     };
     Hardening {
-        core_limit: rustix::process::setrlimit(Resource::Core, none).map_err(io::Error::from),
+        core_limit: rustix::process::setrlimit(Resource::Core, zero).map_err(io::Error::from),
         not_dumpable: forbid_dumps(),
     }
 }

@@ -30,10 +30,12 @@ pub fn exchange<'a>(device: &File, request: &[u8], response: &'a mut [u8]) -> io
         response_address: response.as_mut_ptr().expose_provenance() as u64,
         response_length: response.len() as u64,
     };
+
     // SAFETY: `Message` has the layout that the opcode names. The driver reads the request, and
     // writes the message and at most `response_length` bytes of the response. All three outlive the
     // call, and any bytes are valid in them.
     unsafe { ioctl(device, Updater::<RAW, Message>::new(&mut message)) }?;
+
     let filled = usize::try_from(message.response_length)
         .ok()
         .and_then(|length| response.get(..length));

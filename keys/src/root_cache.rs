@@ -1,5 +1,5 @@
-//! Remembers what is known of recent signing roots: their curve points and, for those that many
-//! keys sign, tables.
+//! Caches the curve points of recent signing roots and, for roots that many keys sign, their
+//! tables.
 //!
 //! The attesters of a slot share one root. The first computes, and those that arrive meanwhile wait
 //! for the result.
@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 /// push a shared one out, and computing it again costs as much as two of them.
 pub(crate) const HASHED_ROOTS_DEFAULT: usize = 64;
 
-/// A root gets its table with this signature: about as many pay for it.
+/// A root gets its table at this many signatures, which is about where the table pays for itself.
 const TABLE_FROM: usize = 3;
 
 pub(crate) struct RootCache {
@@ -52,16 +52,22 @@ impl RootCache {
 
     /// Signs the root with each secret, in order.
     pub(crate) fn sign(&self, root: &Root, secrets: &[SecretKey]) -> Vec<Signature> {
-        let known = self.known(root);
-        let point = known.point.get_or_init(|| hash_to_curve(root));
-        if known.signatures.fetch_add(secrets.len(), Ordering::Relaxed) + secrets.len() < TABLE_FROM
+        let cached = self.known(root);
+        let point = cached.point.get_or_init(|| hash_to_curve(root));
+
+        if cached
+            .signatures
+            .fetch_add(secrets.len(), Ordering::Relaxed)
+            + secrets.len()
+            < TABLE_FROM
         {
             return secrets
                 .iter()
                 .map(|secret| sign_hashed(secret, point))
                 .collect();
         }
-        sign_by_table(secrets, known.table.get_or_init(|| Table::of(point)))
+
+        sign_by_table(secrets, cached.table.get_or_init(|| Table::of(point)))
     }
 
     /// Keeps every thread that needs a root waiting until the guard is dropped.
@@ -94,6 +100,7 @@ impl Recent {
             entry.last_use = self.uses;
             return Arc::clone(&entry.known);
         }
+
         if self.entries.len() >= limit {
             self.forget_oldest();
         }
@@ -105,6 +112,7 @@ impl Recent {
                 last_use: self.uses,
             },
         );
+
         known
     }
 
@@ -137,6 +145,7 @@ mod tests {
         const SIGNERS: usize = 32;
         let cache = &RootCache::new(4);
         let start = &Barrier::new(SIGNERS);
+
         thread::scope(|scope| {
             for secret in (0..SIGNERS as u64).map(interop_secret) {
                 scope.spawn(move || {
@@ -146,6 +155,7 @@ mod tests {
                 });
             }
         });
+
         assert_eq!(
             cache.known(&root(1)).signatures.load(Ordering::Relaxed),
             SIGNERS
@@ -156,6 +166,7 @@ mod tests {
     fn a_root_gets_a_table_once_that_pays() {
         let cache = RootCache::new(4);
         let secrets: Vec<SecretKey> = (0..).map(interop_secret).take(TABLE_FROM).collect();
+
         for signatures in 1..=TABLE_FROM {
             cache.sign(&root(1), &secrets[..1]);
             assert_eq!(
@@ -163,6 +174,7 @@ mod tests {
                 signatures == TABLE_FROM
             );
         }
+
         cache.sign(&root(2), &secrets);
         assert!(cache.known(&root(2)).table.get().is_some());
     }
@@ -173,9 +185,10 @@ mod tests {
         for number in [1, 2, 1, 3] {
             cache.known(&root(number));
         }
+
         let recent = cache.recent.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut held: Vec<Root> = recent.entries.keys().copied().collect();
-        held.sort();
-        assert_eq!(held, [root(1), root(3)]);
+        let mut roots: Vec<Root> = recent.entries.keys().copied().collect();
+        roots.sort();
+        assert_eq!(roots, [root(1), root(3)]);
     }
 }

@@ -58,7 +58,7 @@ impl SecretFile {
         self.text
             .as_ref()
             .map(|text| text.as_str())
-            .map_err(|why| *why)
+            .map_err(|error| *error)
     }
 
     /// The typed line. All new encryption uses this.
@@ -82,6 +82,7 @@ impl SecretFile {
             variants.add(SecretVariant::Plain, plain);
         }
         variants.add(SecretVariant::Saved, saved);
+
         let Ok(text) = self.text() else {
             return variants;
         };
@@ -95,6 +96,7 @@ impl SecretFile {
             );
             return variants;
         }
+
         variants.add(SecretVariant::Typed, line.as_bytes());
         // The original file may be lost, and its passphrase retyped into a new one.
         variants.add(
@@ -109,6 +111,7 @@ impl SecretFile {
             bytes.extend(units.flat_map(u16::to_le_bytes));
             variants.add(SecretVariant::Utf16, &bytes);
         }
+
         variants
     }
 }
@@ -203,6 +206,7 @@ mod tests {
             "\u{feff} a ü \r\n",
             " a ü \n\n \t\n",
         ];
+
         for bytes in plain
             .map(str::as_bytes)
             .into_iter()
@@ -214,6 +218,7 @@ mod tests {
                 "{bytes:?}"
             );
         }
+
         for (text, line) in [
             ("a\nb", 2),
             ("a\rb", 2),

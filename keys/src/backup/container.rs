@@ -45,7 +45,7 @@ const LOG_N_MAX: u8 = 20;
 
 /// Below this length, scrypt alone does not protect a stolen backup: use at least four words.
 const PASSPHRASE_BYTES_MIN: usize = 16;
-/// Nobody types more, and anything longer is another kind of file.
+/// Nobody types a longer passphrase, so a longer file must be something else.
 const PASSPHRASE_BYTES_MAX: usize = 1024;
 
 const DAMAGED_HEADER: &str = "the header of the backup is damaged";
@@ -66,6 +66,7 @@ impl BackupPassphrase {
             .strip_suffix(b"\r\n")
             .or_else(|| bytes.strip_suffix(b"\n"))
             .unwrap_or(bytes);
+
         let fits =
             |bytes: &[u8]| (PASSPHRASE_BYTES_MIN..=PASSPHRASE_BYTES_MAX).contains(&bytes.len());
         let typed = file
@@ -78,6 +79,7 @@ impl BackupPassphrase {
                 "the passphrase is shorter than {PASSPHRASE_BYTES_MIN} bytes, or longer than {PASSPHRASE_BYTES_MAX}"
             )
         })?;
+
         Ok(Self {
             variants: file.passphrases(Some(plain), saved),
             is_as_typed: typed.is_some(),
@@ -124,15 +126,18 @@ pub(super) fn encrypt_at_cost(
     let salt = crate::random::random::<16>()?;
     let keys = Keys::derive(passphrase.variants.first(), &salt, log_n)?;
     let header = header(log_n, &salt, &keys.check);
+
     // An empty backup still needs a last chunk to authenticate.
     let parts = plain.len().div_ceil(CHUNK).max(1);
     let mut file = Vec::with_capacity(HEADER + plain.len() + parts * TAG);
     file.extend_from_slice(&header);
+
     for part in 0..parts {
         let chunk = plain
             .get(part * CHUNK..plain.len().min((part + 1) * CHUNK))
             .unwrap_or_default();
         let mut body = Zeroizing::new(chunk.to_vec());
+
         let tag = keys
             .cipher
             .encrypt_inout_detached(
@@ -144,6 +149,7 @@ pub(super) fn encrypt_at_cost(
         file.extend_from_slice(&body);
         file.extend_from_slice(&tag);
     }
+
     Ok(file)
 }
 
@@ -155,17 +161,19 @@ pub fn decrypt(
 ) -> Result<(Zeroizing<Vec<u8>>, SecretVariant), Error> {
     let (header, body) = split(file)?;
     let (keys, variant) = Keys::find(passphrase, header)?;
+
     let parts = body.len().div_ceil(CHUNK + TAG) as u64;
     let mut plain = Zeroizing::new(Vec::with_capacity(body.len()));
     for (part, chunk) in (0_u64..).zip(body.chunks(CHUNK + TAG)) {
         let last = part + 1 == parts;
         match keys.open(header, chunk, part, last)? {
-            Some(opened) => plain.extend_from_slice(&opened),
+            Some(decrypted) => plain.extend_from_slice(&decrypted),
             // Retrying with the last-chunk flag flipped distinguishes truncation or trailing bytes
             // from damage.
             None => return Err(keys.blame(header, chunk, part, parts)?),
         }
     }
+
     if parts == 0 {
         Err(cut_short(parts))
     } else {
@@ -177,6 +185,7 @@ fn split(file: &[u8]) -> Result<(&[u8; HEADER], &[u8]), Error> {
     if file.get(..8) != Some(MAGIC.as_slice()) {
         bail!("this is no backup of consigner: the file does not begin as one");
     }
+
     // Check the version first: a later one may have a different header.
     let version = u32::from_le_bytes(*file[8..].first_chunk().context(DAMAGED_HEADER)?);
     if version != VERSION {
@@ -184,11 +193,13 @@ fn split(file: &[u8]) -> Result<(&[u8; HEADER], &[u8]), Error> {
             "the backup has format {version}; this version reads {VERSION}: use the version that wrote it, or a newer one"
         );
     }
+
     let (header, body) = file.split_first_chunk::<HEADER>().context(DAMAGED_HEADER)?;
-    let sound = Sha256::digest(&header[..HASHED]).as_slice() == &header[HASHED..]
+    let is_valid = Sha256::digest(&header[..HASHED]).as_slice() == &header[HASHED..]
         && (1..=LOG_N_MAX).contains(&header[12])
         && header[CHUNK_SIZE] == chunk_bytes();
-    if sound {
+
+    if is_valid {
         Ok((header, body))
     } else {
         Err(Error::new(DAMAGED_HEADER))
@@ -203,6 +214,7 @@ fn header(log_n: u8, salt: &[u8; 16], check: &[u8; 16]) -> [u8; HEADER] {
     header[SALT].copy_from_slice(salt);
     header[KEY_CHECK].copy_from_slice(check);
     header[CHUNK_SIZE].copy_from_slice(&chunk_bytes());
+
     let hash = Sha256::digest(&header[..HASHED]);
     header[HASHED..].copy_from_slice(&hash);
     header
@@ -239,16 +251,19 @@ impl Keys {
             scrypt::Params::new(log_n, R, P).map_err(|_| Error::new(DAMAGED_HEADER))?;
         scrypt::scrypt(passphrase, salt, &parameters, keys.as_mut_slice())
             .map_err(|_| Error::new(DAMAGED_HEADER))?;
-        let (key, of_check) = keys.split_at(32);
+
+        let (key, check_input) = keys.split_at(32);
         let mut secret = Zeroizing::new([0_u8; 32]);
         secret.copy_from_slice(key);
         let key: &Key<Aes256Gcm> = (&*secret).into();
+
         let hash = Sha256::new()
             .chain_update(b"consigner backup key check")
-            .chain_update(of_check)
+            .chain_update(check_input)
             .finalize();
         let mut check = [0_u8; 16];
         check.copy_from_slice(&hash[..16]);
+
         Ok(Self {
             cipher: Aes256Gcm::new(key),
             check,
@@ -270,12 +285,13 @@ impl Keys {
         let Ok(tag): Result<Tag, _> = tag.try_into() else {
             return Ok(None);
         };
+
         let mut body = Zeroizing::new(body.to_vec());
         let nonce = nonce(part, last)?;
-        let opened =
+        let result =
             self.cipher
                 .decrypt_inout_detached(&nonce, header, body.as_mut_slice().into(), &tag);
-        Ok(opened.is_ok().then_some(body))
+        Ok(result.is_ok().then_some(body))
     }
 
     fn blame(

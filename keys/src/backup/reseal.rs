@@ -10,9 +10,7 @@ use std::sync::Arc;
 /// A cluster and its sealers. Passphrases are salted with the cluster id, so the two clusters
 /// cannot share sealers.
 pub struct ClusterSealers<'a> {
-    /// The cluster's sealers.
     pub sealers: &'a Sealers,
-    /// The cluster id.
     pub cluster: ClusterId,
 }
 
@@ -35,15 +33,18 @@ pub async fn reseal_for(
     if keys.is_empty() {
         return Ok(Resealed::default());
     }
+
     let opened = open_all(&old, data_keys, &keys).await?;
     let generated = new.sealers.in_use().generate(&new.cluster).await;
     let (record, data_key) = generated.context("no data key can be made for the new cluster")?;
+
     let reseal_one =
         move |sealed: &Arc<SealedKey>| reseal(sealed, data_key_of(sealed, &opened)?, &data_key);
     let resealed =
         tokio::task::spawn_blocking(move || keys.iter().map(reseal_one).collect::<Result<_, _>>())
             .await;
     let keys = resealed.map_err(|_| Error::new("sealing the keys anew panicked"))??;
+
     Ok(Resealed {
         data_keys: vec![record],
         keys,
@@ -90,6 +91,7 @@ async fn open_all(
     keys: &[Arc<SealedKey>],
 ) -> Result<BTreeMap<[u8; 16], PlainDataKey>, Error> {
     let needed: BTreeSet<[u8; 16]> = keys.iter().map(|sealed| sealed.data_key).collect();
+
     let mut opened = BTreeMap::new();
     for record in data_keys
         .iter()
@@ -102,11 +104,13 @@ async fn open_all(
                 record.sealer
             )
         })?;
-        let open = sealer.unwrap(record, &old.cluster).await;
+
+        let result = sealer.unwrap(record, &old.cluster).await;
         opened.insert(
             record.id,
-            open.with_context(|| format!("data key {id} of the old cluster does not open"))?,
+            result.with_context(|| format!("data key {id} of the old cluster does not open"))?,
         );
     }
+
     Ok(opened)
 }

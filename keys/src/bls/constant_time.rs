@@ -26,6 +26,7 @@ fn nothing_depends_on_the_secret() {
     if ask_valgrind([RUNNING_ON_VALGRIND, 0, 0, 0, 0, 0]) == 0 {
         return run_again_under_valgrind();
     }
+
     let root = hash_to_curve(&Root([3; 32]));
     let table = Table::of(&root);
     let mut secrets: Vec<SecretKey> = (0..3).map(interop_secret).collect();
@@ -55,6 +56,7 @@ fn nothing_depends_on_the_secret() {
         0,
         "three keys with a table"
     );
+
     let leak = || black_box([0_u8; 256])[usize::from(secrets[0].scalar()[0])];
     assert_ne!(
         reports(leak),
@@ -72,6 +74,7 @@ fn reports<T>(work: impl FnOnce() -> T) -> usize {
 fn run_again_under_valgrind() {
     let suppressions = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&suppressions, SELF_CHECK_OF_INVERSES).unwrap();
+
     let output = need::command("valgrind")
         .args([
             "--quiet",
@@ -86,10 +89,11 @@ fn run_again_under_valgrind() {
         ])
         .output()
         .unwrap();
-    let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+
+    let printed = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
     assert!(
-        output.status.success() && said.contains("1 passed"),
-        "{said}"
+        output.status.success() && printed.contains("1 passed"),
+        "{printed}"
     );
 }
 

@@ -57,10 +57,12 @@ impl SecretKey {
         let mut scalar = Box::<blst_scalar>::default();
         scalar.b.copy_from_slice(bytes);
         scalar.b.reverse();
+
         // SAFETY: `scalar` is a live, initialised `blst_scalar`; the call only reads its 32 bytes.
         if unsafe { blst_sk_check(&raw const *scalar) } {
             return Ok(Self(scalar));
         }
+
         let any = bytes.iter().fold(0, |any, byte| any | byte);
         Err(if any == 0 {
             BadSecret::Zero
@@ -97,8 +99,9 @@ impl SecretKey {
     #[must_use]
     pub fn expose_hex(&self) -> Zeroizing<String> {
         let mut digits = Zeroizing::new([0_u8; 64]);
-        // 32 bytes are 64 digits.
+        // Cannot fail: 32 bytes are exactly 64 digits.
         let _fits = hex::encode_to_slice(self.to_bytes().as_slice(), digits.as_mut_slice());
+
         // Allocated up front: growing the string would leave copies behind.
         let mut text = Zeroizing::new(String::with_capacity(66));
         text.push_str("0x");
@@ -240,6 +243,7 @@ pub fn verify(public_key: &PublicKey, root: &Root, signature: &Signature) -> boo
     let Ok(signature) = min_pk::Signature::uncompress(signature.as_bytes()) else {
         return false;
     };
+
     signature.verify(true, root.as_bytes(), ETHEREUM_DST, &[], &point, true)
         == BLST_ERROR::BLST_SUCCESS
 }

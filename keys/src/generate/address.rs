@@ -53,12 +53,14 @@ impl FromStr for Address {
         if bytes == [0; Self::LENGTH] {
             return Err(AddressError::Zero);
         }
+
         let address = Self(bytes);
-        let lower = digits.bytes().any(|digit| digit.is_ascii_lowercase());
-        let mixed = lower && digits.bytes().any(|digit| digit.is_ascii_uppercase());
-        if mixed && text != address.to_string() {
+        let has_lowercase = digits.bytes().any(|digit| digit.is_ascii_lowercase());
+        let is_mixed_case = has_lowercase && digits.bytes().any(|digit| digit.is_ascii_uppercase());
+        if is_mixed_case && text != address.to_string() {
             return Err(AddressError::Checksum { expected: address });
         }
+
         Ok(address)
     }
 }
@@ -69,6 +71,7 @@ impl fmt::Display for Address {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let digits = hex::encode(self.0);
         let hash = Keccak256::digest(digits.as_bytes());
+
         formatter.write_str("0x")?;
         for (index, digit) in digits.char_indices() {
             let nibble = hash[index / 2] >> (if index % 2 == 0 { 4 } else { 0 }) & 0xf;

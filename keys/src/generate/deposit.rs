@@ -53,6 +53,7 @@ impl WithdrawalCredentials {
             bytes[12..].copy_from_slice(&address.0);
             bytes
         };
+
         match self {
             Self::Bls => {
                 let mut bytes: [u8; 32] = Sha256::digest(withdrawal.as_bytes()).into();
@@ -101,11 +102,11 @@ impl DepositTerms {
     }
 
     fn check_amount(&self) -> Result<(), Error> {
-        let most = self.credentials.amount_gwei_max();
+        let max = self.credentials.amount_gwei_max();
         let amount = self.amount_gwei;
-        if !(AMOUNT_GWEI_MIN..=most).contains(&amount) {
+        if !(AMOUNT_GWEI_MIN..=max).contains(&amount) {
             bail!(
-                "{amount} Gwei is no deposit for these withdrawal credentials; {AMOUNT_GWEI_MIN} to {most} Gwei"
+                "{amount} Gwei is no deposit for these withdrawal credentials; {AMOUNT_GWEI_MIN} to {max} Gwei"
             );
         }
         Ok(())
@@ -140,9 +141,11 @@ impl DepositMessage {
         let mut version = ZERO;
         version[..4].copy_from_slice(&genesis_fork_version.0);
         let fork_data_root = hash(&version, &ZERO);
+
         let mut domain = ZERO;
         domain[..4].copy_from_slice(&DOMAIN_DEPOSIT);
         domain[4..].copy_from_slice(&fork_data_root[..28]);
+
         Root(hash(&self.root(), &domain))
     }
 
@@ -159,7 +162,6 @@ impl DepositMessage {
 /// A signed deposit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DepositData {
-    /// The validator.
     pub public_key: PublicKey,
     /// The recipient of the stake.
     pub withdrawal_credentials: [u8; 32],
@@ -173,7 +175,6 @@ pub struct DepositData {
     pub data_root: Root,
     /// The network's fork version at genesis.
     pub fork_version: Version,
-    /// The network's name.
     pub network_name: String,
 }
 
@@ -185,6 +186,7 @@ impl DepositData {
         terms: &DepositTerms,
     ) -> Result<Self, Error> {
         terms.check_amount()?;
+
         let credentials = terms.credentials.to_bytes(withdrawal);
         let amount_gwei = terms.amount_gwei;
         let message = DepositMessage {
@@ -192,12 +194,14 @@ impl DepositData {
             credentials,
             amount_gwei,
         };
+
         let signing_root = message.signing_root(terms.genesis_fork_version);
         let signature = sign_hashed(secret, &hash_to_curve(&signing_root));
         // The contract accepts a deposit with an invalid signature, and the stake is lost.
         if !verify(&message.public_key, &signing_root, &signature) {
             return Err(unreliable());
         }
+
         Ok(Self {
             public_key: message.public_key,
             withdrawal_credentials: credentials,

@@ -24,6 +24,7 @@ impl Mnemonic {
         let mut entropy = Zeroizing::new([0_u8; ENTROPY_BYTES]);
         getrandom::fill(entropy.as_mut_slice())
             .context("the operating system gives no random bytes")?;
+
         // The entropy has a valid BIP-39 length, so this cannot fail.
         bip39::Mnemonic::from_entropy(entropy.as_slice())
             .map(Self)
@@ -35,16 +36,17 @@ impl Mnemonic {
     pub fn parse(text: &str) -> Result<Self, Error> {
         let lower = Zeroizing::new(normalize(text).to_lowercase());
         let words = written_words(&lower)?;
+
         // Word lists overlap, so a mnemonic may be valid in several languages; its seed depends on
         // the words alone. The most useful error comes from the language that recognises the most
         // words.
-        let mut nearest = bip39::Error::UnknownWord(0);
-        for is_cut in [false, true] {
+        let mut best_error = bip39::Error::UnknownWord(0);
+        for is_abbreviated in [false, true] {
             for language in Language::ALL {
-                let whole: Vec<&str> = words
+                let full_words: Vec<&str> = words
                     .iter()
                     .map(|word| {
-                        if is_cut {
+                        if is_abbreviated {
                             completed(word, *language)
                         } else {
                             word
@@ -53,15 +55,16 @@ impl Mnemonic {
                     .collect();
                 match bip39::Mnemonic::parse_in_normalized(
                     *language,
-                    &Zeroizing::new(whole.join(" ")),
+                    &Zeroizing::new(full_words.join(" ")),
                 ) {
                     Ok(mnemonic) => return Ok(Self(mnemonic)),
-                    Err(error) if progress(&error) > progress(&nearest) => nearest = error,
+                    Err(error) if progress(&error) > progress(&best_error) => best_error = error,
                     Err(_) => {}
                 }
             }
         }
-        Err(refusal(&nearest))
+
+        Err(refusal(&best_error))
     }
 
     /// The words, separated by spaces.
@@ -76,6 +79,7 @@ impl Mnemonic {
             }
             words.push_str(word);
         }
+
         words
     }
 
@@ -134,38 +138,41 @@ fn written_words(text: &str) -> Result<Vec<&str>, Error> {
             .parse::<usize>()
             .ok()
             .or(number);
+
         // The label that `--show-mnemonic` prints is in no word list.
         if !word.is_empty() && word != "mnemonic" {
             words.push((number.take(), word));
         }
     }
+
     if words.iter().any(|(number, _)| number.is_some()) {
         words.sort_by_key(|(number, _)| number.unwrap_or(usize::MAX));
-        let is_once = |position: &usize| {
+        let occurs_once = |position: &usize| {
             words
                 .iter()
                 .filter(|(number, _)| *number == Some(*position))
                 .count()
                 == 1
         };
-        if let Some(position) = (1..=words.len()).find(|position| !is_once(position)) {
+        if let Some(position) = (1..=words.len()).find(|position| !occurs_once(position)) {
             return Err(Error::new(format!(
                 "the words of the mnemonic are numbered, but not exactly one has the number {position}: number all, or none"
             )));
         }
     }
+
     Ok(words.into_iter().map(|(_, word)| word).collect())
 }
 
 //= BIP-39: "it's enough to type the first four letters to unambiguously identify the word"
-fn completed(start: &str, language: Language) -> &str {
-    let mut fitting = language
+fn completed(prefix: &str, language: Language) -> &str {
+    let mut candidates = language
         .word_list()
         .iter()
-        .filter(|word| word.starts_with(start));
-    match (fitting.next(), fitting.next()) {
-        (Some(word), None) if start.chars().count() >= 4 => word,
-        _ => start,
+        .filter(|word| word.starts_with(prefix));
+    match (candidates.next(), candidates.next()) {
+        (Some(word), None) if prefix.chars().count() >= 4 => word,
+        _ => prefix,
     }
 }
 

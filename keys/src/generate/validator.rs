@@ -31,6 +31,7 @@ impl ValidatorKeys {
             .derive_child(index)?;
         let withdrawal = account.derive_child(WITHDRAWAL)?;
         let signing = withdrawal.derive_child(SIGNING)?;
+
         Some(Self {
             index,
             signing,

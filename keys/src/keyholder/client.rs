@@ -1,5 +1,5 @@
-//! The node's end of the connection: numbers requests, sends them in order, and hands out the
-//! replies.
+//! The node's end of the keyholder connection: numbers requests, sends them in order, and routes
+//! the replies to their callers.
 
 use super::{
     Answer, DataKeySecret, Identity, Recipient, Refusal, Reply, Request, SignRequest, Status, frame,
@@ -19,15 +19,15 @@ use tokio::sync::{mpsc, oneshot, watch};
 /// How often the keyholder is asked for its status.
 const STATUS_EVERY: Duration = Duration::from_millis(250);
 
-/// After so many periods without a status, clients are sent to other nodes. Periods are counted,
-/// not time, so that a pause of the node is not held against the keyholder.
+/// After this many polling intervals without a status, clients are sent to other nodes. Counting
+/// intervals instead of time keeps a pause of the node itself from being blamed on the keyholder.
 const SLOW_PERIODS: u32 = 3;
 
-/// After so many, requests fail instead of waiting. The connection stays: the open keys would end
-/// with it.
+/// After this many intervals, requests fail instead of waiting. The connection stays up, because
+/// closing it would drop the unsealed keys.
 const SILENT_PERIODS: u32 = 20;
 
-/// Why the keyholder did not do it.
+/// Why a request to the keyholder failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum KeyholderError {
     /// It is not connected, or the connection ended before the reply.
@@ -39,20 +39,20 @@ pub enum KeyholderError {
          end it, provided that the master key is available to open the keys again"
     )]
     Silent,
-    /// It refuses.
+    /// It refused the request.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// The answer is that of another kind of request.
+    /// The answer belongs to a different kind of request.
     #[error("the keyholder's answer does not fit the request; run the same version of both")]
     Unexpected,
 }
 
-/// Is told of each refusal that has a [label](Refusal::label), and how many times it happened.
+/// Called with each refusal that has a [label](Refusal::label), and how many times it happened.
 pub type OnRefusal = Box<dyn Fn(&Refusal, u64) + Send + Sync>;
 
 /// A node's keyholder, connected or not.
 pub struct Keyholder {
-    /// Or why there is none.
+    /// The connection, or the reason why there is none.
     connection: Mutex<Result<Connection, String>>,
     /// For how many periods its status has been overdue.
     silence: watch::Sender<u32>,
@@ -62,7 +62,8 @@ pub struct Keyholder {
 struct Connection {
     identity: Identity,
     status: Option<Status>,
-    /// Signatures are limited by [`Keyholder::sign`], and all else by the keys of the state.
+    /// Unbounded: [`Keyholder::sign`] limits signing requests, and the number of keys in the state
+    /// limits all others.
     requests: mpsc::UnboundedSender<(u64, Request)>,
     unanswered: HashMap<u64, oneshot::Sender<Reply>>,
     last_id: u64,
@@ -79,13 +80,13 @@ impl Keyholder {
         })
     }
 
-    /// Sets who is told of refusals, once.
+    /// Sets the callback for refusals. Only the first call has an effect.
     pub fn report_to(&self, on_refusal: OnRefusal) {
         self.on_refusal.get_or_init(|| on_refusal);
     }
 
-    /// Takes requests from now on, for the keyholder at the other end of `stream`. The future
-    /// carries them, and ends with the reason why the connection did.
+    /// Starts accepting requests for the keyholder at the other end of `stream`. The returned
+    /// future drives the connection, and resolves to the reason why it ended.
     pub fn connect(
         &self,
         stream: impl AsyncRead + AsyncWrite,
@@ -99,6 +100,7 @@ impl Keyholder {
             unanswered: HashMap::new(),
             last_id: 0,
         });
+
         let (reader, mut writer) = tokio::io::split(stream);
         let send = async move {
             let mut items = Vec::new();
@@ -108,25 +110,27 @@ impl Keyholder {
             }
             Some(())
         };
+
         async move {
-            let why = tokio::select! {
+            let reason = tokio::select! {
                 refused = self.receive(reader) => refused,
                 _ = send => None,
                 never = self.watch() => match never {},
             };
-            let why = why.unwrap_or_else(|| "the connection has ended".to_owned());
-            self.disconnect(why.clone());
-            why
+
+            let reason = reason.unwrap_or_else(|| "the connection has ended".to_owned());
+            self.disconnect(reason.clone());
+            reason
         }
     }
 
     /// Fails all requests, with this reason for [`Self::trouble`].
-    pub fn disconnect(&self, why: String) {
-        *self.lock() = Err(why);
+    pub fn disconnect(&self, reason: String) {
+        *self.lock() = Err(reason);
         self.silence.send_replace(0);
     }
 
-    /// Why it cannot be used.
+    /// Why the keyholder cannot be used, if it cannot.
     #[must_use]
     pub fn trouble(&self) -> Option<String> {
         self.trouble_after(SILENT_PERIODS)
@@ -142,10 +146,11 @@ impl Keyholder {
         if *self.silence.borrow() >= periods {
             return Some(KeyholderError::Silent.to_string());
         }
+
         self.lock()
             .as_ref()
             .err()
-            .map(|why| format!("no keyholder: {why}"))
+            .map(|reason| format!("no keyholder: {reason}"))
     }
 
     /// Returns once [`Self::not_ready`] has a reason.
@@ -155,7 +160,7 @@ impl Keyholder {
         while self.not_ready().is_none() && silence.changed().await.is_ok() {}
     }
 
-    /// Returns once it is silent, or once it is not.
+    /// Waits until the keyholder is silent (`true`) or responsive (`false`).
     pub(crate) async fn until_silent_is(&self, is_silent: bool) {
         // `self` holds the sender, so the channel cannot close.
         drop(
@@ -166,7 +171,7 @@ impl Keyholder {
         );
     }
 
-    /// Who it was when it was connected.
+    /// The identity that the keyholder presented when it connected.
     pub fn identity(&self) -> Result<Identity, KeyholderError> {
         self.lock()
             .as_ref()
@@ -174,7 +179,7 @@ impl Keyholder {
             .map_err(|_| KeyholderError::Gone)
     }
 
-    /// What secrets are encrypted to.
+    /// The public key that secrets for the keyholder are encrypted to.
     pub fn recipient(&self) -> Result<Recipient, KeyholderError> {
         self.lock()
             .as_ref()
@@ -182,7 +187,7 @@ impl Keyholder {
             .map_err(|_| KeyholderError::Gone)
     }
 
-    /// Its last status.
+    /// The keyholder's most recent status.
     #[must_use]
     pub fn status(&self) -> Option<Status> {
         self.lock().as_ref().ok()?.status.clone()
@@ -202,7 +207,8 @@ impl Keyholder {
         &self,
         request: Request,
     ) -> impl Future<Output = Result<Answer, KeyholderError>> + use<> {
-        // The node's record of the keys there relies on these arriving, however late.
+        // These must arrive, however late, or the node's record of which keys the keyholder has
+        // would be wrong.
         let must_arrive = matches!(
             request,
             Request::Hold(_) | Request::Release(_) | Request::KeepDataKeys(_)
@@ -225,7 +231,8 @@ impl Keyholder {
         &self,
         request: Request,
     ) -> impl Future<Output = Result<Answer, KeyholderError>> + use<> {
-        let (reply, answer) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
+
         if let Ok(connection) = &mut *self.lock() {
             connection.last_id += 1;
             if connection
@@ -233,13 +240,14 @@ impl Keyholder {
                 .send((connection.last_id, request))
                 .is_ok()
             {
-                connection.unanswered.insert(connection.last_id, reply);
+                connection.unanswered.insert(connection.last_id, sender);
             }
         }
-        async move { Ok(answer.await.map_err(|_| KeyholderError::Gone)??) }
+
+        async move { Ok(receiver.await.map_err(|_| KeyholderError::Gone)??) }
     }
 
-    /// Who it is, attested for this nonce if it is an enclave.
+    /// The keyholder's identity, attested with this nonce if it is an enclave.
     pub async fn attest(&self, nonce: Root) -> Result<Identity, KeyholderError> {
         let Answer::Identity(identity) = self.ask(Request::Attest(nonce)).await? else {
             return Err(KeyholderError::Unexpected);
@@ -247,7 +255,7 @@ impl Keyholder {
         Ok(identity)
     }
 
-    /// Opens a data key in it.
+    /// Opens a data key inside the keyholder.
     pub async fn open_data_key(
         &self,
         cluster_id: ClusterId,
@@ -269,6 +277,7 @@ impl Keyholder {
         if self.unanswered() >= QUEUE_DEFAULT {
             return Err(Refusal::Overloaded.into());
         }
+
         let signing_root = *permit.signing_root();
         let request = SignRequest {
             public_key,
@@ -277,6 +286,7 @@ impl Keyholder {
             is_agreed: permit.is_agreed(),
             priority,
         };
+
         let Answer::Signature(signature) = self.ask(Request::Sign(request)).await? else {
             return Err(KeyholderError::Unexpected);
         };
@@ -287,7 +297,7 @@ impl Keyholder {
         drop(self.ask(Request::Release(public_key)));
     }
 
-    /// Ends with the connection; with a reason if a frame was refused.
+    /// Dispatches replies until the connection ends. Returns a reason if a frame was invalid.
     async fn receive(&self, mut reader: impl AsyncRead + Unpin) -> Option<String> {
         loop {
             let replies = match frame::read::<Reply>(&mut reader).await {
@@ -297,25 +307,28 @@ impl Keyholder {
                     return Some(refusal.to_string());
                 }
             };
+
             for (id, reply) in replies {
                 let caller = self.lock().as_mut().ok()?.unanswered.remove(&id);
                 if let Err(refusal) = &reply {
                     self.report(refusal, 1);
                 }
+
                 // The caller may have left.
                 let _unwanted = caller.map(|caller| caller.send(reply));
             }
         }
     }
 
-    /// Measures its silence.
+    /// Polls the keyholder's status, and counts the intervals for which it is overdue.
     async fn watch(&self) -> Infallible {
         let mut tick = Ticker::new(STATUS_EVERY);
         loop {
             tick.tick().await;
 
-            let mut asked = pin!(async { self.note_status(self.send(Request::Status).await) });
-            while tokio::time::timeout(STATUS_EVERY, &mut asked)
+            let mut status_request =
+                pin!(async { self.note_status(self.send(Request::Status).await) });
+            while tokio::time::timeout(STATUS_EVERY, &mut status_request)
                 .await
                 .is_err()
             {
@@ -339,6 +352,7 @@ impl Keyholder {
                 .refusals
                 .drain(..)
                 .for_each(|(refusal, times)| self.report(&refusal, times));
+
             if let Ok(connection) = &mut *self.lock() {
                 connection.status = Some(status);
             }
@@ -377,7 +391,7 @@ mod tests {
         let connection = pin!(keyholder.connect(stream, identity));
 
         tokio::select! {
-            why = connection => panic!("disconnected: {why}"),
+            reason = connection => panic!("disconnected: {reason}"),
             result = keyholder.attest(root) => assert_eq!(result.err(), Some(KeyholderError::Silent)),
         }
 
@@ -386,6 +400,7 @@ mod tests {
             keyholder.attest(root).await.err(),
             Some(KeyholderError::Silent)
         );
+
         keyholder.release(PublicKey([1; 48]));
         assert_eq!(
             keyholder.unanswered(),

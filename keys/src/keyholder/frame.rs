@@ -20,24 +20,28 @@ const BYTES_MAX: usize = 4 << 20;
 /// those.
 const WRITE_BYTES_MAX: usize = 16_000;
 
-/// Reads a frame; `None` if the connection ended between two.
+/// Reads a frame. Returns `None` if the connection ended at a frame boundary.
 pub async fn read<T: DeserializeOwned>(
-    from: &mut (impl AsyncRead + Unpin),
+    reader: &mut (impl AsyncRead + Unpin),
 ) -> Result<Option<Vec<(u64, T)>>, Refusal> {
     let mut length = [0; 4];
-    let Ok(begun @ 1..) = from.read(&mut length).await else {
+    let Ok(received @ 1..) = reader.read(&mut length).await else {
         return Ok(None);
     };
-    from.read_exact(&mut length[begun..])
+    reader
+        .read_exact(&mut length[received..])
         .await
         .map_err(|_| Refusal::TruncatedFrame)?;
+
     let length = usize::try_from(u32::from_be_bytes(length))
         .ok()
         .filter(|length| *length <= BYTES_MAX);
     let mut bytes = vec![0; length.ok_or(Refusal::MalformedFrame)?];
-    from.read_exact(&mut bytes)
+    reader
+        .read_exact(&mut bytes)
         .await
         .map_err(|_| Refusal::TruncatedFrame)?;
+
     let items = codec::decode::<Vec<_>>(&bytes)
         .ok()
         .filter(|items| items.len() <= ITEMS_MAX);
@@ -46,7 +50,7 @@ pub async fn read<T: DeserializeOwned>(
 
 /// Writes a frame of at most [`ITEMS_MAX`] items.
 pub async fn write<T: Serialize>(
-    to: &mut (impl AsyncWrite + Unpin),
+    writer: &mut (impl AsyncWrite + Unpin),
     items: &[(u64, T)],
 ) -> io::Result<()> {
     let bytes = codec::encode(&items);
@@ -55,9 +59,9 @@ pub async fn write<T: Serialize>(
     let frame = [&length.to_be_bytes(), bytes.as_slice()].concat();
 
     for piece in frame.chunks(WRITE_BYTES_MAX) {
-        to.write_all(piece).await?;
+        writer.write_all(piece).await?;
         // Otherwise TLS would gather the pieces while the socket is full.
-        to.flush().await?;
+        writer.flush().await?;
     }
     Ok(())
 }
@@ -68,7 +72,7 @@ mod tests {
     use std::pin::Pin;
     use std::task::{Context, Poll};
 
-    /// Gathers what is written until it is flushed, as TLS may.
+    /// Buffers writes until they are flushed, as TLS may.
     #[derive(Default)]
     struct Gathering {
         waiting: Vec<u8>,
@@ -113,8 +117,10 @@ mod tests {
         let items = vec![(1, 7_u32), (2, 70_000)];
         let mut bytes = Vec::new();
         write(&mut bytes, &items).await.unwrap();
+
         assert_eq!(read(&mut bytes.as_slice()).await, Ok(Some(items)));
         assert_eq!(read::<u32>(&mut &bytes[..0]).await, Ok(None));
+
         for length in 1..bytes.len() {
             assert_eq!(
                 read::<u32>(&mut &bytes[..length]).await,
@@ -122,6 +128,7 @@ mod tests {
                 "{length}"
             );
         }
+
         assert_eq!(
             read::<bool>(&mut bytes.as_slice()).await,
             Err(Refusal::MalformedFrame)
@@ -130,6 +137,7 @@ mod tests {
             read::<u32>(&mut [0xff; 4].as_slice()).await,
             Err(Refusal::MalformedFrame)
         );
+
         let mut crowded = Vec::new();
         write(&mut crowded, &[(1, 7_u32); ITEMS_MAX + 1])
             .await

@@ -50,10 +50,10 @@ impl fmt::Debug for SignedDecrypt {
     }
 }
 
-/// How far a call has come. `T` stands for the data key.
+/// The state of a KMS call. `T` stands for the data key.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Progress<T> {
-    /// The node sends these bytes to KMS, if any, and brings the next that it receives.
+    /// The node sends these bytes, if any, to KMS, and passes back the next bytes it receives.
     Relay {
         /// Names the call in the next request.
         call: u64,
@@ -73,7 +73,7 @@ pub enum Progress<T> {
 }
 
 impl<T> Progress<T> {
-    /// The same without the data key, which goes to `keep`.
+    /// Hands the data key, if there is one, to `keep`, and returns the state without it.
     pub fn keeping<E>(self, keep: impl FnOnce(T) -> Result<(), E>) -> Result<Progress<()>, E> {
         Ok(match self {
             Self::Relay { call, bytes } => Progress::Relay { call, bytes },
@@ -96,7 +96,7 @@ pub enum KmsFault {
         "the keyholder refuses the form of the request to KMS; run the same release in node and keyholder"
     )]
     BadRequest,
-    /// The call is not known, or not any more.
+    /// The call is unknown or has expired.
     #[error(
         "the keyholder has dropped the call to KMS: it took too long, or too many were under way"
     )]
@@ -110,7 +110,7 @@ pub enum KmsFault {
     /// TLS failed otherwise.
     #[error("the keyholder's TLS connection to KMS failed; check that the endpoint speaks HTTPS")]
     Tls,
-    /// The response is too long, or no HTTP.
+    /// The response is too long, or is not HTTP.
     #[error("the keyholder cannot read the response of KMS; check the endpoint")]
     BadResponse,
     /// KMS ignored the attestation document.

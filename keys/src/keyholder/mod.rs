@@ -1,5 +1,5 @@
-//! What a node and its keyholder say to each other, and the node's end of it. The crate `keyholder`
-//! has the other end.
+//! The protocol between a node and its keyholder, and the node's client. The server is in the
+//! `keyholder` crate.
 
 mod client;
 pub mod frame;

@@ -1,7 +1,8 @@
-//! A secret, encrypted so that only one keyholder can open it, and only as what it is.
+//! A secret, encrypted so that only one keyholder can open it, and only as the kind of secret it
+//! was sent as.
 //!
-//! X25519 with a key for this parcel alone, SHA-256 over the shared secret and both public keys,
-//! AES-256-GCM. A parcel does not tell who sent it.
+//! X25519 with an ephemeral key, SHA-256 over the shared secret and both public keys, then
+//! AES-256-GCM. The sender is not authenticated.
 
 use crate::bls::SecretKey;
 use crate::sealing::{Cipher, MasterKey, PlainDataKey};
@@ -69,7 +70,6 @@ impl ParcelKey {
         Ok(Self { private, public })
     }
 
-    /// Its public key.
     #[must_use]
     pub const fn recipient(&self) -> Recipient {
         self.public
@@ -127,6 +127,7 @@ impl ParcelKey {
             );
             Ok(Cipher::new(&key))
         };
+
         agree(
             &self.private,
             UnparsedPublicKey::new(&X25519, other.0.0),
@@ -154,13 +155,18 @@ mod tests {
     fn a_parcel_opens_for_its_recipient_as_what_it_is_and_unaltered() {
         let key = ParcelKey::generate().unwrap();
         let secret = interop_secret(0);
-        let name = secret.public_key();
-        let parcel = Parcel::of_secret(&name, &secret, &key.recipient()).unwrap();
-        assert_eq!(key.open_secret(&name, &parcel).unwrap().public_key(), name);
+        let public_key = secret.public_key();
+        let parcel = Parcel::of_secret(&public_key, &secret, &key.recipient()).unwrap();
+
+        assert_eq!(
+            key.open_secret(&public_key, &parcel).unwrap().public_key(),
+            public_key
+        );
+
         assert!(
             ParcelKey::generate()
                 .unwrap()
-                .open_secret(&name, &parcel)
+                .open_secret(&public_key, &parcel)
                 .is_none()
         );
         assert!(
@@ -172,16 +178,21 @@ mod tests {
             key.open_data_key(ClusterId([0; 16]), [0; 16], &parcel)
                 .is_none()
         );
+
         for position in 0..parcel.0.len() {
             let mut altered = parcel.clone();
             altered.0[position] ^= 0x80;
-            assert!(key.open_secret(&name, &altered).is_none(), "{position}");
             assert!(
-                key.open_secret(&name, &Parcel(parcel.0[..position].to_vec()))
+                key.open_secret(&public_key, &altered).is_none(),
+                "{position}"
+            );
+            assert!(
+                key.open_secret(&public_key, &Parcel(parcel.0[..position].to_vec()))
                     .is_none()
             );
         }
+
         // A point of small order would make the shared secret public.
-        assert!(Parcel::of_secret(&name, &secret, &Recipient(Root([0; 32]))).is_err());
+        assert!(Parcel::of_secret(&public_key, &secret, &Recipient(Root([0; 32]))).is_err());
     }
 }

@@ -1,5 +1,5 @@
-//! Requests and their answers. They begin in the order of their frames and may end in any. No
-//! secret is in the clear.
+//! Requests and their answers. Requests start in frame order and may complete in any order. No
+//! secret is sent in the clear.
 //!
 //! Keys and data keys stay in the keyholder as long as the connection; master keys as long as the
 //! keyholder runs.
@@ -62,14 +62,13 @@ pub enum DataKeySecret {
     Envelope(ByteBuf),
 }
 
-/// A permit, with what its root is made of.
+/// A permit, together with the message that its root was computed from.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct SignRequest {
-    /// The validator.
     pub public_key: PublicKey,
     /// The keyholder hashes this itself.
     pub signable: Signable,
-    /// What the node permits; only compared.
+    /// The root that the node permitted. It is only compared with the keyholder's own.
     pub signing_root: Root,
     /// Whether the cluster agreed.
     pub is_agreed: bool,
@@ -77,13 +76,13 @@ pub struct SignRequest {
     pub priority: SignPriority,
 }
 
-/// The end of a request.
+/// The outcome of a request.
 pub type Reply = Result<Answer, Refusal>;
 
-/// What a request gives.
+/// The result of a successful request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Answer {
-    /// Nothing but that it is done.
+    /// Success, with nothing to return.
     Done,
     /// For [`Request::Attest`].
     Identity(Identity),
@@ -116,7 +115,7 @@ pub struct Identity {
     pub node_key: Root,
     /// SHA-256 of its settings, which name its master key.
     pub settings: Root,
-    /// An enclave's attestation document, which has the four as its user data.
+    /// An enclave's attestation document. Its user data holds the four fields above.
     pub document: Option<ByteBuf>,
 }
 
@@ -139,6 +138,7 @@ impl Identity {
         let (&[tls_key, recipient, node_key, settings], []) = user_data.as_chunks() else {
             return None;
         };
+
         let recipient = Recipient(Root(recipient));
         Some(Self {
             tls_key: Root(tls_key),

@@ -1,5 +1,5 @@
-//! All that a keyholder can complain of. It sends one of these and never text, so no secret can
-//! leave it in a message.
+//! Every error that a keyholder can report. It sends one of these and never free text, so no secret
+//! can leak through a message.
 
 use super::kms::KmsFault;
 use consigner_rules::{PublicKey, Violation};
@@ -82,7 +82,7 @@ pub enum Refusal {
 }
 
 impl Refusal {
-    /// Its name in metrics; `None` for what happens in the ordinary course of things.
+    /// The metric label, or `None` for refusals that are expected in normal operation.
     #[must_use]
     pub const fn label(&self) -> Option<&'static str> {
         Some(match self {

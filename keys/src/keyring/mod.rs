@@ -1,7 +1,7 @@
 //! The keyring: keeps unsealed keys in locked memory and signs in exchange for a permit.
 //!
-//! There is no other way to a signature, and no way to read a secret back. With a keyholder it
-//! knows only which keys that holds, and passes the permits on.
+//! There is no other way to get a signature, and no way to read a secret back. With a keyholder,
+//! the keyring only tracks which keys the keyholder has and forwards the permits to it.
 
 mod pool;
 mod store;
@@ -56,7 +56,7 @@ impl Default for KeyringOptions {
     }
 }
 
-/// Why there is no signature.
+/// Why signing failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SignError {
     /// The key is not held here, or was removed while the call was under way.
@@ -96,7 +96,7 @@ pub struct Keyring {
     signer: Signer,
 }
 
-/// Where the secrets are, and signatures are made.
+/// Where the secrets live and the signatures are computed.
 enum Signer {
     Here(Pool),
     Keyholder(Arc<Keyholder>),
@@ -143,12 +143,13 @@ impl Keyring {
     pub async fn sign_with(
         &self,
         permit: SignPermit,
-        urgency: SignPriority,
+        priority: SignPriority,
     ) -> Result<Signature, SignError> {
-        let hold = self
+        let guard = self
             .keys
             .hold(permit.public_key())
             .ok_or(SignError::UnknownKey)?;
+
         let span = Span::child("sign", Kind::Internal);
         let answer = match &self.signer {
             Signer::Here(pool) => {
@@ -156,16 +157,16 @@ impl Keyring {
                 pool.submit(
                     SignJob {
                         permit,
-                        hold: hold.clone(),
+                        hold: guard.clone(),
                         reply,
                         span,
                     },
-                    urgency,
+                    priority,
                 )?;
                 answer.await.unwrap_or(Err(SignError::Stopped))
             }
             Signer::Keyholder(keyholder) => {
-                let answer = keyholder.sign(permit, urgency).await;
+                let answer = keyholder.sign(permit, priority).await;
                 span.end(|record| {
                     if let Err(error) = &answer {
                         record.fail(error);
@@ -174,16 +175,18 @@ impl Keyring {
                 answer.map_err(SignError::from)
             }
         };
-        // A signature of a key that was removed meanwhile is dropped here, not handed out. `remove`
-        // waits for `hold`, which lives until this call has ended.
-        if hold.is_removed() {
+
+        // If the key was removed in the meantime, drop the signature instead of returning it.
+        // `remove` waits for `guard`, which lives until this call has ended.
+        if guard.is_removed() {
             return Err(SignError::UnknownKey);
         }
+
         answer
     }
 
-    /// Unseals a key and stores it. Its public key is checked before its first signature, which
-    /// saves 113 us here.
+    /// Unseals a key and stores it. Checking its public key is deferred to its first signature,
+    /// which saves 113 us here.
     ///
     /// Returns whether it was stored: an existing key is replaced only if its secret proved wrong.
     pub fn insert(
@@ -201,12 +204,12 @@ impl Keyring {
         self.keys.insert(public_key, Some(secret))
     }
 
-    /// Notes that the keyholder was given this key.
+    /// Records that the keyholder was given this key.
     pub(crate) fn note_held(&self, public_key: PublicKey) {
         self.keys.insert(public_key, None);
     }
 
-    /// Notes that the keyholder does not have this key after all.
+    /// Records that the keyholder no longer has this key.
     pub(crate) fn note_lost(&self, public_key: &PublicKey) {
         self.keys.unlink(public_key);
     }
@@ -226,11 +229,13 @@ impl Keyring {
         let Some(key) = self.keys.unlink(public_key) else {
             return false;
         };
+
         if let Some(keyholder) = self.keyholder() {
             // Not awaited: a keyholder that hangs must not hold up a deletion, and its signatures
             // are dropped here.
             keyholder.release(*public_key);
         }
+
         self.keys.released(key).await;
         true
     }
@@ -241,19 +246,16 @@ impl Keyring {
         self.keys.hold(public_key)
     }
 
-    /// Whether the key is held.
     #[must_use]
     pub fn contains(&self, public_key: &PublicKey) -> bool {
         self.keys.contains(public_key)
     }
 
-    /// Number of keys held.
     #[must_use]
     pub fn len(&self) -> usize {
         self.keys.len()
     }
 
-    /// Whether no key is held.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0

@@ -15,11 +15,11 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use tokio::sync::oneshot;
 
-/// The most permits that a thread signs together. More save next to nothing, and a block may wait
-/// for them.
+/// The most permits that a thread signs in one batch. Larger batches save almost nothing, and could
+/// delay a block proposal.
 const GROUP_MAX: usize = 16;
 
-/// More than a signature takes: blst's own table has 18 KiB.
+/// An upper bound on the stack that signing uses: blst's own table takes 18 KiB.
 const SIGNING_STACK_BYTES: usize = 32 << 10;
 
 /// The priority of a queued permit. The variants index the queues, so they must stay in this order.
@@ -73,22 +73,28 @@ impl<T> PriorityQueue<T> {
         self.0.iter().map(VecDeque::len).sum()
     }
 
-    /// Returns whether the item needs a thread of its own. If not, it is taken with the one before
-    /// it.
-    fn push(&mut self, work: T, urgency: SignPriority, alike: impl Fn(&T, &T) -> bool) -> bool {
-        let queue = &mut self.0[urgency as usize];
-        let joins = queue.len() < GROUP_MAX && queue.back().is_some_and(|last| alike(last, &work));
-        queue.push_back(work);
+    /// Returns whether a thread must be woken for the item. If not, it joins the batch of the item
+    /// before it.
+    fn push(
+        &mut self,
+        item: T,
+        priority: SignPriority,
+        same_batch: impl Fn(&T, &T) -> bool,
+    ) -> bool {
+        let queue = &mut self.0[priority as usize];
+        let joins =
+            queue.len() < GROUP_MAX && queue.back().is_some_and(|last| same_batch(last, &item));
+        queue.push_back(item);
         !joins
     }
 
-    /// The most urgent item, and those right behind it that are `alike`.
-    fn pop_group(&mut self, alike: impl Fn(&T, &T) -> bool) -> Option<Vec<T>> {
+    /// Pops the most urgent item, and those directly behind it that belong to the same batch.
+    fn pop_group(&mut self, same_batch: impl Fn(&T, &T) -> bool) -> Option<Vec<T>> {
         let queue = self.0.iter_mut().find(|queue| !queue.is_empty())?;
         let length = queue
             .iter()
             .take(GROUP_MAX)
-            .take_while(|item| alike(&queue[0], item))
+            .take_while(|item| same_batch(&queue[0], item))
             .count();
         Some(queue.drain(..length).collect())
     }
@@ -105,6 +111,7 @@ impl Pool {
             filled: Condvar::new(),
             limit: limit.max(1),
         });
+
         // Built before the first thread starts, so that a failure half-way ends those already
         // running.
         let mut pool = Self {
@@ -112,6 +119,7 @@ impl Pool {
             roots: Arc::new(roots),
             threads: Vec::new(),
         };
+
         for number in 0..threads.max(1) {
             let queue = Arc::clone(&pool.queue);
             let roots = Arc::clone(&pool.roots);
@@ -119,10 +127,11 @@ impl Pool {
             pool.threads
                 .push(thread.spawn(move || queue.serve(&roots))?);
         }
+
         Ok(pool)
     }
 
-    pub(super) fn submit(&self, work: SignJob, urgency: SignPriority) -> Result<(), SignError> {
+    pub(super) fn submit(&self, job: SignJob, priority: SignPriority) -> Result<(), SignError> {
         let mut state = self.queue.lock();
         if !state.open {
             return Err(SignError::Stopped);
@@ -130,8 +139,10 @@ impl Pool {
         if state.waiting.len() >= self.queue.limit {
             return Err(SignError::Overloaded);
         }
-        let needs_thread = state.waiting.push(work, urgency, SignJob::has_root_of);
+
+        let needs_thread = state.waiting.push(job, priority, SignJob::has_root_of);
         drop(state);
+
         if needs_thread {
             self.queue.filled.notify_one();
         }
@@ -152,9 +163,11 @@ impl Pool {
 impl Drop for Pool {
     fn drop(&mut self) {
         self.close();
+
         // No caller can be waiting for these: `sign` borrows the keyring.
         let abandoned = std::mem::take(&mut self.queue.lock().waiting);
         drop(abandoned);
+
         for thread in self.threads.drain(..) {
             if thread.join().is_err() {
                 tracing::error!("a signing thread had panicked");
@@ -179,6 +192,7 @@ impl Queue {
             if !state.open {
                 return None;
             }
+
             state = self
                 .filled
                 .wait(state)
@@ -206,8 +220,10 @@ fn note_dequeued(record: &mut Record) {
 /// Answers jobs that have the same root.
 fn answer(group: Vec<SignJob>, roots: &RootCache) {
     let (jobs, signatures) = sign(group, roots);
-    // Before the answers: a removal waits for the jobs, and expects its secret to be gone.
+
+    // Erase before replying: a removal waits for the jobs and expects its secret to be gone.
     erase_stack::<SIGNING_STACK_BYTES>();
+
     for (job, signature) in jobs.into_iter().zip(signatures) {
         job.answer(Ok(signature));
     }
@@ -220,11 +236,13 @@ fn sign(group: Vec<SignJob>, roots: &RootCache) -> (Vec<SignJob>, Vec<Signature>
     let mut jobs = Vec::with_capacity(group.len());
     // Never grows, so it leaves no copy behind.
     let mut secrets = Vec::with_capacity(group.len());
+
     for mut job in group {
         // The caller has left, or the key is gone; dropping the reply reports that.
         if job.reply.is_closed() || job.hold.is_removed() {
             continue;
         }
+
         job.span.annotate(note_dequeued);
         if let Some(secret) = job.hold.secret_of(job.permit.public_key()) {
             secrets.push(secret);
@@ -233,6 +251,7 @@ fn sign(group: Vec<SignJob>, roots: &RootCache) -> (Vec<SignJob>, Vec<Signature>
             job.answer(Err(SignError::Mismatch));
         }
     }
+
     let signatures = jobs
         .first()
         .map(|first| roots.sign(first.permit.signing_root(), &secrets));
@@ -264,7 +283,7 @@ mod tests {
     #[test]
     fn what_is_urgent_comes_first_and_the_rest_in_its_order() {
         let mut waiting = PriorityQueue::default();
-        for (urgency, name) in [
+        for (priority, name) in [
             (SignPriority::Low, "first low"),
             (SignPriority::Middle, "first middle"),
             (SignPriority::High, "first high"),
@@ -272,12 +291,14 @@ mod tests {
             (SignPriority::High, "second high"),
             (SignPriority::Middle, "second middle"),
         ] {
-            waiting.push(name, urgency, PartialEq::eq);
+            waiting.push(name, priority, PartialEq::eq);
         }
         assert_eq!(waiting.len(), 6);
+
         let order: Vec<&str> = std::iter::from_fn(|| waiting.pop_group(|one, other| one == other))
             .flatten()
             .collect();
+
         let expected = [
             "first high",
             "second high",
@@ -293,11 +314,12 @@ mod tests {
     #[test]
     fn only_what_joins_a_waiting_group_needs_no_thread() {
         let mut waiting = PriorityQueue::default();
-        let mut push = |root, urgency| waiting.push(root, urgency, PartialEq::eq);
+        let mut push = |root, priority| waiting.push(root, priority, PartialEq::eq);
         assert_eq!(
             ['a', 'a', 'b', 'a'].map(|root| push(root, SignPriority::Low)),
             [true, false, true, true]
         );
+
         let needing: Vec<usize> = (0..=GROUP_MAX)
             .filter(|_| push('a', SignPriority::Middle))
             .collect();
@@ -311,6 +333,7 @@ mod tests {
             waiting.push(root, SignPriority::Middle, PartialEq::eq);
         }
         waiting.push('a', SignPriority::Low, PartialEq::eq);
+
         let groups: Vec<Vec<char>> =
             std::iter::from_fn(|| waiting.pop_group(|one, other| one == other)).collect();
         assert_eq!(

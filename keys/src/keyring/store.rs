@@ -149,19 +149,22 @@ impl Key {
             UNCHECKED => {}
             state => return state == MATCHES,
         }
+
         let derived = secret.public_key();
         let state = if derived == *public_key {
             MATCHES
         } else {
             MISMATCH
         };
-        let first = self.match_state.swap(state, Ordering::AcqRel) == UNCHECKED;
-        if state == MISMATCH && first {
+
+        let is_first_check = self.match_state.swap(state, Ordering::AcqRel) == UNCHECKED;
+        if state == MISMATCH && is_first_check {
             tracing::error!(
                 %public_key, %derived,
                 "the unsealed secret belongs to another public key: this key does not sign; import it again"
             );
         }
+
         state == MATCHES
     }
 }

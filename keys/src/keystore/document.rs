@@ -18,10 +18,12 @@ pub(super) fn read(json: &[u8], bytes_max: usize) -> Result<Value, KeystoreError
             "{bytes} bytes are too many for a keystore; at most {bytes_max} are read"
         )));
     }
+
     let json = text::decode(json).map_err(KeystoreError::other)?;
     if json.trim_ascii().is_empty() {
         return Err(KeystoreError::other("the keystore is empty"));
     }
+
     serde_json::from_str(&json).map_err(|error| {
         let problem = if error.is_eof() {
             "the keystore is truncated: its JSON ends at"
@@ -75,12 +77,10 @@ impl<'v> Field<'v> {
         }
     }
 
-    /// A string.
     pub(super) fn text(&self) -> Result<&'v str, KeystoreError> {
         self.value.as_str().ok_or_else(|| self.is_not("a text"))
     }
 
-    /// An unsigned integer.
     pub(super) fn number(&self) -> Result<u64, KeystoreError> {
         self.value
             .as_u64()

@@ -70,11 +70,13 @@ impl Kdf {
             "pbkdf2" => read_pbkdf2,
             _ => return Err(function.unsupported("scrypt, pbkdf2")),
         };
+
         let params = kdf.object("params")?;
         let dklen = params.field("dklen")?;
         if dklen.number()? != DERIVED_BYTES as u64 {
             return Err(dklen.unsupported("32"));
         }
+
         Ok((read(&params)?, params.field("salt")?.bytes()?))
     }
 
@@ -110,6 +112,7 @@ impl Kdf {
                 if self.memory_bytes() > KDF_MEMORY_BYTES_MAX {
                     return Err(refused());
                 }
+
                 let params = scrypt::Params::new(log_n, r, p).map_err(|_| refused())?;
                 scrypt::scrypt(password, salt, &params, derived.as_mut_slice())
                     .map_err(|_| refused())?;
@@ -118,6 +121,7 @@ impl Kdf {
                 consigner_crypto::pbkdf2_sha256(password, salt, c, derived.as_mut_slice());
             }
         }
+
         Ok(derived)
     }
 
@@ -132,29 +136,34 @@ fn read_scrypt(params: &Field<'_>) -> Result<Kdf, KeystoreError> {
     let r = params.field("r")?;
     let p = params.field("p")?;
     let cost = n.number()?;
-    let block = r.number()?;
-    let repeat = p.number()?;
+    let block_size = r.number()?;
+    let parallelism = p.number()?;
+
     //= RFC 7914 section 2: N "must be larger than 1, a power of 2"
     if cost < 2 || !cost.is_power_of_two() {
         return Err(n.out_of_bounds(cost, "a power of two, at least 2"));
     }
-    if repeat == 0 || repeat > SCRYPT_PARALLELISM_MAX {
-        return Err(p.out_of_bounds(repeat, &format!("1 to {SCRYPT_PARALLELISM_MAX}")));
+    if parallelism == 0 || parallelism > SCRYPT_PARALLELISM_MAX {
+        return Err(p.out_of_bounds(parallelism, &format!("1 to {SCRYPT_PARALLELISM_MAX}")));
     }
-    if block == 0 {
-        return Err(r.out_of_bounds(block, "at least 1"));
+    if block_size == 0 {
+        return Err(r.out_of_bounds(block_size, "at least 1"));
     }
-    let memory = cost.max(repeat).saturating_mul(block.saturating_mul(128));
+
+    let memory = cost
+        .max(parallelism)
+        .saturating_mul(block_size.saturating_mul(128));
     let (Ok(log_n), Ok(r), Ok(p)) = (
         u8::try_from(cost.trailing_zeros()),
-        u32::try_from(block),
-        u32::try_from(repeat),
+        u32::try_from(block_size),
+        u32::try_from(parallelism),
     ) else {
-        return Err(r.out_of_bounds(block, &memory_bound(memory)));
+        return Err(r.out_of_bounds(block_size, &memory_bound(memory)));
     };
     if memory > KDF_MEMORY_BYTES_MAX {
         return Err(n.out_of_bounds(cost, &memory_bound(memory)));
     }
+
     Ok(Kdf::Scrypt { log_n, r, p })
 }
 
@@ -174,6 +183,7 @@ fn read_pbkdf2(params: &Field<'_>) -> Result<Kdf, KeystoreError> {
     if rounds == 0 || rounds > PBKDF2_ROUNDS_MAX {
         return Err(bound());
     }
+
     Ok(Kdf::Pbkdf2 {
         c: u32::try_from(rounds).map_err(|_| bound())?,
     })

@@ -81,16 +81,20 @@ impl MemoryLimit {
     fn read_from(proc: &Path) -> Option<Self> {
         let groups = read(&proc.join("self/cgroup"));
         let mounts = read(&proc.join("self/mountinfo"));
-        let of_groups = mounts
+
+        let cgroup_limits = mounts
             .lines()
             .filter_map(|mount| own_group(mount, &groups))
-            .flat_map(|(top, own, names)| {
-                let visible = own.ancestors().take_while(|group| group.starts_with(&top));
+            .flat_map(|(mount_point, own, names)| {
+                let visible = own
+                    .ancestors()
+                    .take_while(|group| group.starts_with(&mount_point));
                 visible
                     .flat_map(|group| of_group(group, names))
                     .collect::<Vec<_>>()
             });
-        of_groups
+
+        cgroup_limits
             .chain(of_machine(&proc.join("meminfo")))
             .min_by_key(Self::free)
     }
@@ -99,15 +103,17 @@ impl MemoryLimit {
 /// For a `mountinfo` line of a hierarchy that may limit memory, returns its mount point and this
 /// process's group.
 fn own_group(mount: &str, groups: &str) -> Option<(PathBuf, PathBuf, &'static CgroupFiles)> {
-    let (place, system) = mount.split_once(" - ")?;
-    let mut place = place.split(' ').skip(3);
-    let root = place.next()?;
-    let top = PathBuf::from(place.next()?);
+    let (mount_fields, filesystem) = mount.split_once(" - ")?;
+    let mut mount_fields = mount_fields.split(' ').skip(3);
+    let root = mount_fields.next()?;
+    let mount_point = PathBuf::from(mount_fields.next()?);
+
     let has_memory = |list: &str| list.split(',').any(|word| word == "memory");
-    let is_v1 = system.starts_with("cgroup ") && has_memory(system.rsplit(' ').next()?);
-    if !is_v1 && !system.starts_with("cgroup2 ") {
+    let is_v1 = filesystem.starts_with("cgroup ") && has_memory(filesystem.rsplit(' ').next()?);
+    if !is_v1 && !filesystem.starts_with("cgroup2 ") {
         return None;
     }
+
     let mut groups = groups
         .lines()
         .filter_map(|line| line.split_once(':')?.1.split_once(':'));
@@ -118,9 +124,10 @@ fn own_group(mount: &str, groups: &str) -> Option<(PathBuf, PathBuf, &'static Cg
             controllers.is_empty()
         }
     })?;
+
     // A container may have its own group mounted as the top.
-    let own = top.join(Path::new(path).strip_prefix(root).unwrap_or(Path::new("")));
-    Some((top, own, if is_v1 { &V1 } else { &V2 }))
+    let own = mount_point.join(Path::new(path).strip_prefix(root).unwrap_or(Path::new("")));
+    Some((mount_point, own, if is_v1 { &V1 } else { &V2 }))
 }
 
 fn of_group(group: &Path, names: &CgroupFiles) -> Vec<MemoryLimit> {
@@ -128,17 +135,20 @@ fn of_group(group: &Path, names: &CgroupFiles) -> Vec<MemoryLimit> {
     let Some(usage) = number(names.usage) else {
         return Vec::new();
     };
+
     let stat = read(&group.join("memory.stat"));
     let cache = ["active_file", "inactive_file"]
         .map(|name| field(&stat, &format!("{}{name}", names.prefix)));
     let in_use = usage.saturating_sub(cache.into_iter().flatten().sum());
+
     let own = names
         .limits
         .iter()
         .filter_map(|name| Some((number(name)?, *name)));
     // Version 1 also reports the limit of groups that a container cannot see.
-    let above = field(&stat, "hierarchical_memory_limit").map(|limit| (limit, "memory.stat"));
-    own.chain(above)
+    let inherited = field(&stat, "hierarchical_memory_limit").map(|limit| (limit, "memory.stat"));
+
+    own.chain(inherited)
         .map(|(limit, name)| MemoryLimit {
             limit,
             in_use,
@@ -198,11 +208,13 @@ mod tests {
             ("self/mountinfo", mounts),
             ("meminfo", machine),
         ];
+
         for (name, text) in system.iter().chain(files) {
             let path = dir.path().join(name);
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(path, text).unwrap();
         }
+
         let memory_limit = MemoryLimit::read_from(dir.path()).unwrap();
         (
             memory_limit.limit / MIB,
@@ -231,11 +243,13 @@ mod tests {
             seen("0::/slice/unit\n", v2, &files),
             (4096, 1024, "meminfo".to_owned())
         );
+
         files.push(("top/slice/unit/memory.high", mib(400)));
         assert_eq!(
             seen("0::/slice/unit\n", v2, &files),
             (400, 50, "top/slice/unit/memory.high".to_owned())
         );
+
         files.extend([
             ("top/slice/memory.max", mib(512)),
             ("top/slice/memory.current", mib(500)),
@@ -262,6 +276,7 @@ mod tests {
             seen(groups, v1, &files),
             (256, 90, "top/memory.limit_in_bytes".to_owned())
         );
+
         let stat = format!(
             "hierarchical_memory_limit {}total_inactive_file {}",
             mib(200),

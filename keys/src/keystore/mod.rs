@@ -74,12 +74,14 @@ impl Keystore {
         let document = document::read(json, bytes_max)?;
         let root = Field::root(&document)?;
         read_version(&root)?;
+
         let crypto = root.object("crypto")?;
         let (kdf, salt) = Kdf::read(&crypto.object("kdf")?)?;
         let checksum = crypto.object("checksum")?;
         checksum.field("function")?.must_be("sha256")?;
         let cipher = crypto.object("cipher")?;
         cipher.field("function")?.must_be("aes-128-ctr")?;
+
         Ok(Self {
             kdf,
             salt,
@@ -108,6 +110,7 @@ impl Keystore {
     ) -> Result<Self, KeystoreError> {
         let payload = secret.to_bytes();
         let mut keystore = Self::encrypt_payload(payload.as_slice(), password, kdf)?;
+
         keystore.public_key = Some(secret.public_key());
         keystore.path = Some(path.to_owned()).filter(|path| !path.is_empty());
         Ok(keystore)
@@ -123,9 +126,11 @@ impl Keystore {
         let iv = random::<IV_BYTES>().map_err(KeystoreError::other)?;
         let uuid =
             uuid::Builder::from_random_bytes(random().map_err(KeystoreError::other)?).into_uuid();
+
         let key = kdf.derive(password.variants().first(), &salt)?;
         let mut ciphertext = payload.to_vec();
         apply_cipher(&key, &iv, &mut ciphertext);
+
         Ok(Self {
             kdf,
             salt: salt.to_vec(),
@@ -148,6 +153,7 @@ impl Keystore {
     /// As [`Self::decrypt`], with the variant of the password that opened it.
     fn open(&self, password: &Password) -> Result<(SecretKey, SecretVariant), KeystoreError> {
         let (payload, variant) = self.decrypt_payload(password)?;
+
         let bytes = <&[u8; SECRET_BYTES]>::try_from(payload.as_slice());
         let bytes = bytes.map_err(|_| {
             KeystoreError::Other(format!(
@@ -155,11 +161,12 @@ impl Keystore {
                 payload.len()
             ))
         })?;
-        let secret = SecretKey::from_bytes(bytes).map_err(|why| {
+        let secret = SecretKey::from_bytes(bytes).map_err(|reason| {
             KeystoreError::Other(format!(
-                "it decrypts to something that is no secret key: {why}"
+                "it decrypts to something that is no secret key: {reason}"
             ))
         })?;
+
         match self.public_key {
             Some(named) if named != secret.public_key() => Err(KeystoreError::Other(format!(
                 "the keystore names {named} but holds the key of {}",
@@ -234,6 +241,7 @@ impl Keystore {
             "uuid": self.uuid.as_deref().unwrap_or_default(),
             "version": VERSION,
         });
+
         if let Some(public_key) = &self.public_key {
             document["pubkey"] = hex::encode(public_key.as_bytes()).into();
         }
@@ -286,6 +294,7 @@ fn read_public_key(root: &Field<'_>) -> Result<Option<PublicKey>, KeystoreError>
     if field.text()?.is_empty() {
         return Ok(None);
     }
+
     field
         .array("a public key of 48 bytes of hexadecimal")
         .map(|bytes| Some(PublicKey(bytes)))

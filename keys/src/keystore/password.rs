@@ -41,7 +41,7 @@ impl Password {
         match (file.text(), std::str::from_utf8(saved)) {
             // Zero bytes make a file count as binary, but EIP-2335 strips them.
             (Ok(text), _) | (Err(_), Ok(text)) => Ok(Self::of(text, saved, lines)),
-            (Err(why), Err(_)) if saved.contains(&0) => Err(why),
+            (Err(reason), Err(_)) if saved.contains(&0) => Err(reason),
             (Err(_), Err(_)) => Ok(Self::of(&from_windows_1252(saved), saved, lines)),
         }
     }
@@ -50,6 +50,7 @@ impl Password {
         let line = first_line(text);
         let mut variants = Variants::default();
         let mut add = |variant, text: &str| variants.add(variant, normalised(text).as_bytes());
+
         add(
             SecretVariant::Plain,
             if lines == Lines::All { text } else { line },
@@ -57,23 +58,26 @@ impl Password {
         add(SecretVariant::FirstLine, line);
         add(SecretVariant::AllLines, text);
         add(SecretVariant::Trimmed, line.trim());
+
         if let Ok(saved) = std::str::from_utf8(saved) {
             add(SecretVariant::Saved, saved);
             add(SecretVariant::Saved, first_line(saved));
         }
+
         if !line.is_ascii() {
-            let bare = line
+            let unaccented = line
                 .nfkd()
                 .filter(|character| canonical_combining_class(*character) == 0);
             variants.add(
                 SecretVariant::WithoutAccents,
-                printable(bare, line).as_bytes(),
+                printable(unaccented, line).as_bytes(),
             );
             variants.add(
                 SecretVariant::NotNormalised,
                 printable(line.nfc(), line).as_bytes(),
             );
         }
+
         Self(Arc::new(variants))
     }
 

@@ -24,7 +24,7 @@ const MEMORY_BYTES_DEFAULT: u64 = 1 << 30;
 const MEMORY_UNIT_BYTES: u64 = 1 << 20;
 /// The allocator returns freed memory to the system after a tenth of a second at the earliest.
 const RELEASE_PAUSE: Duration = Duration::from_millis(150);
-/// How many such pauses precede the refusal of a keystore.
+/// How many such pauses to wait before refusing a keystore.
 const RELEASE_PAUSES_MAX: u32 = 8;
 
 /// Runs a bounded number of decryptions at once; clones share the bound.
@@ -113,21 +113,23 @@ impl DecryptPool {
         keystore: Keystore,
         work: impl FnOnce(&Keystore) -> Result<T, KeystoreError> + Send + 'static,
     ) -> Result<T, KeystoreError> {
-        let share = self.admit(keystore.memory_bytes()).await?;
+        let permits = self.admit(keystore.memory_bytes()).await?;
         let running = self
             .fit(keystore.memory_bytes())
             .await
             .map_err(KeystoreError::InsufficientMemory)?;
-        let done = tokio::task::spawn_blocking(move || {
+
+        let task = tokio::task::spawn_blocking(move || {
             let result = scrubbed(|| work(&keystore));
             if running.bytes > 0 {
                 tokio::spawn(release_freed_memory());
             }
-            drop((running, share));
+            drop((running, permits));
             result
         });
-        // The runtime is shutting down.
-        done.await.map_err(stopped)?
+
+        // Joining fails only if the task panicked or the runtime is shutting down.
+        task.await.map_err(stopped)?
     }
 
     /// Acquires the thread first, so that no memory is reserved while waiting for one.
@@ -143,6 +145,7 @@ impl DecryptPool {
                 self.memory_units_max
             ))
         })?;
+
         let thread = Arc::clone(&self.threads)
             .acquire_owned()
             .await
@@ -158,26 +161,28 @@ impl DecryptPool {
     async fn fit(&self, bytes: u64) -> Result<Running, InsufficientMemory> {
         if bytes > 0 {
             let mut pauses = self.pauses.lock().await;
-            let mut ended = self.running.subscribe();
+            let mut running_changes = self.running.subscribe();
             loop {
                 // Running decryptions may not have touched their memory yet, so they count in full
                 // on top of current use.
-                let running = *ended.borrow_and_update();
+                let running = *running_changes.borrow_and_update();
                 match (self.memory_limit)().map_or(Ok(()), |memory_limit| {
                     memory_limit.admits(bytes, running + SPARE_BYTES)
                 }) {
                     Ok(()) => break,
-                    Err(_) if running > 0 => drop(ended.changed().await),
-                    Err(refusal) if *pauses >= RELEASE_PAUSES_MAX => return Err(refusal),
+                    Err(_) if running > 0 => drop(running_changes.changed().await),
+                    Err(error) if *pauses >= RELEASE_PAUSES_MAX => return Err(error),
                     Err(_) => {
                         *pauses += 1;
                         release_freed_memory().await;
                     }
                 }
             }
+
             *pauses = 0;
             self.running.send_modify(|all| *all += bytes);
         }
+
         Ok(Running {
             all: self.running.clone(),
             bytes,

@@ -26,8 +26,8 @@ pub(super) struct DataKeyIndex {
     pub(super) unfinished: usize,
     /// The records of all keys, if they are in a keyholder: it needs them again after a restart.
     pub(super) records: HashMap<PublicKey, Arc<SealedKey>>,
-    /// Counts the connections to the keyholder that have ended. What was opened in one of them is
-    /// closed again.
+    /// The number of keyholder connections that have ended. Anything opened during an earlier
+    /// connection is closed again.
     pub(super) restarts: u64,
     /// By kind. Entries are never removed, so that a gauge is not stuck at its last failure.
     sealers: BTreeMap<String, Probe>,
@@ -37,7 +37,7 @@ pub(super) struct DataKeyIndex {
 #[derive(Clone)]
 pub(super) enum OpenDataKey {
     Here(Arc<PlainDataKey>),
-    /// In the keyholder, after so many restarts.
+    /// In the keyholder; the number is the value of `restarts` when it was opened.
     InKeyholder(u64),
 }
 
@@ -81,6 +81,7 @@ impl DataKeyIndex {
                 arrived: Instant::now(),
                 probe_error: None,
             });
+
         entry.in_state |= in_state;
         self.sealers.entry(record.sealer.clone()).or_default();
     }
@@ -98,11 +99,12 @@ impl DataKeyIndex {
     /// Keeps the entries of unchanged data keys, and of local ones that are not committed yet.
     /// Waiting keys are dropped.
     pub(super) fn replace_data_keys(&mut self, records: Vec<DataKey>) {
-        let mut before = std::mem::take(&mut self.data_keys);
+        let mut previous = std::mem::take(&mut self.data_keys);
         self.failed.clear();
         self.records.clear();
+
         for record in records {
-            if let Some(mut entry) = before
+            if let Some(mut entry) = previous
                 .remove(&record.id)
                 .filter(|entry| entry.record == record)
             {
@@ -111,8 +113,9 @@ impl DataKeyIndex {
             }
             self.add_data_key(&record, true);
         }
+
         self.data_keys
-            .extend(before.into_iter().filter(|(_, entry)| !entry.in_state));
+            .extend(previous.into_iter().filter(|(_, entry)| !entry.in_state));
     }
 
     pub(super) fn open(&self, id: &[u8; 16]) -> Option<OpenDataKey> {
@@ -139,21 +142,23 @@ impl DataKeyIndex {
     ) -> Option<Result<(), String>> {
         let failure = probe_errors
             .iter()
-            .find_map(|(_, why)| why.clone())
+            .find_map(|(_, error)| error.clone())
             .or_else(|| fault.clone());
-        for (id, why) in probe_errors {
+
+        for (id, error) in probe_errors {
             if let Some(entry) = self.data_keys.get_mut(&id) {
-                entry.probe_error = why;
+                entry.probe_error = error;
             }
         }
-        let before = self.sealers.insert(
+
+        let previous = self.sealers.insert(
             kind.to_owned(),
             Probe {
                 fault,
                 failed: failure.is_some(),
             },
         );
-        (before.unwrap_or_default().failed != failure.is_some())
+        (previous.unwrap_or_default().failed != failure.is_some())
             .then(|| failure.map_or(Ok(()), Err))
     }
 
@@ -192,10 +197,11 @@ impl DataKeyIndex {
         else {
             return Vec::new();
         };
-        let names: Vec<PublicKey> = entry.waiting.keys().take(count).copied().collect();
-        names
+
+        let public_keys: Vec<PublicKey> = entry.waiting.keys().take(count).copied().collect();
+        public_keys
             .iter()
-            .filter_map(|name| entry.waiting.remove(name))
+            .filter_map(|public_key| entry.waiting.remove(public_key))
             .collect()
     }
 
@@ -246,13 +252,15 @@ impl DataKeyIndex {
         self.data_keys.keys().copied().collect()
     }
 
-    /// The keyholder has forgotten everything: all data keys are closed, and all keys wait.
+    /// Handles a keyholder that has lost its state: closes all data keys and makes all keys wait
+    /// again.
     pub(super) fn close_all(&mut self) {
         self.restarts += 1;
         self.failed.clear();
         self.data_keys
             .values_mut()
             .for_each(|entry| entry.open = None);
+
         let records: Vec<Arc<SealedKey>> = self.records.values().cloned().collect();
         records.into_iter().for_each(|sealed| self.wait(sealed));
     }
@@ -271,22 +279,24 @@ impl DataKeyIndex {
         }
     }
 
-    /// Records a failed attempt; `again` is the longest pause, if a retry may help. Returns whether
-    /// the error is new.
+    /// Records a failed attempt. `max_pause` caps the backoff, and is `None` if retrying cannot
+    /// help. Returns whether the error is new.
     pub(super) fn not_opened(
         &mut self,
         id: &[u8; 16],
-        why: String,
-        again: Option<Duration>,
+        error: String,
+        max_pause: Option<Duration>,
         now: Instant,
     ) -> bool {
         let Some(entry) = self.data_keys.get_mut(id) else {
             return false;
         };
+
         entry.failures = entry.failures.saturating_add(1);
-        entry.next_attempt = again
+        entry.next_attempt = max_pause
             .map(|longest| now + Backoff::new(RETRY_FIRST, longest).pause_after(entry.failures));
-        entry.error.replace(why) != entry.error
+
+        entry.error.replace(error) != entry.error
     }
 
     pub(super) fn is_settled(&self) -> bool {
@@ -300,7 +310,7 @@ impl DataKeyIndex {
     }
 
     pub(super) fn status(&self, current: impl Fn(&DataKey) -> bool) -> KeyLoaderStatus {
-        let one = |entry: &DataKeyEntry| DataKeyStatus {
+        let data_key_status = |entry: &DataKeyEntry| DataKeyStatus {
             id: entry.record.id,
             sealer: entry.record.sealer.clone(),
             current: current(&entry.record),
@@ -316,9 +326,10 @@ impl DataKeyIndex {
             .data_keys
             .values()
             .filter(|entry| entry.in_state)
-            .map(one)
+            .map(data_key_status)
             .collect();
-        let sealer = |(kind, probe): (&String, &Probe)| {
+
+        let sealer_status = |(kind, probe): (&String, &Probe)| {
             let wrapped = data_keys.iter().filter(|data_key| data_key.sealer == *kind);
             (
                 kind.clone(),
@@ -328,16 +339,18 @@ impl DataKeyIndex {
                     .or_else(|| probe.fault.clone()),
             )
         };
+
         let opens_soon = |entry: &DataKeyEntry| {
             entry.open.is_some()
                 || (entry.error.is_none() && entry.arrived.elapsed() < FIRST_ATTEMPT_GRACE)
         };
+
         KeyLoaderStatus {
             is_opening: self
                 .data_keys
                 .values()
                 .any(|entry| !entry.waiting.is_empty() && opens_soon(entry)),
-            sealers: self.sealers.iter().map(sealer).collect(),
+            sealers: self.sealers.iter().map(sealer_status).collect(),
             waiting_keys: self
                 .data_keys
                 .values()

@@ -1,4 +1,4 @@
-//! The loader's part when the keys are in a keyholder.
+//! Key loading when the keys live in a keyholder.
 //!
 //! A key counts as held from the moment it is sent: requests keep their order, so no signature
 //! overtakes it.
@@ -30,10 +30,11 @@ impl KeyLoader {
         let Some(keyholder) = self.keyring.keyholder() else {
             return "the keys are in this process".to_owned();
         };
+
         let connection = keyholder.connect(stream, identity);
         self.retry();
-        let why = tokio::select! {
-            why = connection => why,
+        let reason = tokio::select! {
+            reason = connection => reason,
             never = self.follow_silence(keyholder) => match never {},
         };
 
@@ -44,8 +45,9 @@ impl KeyLoader {
             .for_each(|public_key| self.keyring.note_lost(public_key));
         index.close_all();
         drop(index);
+
         self.changed.send_replace(());
-        why
+        reason
     }
 
     /// Wakes the tasks that depend on [`Self::keyholder_trouble`].
@@ -70,7 +72,7 @@ impl KeyLoader {
         Ok(())
     }
 
-    /// Passes on what another enclave has encrypted for this one.
+    /// Forwards the secrets that another enclave has encrypted for this one.
     pub async fn take_over(
         &self,
         HandOver {
@@ -82,6 +84,7 @@ impl KeyLoader {
         for master_key in master_keys {
             self.unlock(master_key).await?;
         }
+
         for (id, parcel) in data_keys {
             let is_wanted = self.index().ids().contains(&id) && !self.is_open(&id);
             if is_wanted {
@@ -95,10 +98,11 @@ impl KeyLoader {
                 self.changed.send_replace(());
             }
         }
+
         Ok(())
     }
 
-    /// Why the keyholder would seal nothing under a data key that it has open, if there is one.
+    /// If there is a keyholder and it would refuse to seal under this open data key, the reason.
     pub async fn refuses_to_seal(&self, data_key: [u8; 16]) -> Option<Refusal> {
         (self.ask(Request::MaySeal(data_key)).await == Ok(Answer::Whether(false)))
             .then_some(Refusal::ForeignMasterKey)
@@ -124,6 +128,7 @@ impl KeyLoader {
             .keyholder()
             .ok_or(KeyholderError::Gone)?
             .recipient()?;
+
         let (public_key, parcel) = scrubbed(|| {
             let public_key = secret.public_key();
             (
@@ -142,7 +147,7 @@ impl KeyLoader {
         self.sealed(Request::Reseal(*to, sealed.clone()))
     }
 
-    /// One key at a time, so that signatures pass between two.
+    /// Seals one key per request, so that signing requests can run in between.
     fn sealed(&self, request: Request) -> Result<SealedKey, KeyLoaderError> {
         let Answer::Sealed(sealed) = Handle::current().block_on(self.ask(request))? else {
             return Err(KeyholderError::Unexpected.into());
@@ -150,7 +155,7 @@ impl KeyLoader {
         Ok(sealed)
     }
 
-    /// Why the keyholder cannot be used, if there is one.
+    /// Why the keyholder cannot be used; `None` if it works or none is configured.
     #[must_use]
     pub fn keyholder_trouble(&self) -> Option<String> {
         self.keyring.keyholder()?.trouble()
@@ -173,15 +178,18 @@ impl KeyLoader {
         let answer = self.ask(Request::Hold(
             keys.iter().map(|sealed| SealedKey::clone(sealed)).collect(),
         ));
+
         keys.iter()
             .for_each(|sealed| self.keyring.note_held(sealed.public_key));
         index.unfinished += 1;
         let restarts = index.restarts;
         let loader = Arc::clone(self);
+
         tokio::spawn(async move {
             let answer = answer.await;
             let mut index = loader.index();
             index.unfinished -= 1;
+
             if let Ok(Answer::NotHeld(not_held)) = answer
                 && index.restarts == restarts
             {
@@ -190,13 +198,14 @@ impl KeyLoader {
                     .filter(|sealed| not_held.contains(&sealed.public_key));
                 failed.for_each(|sealed| loader.not_held(&mut index, sealed));
             }
+
             drop(index);
             loader.changed.send_replace(());
         });
     }
 
     fn not_held(&self, index: &mut DataKeyIndex, sealed: &Arc<SealedKey>) {
-        // Otherwise it was deleted or imported again meanwhile.
+        // If the record differs, the key was deleted or imported again in the meantime.
         if index.records.get(&sealed.public_key) == Some(sealed) {
             self.keyring.note_lost(&sealed.public_key);
             self.hold(
@@ -221,10 +230,10 @@ impl KeyLoader {
         &self,
         request: Request,
     ) -> impl Future<Output = Result<Answer, KeyholderError>> + use<> {
-        let asked = self
+        let reply = self
             .keyring
             .keyholder()
             .map(|keyholder| keyholder.ask(request));
-        async move { asked.ok_or(KeyholderError::Gone)?.await }
+        async move { reply.ok_or(KeyholderError::Gone)?.await }
     }
 }

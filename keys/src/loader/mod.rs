@@ -30,16 +30,10 @@ use tokio::sync::watch;
 pub enum KeyLoaderError {
     /// This node's configuration has no sealer of that kind.
     #[error("no sealer of kind {kind:?} is configured on this node; set keys.sealer.{kind}")]
-    NoSealer {
-        /// The kind.
-        kind: String,
-    },
+    NoSealer { kind: String },
     /// The data key is unknown here or has not been opened.
     #[error("data key {} is not open on this node", hex::encode(data_key))]
-    NotOpen {
-        /// Its id.
-        data_key: [u8; 16],
-    },
+    NotOpen { data_key: [u8; 16] },
     /// The sealer could not make or open a data key.
     #[error(transparent)]
     Sealer(#[from] SealerError),
@@ -80,7 +74,6 @@ pub struct KeyLoaderStatus {
 /// One data key on this node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DataKeyStatus {
-    /// Its id.
     pub id: [u8; 16],
     /// The kind of the sealer that wrapped it.
     pub sealer: String,
@@ -106,28 +99,30 @@ impl KeyLoaderStatus {
     /// the reason.
     #[must_use]
     pub fn trouble(&self) -> Option<String> {
-        let waits = self
+        let blocked = self
             .data_keys
             .iter()
             .find(|data_key| data_key.waiting_keys > 0);
-        let waiting = waits.map(|data_key| {
+        let waiting = blocked.map(|data_key| {
             let id = hex::encode(data_key.id);
             let sealer = &data_key.sealer;
-            let why = data_key.error.as_deref().unwrap_or("being opened");
+            let reason = data_key.error.as_deref().unwrap_or("being opened");
             format!(
-                "{} keys wait for data key {id} of sealer {sealer}: {why}",
+                "{} keys wait for data key {id} of sealer {sealer}: {reason}",
                 self.waiting_keys
             )
         });
+
         let failed = || {
-            let why = self.failure.as_deref().unwrap_or("the log says why");
+            let reason = self.failure.as_deref().unwrap_or("the log says why");
             (self.failed_keys > 0).then(|| {
                 format!(
-                    "{} keys of the cluster do not open here: {why}",
+                    "{} keys of the cluster do not open here: {reason}",
                     self.failed_keys
                 )
             })
         };
+
         waiting.or_else(failed)
     }
 }
@@ -140,7 +135,7 @@ pub struct KeyLoader {
     index: Mutex<DataKeyIndex>,
     /// Signalled on every change that `run` or `settled` may wait for.
     changed: watch::Sender<()>,
-    /// Signalled when the keyholder is new or was unlocked, which outdates the last probe.
+    /// Signalled when the keyholder reconnects or is unlocked, which makes the last probe stale.
     probe_due: watch::Sender<()>,
 }
 
@@ -166,11 +161,13 @@ impl KeyLoader {
     pub fn replace(self: &Arc<Self>, data_keys: Vec<DataKey>, keys: Vec<Arc<SealedKey>>) {
         let mut index = self.index();
         let wanted: HashSet<PublicKey> = keys.iter().map(|sealed| sealed.public_key).collect();
+
         for public_key in self.keyring.public_keys() {
             if !wanted.contains(&public_key) {
                 self.release(&mut index, &public_key);
             }
         }
+
         index.replace_data_keys(data_keys);
         self.close_removed(&index);
         for sealed in keys {
@@ -179,6 +176,7 @@ impl KeyLoader {
                 self.take(&mut index, sealed);
             }
         }
+
         drop(index);
         self.changed.send_replace(());
     }
@@ -188,9 +186,11 @@ impl KeyLoader {
         let mut index = self.index();
         index.forget(&sealed.public_key);
         index.add_data_key(data_key, true);
+
         let sealed = Arc::new(sealed.clone());
         self.remember(&mut index, &sealed);
         self.take(&mut index, sealed);
+
         drop(index);
         self.changed.send_replace(());
     }
@@ -256,6 +256,7 @@ impl KeyLoader {
             Some(kind) => self.sealer(kind)?,
         };
         let (record, open) = self.generate(sealer).await?;
+
         self.index().add_data_key(&record, false);
         match open {
             Some(open) => self.index().opened(&record.id, open),
@@ -264,6 +265,7 @@ impl KeyLoader {
                 .await
                 .inspect_err(|_| self.discard_data_key(&record.id))?,
         }
+
         Ok(record)
     }
 
@@ -279,6 +281,7 @@ impl KeyLoader {
         if self.index().open(&data_key.id).is_some() {
             return Ok(());
         }
+
         let open = self.unwrap(data_key).await?;
         // Has no effect if the data key was removed from the state meanwhile.
         self.index().opened(&data_key.id, open);
@@ -309,13 +312,13 @@ impl KeyLoader {
         to: &[u8; 16],
     ) -> Result<Vec<SealedKey>, KeyLoaderError> {
         let target = self.open(to)?;
-        let one = |sealed: &Arc<SealedKey>| match (self.open(&sealed.data_key)?, &target) {
+        let reseal_one = |sealed: &Arc<SealedKey>| match (self.open(&sealed.data_key)?, &target) {
             (OpenDataKey::Here(from), OpenDataKey::Here(to)) => {
                 reseal(sealed, &from, to).map_err(KeyLoaderError::Seal)
             }
             _ => self.reseal_in_keyholder(sealed, to),
         };
-        keys.iter().map(one).collect()
+        keys.iter().map(reseal_one).collect()
     }
 
     /// Whether a data key is open here.
@@ -330,7 +333,6 @@ impl KeyLoader {
         &self.sealers
     }
 
-    /// The keyring.
     #[must_use]
     pub const fn keyring(&self) -> &Arc<Keyring> {
         &self.keyring
@@ -344,16 +346,19 @@ impl KeyLoader {
                 .get(&data_key.sealer)
                 .is_some_and(|sealer| sealer.is_current(data_key))
         };
+
         let mut status = self.index().status(current);
-        if let Some(why) = self.keyholder_trouble() {
+        if let Some(reason) = self.keyholder_trouble() {
             status
                 .data_keys
                 .iter_mut()
-                .for_each(|data_key| data_key.error = Some(why.clone()));
+                .for_each(|data_key| data_key.error = Some(reason.clone()));
         }
+
         for sealer in self.sealers.iter() {
             status.sealers.entry(sealer.kind().to_owned()).or_default();
         }
+
         status
     }
 
@@ -365,6 +370,7 @@ impl KeyLoader {
         let is_unfit = status.is_opening
             || status.closed_keys() > self.keyring.len()
             || self.keyring.is_empty();
+
         self.keyring
             .keyholder()
             .and_then(|keyholder| keyholder.not_ready())
@@ -379,7 +385,7 @@ impl KeyLoader {
             })
     }
 
-    /// A data key for a keyholder is not open yet.
+    /// Generates a data key. With a keyholder, it is returned unopened.
     async fn generate(
         &self,
         sealer: &Arc<dyn Sealer>,
@@ -390,6 +396,7 @@ impl KeyLoader {
                 None,
             ));
         }
+
         let (record, open) = sealer.generate(&self.cluster_id).await?;
         Ok((record, Some(OpenDataKey::Here(Arc::new(open)))))
     }
@@ -401,6 +408,7 @@ impl KeyLoader {
                 sealer.unwrap(data_key, &self.cluster_id).await?,
             )));
         };
+
         let restarts = self.index().restarts;
         sealer
             .open_in(keyholder, data_key, &self.cluster_id)
@@ -452,6 +460,7 @@ impl KeyLoader {
         if (&mut removal).now_or_never().is_some() {
             return;
         }
+
         index.unfinished += 1;
         let loader = Arc::clone(self);
         tokio::spawn(async move {

@@ -31,9 +31,10 @@ impl KeyLoader {
         if self.keyholder_trouble().is_some() {
             return;
         }
+
         let kind = sealer.kind();
-        let open = self.index().open_of(kind);
-        let tried = open.iter().map(|record| async move {
+        let open_data_keys = self.index().open_of(kind);
+        let probes = open_data_keys.iter().map(|record| async move {
             let probe_error = match file_fault(sealer, Some(record.clone())).await {
                 None if self.would_expose(sealer, record) => self
                     .try_throwaway(sealer)
@@ -49,8 +50,9 @@ impl KeyLoader {
             };
             (record.id, probe_error)
         });
-        let probe_errors = join_all(tried).await;
-        let current_fails = open
+        let probe_errors = join_all(probes).await;
+
+        let current_fails = open_data_keys
             .iter()
             .zip(&probe_errors)
             .any(|(record, (_, why))| why.is_some() && sealer.is_current(record));
@@ -62,6 +64,7 @@ impl KeyLoader {
                 .err()
                 .map(|error| one_line(&error));
         }
+
         let transition = self.index().record_probe(kind, fault, probe_errors);
         match transition {
             Some(Err(why)) => {
@@ -106,18 +109,20 @@ impl KeyLoader {
         {
             // Members compare their master keys, and an alias may move. A restart does not need
             // this call, so ignore errors.
-            let _known_as_before = self.refresh(sealer).await;
+            let _ignored = self.refresh(sealer).await;
             return Ok(());
         }
+
         self.try_throwaway(sealer).await
     }
 
-    /// Whether a probe would bring a data key that a keyholder keeps into this process, and another
-    /// can stand for it.
+    /// Whether probing this data key would bring it from the keyholder into this process, although
+    /// a throwaway data key can be probed instead.
     fn would_expose(&self, sealer: &Arc<dyn Sealer>, record: &DataKey) -> bool {
         let Some(keyholder) = self.keyring.keyholder() else {
             return false;
         };
+
         let is_enclave = keyholder
             .identity()
             .is_ok_and(|identity| identity.document.is_some());
@@ -127,14 +132,14 @@ impl KeyLoader {
 
     async fn try_throwaway(&self, sealer: &Arc<dyn Sealer>) -> Result<(), KeyLoaderError> {
         let (record, _) = self.generate(sealer).await?;
-        let probed = self.probe_data_key(&record).await;
+        let result = self.probe_data_key(&record).await;
         self.discard_data_key(&record.id);
-        probed
+        result
     }
 }
 
 async fn file_fault(sealer: &Arc<dyn Sealer>, only_for: Option<DataKey>) -> Option<String> {
     let sealer = Arc::clone(sealer);
-    let checked = tokio::task::spawn_blocking(move || sealer.check_files(only_for.as_ref())).await;
-    checked.ok()?.err().map(|error| one_line(&error))
+    let result = tokio::task::spawn_blocking(move || sealer.check_files(only_for.as_ref())).await;
+    result.ok()?.err().map(|error| one_line(&error))
 }

@@ -40,13 +40,15 @@ impl KeyLoader {
                 );
             }
             self.drain().await;
-            let next = self.index().next_due().filter(|_| can_open);
+
+            let next_due = self.index().next_due().filter(|_| can_open);
             let timer = async {
-                match next {
-                    Some(next) => tokio::time::sleep_until(next).await,
+                match next_due {
+                    Some(next_due) => tokio::time::sleep_until(next_due).await,
                     None => std::future::pending().await,
                 }
             };
+
             tokio::select! {
                 Some(()) = in_flight.next() => {}
                 changed = changed.changed() => if changed.is_err() { return },
@@ -65,6 +67,7 @@ impl KeyLoader {
             Err(error) => {
                 let again = again(&error);
                 let why = one_line(&error);
+
                 if self
                     .index()
                     .not_opened(&record.id, why.clone(), again, Instant::now())
@@ -80,6 +83,7 @@ impl KeyLoader {
                 }
             }
         }
+
         self.changed.send_replace(());
     }
 
@@ -90,6 +94,7 @@ impl KeyLoader {
             if ids.is_empty() {
                 return;
             }
+
             for id in ids {
                 self.drain_some(&id);
                 self.changed.send_replace(());
@@ -104,10 +109,12 @@ impl KeyLoader {
         let Some(data_key) = index.open(id) else {
             return;
         };
+
         let keys = index.take_waiting(id, KEYS_PER_LOCK);
         let OpenDataKey::Here(data_key) = data_key else {
             return self.send(&mut index, keys);
         };
+
         let cipher = data_key.cipher();
         for sealed in keys {
             let opened = unseal_with(&cipher, &data_key, &self.cluster_id, &sealed);

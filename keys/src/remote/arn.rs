@@ -18,6 +18,7 @@ impl<'a> KeyArn<'a> {
         let ["arn", partition, "kms", region, account, resource] = parts[..] else {
             return None;
         };
+
         // The region becomes part of a host name.
         let is_region = !region.is_empty()
             && region
@@ -57,7 +58,7 @@ impl<'a> KeyArn<'a> {
     /// The host name of KMS in its region; `None` if AWS has no such partition, or no region of
     /// that form.
     ///
-    /// The form matters: with the region `s3-eu-west-1` the name would be that of somebody's
+    /// The format matters: with the region `s3-eu-west-1`, the name would point to somebody's S3
     /// bucket.
     #[must_use]
     pub fn server_name(&self) -> Option<String> {
@@ -67,12 +68,14 @@ impl<'a> KeyArn<'a> {
             "aws-eusc" => "amazonaws.eu",
             _ => return None,
         };
+
         let is_word =
             |word: &&str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_lowercase());
         let parts: Vec<&str> = self.region.split('-').collect();
         let (number, words) = parts.split_last()?;
         let has_area =
             matches!(words, [area, _] | [area, _, _] if area.len() == 2 || *area == "eusc");
+
         (has_area && words.iter().all(is_word) && number.parse::<u8>().is_ok())
             .then(|| format!("kms.{}.{domain}", self.region))
     }

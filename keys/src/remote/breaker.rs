@@ -46,6 +46,7 @@ impl Breaker {
         if now < open.until {
             return Err(open.until.duration_since(now));
         }
+
         open.probing = true;
         open.until = now + self.probe_deadline;
         Ok(())
@@ -58,6 +59,7 @@ impl Breaker {
             self.open = None;
             return;
         }
+
         self.failures = self.failures.saturating_add(1);
         match &mut self.open {
             Some(open) if open.probing => {
@@ -102,12 +104,14 @@ mod tests {
     fn only_failures_in_a_row_open_it() {
         let now = Instant::now();
         let mut breaker = Breaker::new(PROBE);
+
         for _ in 0..3 {
             for _ in 1..FAILURES_MAX {
                 breaker.record(now, false);
             }
             breaker.record(now, true);
         }
+
         assert!(!breaker.is_open());
         assert_eq!(breaker.admit(now), Ok(()));
     }
@@ -117,6 +121,7 @@ mod tests {
         let now = Instant::now();
         let mut breaker = opened(now);
         assert_eq!(breaker.admit(now), Err(PAUSE_MIN));
+
         let later = now + PAUSE_MIN;
         assert_eq!(
             breaker.admit(later - Duration::from_millis(1)),
@@ -124,6 +129,7 @@ mod tests {
         );
         assert_eq!(breaker.admit(later), Ok(()));
         assert_eq!(breaker.admit(later), Err(PROBE), "one probe at a time");
+
         breaker.record(later, true);
         assert!(!breaker.is_open());
         assert_eq!(breaker.admit(later), Ok(()));
@@ -134,6 +140,7 @@ mod tests {
         let mut now = Instant::now();
         let mut breaker = opened(now);
         let mut pause = PAUSE_MIN;
+
         for _ in 0..8 {
             assert_eq!(breaker.admit(now), Err(pause));
             now += pause;
@@ -142,6 +149,7 @@ mod tests {
             pause = (pause * 2).min(PAUSE_MAX);
         }
         assert_eq!(pause, PAUSE_MAX);
+
         breaker.admit(now + PAUSE_MAX).unwrap();
         breaker.record(now + PAUSE_MAX, true);
         assert_eq!(breaker.failures, 0, "after a success it is as good as new");

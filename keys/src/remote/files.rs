@@ -17,6 +17,7 @@ pub(super) fn bytes(what: &str, path: &Path) -> Result<Zeroizing<Vec<u8>>> {
     let unreadable = || format!("cannot read the {what} {}", path.display());
     let file = File::open(path).with_context(unreadable)?;
     let metadata = file.metadata().with_context(unreadable)?;
+
     if !metadata.is_file() {
         bail!("{} is not a {what}: not a regular file", path.display());
     }
@@ -26,6 +27,7 @@ pub(super) fn bytes(what: &str, path: &Path) -> Result<Zeroizing<Vec<u8>>> {
     if metadata.permissions().mode() & WORLD_READABLE != 0 {
         tracing::debug!(file = %path.display(), what, "the file is world-readable");
     }
+
     consigner_base::file::read_open(&file, BYTES_MAX).with_context(unreadable)
 }
 

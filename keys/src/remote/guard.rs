@@ -85,7 +85,7 @@ struct GuardState {
     last_failure: String,
     /// The end of the pause that the service asked for.
     paused_until: Option<Instant>,
-    /// Since when every attempt was throttled or met an outage.
+    /// Since when every attempt has been throttled or has hit an outage.
     stalled_since: Option<Instant>,
     /// Whether the service was ever reached. A wrong address is not worth waiting for.
     was_reached: bool,
@@ -111,6 +111,7 @@ impl Guard {
             was_reached: false,
             has_throttled: false,
         };
+
         Self {
             service,
             endpoint: endpoint.into(),
@@ -133,11 +134,13 @@ impl Guard {
         let began = Instant::now();
         let mut backoff = BACKOFF;
         let mut attempts = 0;
+
         loop {
             let error = match self.attempt(call, &mut attempt).await {
                 Ok(answer) => return Ok(answer),
                 Err(error) => error,
             };
+
             if !matches!(error.failure, Failure::Throttled | Failure::CircuitOpen(_)) {
                 attempts += 1;
             }
@@ -146,15 +149,17 @@ impl Guard {
             if attempts == ATTEMPTS_MAX || !self.is_worth_waiting(&error, began, pause) {
                 return Err(error);
             }
+
             tokio::time::sleep(pause).await;
         }
     }
 
-    /// Whether a call that `began` then is tried again after this pause.
+    /// Whether a call that started at `began` should be retried after this pause.
     fn is_worth_waiting(&self, error: &CallError, began: Instant, pause: Duration) -> bool {
         let state = self.state();
         let is_within = |since: Instant, limit| since.elapsed() + pause <= limit;
         let is_held_back = error.failure == Failure::Throttled || state.breaker.is_open();
+
         if !error.failure.is_retryable() && !matches!(error.failure, Failure::CircuitOpen(_)) {
             false
         } else if self.workload == Workload::Bulk && is_held_back {
@@ -182,6 +187,7 @@ impl Guard {
         F: Future<Output = Result<T, CallError>>,
     {
         self.admit(call)?;
+
         let began = Instant::now();
         let result = match dial::timeout_without_lookups(self.deadline, Box::pin(attempt())).await {
             Some(result) => result,
@@ -190,6 +196,7 @@ impl Guard {
                 Err(call.failed(Failure::TimedOut(self.deadline), hint, None))
             }
         };
+
         metrics::histogram!("consigner_sealer_call_seconds", "sealer" => self.service, "call" => call.name)
             .record(began.elapsed().as_secs_f64());
         self.record(call, &result);
@@ -199,7 +206,7 @@ impl Guard {
     fn admit(&self, call: Call<'_>) -> Result<(), CallError> {
         let mut state = self.state();
         let now = Instant::now();
-        if let Some(left) = state
+        if let Some(remaining) = state
             .paused_until
             .filter(|until| now < *until)
             .map(|until| until - now)
@@ -207,13 +214,14 @@ impl Guard {
             let hint = format!(
                 "{} asks for a pause of {} ms more",
                 self.endpoint,
-                left.as_millis()
+                remaining.as_millis()
             );
             return Err(CallError {
-                retry_after: Some(left),
+                retry_after: Some(remaining),
                 ..call.failed(Failure::Throttled, hint, None)
             });
         }
+
         state.breaker.admit(now).map_err(|wait| {
             self.count(call, Failure::CircuitOpen(wait).label());
             let error = call.failed(
@@ -235,6 +243,7 @@ impl Guard {
                 .as_ref()
                 .map_or_else(|error| error.failure.label(), |_| "ok"),
         );
+
         let now = Instant::now();
         let outage = result
             .as_ref()
@@ -244,6 +253,7 @@ impl Guard {
             .as_ref()
             .err()
             .filter(|error| error.failure == Failure::Throttled);
+
         let mut state = self.state();
         let was_open = state.breaker.is_open();
         state.breaker.record(now, outage.is_none());
@@ -261,6 +271,7 @@ impl Guard {
         let first_throttled =
             throttled.filter(|_| !std::mem::replace(&mut state.has_throttled, true));
         drop(state);
+
         if let Some(error) = first_throttled {
             tracing::warn!(
                 service = self.service,
@@ -268,6 +279,7 @@ impl Guard {
                 "a key service throttles calls; slowing down"
             );
         }
+
         if was_open != is_open {
             let value = if is_open { 1.0 } else { 0.0 };
             metrics::gauge!("consigner_sealer_breaker_open", "sealer" => self.service).set(value);
@@ -317,8 +329,8 @@ pub(crate) fn retry_after(header: &str) -> Option<Duration> {
 fn full_jitter(limit: Duration) -> Duration {
     let mut random = [0_u8; 4];
     // Without randomness, use the full pause.
-    let share = getrandom::fill(&mut random).map_or(1.0, |()| {
+    let fraction = getrandom::fill(&mut random).map_or(1.0, |()| {
         f64::from(u32::from_le_bytes(random)) / f64::from(u32::MAX)
     });
-    limit.mul_f64(share)
+    limit.mul_f64(fraction)
 }

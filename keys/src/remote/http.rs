@@ -77,7 +77,7 @@ pub(super) async fn send<T: DeserializeOwned>(
     bytes_max: usize,
     on_timeout: Failure,
 ) -> Result<Result<T, Refusal>, RequestError> {
-    let broken = |error: SendError| {
+    let to_request_error = |error: SendError| {
         let failure = if error.is_timeout {
             on_timeout
         } else {
@@ -85,18 +85,20 @@ pub(super) async fn send<T: DeserializeOwned>(
         };
         RequestError::new(failure, &error.cause)
     };
-    let mut response = transport.send(request).await.map_err(broken)?;
+
+    let mut response = transport.send(request).await.map_err(to_request_error)?;
     let mut body = Zeroizing::new(Vec::with_capacity(INITIAL_BODY_BYTES));
     while let Some(chunk) = response
         .chunk()
         .await
-        .map_err(|error| broken(error.into()))?
+        .map_err(|error| to_request_error(error.into()))?
     {
         let length = body.len() + chunk.len();
         if length > bytes_max {
             let cause = format!("the answer is larger than {} MiB", bytes_max >> 20);
             return Err(RequestError::new(Failure::Malformed, &cause));
         }
+
         if length > body.capacity() {
             // Letting the vector reallocate would leave unwiped copies behind.
             let mut larger = Zeroizing::new(Vec::with_capacity(length * 2));
@@ -105,6 +107,7 @@ pub(super) async fn send<T: DeserializeOwned>(
         }
         body.extend_from_slice(&chunk);
     }
+
     if response.status().is_success() {
         // The parser's message may quote a secret.
         let malformed = |_| {
@@ -115,6 +118,7 @@ pub(super) async fn send<T: DeserializeOwned>(
         };
         return serde_json::from_slice(&body).map(Ok).map_err(malformed);
     }
+
     Ok(Err(Refusal {
         status: response.status().as_u16(),
         retry_after: response

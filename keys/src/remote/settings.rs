@@ -186,6 +186,7 @@ impl AzureAuthMode {
             Self::WorkloadIdentity,
         ];
         let name = name.to_ascii_lowercase().replace('-', "_");
+
         Self::NAMES
             .into_iter()
             .zip(modes)
@@ -223,7 +224,6 @@ impl From<String> for SecretText {
 }
 
 impl SecretText {
-    /// The secret itself.
     #[must_use]
     pub fn expose(&self) -> &str {
         &self.0

@@ -1,4 +1,4 @@
-//! The HTTP client of all key services. It follows its TLS files, and outlasts a dead name server
+//! The HTTP client for all key services. It reloads its TLS files, and survives a dead name server
 //! or address.
 
 use consigner_base::dial;
@@ -78,8 +78,8 @@ impl Transport {
             .map_or(request.url().host_str(), |proxy| proxy.uri().host());
         let name = any_port(host.unwrap_or_default());
 
-        // The first lookup may take longer than a connect is allowed to. A proxy's may fail: not
-        // every client uses it.
+        // The first DNS lookup may take longer than the connect timeout. A failed lookup of the
+        // proxy is ignored, because not every client uses it.
         if let Err(error) = dial::prepare(&name).await
             && proxy.is_none()
         {

@@ -45,6 +45,7 @@ impl AwsKmsSealer {
             let problem = "KMS key id: empty; give the id, ARN or alias of a symmetric key";
             return Err(SealerError::Config(Error::new(problem)));
         }
+
         let AwsKmsConfig {
             mut key_id,
             mut aws,
@@ -59,6 +60,7 @@ impl AwsKmsSealer {
             None => aws.find_region().await.map_err(SealerError::Config)?,
         };
         aws.region.get_or_insert_with(|| region.clone());
+
         // An alias has an ARN too, which is not that of its key.
         let current = Mutex::new(
             (key_id.starts_with("arn:") && key_id.contains(":key/")).then(|| key_id.clone()),
@@ -76,6 +78,7 @@ impl AwsKmsSealer {
         if region == self.home.region() {
             return Arc::clone(&self.home);
         }
+
         let mut other_regions = self
             .other_regions
             .lock()
@@ -99,6 +102,7 @@ impl AwsKmsSealer {
             cluster_id,
             id,
         };
+
         let generated = calls.generate().await?;
         Ok((
             self.record(&calls, &generated)?,
@@ -106,7 +110,8 @@ impl AwsKmsSealer {
         ))
     }
 
-    /// Makes a data key for a keyholder; if that is an enclave, without seeing it.
+    /// Generates a data key for a keyholder. If that is an enclave, this process never sees the
+    /// plaintext.
     async fn new_data_key_for(
         &self,
         keyholder: &Keyholder,
@@ -116,6 +121,7 @@ impl AwsKmsSealer {
         let Some(enclave) = Enclave::of(keyholder).await? else {
             return Ok(self.new_data_key(cluster_id, id).await?.0);
         };
+
         let calls = Calls {
             kms: Arc::clone(&self.home),
             key: self.key_id.clone(),
@@ -125,7 +131,7 @@ impl AwsKmsSealer {
         Ok(self.record(&calls, &calls.generate_for(&enclave).await?)?)
     }
 
-    /// Also learns which key is current.
+    /// Encodes the record of a generated data key, and remembers its ARN as the current key.
     fn record<T>(
         &self,
         calls: &Calls,
@@ -141,12 +147,13 @@ impl AwsKmsSealer {
         let data_key = record.encode(calls.id, AWS_KMS_SEALER);
         let data_key =
             data_key.ok_or_else(|| calls.malformed(GENERATE, "the key id is too long"))?;
+
         *self.current() = Some(arn.clone());
         Ok(data_key)
     }
 
-    /// Has `decrypt` called in the region of the key. For a multi-Region key, the replica in this
-    /// node's region is asked first, and if that fails the region that made the data key.
+    /// Calls `decrypt` in the key's region. For a multi-Region key, the replica in this node's
+    /// region is tried first, then the region that generated the data key.
     async fn open<'a, T, F: Future<Output = Decrypted<T>>>(
         &self,
         data_key: &'a DataKey,
@@ -155,8 +162,9 @@ impl AwsKmsSealer {
     ) -> Result<T, SealerError> {
         let record = RemoteRecord::parse(data_key, AWS_KMS_SEALER)?;
         record::check_cluster(data_key, record.cluster_id, cluster_id)?;
+
         let id = data_key.id;
-        let ask = |region, key| {
+        let decrypt_in_region = |region, key| {
             decrypt(
                 Calls {
                     kms: self.kms_of(region),
@@ -167,27 +175,29 @@ impl AwsKmsSealer {
                 record.ciphertext,
             )
         };
+
         let home = self.home.region();
         let key = record.master_key.to_owned();
         let decrypted = match KeyArn::parse(record.master_key) {
             Some(arn) if arn.is_multi_region() && arn.region != home => {
-                match ask(home, arn.in_region(home)).await {
+                match decrypt_in_region(home, arn.in_region(home)).await {
                     Ok(decrypted) => decrypted,
-                    Err(here) => {
-                        let there = ask(arn.region, key).await;
-                        there.map_err(|there| {
-                            if here.failure == Failure::NotFound {
-                                there
+                    Err(home_error) => {
+                        let fallback = decrypt_in_region(arn.region, key).await;
+                        fallback.map_err(|fallback_error| {
+                            if home_error.failure == Failure::NotFound {
+                                fallback_error
                             } else {
-                                here
+                                home_error
                             }
                         })?
                     }
                 }
             }
-            Some(arn) => ask(arn.region, key).await?,
-            None => ask(home, key).await?,
+            Some(arn) => decrypt_in_region(arn.region, key).await?,
+            None => decrypt_in_region(home, key).await?,
         };
+
         Ok(decrypted.ok_or(UnwrapError::Altered { data_key: id })?)
     }
 
@@ -227,6 +237,7 @@ impl Sealer for AwsKmsSealer {
         let Ok(record) = RemoteRecord::parse(data_key, AWS_KMS_SEALER) else {
             return false;
         };
+
         let current = self.current();
         match current.as_ref() {
             Some(arn) => KeyArn::of_any_region(arn) == KeyArn::of_any_region(record.master_key),

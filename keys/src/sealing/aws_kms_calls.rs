@@ -25,19 +25,20 @@ const DECRYPT: &str = "kms:Decrypt";
 /// The outcome of `Decrypt`; `None` if the ciphertext does not belong to this key and context.
 pub(super) type Decrypted<T> = Result<Option<T>, CallError>;
 
-/// A keyholder in an enclave, with a new attestation document: KMS takes one for five minutes.
+/// A keyholder in an enclave, with a fresh attestation document: KMS accepts one for five minutes.
 pub(super) struct Enclave<'a> {
     keyholder: &'a Keyholder,
     recipient: RecipientInfo,
 }
 
 impl<'a> Enclave<'a> {
-    /// `None` if the keyholder runs in none.
+    /// `None` if the keyholder is not in an enclave.
     pub(super) async fn of(keyholder: &'a Keyholder) -> Result<Option<Self>, KeyholderError> {
         if keyholder.identity()?.document.is_none() {
             return Ok(None);
         }
-        // KMS looks at no nonce.
+
+        // KMS ignores the nonce.
         let document = keyholder
             .attest(Root([0; 32]))
             .await?
@@ -46,6 +47,7 @@ impl<'a> Enclave<'a> {
         let recipient = RecipientInfo::builder()
             .key_encryption_algorithm(KeyEncryptionMechanism::RsaesOaepSha256)
             .attestation_document(Blob::new(document.into_vec()));
+
         Ok(Some(Self {
             keyholder,
             recipient: recipient.build(),
@@ -74,7 +76,8 @@ impl Calls {
             .await
     }
 
-    /// The envelope is dropped: an enclave seals only under what it has had from KMS itself.
+    /// Discards the envelope: an enclave seals only under data keys that it fetched from KMS
+    /// itself.
     pub(super) async fn generate_for(
         &self,
         enclave: &Enclave<'_>,
@@ -101,9 +104,10 @@ impl Calls {
                 .set_recipient(recipient.cloned())
                 .send()
         };
-        let check = |answer: GenerateDataKeyOutput| {
-            let secret = secret(answer.plaintext, answer.ciphertext_for_recipient)?;
-            let (Some(blob), Some(arn)) = (answer.ciphertext_blob, answer.key_id) else {
+
+        let check = |output: GenerateDataKeyOutput| {
+            let secret = secret(output.plaintext, output.ciphertext_for_recipient)?;
+            let (Some(blob), Some(arn)) = (output.ciphertext_blob, output.key_id) else {
                 return Err(
                     self.malformed(GENERATE, "the response lacks the ciphertext or the key id")
                 );
@@ -114,6 +118,7 @@ impl Calls {
                 arn,
             })
         };
+
         self.kms
             .call_checked(self.call(GENERATE), request, check)
             .await
@@ -125,15 +130,17 @@ impl Calls {
             async {
                 match request.send().await {
                     Err(error) if is_foreign(&error) => Ok(None),
-                    sent => sent.map(Some),
+                    result => result.map(Some),
                 }
             }
         };
-        let check = |answer: Option<DecryptOutput>| {
-            answer
+
+        let check = |output: Option<DecryptOutput>| {
+            output
                 .map(|it| self.secret_of(DECRYPT, it.plaintext))
                 .transpose()
         };
+
         self.kms
             .call_checked(self.call(DECRYPT), request, check)
             .await
@@ -154,6 +161,7 @@ impl Calls {
             Ok(answer) => answer == Answer::Whether(true),
             Err(error) => return Ok(Some(Err(error))),
         };
+
         let decrypted = match KeyArn::parse(&self.key).and_then(|arn| arn.server_name()) {
             Some(server_name) if is_named => {
                 self.decrypt_from(enclave, ciphertext, &server_name).await
@@ -163,7 +171,8 @@ impl Calls {
         decrypted.map_err(with_policy_hint)
     }
 
-    /// The node calls and passes the envelope on, so the data key seals nothing.
+    /// The node calls KMS and forwards the envelope, so the enclave will not seal under this data
+    /// key.
     async fn decrypt_for(
         &self,
         enclave: &Enclave<'_>,
@@ -176,15 +185,17 @@ impl Calls {
             async {
                 match request.send().await {
                     Err(error) if is_foreign(&error) => Ok(None),
-                    sent => sent.map(Some),
+                    result => result.map(Some),
                 }
             }
         };
-        let check = |answer: Option<DecryptOutput>| {
-            answer
+
+        let check = |output: Option<DecryptOutput>| {
+            output
                 .map(|it| self.envelope_of(DECRYPT, it.plaintext, it.ciphertext_for_recipient))
                 .transpose()
         };
+
         let Some(envelope) = self
             .kms
             .call_checked(self.call(DECRYPT), request, check)
@@ -192,6 +203,7 @@ impl Calls {
         else {
             return Ok(None);
         };
+
         let secret = DataKeySecret::Envelope(envelope.into());
         Ok(Some(
             enclave
@@ -201,7 +213,7 @@ impl Calls {
         ))
     }
 
-    /// The enclave calls, and the node relays.
+    /// The enclave calls KMS, and the node relays the TLS bytes.
     async fn decrypt_from(
         &self,
         enclave: &Enclave<'_>,
@@ -212,6 +224,7 @@ impl Calls {
             let request = self
                 .decrypt_request(&client, ciphertext)
                 .recipient(enclave.recipient.clone());
+
             // The keyholder writes this host, wherever the endpoint is, and the signature must
             // cover it.
             let host = server_name.to_owned();
@@ -223,20 +236,23 @@ impl Calls {
                     .config_override(Config::builder().http_client(client))
                     .send()
             };
+
             async {
                 match relay::through(enclave.keyholder, self.cluster_id, self.id, send).await {
                     Ok(Err(error)) if is_foreign(&error) => Ok(None),
-                    Ok(sent) => sent.map(|_| Some(Ok(()))),
+                    Ok(result) => result.map(|_| Some(Ok(()))),
                     Err(error) => Ok(Some(Err(error))),
                 }
             }
         };
+
         let check = |outcome| match outcome {
             Some(Err(KeyholderError::Refused(Refusal::Kms(fault)))) => {
                 Err(self.given_up(DECRYPT, fault))
             }
             outcome => Ok(outcome),
         };
+
         self.kms
             .call_checked(self.call(DECRYPT), attempt, check)
             .await
@@ -280,6 +296,7 @@ impl Calls {
             | KmsFault::NoEnvelope
             | KmsFault::BadEnvelope => Failure::Malformed,
         };
+
         self.call(name)
             .failed(failure, self.kms.endpoint(), Some(fault.to_string()))
     }

@@ -31,6 +31,7 @@ impl Cipher {
             .0
             .encrypt_inout_detached(&Nonce::from(nonce), context, body.as_mut_slice().into())
             .map_err(|_| Error::new("AES-GCM could not encrypt"))?;
+
         let mut ciphertext = [0_u8; CIPHERTEXT_BYTES];
         concatenate(&mut ciphertext, &[body.as_slice(), &tag]);
         Ok((nonce, ciphertext))
@@ -46,6 +47,7 @@ impl Cipher {
         let (body, tag) = ciphertext.split_first_chunk::<SECRET_BYTES>()?;
         let mut secret = Zeroizing::new(*body);
         let tag: Tag = tag.try_into().ok()?;
+
         self.0
             .decrypt_inout_detached(
                 &Nonce::from(*nonce),

@@ -47,12 +47,14 @@ pub(super) fn create(path: &Path) -> Result<(), KeyFileError> {
             path.display()
         ))
     };
+
     let mut key = Zeroizing::new([0_u8; 32]);
     getrandom::fill(key.as_mut_slice()).map_err(|cause| {
         KeyFileError::Unusable(format!(
             "the operating system gives no random bytes: {cause}"
         ))
     })?;
+
     let text = Zeroizing::new(format!(
         "{}\n",
         Zeroizing::new(hex::encode(key.as_slice())).as_str()
@@ -65,12 +67,14 @@ pub(super) fn read(path: &Path) -> Result<Zeroizing<[u8; 32]>, KeyFileError> {
     let key = key.ok_or_else(|| {
         KeyFileError::invalid(path, "holds neither 32 raw bytes nor 64 hexadecimal digits")
     })?;
+
     if key.iter().all(|byte| *byte == key[0]) {
         return Err(KeyFileError::invalid(
             path,
             "holds one byte repeated, not a random key",
         ));
     }
+
     Ok(key)
 }
 
@@ -88,8 +92,9 @@ pub(super) fn read_private_file(
         let problem = format!("has mode {mode:03o}; only its owner may have access: chmod 600 it");
         return Err(KeyFileError::invalid(path, &problem));
     }
-    let cut = bytes_max as u64 + 1;
-    consigner_base::file::read_stream(file.take(cut), cut).map_err(failed)
+
+    let limit = bytes_max as u64 + 1;
+    consigner_base::file::read_stream(file.take(limit), limit).map_err(failed)
 }
 
 /// Root may be checking a configuration for a node's user, who reads through the file's group. The
@@ -113,9 +118,11 @@ fn parse_key(content: &[u8]) -> Option<Zeroizing<[u8; 32]>> {
         let text = content.iter().all(u8::is_ascii_graphic);
         return (!text).then(|| Zeroizing::new(raw));
     }
+
     let text = text::decode(content).ok()?;
     let digits = text.trim_ascii();
     let digits = digits.strip_prefix("0x").unwrap_or(digits);
+
     let mut key = Zeroizing::new([0_u8; 32]);
     hex::decode_to_slice(digits, key.as_mut_slice()).ok()?;
     Some(key)

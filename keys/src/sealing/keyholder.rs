@@ -23,7 +23,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// Reads the files of the local sealer. Blocks.
 pub type ReadLocalSealer = Box<dyn Fn() -> Result<LocalSealer, Error> + Send + Sync>;
 
-/// Stands for the local sealer.
+/// Takes the place of the local sealer on a node with a keyholder.
 pub struct KeyholderSealer {
     keyholder: Arc<Keyholder>,
     /// `None` if the keyholder gets its master key in another way.
@@ -40,11 +40,11 @@ struct Files {
     found: Mutex<BTreeMap<Fingerprint, bool>>,
     /// Held while the files are read for the keyholder: stretching a passphrase takes much memory.
     reading: tokio::sync::Mutex<()>,
-    /// When the files were last found to have these keys.
+    /// The files' stamps when they were last seen to hold these keys.
     stamps: Mutex<Vec<Option<Stamp>>>,
 }
 
-/// Changes with a file: its inode, and the time of its last change.
+/// Detects changes to a file: its inode and its ctime.
 type Stamp = (u64, i64, i64);
 
 impl KeyholderSealer {
@@ -72,6 +72,7 @@ impl KeyholderSealer {
         );
         let reading = tokio::sync::Mutex::default();
         let stamps = Mutex::new(stamps(&keys));
+
         Self {
             keyholder,
             files: Some(Arc::new(Files {
@@ -92,8 +93,8 @@ impl KeyholderSealer {
         }
     }
 
-    /// Asks, and once more after giving the keyholder the master key for `data_key`, or else the
-    /// current one.
+    /// Sends a request. If the keyholder lacks the master key, gives it the one for `data_key` (or
+    /// else the current one) and retries.
     async fn ask(
         &self,
         request: Request,
@@ -102,16 +103,18 @@ impl KeyholderSealer {
         let Some(shared) = &self.files else {
             return Ok(self.keyholder.ask(request).await?);
         };
-        let _turn = shared.reading.lock().await;
+        let _reading = shared.reading.lock().await;
+
         // The keyholder may still have a key whose file is no longer named, but would not after its
         // restart.
         let wanted = data_key.map(MasterKey::fingerprint_in).transpose()?;
         if wanted.is_none_or(|wanted| lock(&shared.found).contains_key(&wanted)) {
             match self.keyholder.ask(request.clone()).await {
                 Err(KeyholderError::Refused(Refusal::NoMasterKey)) => {}
-                answer => return Ok(answer?),
+                result => return Ok(result?),
             }
         }
+
         let files = Arc::clone(shared);
         let recipient = self.keyholder.recipient()?;
         let data_key = data_key.cloned();
@@ -121,11 +124,13 @@ impl KeyholderSealer {
                 .map_err(SealerError::Config)
         };
         let parcel = tokio::task::spawn_blocking(|| scrubbed(encrypt)).await;
+
         self.keyholder
             .ask(Request::Unlock(
                 parcel.map_err(|panic| SealerError::Config(panic.into()))??,
             ))
             .await?;
+
         Ok(self.keyholder.ask(request).await?)
     }
 }
@@ -138,7 +143,7 @@ impl Files {
     ) -> Result<&'l MasterKey, SealerError> {
         let wanted = data_key.map(MasterKey::fingerprint_in).transpose()?;
         let Some(key) = local.key_for(wanted.as_ref()) else {
-            // A file that has changed since the start may be put back.
+            // Report a file that has changed since the start: it can still be restored.
             self.check()
                 .map_err(|error| SealerError::Config(error.into()))?;
             let data_key = data_key.map(|data_key| data_key.id).unwrap_or_default();
@@ -150,6 +155,7 @@ impl Files {
             }
             .into());
         };
+
         if local.fingerprints() == self.keys {
             lock(&self.found).insert(key.fingerprint(), local.is_current_key(&key.fingerprint()));
         }
@@ -158,16 +164,18 @@ impl Files {
 
     /// Reads the files only if they were touched.
     fn check(&self) -> Result<(), KeyFileError> {
-        let now = stamps(&self.keys);
-        if now == *lock(&self.stamps) {
+        let current = stamps(&self.keys);
+        if current == *lock(&self.stamps) {
             return Ok(());
         }
+
         let found = scrubbed(|| (self.read)().map(|local| local.fingerprints()));
         let found = found.map_err(|error| KeyFileError::Unusable(error.to_string()))?;
         if let Some((path, _)) = self.keys.iter().find(|key| !found.contains(key)) {
             return Err(KeyFileError::changed(path));
         }
-        *lock(&self.stamps) = now;
+
+        *lock(&self.stamps) = current;
         Ok(())
     }
 }

@@ -71,6 +71,7 @@ impl LocalSealer {
                 .map(|_| OnceLock::new())
                 .collect(),
         };
+
         Ok(Self::of(path, key, Some(derived)))
     }
 
@@ -133,6 +134,7 @@ impl LocalSealer {
                     wrapped: hex::encode(fingerprint),
                     own: self.fingerprint(),
                 })?;
+
         master.unwrap(data_key, cluster_id)
     }
 
@@ -142,6 +144,7 @@ impl LocalSealer {
         let Some(wanted) = wanted else {
             return Some(&self.current.key);
         };
+
         self.files()
             .take_while(|_| self.master_key(wanted).is_none())
             .for_each(|file| file.search(wanted));
@@ -181,11 +184,11 @@ impl LocalSealer {
         let Ok(fingerprint) = MasterKey::fingerprint_in(data_key) else {
             return;
         };
+
         for file in self.files().filter(|file| file.passphrase.is_some()) {
             if self.master_key(&fingerprint).is_none() {
                 let file = Arc::clone(file);
-                let _stays_unknown =
-                    tokio::task::spawn_blocking(move || file.search(&fingerprint)).await;
+                let _ignored = tokio::task::spawn_blocking(move || file.search(&fingerprint)).await;
             }
         }
     }
@@ -221,22 +224,25 @@ impl MasterFile {
         else {
             return;
         };
+
         // A file that is gone or changed is reported by `check`.
         let Some(passphrase) = Passphrase::read(&self.path)
             .ok()
-            .filter(|now| now.digest() == digest.read())
+            .filter(|current| current.digest() == digest.read())
         else {
             return;
         };
+
         let file = self.path.display();
-        if let Some(why) = MemoryLimit::now().and_then(|memory_limit| {
+        if let Some(error) = MemoryLimit::now().and_then(|memory_limit| {
             memory_limit
                 .admits(PASSPHRASE_MEMORY_BYTES, SPARE_BYTES)
                 .err()
         }) {
-            tracing::warn!(%file, %why, "other readings of the passphrase are not tried");
+            tracing::warn!(%file, why = %error, "other readings of the passphrase are not tried");
             return;
         }
+
         for ((variant, bytes), other) in passphrase.variants.iter().skip(1).zip(others) {
             if other
                 .get_or_init(|| stretched(bytes, cluster_id))
@@ -256,6 +262,7 @@ impl MasterFile {
                 master_key::fingerprint(&*key_file::read(&self.path)?) == self.key.fingerprint()
             }
         };
+
         if is_same {
             Ok(())
         } else {

@@ -51,14 +51,12 @@ impl MasterKey {
         scrubbed(|| Ok(Self::new(&*key_file::read(path)?)))
     }
 
-    /// Its fingerprint.
     #[must_use]
     pub const fn fingerprint(&self) -> Fingerprint {
         self.fingerprint
     }
 
-    /// Names it so that nobody can make up another key of that name, which a fingerprint is too
-    /// short for.
+    /// A collision-resistant name for the key; the fingerprint is too short for that.
     #[must_use]
     pub fn digest(&self) -> Root {
         Root(
@@ -82,6 +80,7 @@ impl MasterKey {
         let (nonce, ciphertext) = self
             .cipher()
             .encrypt(&self.context(cluster_id, &id), &secret)?;
+
         let mut wrapped = vec![0_u8; WRAPPED_BYTES];
         cipher::concatenate(
             &mut wrapped,
@@ -98,6 +97,7 @@ impl MasterKey {
             sealer: LOCAL_SEALER.to_owned(),
             wrapped,
         };
+
         Ok((data_key, PlainDataKey::new(id, *cluster_id, &secret)))
     }
 
@@ -110,6 +110,7 @@ impl MasterKey {
         let id = data_key.id;
         let wrapped = Wrapped::parse(data_key)?;
         record::check_cluster(data_key, wrapped.cluster_id, *cluster_id)?;
+
         let secret = self.cipher().decrypt(
             &wrapped.nonce,
             &self.context(cluster_id, &id),
@@ -161,6 +162,7 @@ impl Wrapped {
         let (cluster_id, bytes) = bytes.split_first_chunk()?;
         let (nonce, bytes) = bytes.split_first_chunk()?;
         let ciphertext = bytes.try_into().ok()?;
+
         Some(Self {
             fingerprint: *fingerprint,
             cluster_id: ClusterId(*cluster_id),
@@ -177,6 +179,7 @@ pub(super) fn fingerprint(key: &[u8; 32]) -> Fingerprint {
         .chain_update(key)
         .finalize()
         .into();
+
     let mut fingerprint = [0_u8; FINGERPRINT_BYTES];
     cipher::concatenate(&mut fingerprint, &[&hash[..FINGERPRINT_BYTES]]);
     hash.zeroize();

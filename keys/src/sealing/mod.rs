@@ -126,6 +126,7 @@ pub fn seal(
             "data key {id} has sealed {SEALS_PER_DATA_KEY_MAX} keys, its limit; create a new data key"
         );
     }
+
     seal_as(secret.public_key(), data_key, secret)
 }
 
@@ -139,6 +140,7 @@ fn seal_as(
     let format = SEALED_KEY_FORMAT;
     let context = sealed_key_context(format, &data_key.cluster_id, &public_key, &data_key.id);
     let (nonce, ciphertext) = data_key.cipher().encrypt(&context, &secret.to_bytes())?;
+
     Ok(SealedKey {
         format,
         public_key,
@@ -181,6 +183,7 @@ pub(crate) fn unseal_with(
             data_key.cluster_id
         );
     }
+
     let Ok(ciphertext) = sealed.ciphertext.as_slice().try_into() else {
         let length = sealed.ciphertext.len();
         bail!(
@@ -188,12 +191,14 @@ pub(crate) fn unseal_with(
             cipher::CIPHERTEXT_BYTES
         );
     };
+
     let context = sealed_key_context(sealed.format, cluster_id, &public_key, &sealed.data_key);
     let Some(secret) = cipher.decrypt(&sealed.nonce, &context, ciphertext) else {
         bail!(
             "the sealed key of {public_key} was altered, or is the record of another validator or cluster"
         );
     };
+
     SecretKey::from_bytes(&secret)
         .with_context(|| format!("what was sealed for {public_key} is not a secret key"))
 }
@@ -217,11 +222,13 @@ pub fn reseal(
     let secret = unseal(from, &from.cluster_id, sealed)?;
     let resealed = seal(to, &to.cluster_id, &secret)
         .with_context(|| format!("the key of {public_key} cannot be sealed"))?;
+
     if resealed.public_key != public_key
         || unseal(to, &to.cluster_id, &resealed)?.to_bytes() != secret.to_bytes()
     {
         bail!("the record of {public_key} holds the secret key of another validator");
     }
+
     Ok(resealed)
 }
 
@@ -237,6 +244,7 @@ pub fn master_key_of(data_key: &DataKey) -> Option<String> {
     if let Ok(record) = record::RemoteRecord::parse(data_key, VAULT_TRANSIT_SEALER) {
         return Some(record.master_key.to_owned());
     }
+
     MasterKey::fingerprint_in(data_key).ok().map(hex::encode)
 }
 

@@ -22,7 +22,7 @@ pub const PASSPHRASE_MEMORY_BYTES: u64 = (128 * R as u64) << LOG_N;
 
 /// Below this length, scrypt alone does not protect a stolen backup: use at least four words.
 const PASSPHRASE_BYTES_MIN: usize = 16;
-/// Nobody types more, and anything longer is another kind of file.
+/// Nobody types a longer passphrase, so a longer file must be something else.
 const PASSPHRASE_BYTES_MAX: usize = 1024;
 
 const SALT_LABEL: &[u8; 29] = b"consigner passphrase, scrypt:";
@@ -46,6 +46,7 @@ impl Passphrase {
                 path.display()
             )));
         }
+
         let is_plain =
             file.text().is_err() || file.typed().is_ok_and(|typed| typed.as_bytes() == saved);
         Ok(Self {
@@ -74,6 +75,7 @@ fn without_line_end(content: &[u8]) -> &[u8] {
 fn stretch(passphrase: &[u8], cluster_id: &ClusterId, log_n: u8) -> Zeroizing<[u8; 32]> {
     let salt = [SALT_LABEL.as_slice(), cluster_id.as_bytes()].concat();
     let mut key = Zeroizing::new([0_u8; 32]);
+
     #[expect(
         clippy::expect_used,
         reason = "constants; every start with a passphrase runs this line"

@@ -95,6 +95,7 @@ pub(super) fn body<'a>(
             own,
         });
     }
+
     // Check the version before the length: a later version may have a different one.
     match data_key.wrapped.split_first() {
         None => Err(malformed(data_key)),
@@ -133,6 +134,7 @@ impl<'a> RemoteRecord<'a> {
         ]
         .concat();
         let wrapped = [&header, self.master_key.as_bytes(), self.ciphertext].concat();
+
         Some(DataKey {
             id,
             sealer: sealer.to_owned(),
@@ -152,6 +154,7 @@ impl<'a> RemoteRecord<'a> {
         let master_key = std::str::from_utf8(master_key)
             .ok()
             .filter(|name| !name.is_empty())?;
+
         (!ciphertext.is_empty()).then_some(Self {
             cluster_id: ClusterId(*cluster_id),
             master_key,

@@ -101,6 +101,7 @@ pub(super) async fn pass_on(plain: PlainDataKey, keyholder: &Keyholder) -> Resul
     let recipient = keyholder.recipient()?;
     let parcel =
         scrubbed(move || Parcel::of_data_key(&plain, &recipient)).map_err(SealerError::Config)?;
+
     Ok(keyholder
         .open_data_key(cluster_id, id, DataKeySecret::Parcel(parcel))
         .await?)

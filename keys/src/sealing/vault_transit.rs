@@ -63,6 +63,7 @@ impl VaultTransitSealer {
             );
             return Err(SealerError::Config(Error::new(problem)));
         };
+
         let session = Session::open(
             config.vault,
             None,
@@ -84,6 +85,7 @@ impl VaultTransitSealer {
         let id: [u8; 16] = random().map_err(SealerError::NewDataKey)?;
         let secret = Zeroizing::new(random::<32>().map_err(SealerError::NewDataKey)?);
         let ciphertext = self.encrypt(&binding(cluster_id, &id), &secret).await?;
+
         let path = self.path.to_string();
         let record = RemoteRecord {
             cluster_id: *cluster_id,
@@ -93,6 +95,7 @@ impl VaultTransitSealer {
         let data_key = record
             .encode(id, VAULT_TRANSIT_SEALER)
             .ok_or_else(|| self.malformed())?;
+
         Ok((data_key, PlainDataKey::new(id, *cluster_id, &secret)))
     }
 
@@ -106,6 +109,7 @@ impl VaultTransitSealer {
         cipher::concatenate(plaintext.as_mut_slice(), &[binding, secret]);
         let plaintext = Zeroizing::new(STANDARD.encode(plaintext.as_slice()));
         let binding = STANDARD.encode(binding);
+
         let request = || EncryptDataRequest {
             mount: self.path.mount.clone(),
             name: self.path.key.clone(),
@@ -114,12 +118,13 @@ impl VaultTransitSealer {
             context: Some(binding.clone()),
             ..EncryptDataRequest::default()
         };
+
         let call = Call {
             name: ENCRYPT,
             key: &self.path.to_string(),
         };
         let endpoint = self.path.endpoint("encrypt");
-        let answer = match self
+        let response = match self
             .session
             .call(call, Permission::Update(&endpoint), request, |_| false)
             .await
@@ -129,7 +134,8 @@ impl VaultTransitSealer {
             }
             other => other?,
         };
-        let EncryptDataResponse { ciphertext } = answer.ok_or_else(|| self.malformed())?;
+
+        let EncryptDataResponse { ciphertext } = response.ok_or_else(|| self.malformed())?;
         self.version.fetch_max(
             version_of(&ciphertext).ok_or_else(|| self.malformed())?,
             Ordering::Relaxed,
@@ -171,11 +177,13 @@ impl VaultTransitSealer {
     ) -> Result<PlainDataKey, SealerError> {
         let wrapped = Wrapped::parse(data_key)?;
         record::check_cluster(data_key, wrapped.cluster_id, *cluster_id)?;
+
         let id = data_key.id;
         let binding = binding(cluster_id, &id);
         let plaintext = self
             .decrypt(&wrapped.path, wrapped.ciphertext, &binding)
             .await?;
+
         let secret = plaintext.and_then(|plaintext| secret_of(&plaintext, &binding));
         let secret = secret.ok_or(UnwrapError::Altered { data_key: id })?;
         Ok(PlainDataKey::new(id, *cluster_id, &secret))
@@ -198,6 +206,7 @@ impl VaultTransitSealer {
             context: Some(binding.clone()),
             nonce: None,
         };
+
         let call = Call {
             name: DECRYPT,
             key: &path.to_string(),
@@ -205,7 +214,8 @@ impl VaultTransitSealer {
         // A lagging server also reports an invalid ciphertext, but is worth another attempt.
         let is_foreign =
             |refusal: &Refusal| vault::mentions(refusal, FOREIGN) && !vault::is_lagging(refusal);
-        let answer = self
+
+        let response = self
             .session
             .call(
                 call,
@@ -214,7 +224,7 @@ impl VaultTransitSealer {
                 is_foreign,
             )
             .await?;
-        Ok(answer.map(|DecryptDataResponse { plaintext }| Zeroizing::new(plaintext)))
+        Ok(response.map(|DecryptDataResponse { plaintext }| Zeroizing::new(plaintext)))
     }
 
     fn malformed(&self) -> CallError {
@@ -265,6 +275,7 @@ impl Sealer for VaultTransitSealer {
             0 => String::new(),
             version => format!(" version {version}"),
         };
+
         format!("{}{version}{}", self.path, namespace.unwrap_or_default())
     }
 
@@ -282,6 +293,7 @@ impl Sealer for VaultTransitSealer {
         let Ok(wrapped) = Wrapped::parse(data_key) else {
             return false;
         };
+
         let version = version_of(wrapped.ciphertext).unwrap_or(0);
         wrapped.path == self.path && version >= self.version.load(Ordering::Relaxed)
     }

@@ -43,8 +43,10 @@ impl AwsSecretsSource {
         let manager = Manager::connect(&self.aws, credentials)
             .await
             .map_err(secrets::setup_failed)?;
+
         let names = paging::list(skip, |next| manager.page(self, next)).await?;
         let batches: Vec<Vec<String>> = names.chunks(BATCH_MAX).map(<[String]>::to_vec).collect();
+
         let fetched = stream::iter(batches)
             .map(|batch| manager.fetch_all(batch))
             .buffered(CONCURRENCY);
@@ -56,7 +58,7 @@ impl AwsSecretsSource {
             .collect())
     }
 
-    /// The exact filter: the server's matches word prefixes and may ignore case.
+    /// Applies the exact filter. The server's own filter matches word prefixes and may ignore case.
     fn wants(&self, entry: &SecretListEntry) -> bool {
         let name = entry.name().unwrap_or_default();
         let has = |(key, value): &(String, String)| {
@@ -74,15 +76,17 @@ impl AwsSecretsSource {
             (!values.is_empty())
                 .then(|| Filter::builder().key(name).set_values(Some(values)).build())
         };
+
         // The values of a filter are alternatives. A secret needs all tags, so any subset may
         // narrow the list; it needs only one prefix, so send either all prefixes or none.
-        let some = |values: Vec<String>| {
+        let usable_subset = |values: Vec<String>| {
             values
                 .into_iter()
                 .filter(|value| fits(value))
                 .take(FILTER_VALUES_MAX)
                 .collect()
         };
+
         let (keys, values) = self.tags.iter().cloned().unzip();
         let all_fit = self.prefixes.len() <= FILTER_VALUES_MAX
             && self.prefixes.iter().all(|prefix| fits(prefix));
@@ -91,10 +95,11 @@ impl AwsSecretsSource {
         } else {
             Vec::new()
         };
+
         let all = [
             filter(FilterNameStringType::Name, prefixes),
-            filter(FilterNameStringType::TagKey, some(keys)),
-            filter(FilterNameStringType::TagValue, some(values)),
+            filter(FilterNameStringType::TagKey, usable_subset(keys)),
+            filter(FilterNameStringType::TagValue, usable_subset(values)),
         ];
         let all: Vec<Filter> = all.into_iter().flatten().collect();
         (!all.is_empty()).then_some(all)
@@ -138,6 +143,7 @@ impl Manager {
             endpoint: spec.endpoint_override.clone(),
             profile: None,
         };
+
         let credentials = spec.credentials.as_ref().map(|credentials| {
             let secret = credentials.secret_access_key.expose();
             Credentials::new(
@@ -148,6 +154,7 @@ impl Manager {
                 "key configuration file",
             )
         });
+
         Self::connect(&aws, credentials).await
     }
 
@@ -168,6 +175,7 @@ impl Manager {
                 .set_next_token(next.clone())
                 .send()
         };
+
         let page = self.connection.call(call, request).await?;
         let wanted = page
             .secret_list()
@@ -201,13 +209,15 @@ impl Manager {
             }
             Err(_) => HashMap::new(),
         };
+
         let mut candidates = Vec::with_capacity(names.len());
         for name in names {
             match fetched.remove(&name) {
-                Some(of_secret) => candidates.extend(of_secret),
+                Some(secret_keys) => candidates.extend(secret_keys),
                 None => candidates.extend(self.fetch(&name).await),
             }
         }
+
         candidates
     }
 
@@ -228,16 +238,18 @@ impl Manager {
                 .set_secret_id_list(Some(names.to_vec()))
                 .send()
         };
-        let answer = self.connection.call(call, request).await?;
+
+        let output = self.connection.call(call, request).await?;
         let mut fetched = HashMap::new();
-        for value in answer.secret_values.unwrap_or_default() {
+        for value in output.secret_values.unwrap_or_default() {
             if let Some(name) = value.name {
                 let text = value.secret_string.map(Zeroizing::new);
                 let candidates = candidates(&name, text);
                 fetched.insert(name, candidates);
             }
         }
-        for error in answer.errors.unwrap_or_default() {
+
+        for error in output.errors.unwrap_or_default() {
             if let Some(name) = error.secret_id.clone().filter(|name| names.contains(name)) {
                 let error = self.refused(&name, &error);
                 // A secret that was throttled is left out, and so fetched alone, with retries.
@@ -246,6 +258,7 @@ impl Manager {
                 }
             }
         }
+
         Ok(fetched)
     }
 
@@ -256,6 +269,7 @@ impl Manager {
             name: GET,
             key: name,
         };
+
         aws::failed_with(
             call,
             self.connection.endpoint(),
@@ -278,7 +292,7 @@ impl Manager {
             )
             .await
         {
-            Ok(answer) => candidates(name, answer.secret_string.map(Zeroizing::new)),
+            Ok(output) => candidates(name, output.secret_string.map(Zeroizing::new)),
             Err(error) => vec![failed(name, error)],
         }
     }

@@ -65,6 +65,7 @@ impl Client {
                 "authorityHostOverride: needs clientSecret in the same file; else set AZURE_AUTHORITY_HOST"
             );
         }
+
         let client = Self::new(vault)?;
         if !has_own_secret {
             client.session.check_vendor(&azure::DOMAINS)?;
@@ -107,6 +108,7 @@ impl Client {
             name: "keyvault:GetSecrets",
             key: &self.name,
         };
+
         let mut url = http::join(self.session.address(), &["secrets"], &[VERSION, PAGE_MAX]);
         let link = next.as_deref().map(Url::parse).transpose();
         match link.map_err(|_| call.failed(Failure::Malformed, "nextLink is no URL", None))? {
@@ -116,6 +118,7 @@ impl Client {
             Some(link) => url.set_query(link.query()),
             None => {}
         }
+
         let list: List = self.session.get(call, &url, &HINTS).await?;
         let has_tags = |item: &Item| {
             tags.iter()
@@ -125,6 +128,7 @@ impl Client {
             .value
             .iter()
             .filter(|item| item.managed != Some(true) && has_tags(item));
+
         Ok(Page {
             names: wanted.map(|item| cloud::last_segment(&item.id)).collect(),
             next: list.next_link,
@@ -147,6 +151,7 @@ impl Store for Client {
             )
             .await?;
         let mut candidates = cloud::keys_in(name, secret.value.0.as_bytes());
+
         // The vault returns an expired secret and Web3Signer accepts it: a date must not stop a
         // validator.
         let time = |field: &str| number(&secret.attributes[field]);
@@ -160,6 +165,7 @@ impl Store for Client {
             );
             first.warnings.push(Warning::Other(warning));
         }
+
         Ok(candidates)
     }
 }

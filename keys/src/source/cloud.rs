@@ -39,6 +39,7 @@ pub(super) async fn fetch(store: &impl Store, name: &str) -> Vec<Candidate> {
         let origin = format!("{:.80}", name.escape_debug().to_string());
         return vec![secrets::invalid(&origin, &error.to_string())];
     }
+
     store
         .keys(name)
         .await

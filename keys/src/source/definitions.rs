@@ -42,10 +42,11 @@ impl Definitions {
         let Some(path) = paths.find(|path| path.symlink_metadata().is_ok()) else {
             return Ok(Self::default());
         };
-        Self::read_file(&path).map_err(|why| {
-            let why = one_line(&why);
+
+        Self::read_file(&path).map_err(|error| {
+            let error = one_line(&error);
             SourceError::Invalid(format!(
-                "cannot use {}, which says what validators are disabled: {why}",
+                "cannot use {}, which says what validators are disabled: {error}",
                 path.display()
             ))
         })
@@ -54,15 +55,16 @@ impl Definitions {
     pub(super) fn read_file(path: &Path) -> Result<Self, SourceError> {
         let content = files::read(path, FILE_BYTES_MAX)?;
         let documents: Vec<Vec<KeyDocument>> = key_document::read(&content.text(path)?)?;
-        let mut all = Self {
+        let mut definitions = Self {
             path: path.to_path_buf(),
             loose_mode: content.loose_mode,
             ..Self::default()
         };
+
         for fields in documents.into_iter().flatten() {
-            all.add(fields)?;
+            definitions.add(fields)?;
         }
-        Ok(all)
+        Ok(definitions)
     }
 
     fn add(&mut self, fields: KeyDocument) -> Result<(), SourceError> {
@@ -76,6 +78,7 @@ impl Definitions {
         let keystore = fields
             .optional("voting_keystore_path")
             .map(|path| short_path(&self.beside(path)));
+
         for name in public_key.as_ref().map(by_key).into_iter().chain(keystore) {
             let index = self.by_name.entry(name).or_insert(self.definitions.len());
             // If a validator has several definitions, one that disables it wins.
@@ -83,6 +86,7 @@ impl Definitions {
                 *index = self.definitions.len();
             }
         }
+
         self.definitions.push(Definition { is_enabled, fields });
         Ok(())
     }
@@ -125,6 +129,7 @@ impl Definitions {
         let Some(Definition { fields, .. }) = self.of(file, public_key) else {
             return Ok(None);
         };
+
         if let Some(password) = fields.verbatim("voting_keystore_password") {
             let warning = loose.check(&self.path, self.loose_mode)?;
             let warnings = warning
@@ -136,6 +141,7 @@ impl Definitions {
                 warnings,
             }));
         }
+
         let path = fields
             .optional("voting_keystore_password_path")
             .map(|path| self.beside(path));

@@ -65,6 +65,7 @@ impl DirectorySource {
             loose,
             loose_keystores: Vec::new(),
         };
+
         let mut candidates: Vec<Candidate> = files
             .iter()
             .filter_map(|file| scan.read_one(file))
@@ -75,6 +76,7 @@ impl DirectorySource {
                 looked_for: LOOKED_FOR,
             });
         }
+
         refuse_copies_in_use(&mut candidates);
         if matches!(scan.finder, PasswordFinder::One(_)) {
             // One file serves all: warn about it once.
@@ -85,6 +87,7 @@ impl DirectorySource {
                 .skip(1)
                 .for_each(|candidate| candidate.warnings.clear());
         }
+
         if let (Some(first), Some((path, mode))) =
             (candidates.first_mut(), scan.loose_keystores.first())
         {
@@ -94,6 +97,7 @@ impl DirectorySource {
                 path.display()
             )));
         }
+
         Ok(candidates)
     }
 }
@@ -115,6 +119,7 @@ fn refuse_copies_in_use(candidates: &mut [Candidate]) {
             in_use.insert(key, (lock.clone(), *hint));
         }
     }
+
     for candidate in candidates {
         if let Some((lock, hint)) = candidate.public_key.and_then(|key| in_use.get(&key)) {
             candidate.material = Material::Failed(SourceError::InUse {
@@ -141,12 +146,13 @@ impl Scan {
     /// Reads one candidate; `None` if the file is clearly not a keystore.
     fn read_one(&mut self, file: &KeystoreFile) -> Option<Candidate> {
         let origin = file.path.display().to_string();
-        let named = file.name.parse::<PublicKey>().ok();
+        let named_key = file.name.parse::<PublicKey>().ok();
         let bytes_max = if file.is_wallet {
             WALLET_BYTES_MAX
         } else {
             KEYSTORE_BYTES_MAX
         };
+
         let keystore = match self.read_keystore(&file.path, bytes_max) {
             Ok(Some(keystore)) => Box::new(keystore),
             Ok(None) => {
@@ -155,16 +161,18 @@ impl Scan {
             }
             Err(error) => {
                 let content = files::read(&file.path, bytes_max as u64).ok();
-                let named = named.or_else(|| Keystore::named_in(&content?.bytes));
-                return Some(Candidate::failed(origin, named, error));
+                let named_key = named_key.or_else(|| Keystore::named_in(&content?.bytes));
+                return Some(Candidate::failed(origin, named_key, error));
             }
         };
-        let public_key = keystore.public_key().or(named);
+
+        let public_key = keystore.public_key().or(named_key);
         let passwords::FoundPassword { password, warnings } =
             match self.password(file, public_key.as_ref()) {
                 Ok(found) => found,
                 Err(error) => return Some(Candidate::failed(origin, public_key, error)),
             };
+
         let material = if file.is_wallet {
             Material::Wallet { keystore, password }
         } else {
@@ -191,6 +199,7 @@ impl Scan {
             }
             content => content?,
         };
+
         let keystore = match Keystore::parse_up_to(&content.bytes, bytes_max) {
             Err(KeystoreError::Structure(_))
                 if content
@@ -201,6 +210,7 @@ impl Scan {
             }
             keystore => keystore?,
         };
+
         self.loose.check(path, content.loose_mode)?;
         self.loose_keystores
             .extend(content.loose_mode.map(|mode| (path.to_owned(), mode)));
@@ -217,6 +227,7 @@ impl Scan {
             self.definitions.check(file, public_key)?;
         }
         lock::check(&file.path)?;
+
         if let Some(found) = self.finder.find(file, public_key)? {
             return Ok(found);
         }
@@ -238,7 +249,8 @@ fn is_something_else(json: &str) -> bool {
     })
 }
 
-/// The same for a file that is larger than any keystore, as histories are.
+/// Like [`is_something_else`], for the start of a file too large to be a keystore, such as a
+/// history.
 fn begins_something_else(head: &str) -> bool {
     let fields = ["\"interchange_format_version\"", "\"data\""];
     head.trim_start().starts_with('[')

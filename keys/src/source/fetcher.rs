@@ -101,6 +101,7 @@ async fn cached<K: Clone + Eq + Hash, C>(
     if let Some(client) = clients.get(key) {
         return Ok(Arc::clone(client));
     }
+
     let client = Arc::new(connect.await.map_err(super::secrets::setup_failed)?);
     clients.insert(key.clone(), Arc::clone(&client));
     Ok(client)

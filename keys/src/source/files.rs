@@ -74,12 +74,12 @@ pub(super) struct Content {
 impl Content {
     /// The content as text, however an editor saved it.
     pub(super) fn text(&self, path: &Path) -> Result<Text, SourceError> {
-        text::decode(&self.bytes).map_err(|why| not_text(path, why))
+        text::decode(&self.bytes).map_err(|error| not_text(path, error))
     }
 }
 
-pub(super) fn not_text(path: &Path, why: NotText) -> SourceError {
-    SourceError::Invalid(format!("{}: {why}", path.display()))
+pub(super) fn not_text(path: &Path, error: NotText) -> SourceError {
+    SourceError::Invalid(format!("{}: {error}", path.display()))
 }
 
 /// Reads a file of at most `bytes_max`. Links are followed: mounted Kubernetes secrets are links.
@@ -92,12 +92,14 @@ pub(super) fn read(path: &Path, bytes_max: u64) -> Result<Content, SourceError> 
             path.display()
         )));
     }
+
     let bytes = file::read_open(&file, bytes_max).map_err(|error| {
         if error.kind() != ErrorKind::FileTooLarge {
             return failed(error);
         }
         wrong_format(path).unwrap_or_else(|| SourceError::TooLarge(path.to_owned(), bytes_max))
     })?;
+
     Ok(Content {
         bytes,
         loose_mode: FileUser::this_process().loose_mode(path, &metadata),
@@ -137,6 +139,7 @@ pub(super) fn list(directory: &Path) -> Result<Vec<PathBuf>, SourceError> {
             paths.push(entry.path());
         }
     }
+
     paths.sort_unstable();
     Ok(paths)
 }

@@ -105,12 +105,14 @@ impl Client {
             name: "secretmanager.secrets.list",
             key: &self.project,
         };
+
         let list: List = self.session.get(call, &url, &LIST_HINTS).await?;
         let names = list
             .secrets
             .iter()
             .map(|item| cloud::last_segment(&item.name))
             .collect();
+
         Ok(Page {
             names,
             next: list.next_page_token,
@@ -135,11 +137,13 @@ impl Store for Client {
             key: name,
         };
         let Version { payload } = self.session.get(call, &url, &ACCESS_HINTS).await?;
+
         let encoded = payload.data.as_ref().map_or("", |data| data.0.as_str());
         let mut value = Zeroizing::new(Vec::with_capacity(encoded.len() + 3));
         STANDARD
             .decode_vec(encoded, &mut value)
             .map_err(|_| call.failed(Failure::Malformed, "it is not base64", None))?;
+
         // Nearly any 64 digits are a key: a damaged one would pass for another validator.
         if !payload.checksum.is_null() && number(&payload.checksum) != Some(crc32c(&value).into()) {
             return Err(call.failed(
@@ -148,6 +152,7 @@ impl Store for Client {
                 None,
             ));
         }
+
         Ok(cloud::keys_in(name, &value))
     }
 }

@@ -82,24 +82,26 @@ pub(super) fn read<D: DeserializeOwned>(text: &str) -> Result<Vec<D>, SourceErro
         },
         with_snippet: false,
     };
-    let too_much = || {
+    let too_large = || {
         let limits = format!(
             "more than {DOCUMENTS_MAX} documents, or more values or aliases than fit that many"
         );
         SourceError::Invalid(format!("{limits}; split the file"))
     };
+
     let documents: Vec<D> =
         serde_saphyr::from_multiple_with_options(text, options).map_err(|error| {
             if matches!(error, serde_saphyr::Error::Budget { .. }) {
-                return too_much();
+                return too_large();
             }
             let (line, column) = error
                 .location()
                 .map_or((0, 0), |location| (location.line(), location.column()));
             SourceError::Invalid(format!("not readable as YAML: line {line} column {column}"))
         })?;
+
     if documents.len() > DOCUMENTS_MAX {
-        Err(too_much())
+        Err(too_large())
     } else {
         Ok(documents)
     }
@@ -190,6 +192,7 @@ impl<'de> Deserialize<'de> for KeyDocument {
                 Ok(KeyDocument(fields))
             }
         }
+
         deserializer.deserialize_map(DocumentVisitor)
     }
 }

@@ -37,7 +37,6 @@ const DEPOSIT_DATA_PREFIX: &str = "deposit_data";
 /// A file that should be a keystore.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct KeystoreFile {
-    /// The file.
     pub(super) path: PathBuf,
     /// The base name of its password file: the folder of the key, or the file name without `.json`.
     pub(super) name: String,
@@ -55,10 +54,12 @@ pub(super) fn find(path: &Path) -> Result<Vec<KeystoreFile>, SourceError> {
             ..keystore_file(path.to_path_buf(), None)
         }]);
     }
+
     let wallets = wallets(path);
     if !wallets.is_empty() {
         return Ok(wallets);
     }
+
     let mut keystores = keystores(path)?;
     for folder in FOLDERS {
         let folder = path.join(folder);
@@ -68,12 +69,14 @@ pub(super) fn find(path: &Path) -> Result<Vec<KeystoreFile>, SourceError> {
             keystores.splice(..0, self::keystores(&folder)?);
         }
     }
+
     if keystores.is_empty() {
         return Err(SourceError::NoKeystores {
             path: path.to_path_buf(),
             looked_for: LOOKED_FOR,
         });
     }
+
     Ok(keystores)
 }
 
@@ -83,6 +86,7 @@ fn may_be_keystore(file: &KeystoreFile) -> bool {
     if file.path.parent() != Some(&file.root) {
         return true;
     }
+
     match files::read(&file.path, KEYSTORE_BYTES_MAX as u64) {
         Ok(content) => content
             .text(&file.path)
@@ -134,6 +138,7 @@ fn keystores(directory: &Path) -> Result<Vec<KeystoreFile>, SourceError> {
             return Err(SourceError::too_many(directory, KEYSTORES_MAX));
         }
     }
+
     Ok(files)
 }
 
@@ -164,6 +169,7 @@ fn keystore_file(path: PathBuf, folder: Option<&str>) -> KeystoreFile {
     } else {
         parent
     };
+
     KeystoreFile {
         root: root.to_path_buf(),
         name,

@@ -20,7 +20,8 @@ use std::path::{Path, PathBuf};
 /// password and a lock.
 const ENTRIES_MAX: usize = 4 * KEYSTORES_MAX;
 
-/// Smaller files cannot hold a key configuration. Leaving them closed spares most passwords.
+/// Smaller files cannot hold a key configuration. Skipping them also avoids opening most password
+/// files.
 const FILE_BYTES_MIN: u64 = 70;
 
 /// Every type of key configuration has one of these.
@@ -48,7 +49,6 @@ pub enum LeftoverKind {
 pub struct Leftover {
     /// What they appear to be.
     pub kind: LeftoverKind,
-    /// The files.
     pub paths: Vec<PathBuf>,
 }
 
@@ -79,6 +79,7 @@ impl fmt::Display for Leftover {
         let Some((first, others)) = self.paths.split_first() else {
             return Ok(());
         };
+
         write!(formatter, "left out: {}", first.display())?;
         if !others.is_empty() {
             write!(formatter, " (and {} more beside it)", others.len())?;
@@ -92,7 +93,7 @@ impl fmt::Display for Leftover {
 pub struct LeftoverSearch {
     /// Files that a source has read or reported.
     known_files: HashSet<PathBuf>,
-    /// A copy of one of these keys is not left behind.
+    /// Copies of these keys are not reported as leftovers.
     known_keys: HashSet<PublicKey>,
     found: BTreeMap<(LeftoverKind, PathBuf), Vec<PathBuf>>,
 }
@@ -125,6 +126,7 @@ impl LeftoverSearch {
             self.known_files
                 .extend(KeyConfigSource { directory }.named_files());
         }
+
         // Links, and sources within each other, lead to one file by several paths.
         let mut seen: HashSet<PathBuf> = self
             .known_files
@@ -151,6 +153,7 @@ impl LeftoverSearch {
                 self.add(LeftoverKind::Unsearched, path);
             }
         }
+
         self.found
             .into_iter()
             .map(|((kind, _), paths)| Leftover { kind, paths })

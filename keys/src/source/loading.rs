@@ -41,9 +41,10 @@ impl Progress {
     /// far; `None` before the first secret.
     #[must_use]
     pub fn remaining(&self) -> Option<Duration> {
-        let left = self.total.saturating_sub(self.done);
-        let each = (self.secrets > 0).then(|| self.elapsed.as_secs_f64() / self.secrets as f64)?;
-        Duration::try_from_secs_f64(each * left as f64).ok()
+        let candidates_left = self.total.saturating_sub(self.done);
+        let seconds_each =
+            (self.secrets > 0).then(|| self.elapsed.as_secs_f64() / self.secrets as f64)?;
+        Duration::try_from_secs_f64(seconds_each * candidates_left as f64).ok()
     }
 }
 
@@ -71,20 +72,21 @@ impl Loading {
         known: impl Fn(&PublicKey) -> bool + Send + Sync + 'static,
     ) -> Self {
         let total = candidates.len();
-        let width = (pool.threads() * GROUPS_PER_THREAD).max(GROUPS_MIN);
+        let concurrency = (pool.threads() * GROUPS_PER_THREAD).max(GROUPS_MIN);
         let resolver = Arc::new(Resolver {
             pool,
             fetch,
             is_known: Box::new(known),
         });
-        let work = move |group: Vec<Candidate>| {
+        let load_group = move |group: Vec<Candidate>| {
             let resolver = Arc::clone(&resolver);
             async move { (group.len(), resolver.load_group(group).await) }
         };
+
         Self {
             results: stream::iter(group(candidates))
-                .map(work)
-                .buffered(width)
+                .map(load_group)
+                .buffered(concurrency)
                 .boxed(),
             ready: VecDeque::new(),
             seen: HashMap::new(),
@@ -105,6 +107,7 @@ impl Loading {
             self.progress.total += results.len().saturating_sub(candidates);
             self.ready = results.into();
         }
+
         let mut loaded = self.ready.pop_front()?;
         self.note(&mut loaded);
         Some(loaded)
@@ -124,6 +127,7 @@ impl Loading {
         let (Outcome::Secret(_), Some(public_key)) = (&loaded.outcome, loaded.public_key) else {
             return;
         };
+
         self.progress.secrets += 1;
         if let Some(of) = self.seen.get(&public_key) {
             loaded.outcome = Outcome::Duplicate { of: of.clone() };
@@ -137,6 +141,7 @@ impl Loading {
 fn group(candidates: Vec<Candidate>) -> Vec<Vec<Candidate>> {
     let mut groups: Vec<Vec<Candidate>> = Vec::with_capacity(candidates.len());
     let mut indices: HashMap<PublicKey, usize> = HashMap::new();
+
     for candidate in candidates {
         let index = candidate
             .public_key
@@ -146,5 +151,6 @@ fn group(candidates: Vec<Candidate>) -> Vec<Vec<Candidate>> {
             None => groups.push(vec![candidate]),
         }
     }
+
     groups
 }

@@ -27,6 +27,7 @@ pub(super) fn check(keystore: &Path) -> Result<(), SourceError> {
             hint: "",
         });
     }
+
     let mut name = keystore.as_os_str().to_owned();
     name.push(".lock");
     let path = PathBuf::from(name);
@@ -36,7 +37,8 @@ pub(super) fn check(keystore: &Path) -> Result<(), SourceError> {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(unreadable(error)),
     };
-    let held = |hint| {
+
+    let in_use = |hint| {
         Err(SourceError::InUse {
             lock: path.clone(),
             hint,
@@ -50,20 +52,22 @@ pub(super) fn check(keystore: &Path) -> Result<(), SourceError> {
             .elapsed()
             .unwrap_or_default();
         return if age < ABANDONED_AFTER {
-            held("")
+            in_use("")
         } else {
             Ok(())
         };
     }
+
     if metadata.len() > 0 {
         // The process may run on another machine or in a container: whether its id exists here says
         // nothing.
-        return held("; if it was killed and runs nowhere, delete the lock");
+        return in_use("; if it was killed and runs nowhere, delete the lock");
     }
+
     // A shared lock, released at once, so that two imports do not mistake each other for a signer.
     match File::open(&path).map_err(unreadable)?.try_lock_shared() {
         Ok(()) => Ok(()),
-        Err(TryLockError::WouldBlock) => held(""),
+        Err(TryLockError::WouldBlock) => in_use(""),
         Err(TryLockError::Error(source)) => Err(unreadable(source)),
     }
 }

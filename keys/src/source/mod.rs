@@ -70,16 +70,13 @@ pub struct Candidate {
 pub enum Material {
     /// An EIP-2335 keystore with its password.
     Keystore {
-        /// The keystore.
         keystore: Box<Keystore>,
-        /// Its password.
         password: Password,
     },
     /// A wallet of Prysm: one keystore with many keys.
     Wallet {
         /// The keystore around the list of keys.
         keystore: Box<Keystore>,
-        /// Its password.
         password: Password,
     },
     /// A plain secret.

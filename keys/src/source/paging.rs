@@ -29,10 +29,12 @@ where
     let deadline = tokio::time::Instant::now() + DEADLINE;
     let too_slow =
         |_| SourceError::Invalid(format!("the list of secrets takes more than {DEADLINE:?}"));
+
     let mut names = Vec::new();
     // A secret may come twice if the list changes between two pages.
     let mut seen = skip.clone();
     let mut next = None;
+
     for _ in 0..PAGES_MAX {
         let page = tokio::time::timeout_at(deadline, get_page(next.clone()))
             .await
@@ -42,17 +44,20 @@ where
                 .into_iter()
                 .filter(|name| seen.insert(name.clone())),
         );
+
         if names.len() > SECRETS_MAX {
             return Err(SourceError::Invalid(format!(
                 "more than {SECRETS_MAX} secrets match; narrow the filter"
             )));
         }
-        match page.next.filter(|following| !following.is_empty()) {
+
+        match page.next.filter(|token| !token.is_empty()) {
             None => return Ok(names),
-            following if following == next => break,
-            following => next = following,
+            token if token == next => break,
+            token => next = token,
         }
     }
+
     Err(SourceError::invalid(
         "the list of secrets does not end; is the endpoint right?",
     ))

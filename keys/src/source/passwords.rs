@@ -36,7 +36,6 @@ pub(super) enum PasswordFinder {
 /// A password and the warnings about its file.
 #[derive(Clone)]
 pub(super) struct FoundPassword {
-    /// The password.
     pub(super) password: Password,
     /// Problems that an operator should fix.
     pub(super) warnings: Vec<Warning>,
@@ -110,6 +109,7 @@ impl PasswordFinder {
         let Self::Each(directories, _) = self else {
             return Vec::new();
         };
+
         let names = names(file, public_key);
         directories
             .iter()
@@ -165,6 +165,7 @@ pub(super) fn read(
     let mut warnings: Vec<Warning> = loose.check(path, content.loose_mode)?.into_iter().collect();
     let file = SecretFile::new(content.bytes);
     let shown = path.display();
+
     if lines == Lines::First
         && file
             .text()
@@ -174,7 +175,8 @@ pub(super) fn read(
             "the first line of the password file {shown} is blank"
         )));
     }
-    let password = Password::of_file(&file, lines).map_err(|why| files::not_text(path, why))?;
+
+    let password = Password::of_file(&file, lines).map_err(|error| files::not_text(path, error))?;
     if password.is_empty() {
         warnings.push(Warning::Other(format!(
             "the password file {shown} is blank"
@@ -184,5 +186,6 @@ pub(super) fn read(
             "the password file {shown} is read as Windows-1252: save it as UTF-8"
         )));
     }
+
     Ok(FoundPassword { password, warnings })
 }

@@ -54,7 +54,6 @@ pub struct VaultKvSource {
 /// All secrets of an Azure Key Vault that have certain tags.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AzureVaultSource {
-    /// The vault.
     pub vault: AzureVault,
     /// Tags that a secret must have, all of them.
     pub tags: Vec<(String, String)>,
@@ -63,7 +62,6 @@ pub struct AzureVaultSource {
 /// All secrets of a GCP Secret Manager project that match a filter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GcpSecretsSource {
-    /// The project.
     pub project: GcpProject,
     /// In Google's syntax, such as `labels.network=hoodi`.
     pub filter: Option<String>,
@@ -110,7 +108,6 @@ pub enum VaultSecretAuth {
 /// A secret in AWS Secrets Manager (`type: aws-secret`).
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct AwsSecretSpec {
-    /// Region.
     pub region: String,
     /// Name or ARN of the secret.
     pub secret_name: String,
@@ -126,6 +123,5 @@ pub struct AwsSecretSpec {
 pub struct AwsSecretCredentials {
     /// Access key id; no secret.
     pub access_key_id: String,
-    /// Secret access key.
     pub secret_access_key: SecretText,
 }

@@ -57,6 +57,7 @@ impl Resolver {
         let has_alternatives = group.len() > 1;
         let mut results = Vec::with_capacity(group.len());
         let mut opened: Option<String> = None;
+
         for candidate in group {
             for candidate in self.expand(candidate).await {
                 let loaded = self.load(candidate, opened.as_deref()).await;
@@ -66,6 +67,7 @@ impl Resolver {
                 results.push(loaded);
             }
         }
+
         results
     }
 
@@ -81,6 +83,7 @@ impl Resolver {
                 return vec![candidate];
             }
         };
+
         let mut keys = keys.unwrap_or_else(|error| {
             vec![Candidate::failed(
                 candidate.origin,
@@ -88,6 +91,7 @@ impl Resolver {
                 error,
             )]
         });
+
         if let Some(first) = keys.first_mut() {
             first.warnings.extend(candidate.warnings);
         }
@@ -118,10 +122,12 @@ impl Resolver {
                 "secrets of vaults are not fetched here",
             ));
         };
+
         let mut keys = fetch(secret).await;
         if keys.is_empty() {
             return Err(SourceError::invalid("the secret holds no key"));
         }
+
         for key in &mut keys {
             key.origin = format!("{origin}: {}", key.origin);
         }
@@ -136,6 +142,7 @@ impl Resolver {
             material,
         } = candidate;
         let is_known = public_key.is_some_and(|public_key| (self.is_known)(&public_key));
+
         let outcome = match (material, opened) {
             // The other client has it disabled because it moved to this cluster.
             (Material::Failed(SourceError::Disabled(_)), _) if is_known => Outcome::Known,
@@ -158,6 +165,7 @@ impl Resolver {
                 }
             }
         };
+
         Loaded {
             origin,
             public_key,

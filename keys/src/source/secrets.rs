@@ -19,6 +19,7 @@ pub(super) fn keys_in(origin: &str, text: &str) -> Vec<Candidate> {
     if lines.is_empty() {
         return vec![invalid(origin, "the secret is empty")];
     }
+
     let several = lines.len() > 1;
     let candidate = |(index, line): (usize, &str)| {
         let origin = if several {
@@ -31,6 +32,7 @@ pub(super) fn keys_in(origin: &str, text: &str) -> Vec<Candidate> {
             Err(error) => Candidate::failed(origin, None, error.into()),
         }
     };
+
     lines.into_iter().map(candidate).collect()
 }
 
@@ -61,6 +63,7 @@ mod tests {
             key(2),
             "0".repeat(64)
         );
+
         let candidates = keys_in("secret a", &text);
         let origins: Vec<&str> = candidates
             .iter()
@@ -75,6 +78,7 @@ mod tests {
                 "secret a, line 5"
             ]
         );
+
         let public_keys: Vec<_> = candidates
             .iter()
             .map(|candidate| candidate.public_key)
@@ -87,6 +91,7 @@ mod tests {
                 "{candidate:?}"
             );
         }
+
         assert_eq!(keys_in("b", &key(3))[0].origin, "b");
         for blank in ["", "\n", "  \r\n\t"] {
             assert!(fails_with(&keys_in("c", blank)[0], "the secret is empty"));

@@ -50,6 +50,7 @@ impl VaultKvSource {
                 "{mount:?} and {path:?} are no mount and folder of Vault"
             )));
         }
+
         let session = Session::open(
             self.vault.clone(),
             None,
@@ -62,6 +63,7 @@ impl VaultKvSource {
             session: &session,
             mount,
         };
+
         let mut secrets = engine.list_below(path.to_owned()).await?;
         if secrets.is_empty() {
             engine.check_version().await?;
@@ -73,10 +75,10 @@ impl VaultKvSource {
         }
 
         secrets.retain(|path| !skip.contains(&format!("{mount}/{path}")));
-        let read = stream::iter(secrets)
+        let candidates = stream::iter(secrets)
             .map(|path| engine.read_any(path))
             .buffered(CONCURRENCY);
-        Ok(read
+        Ok(candidates
             .collect::<Vec<_>>()
             .await
             .into_iter()
@@ -97,7 +99,7 @@ impl Engine<'_> {
         let mut secrets = Vec::new();
         let mut folders = vec![(folder, 0)];
         while let Some((folder, depth)) = folders.pop() {
-            let mut inside = Vec::new();
+            let mut subfolders = Vec::new();
             for name in self.list(&folder).await? {
                 let path = if folder.is_empty() {
                     name
@@ -105,22 +107,25 @@ impl Engine<'_> {
                     format!("{folder}/{name}")
                 };
                 match path.strip_suffix('/') {
-                    Some(path) => inside.push((path.to_owned(), depth + 1)),
+                    Some(path) => subfolders.push((path.to_owned(), depth + 1)),
                     None => secrets.push(path),
                 }
             }
-            if depth == DEPTH_MAX && !inside.is_empty() {
+
+            if depth == DEPTH_MAX && !subfolders.is_empty() {
                 return Err(SourceError::Invalid(format!(
                     "{folder} is {DEPTH_MAX} folders deep and has more"
                 )));
             }
-            if secrets.len() + inside.len() + folders.len() > SECRETS_MAX {
+            if secrets.len() + subfolders.len() + folders.len() > SECRETS_MAX {
                 return Err(SourceError::Invalid(format!(
                     "more than {SECRETS_MAX} secrets; name a folder"
                 )));
             }
-            folders.extend(inside.into_iter().rev());
+
+            folders.extend(subfolders.into_iter().rev());
         }
+
         Ok(secrets)
     }
 
@@ -135,6 +140,7 @@ impl Engine<'_> {
             mount: self.mount.to_owned(),
             path: folder.to_owned(),
         };
+
         match self
             .session
             .call(call, Permission::List(&path), request, vault::is_empty)
@@ -167,6 +173,7 @@ impl Engine<'_> {
             mount: "sys/internal/ui/mounts".to_owned(),
             path: mount.to_owned(),
         };
+
         let engine = self
             .session
             .call(
@@ -180,6 +187,7 @@ impl Engine<'_> {
             )
             .await;
         let engine: Value = engine.ok().flatten().unwrap_or_default();
+
         let problem = match (
             engine["type"].as_str(),
             engine["options"]["version"].as_str(),
@@ -204,6 +212,7 @@ impl Engine<'_> {
         struct Secret {
             data: Fields,
         }
+
         let call = Call {
             name: READ,
             key: &format!("{}/{path}", self.mount),
@@ -214,6 +223,7 @@ impl Engine<'_> {
             version: None,
         };
         let policy_path = format!("{}/data/{path}", self.mount);
+
         let secret = self
             .session
             .call(
@@ -234,8 +244,9 @@ impl Engine<'_> {
                 vec![invalid(&origin, "the secret has no field")]
             }
             Ok(Some(fields)) => {
-                let each = |name: &String| fields.keys(&format!("{origin}, field {name}"), name);
-                fields.0.keys().flat_map(each).collect()
+                let field_keys =
+                    |name: &String| fields.keys(&format!("{origin}, field {name}"), name);
+                fields.0.keys().flat_map(field_keys).collect()
             }
             Ok(None) => {
                 tracing::debug!(
@@ -263,7 +274,7 @@ impl Engine<'_> {
 #[derive(Debug, Deserialize)]
 struct Fields(BTreeMap<String, Field>);
 
-/// Text goes into erased memory as it is parsed, so an answer that fails later leaves nothing
+/// Text is parsed straight into zeroizing memory, so a response that fails later leaves nothing
 /// behind. Other values are skipped without a copy. An untagged enum would buffer both in plain
 /// memory.
 #[derive(Debug)]
@@ -346,6 +357,7 @@ pub(super) fn session(spec: &VaultSecretSpec) -> Result<Arc<Session>, Error> {
         .as_ref()
         .filter(|_| spec.tls_enabled);
     let pins = pins.map(|path| Pins::read(path, &server)).transpose()?;
+
     let scheme = if spec.tls_enabled { "https" } else { "http" };
     let auth = match &spec.auth {
         VaultSecretAuth::Token(token) => VaultAuth::TokenText(token.0.clone()),
@@ -359,6 +371,7 @@ pub(super) fn session(spec: &VaultSecretSpec) -> Result<Arc<Session>, Error> {
             jwt_file: token_path.clone(),
         },
     };
+
     let address = format!("{scheme}://{server}");
     let config = VaultConfig {
         address,
@@ -366,6 +379,7 @@ pub(super) fn session(spec: &VaultSecretSpec) -> Result<Arc<Session>, Error> {
         ca: None,
         auth,
     };
+
     Session::open(
         config,
         pins,
@@ -383,6 +397,7 @@ pub(super) async fn fetch(session: &Session, spec: &VaultSecretSpec) -> Vec<Cand
             "keyPath has not the form /v1/<mount>/data/<path> of KV version 2",
         )];
     };
+
     Engine { session, mount }
         .read_field(path, &spec.key_name)
         .await
@@ -394,9 +409,10 @@ mod tests {
 
     #[test]
     fn text_is_parsed_into_erased_memory_and_nothing_else_is_kept() {
-        let answer = r#"{"value": "one\ntwo", "list": ["secret"], "map": {"a": "secret"}, "none": null, "switch": true,
+        let response = r#"{"value": "one\ntwo", "list": ["secret"], "map": {"a": "secret"}, "none": null, "switch": true,
                          "count": 1, "negative": -1, "fraction": 0.5}"#;
-        let Fields(mut fields) = serde_json::from_str(answer).unwrap();
+        let Fields(mut fields) = serde_json::from_str(response).unwrap();
+
         assert!(
             matches!(fields.remove("value"), Some(Field::Text(text)) if text.expose() == "one\ntwo")
         );

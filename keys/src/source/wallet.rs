@@ -28,19 +28,21 @@ pub(super) fn read(origin: &str, payload: &[u8]) -> Result<Vec<Candidate>, Sourc
             "not a list of private_keys and public_keys ({position})"
         ))
     })?;
-    let secrets = accounts.private_keys.len();
-    let names = accounts.public_keys.len();
-    if secrets != names {
+
+    let private_count = accounts.private_keys.len();
+    let public_count = accounts.public_keys.len();
+    if private_count != public_count {
         return Err(unusable(&format!(
-            "{secrets} private keys, but {names} public keys"
+            "{private_count} private keys, but {public_count} public keys"
         )));
     }
-    if secrets == 0 {
+    if private_count == 0 {
         return Err(unusable("it holds no key"));
     }
+
     let pairs = accounts.private_keys.iter().zip(&accounts.public_keys);
     Ok(pairs
-        .map(|(secret, name)| read_one(origin, secret, name))
+        .map(|(secret, public_key)| read_one(origin, secret, public_key))
         .collect())
 }
 
@@ -50,9 +52,9 @@ fn unusable(reason: &str) -> SourceError {
     ))
 }
 
-fn read_one(origin: &str, secret: &str, name: &str) -> Candidate {
+fn read_one(origin: &str, secret: &str, encoded_public_key: &str) -> Candidate {
     let mut public_key = [0_u8; PublicKey::LENGTH];
-    let named = match STANDARD.decode_slice(name, &mut public_key) {
+    let named = match STANDARD.decode_slice(encoded_public_key, &mut public_key) {
         Ok(PublicKey::LENGTH) => Some(PublicKey(public_key)),
         Ok(_) | Err(_) => None,
     };
@@ -70,12 +72,13 @@ fn read_secret(text: &str, named: Option<PublicKey>) -> Result<SecretKey, Source
         Ok(32) => {}
         Ok(_) | Err(_) => return Err(unusable("a private key is not 32 bytes of base64")),
     }
+
     let secret = SecretKey::from_bytes(&bytes)?;
-    let held = secret.public_key();
-    if held == named {
+    let actual = secret.public_key();
+    if actual == named {
         Ok(secret)
     } else {
-        Err(SourceError::wrong_public_key(named, held))
+        Err(SourceError::wrong_public_key(named, actual))
     }
 }
 

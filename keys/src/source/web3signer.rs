@@ -51,6 +51,7 @@ impl KeyConfigSource {
                 return Err(SourceError::too_many(&self.directory, KEYSTORES_MAX));
             }
         }
+
         if candidates.is_empty() {
             return Err(SourceError::NoKeystores {
                 path: self.directory.clone(),
@@ -68,6 +69,7 @@ impl KeyConfigSource {
             key_document::read::<KeyDocument>(&files::read(path, FILE_BYTES_MAX)?.text(path)?)
         };
         let paths = files::list(&self.directory).unwrap_or_default();
+
         let mut named = Vec::new();
         for document in paths
             .iter()
@@ -80,6 +82,7 @@ impl KeyConfigSource {
                 .filter_map(|name| document.optional(name));
             named.extend(names.map(|name| self.directory.join(name)));
         }
+
         named
     }
 
@@ -92,16 +95,17 @@ impl KeyConfigSource {
                 return Err(SourceError::invalid(reason));
             }
             // A file that only refers to keys is not a secret.
-            let secret = documents.iter().any(KeyDocument::holds_secret);
-            let open = if secret { loose.check(path, content.loose_mode)? } else { None };
-            Ok((documents, open))
+            let holds_secret = documents.iter().any(KeyDocument::holds_secret);
+            let warning = if holds_secret { loose.check(path, content.loose_mode)? } else { None };
+            Ok((documents, warning))
         });
-        let (documents, open) = match read {
+        let (documents, warning) = match read {
             Ok(read) => read,
             Err(error) => return vec![Candidate::failed(origin, None, error)],
         };
+
         let several = documents.len() > 1;
-        let one = |(index, document): (usize, &KeyDocument)| {
+        let to_candidate = |(index, document): (usize, &KeyDocument)| {
             let origin = if several {
                 format!("{origin}, document {}", index + 1)
             } else {
@@ -112,11 +116,12 @@ impl KeyConfigSource {
                 candidate.unwrap_or_else(|error| Candidate::failed(origin, None, error));
             // One warning per file.
             if index == 0 {
-                candidate.warnings.extend(open.clone());
+                candidate.warnings.extend(warning.clone());
             }
             candidate
         };
-        documents.iter().enumerate().map(one).collect()
+
+        documents.iter().enumerate().map(to_candidate).collect()
     }
 
     fn candidate(
@@ -135,6 +140,7 @@ impl KeyConfigSource {
             "gcp-secret" => gcp(document)?,
             other => return Err(SourceError::Invalid(refusal(other))),
         };
+
         Ok(Candidate::new(origin, None, Material::Remote(secret)))
     }
 
@@ -156,6 +162,7 @@ impl KeyConfigSource {
         // Web3Signer takes the first line.
         let passwords::FoundPassword { password, warnings } =
             passwords::read(&password_file, loose, Lines::First)?;
+
         let public_key = keystore.public_key();
         Ok(Candidate {
             origin: origin.to_owned(),
@@ -194,6 +201,7 @@ impl KeyConfigSource {
             .number("serverPort")?
             .unwrap_or(VAULT_PORT_DEFAULT.into());
         let server_port = u16::try_from(port).ok().filter(|port| *port != 0);
+
         let auth = match document
             .optional("authMethod")
             .unwrap_or("TOKEN")
@@ -209,6 +217,7 @@ impl KeyConfigSource {
             },
             _ => return Err(document.wrong("authMethod", "neither TOKEN nor KUBERNETES")),
         };
+
         Ok(VaultSecretSpec {
             server_host: document.required("serverHost")?.to_owned(),
             server_port: server_port.ok_or_else(|| document.wrong("serverPort", "not a port"))?,
@@ -238,6 +247,7 @@ fn private_key(document: &KeyDocument) -> Result<SecretKey, SourceError> {
         let problem = "a program saved it as a rounded number; take the key from the original, and put it in quotes";
         document.wrong("privateKey", problem)
     };
+
     // Up to 64 digits are hexadecimal; only one key in 10^12 is that short in decimal.
     if text.len() <= 64 || !text.bytes().all(|byte| byte.is_ascii_digit()) {
         let is_float = text.contains(['.', '+']) && text.parse::<f64>().is_ok();
@@ -247,6 +257,7 @@ fn private_key(document: &KeyDocument) -> Result<SecretKey, SourceError> {
             Ok(text.parse()?)
         };
     }
+
     let mut bytes = Zeroizing::new([0_u8; 32]);
     for digit in text.bytes() {
         let mut carry = u16::from(digit - b'0');
@@ -259,11 +270,13 @@ fn private_key(document: &KeyDocument) -> Result<SecretKey, SourceError> {
             return Err(BadSecret::TooLarge.into());
         }
     }
+
     // A number that went through a float ends in zeros, in decimal or in binary, and would pass for
     // another validator.
     if text.ends_with("0000000000000000") || bytes.ends_with(&[0; 8]) {
         return Err(rounded());
     }
+
     Ok(SecretKey::from_bytes(&bytes)?)
 }
 
@@ -280,6 +293,7 @@ fn aws(document: &KeyDocument) -> Result<AwsSecretSpec, SourceError> {
         "ENVIRONMENT" => None,
         _ => return Err(document.wrong("authenticationMode", "neither SPECIFIED nor ENVIRONMENT")),
     };
+
     Ok(AwsSecretSpec {
         region: document.required("region")?.to_owned(),
         secret_name: document.required("secretName")?.to_owned(),
@@ -299,12 +313,14 @@ fn azure(document: &KeyDocument, directory: &Path) -> Result<RemoteSecret, Sourc
             &format!("none of {}", AzureAuthMode::NAMES.join(", ").to_uppercase()),
         )
     };
+
     let seconds = document
         .number("timeout")?
         .unwrap_or(AzureVault::TIMEOUT_DEFAULT.as_secs());
     if !(1..=86_400).contains(&seconds) {
         return Err(document.wrong("timeout", "not between 1 and 86400 seconds"));
     }
+
     let vault = AzureVault {
         name: document.required("vaultName")?.to_owned(),
         endpoint: text("endpointOverride"),

@@ -84,11 +84,13 @@ impl<C: Clone + Send + Sync + 'static> Connection<C> {
             }
             Some(endpoint) => format!("{endpoint} (asked for region {region})"),
         };
+
         let guard = Guard::new(service, &endpoint, ATTEMPT_DEADLINE, workload);
         let config = AwsConfig {
             region: Some(region.to_owned()),
             ..config.clone()
         };
+
         Self {
             config,
             region: region.to_owned(),
@@ -136,20 +138,22 @@ impl<C: Clone + Send + Sync + 'static> Connection<C> {
     {
         let mut is_fresh = false;
         loop {
-            let began = Instant::now();
+            let started = Instant::now();
             let build = self.current();
-            is_fresh |= build.began >= began;
+            is_fresh |= build.began >= started;
             let client = match timeout_at(build.began + CREDENTIALS_DEADLINE, build.outcome).await {
                 Ok(built) => built
                     .client
-                    .map_err(|why| errors::no_credentials(call, why))?,
+                    .map_err(|reason| errors::no_credentials(call, reason))?,
                 Err(_) => return Err(errors::credentials_late(call, CREDENTIALS_DEADLINE)),
             };
+
             let checked = || async {
                 let response = attempt(client.clone()).await;
                 check(response.map_err(|error| errors::failed(call, &self.endpoint, &error))?)
             };
             let result = self.guard.call(call, checked).await;
+
             let age = build.began.elapsed();
             let is_suspect = result.as_ref().is_err_and(|error| {
                 (error.failure == Failure::Unauthenticated && age >= LIFE_MIN)
@@ -158,6 +162,7 @@ impl<C: Clone + Send + Sync + 'static> Connection<C> {
             if is_suspect {
                 self.build().take_if(|current| current.began == build.began);
             }
+
             if !is_suspect || is_fresh {
                 return result;
             }
@@ -172,6 +177,7 @@ impl<C: Clone + Send + Sync + 'static> Connection<C> {
             Some(built) => SystemTime::now() >= built.until,
             None => build.began.elapsed() >= ABANDONED_AFTER,
         });
+
         build.get_or_insert_with(|| self.start()).clone()
     }
 
@@ -182,9 +188,10 @@ impl<C: Clone + Send + Sync + 'static> Connection<C> {
         let task = tokio::spawn(timeout(ABANDONED_AFTER, async move {
             match with_credentials(&config, credentials).await {
                 Ok((loaded, until)) => Built::new(Ok(make(&loaded)), until),
-                Err(why) => Built::new(Err(why), SystemTime::now()),
+                Err(reason) => Built::new(Err(reason), SystemTime::now()),
             }
         }));
+
         let abandoned = || {
             Built::new(
                 Err("the search was abandoned".to_owned()),
@@ -192,7 +199,8 @@ impl<C: Clone + Send + Sync + 'static> Connection<C> {
             )
         };
         let outcome =
-            task.map(move |ended| ended.ok().and_then(Result::ok).unwrap_or_else(abandoned));
+            task.map(move |joined| joined.ok().and_then(Result::ok).unwrap_or_else(abandoned));
+
         Build {
             began: Instant::now(),
             outcome: outcome.boxed().shared(),
@@ -219,6 +227,7 @@ impl AwsConfig {
         if let Some(region) = &self.region {
             return Ok(region.clone());
         }
+
         let loaded = timeout(REGION_DEADLINE, self.load()).await.ok();
         loaded
             .and_then(|loaded| loaded.region().map(Region::to_string))
@@ -235,6 +244,7 @@ impl AwsConfig {
             .http_client(http_client::new())
             .retry_config(RetryConfig::standard())
             .timeout_config(timeouts);
+
         if let Some(region) = &self.region {
             loader = loader.region(Region::new(region.clone()));
         }
@@ -244,6 +254,7 @@ impl AwsConfig {
         if let Some(profile) = &self.profile {
             loader = loader.profile_name(profile);
         }
+
         Box::pin(loader.load()).await
     }
 }
@@ -251,10 +262,11 @@ impl AwsConfig {
 /// A configuration with resolved credentials, and when to replace them.
 async fn with_credentials(
     config: &AwsConfig,
-    given: Option<Credentials>,
+    explicit: Option<Credentials>,
 ) -> Result<(SdkConfig, SystemTime), String> {
     let loaded = config.load().await;
-    let provider = given
+
+    let provider = explicit
         .map(SharedCredentialsProvider::new)
         .or_else(|| loaded.credentials_provider());
     let provider = provider.ok_or("no provider of credentials")?;
@@ -262,10 +274,12 @@ async fn with_credentials(
         .provide_credentials()
         .await
         .map_err(|error| errors::with_causes(&error))?;
+
     let until = credentials.expiry().map_or_else(
         || SystemTime::now() + LIFE_DEFAULT,
         |end| end - EXPIRY_MARGIN,
     );
+
     // The guard handles timeouts and retries for the service itself.
     let loaded = loaded
         .into_builder()

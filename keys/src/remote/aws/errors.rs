@@ -31,35 +31,38 @@ pub(super) fn failed<E>(
 where
     E: ProvideErrorMetadata + Error + 'static,
 {
-    let mut failed = failed_with(call, endpoint, classify(error), cause(error));
+    let mut call_error = failed_with(call, endpoint, classify(error), cause(error));
+
     if code(error) == Some("KMSInvalidStateException") {
-        failed.hint = "see the key's state (aws kms describe-key): it may wait for deletion or for its material, or \
+        call_error.hint = "see the key's state (aws kms describe-key): it may wait for deletion or for its material, or \
                        its key store may be disconnected"
             .to_owned();
     }
-    failed.retry_after = error
+
+    call_error.retry_after = error
         .raw_response()
         .and_then(|response| retry_after(response.headers().get("retry-after")?));
-    failed
+    call_error
 }
 
 /// The error for a credential chain that failed.
-pub(super) fn no_credentials(call: Call<'_>, why: String) -> CallError {
-    let hint = if why.contains("external process") {
+pub(super) fn no_credentials(call: Call<'_>, cause: String) -> CallError {
+    let hint = if cause.contains("external process") {
         "the profile's credential_process failed; does it run as this user, and inside the service's sandbox?"
             .to_owned()
     } else if ["SSO", "/sso/", "Session token"]
         .iter()
-        .any(|word| why.contains(word))
+        .any(|word| cause.contains(word))
     {
         "the profile's SSO session gives no credentials; run `aws sso login` as this user"
             .to_owned()
-    } else if why.contains("communicate with IMDS") {
+    } else if cause.contains("communicate with IMDS") {
         format!("{NO_CREDENTIALS}; {HOP_LIMIT}")
     } else {
         NO_CREDENTIALS.to_owned()
     };
-    call.failed(Failure::Unauthenticated, hint, Some(why))
+
+    call.failed(Failure::Unauthenticated, hint, Some(cause))
 }
 
 /// The error for a credential chain that timed out.
@@ -78,7 +81,7 @@ pub(crate) fn failed_with(
     failure: Failure,
     cause: String,
 ) -> CallError {
-    let reach = format!("is {endpoint} up, and reachable from this node?");
+    let reachability_hint = format!("is {endpoint} up, and reachable from this node?");
     let hint = match failure {
         Failure::Denied => {
             format!(
@@ -89,7 +92,7 @@ pub(crate) fn failed_with(
         Failure::Unauthenticated => format!("{NO_CREDENTIALS}; is the clock right?"),
         Failure::Disabled => "enable the key, or cancel its deletion".to_owned(),
         Failure::NotFound => format!("is the id right, and does it exist at {endpoint}?"),
-        Failure::Unreachable | Failure::TimedOut(_) => reach,
+        Failure::Unreachable | Failure::TimedOut(_) => reachability_hint,
         Failure::Throttled => format!("raise the account's request quota for {}", call.name),
         Failure::Service
         | Failure::Lagging
@@ -98,6 +101,7 @@ pub(crate) fn failed_with(
         | Failure::Malformed
         | Failure::CircuitOpen(_) => String::new(),
     };
+
     call.failed(failure, hint, Some(cause))
 }
 
@@ -184,6 +188,7 @@ fn cause<E: ProvideErrorMetadata + Error + 'static>(error: &SdkError<E, HttpResp
         }
         None => with_causes(error),
     };
+
     printable(&text, CAUSE_CHARACTERS_MAX)
 }
 

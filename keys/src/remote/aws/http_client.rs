@@ -61,6 +61,7 @@ impl Connector {
                 builder
             })
         });
+
         let transport = Arc::new(transport.map_err(|error| error.to_string())?);
         transports.insert(origin, Arc::clone(&transport));
         Ok(transport)

@@ -35,13 +35,14 @@ pub(crate) async fn through<F: Future>(
 ) -> Result<F::Output, KeyholderError> {
     // The SDK's client cannot borrow the keyholder, so it hands its request over.
     let (connector, mut exchanges) = mpsc::channel(1);
-    let mut sent = Box::pin(send(http_client_fn(move |_, _| {
+    let mut sdk_call = Box::pin(send(http_client_fn(move |_, _| {
         SharedHttpConnector::new(Handing(connector.clone()))
     })));
     let (request, respond) = tokio::select! {
-        outcome = &mut sent => return Ok(outcome),
+        outcome = &mut sdk_call => return Ok(outcome),
         Some(exchange) = exchanges.recv() => exchange,
     };
+
     let headers = NODE_HEADERS
         .iter()
         .filter_map(|&name| Some((name.into(), request.headers().get(name)?.into())));
@@ -52,14 +53,16 @@ pub(crate) async fn through<F: Future>(
         headers: headers.collect(),
         body,
     };
+
     let response = match relay(keyholder, request.uri(), signed).await {
         Ok(response) => Ok(response),
         Err(Broken::Network(error)) => Err(ConnectorError::io(error.into())),
         Err(Broken::Keyholder(error)) => return Err(error),
     };
+
     drop(respond.send(response));
     drop(exchanges);
-    Ok(sent.await)
+    Ok(sdk_call.await)
 }
 
 #[derive(Debug)]
@@ -68,7 +71,7 @@ struct Handing(mpsc::Sender<Exchange>);
 impl HttpConnector for Handing {
     fn call(&self, request: HttpRequest) -> HttpConnectorFuture {
         let (respond, response) = oneshot::channel();
-        // If it is not taken, the wait below fails.
+        // If the request is not received, the wait below fails.
         drop(self.0.try_send((request, respond)));
         HttpConnectorFuture::new(async {
             response
@@ -86,7 +89,7 @@ enum Broken {
     Keyholder(#[from] KeyholderError),
 }
 
-/// The keyholder limits the bytes, and the caller the time.
+/// Relays the TLS bytes. The keyholder limits their number, and the caller limits the time.
 async fn relay(
     keyholder: &Keyholder,
     url: &str,
@@ -94,6 +97,7 @@ async fn relay(
 ) -> Result<HttpResponse, Broken> {
     let mut socket = connect(url, &Matcher::from_env()).await?;
     let mut request = Request::CallKms(signed);
+
     loop {
         let Answer::Kms(progress) = keyholder.ask(request).await? else {
             return Err(KeyholderError::Unexpected.into());
@@ -103,12 +107,14 @@ async fn relay(
             Progress::Opened(()) => return response(200, "{}".to_owned()),
             Progress::Refused { status, body } => return response(status, body),
         };
+
         socket.write_all(&bytes).await?;
-        let mut piece = Vec::with_capacity(PIECE_BYTES);
-        if socket.read_buf(&mut piece).await? == 0 {
+        let mut chunk = Vec::with_capacity(PIECE_BYTES);
+        if socket.read_buf(&mut chunk).await? == 0 {
             return Err(io::Error::other("the connection was closed before the response").into());
         }
-        request = Request::RelayKms(call, piece.into());
+
+        request = Request::RelayKms(call, chunk.into());
     }
 }
 
@@ -128,29 +134,35 @@ async fn connect(url: &str, proxies: &Matcher) -> io::Result<TcpStream> {
             "an enclave calls KMS only over TLS; give an endpoint with https://",
         ));
     };
+
     let address = format!("{host}:{}", endpoint.port_u16().unwrap_or(443));
     let Some(proxy) = proxy else {
         return dial::tcp(&address).await;
     };
+
     let (Some("http"), Some(host)) = (proxy.uri().scheme_str(), proxy.uri().host()) else {
         return Err(io::Error::other(
             "an enclave's call to KMS needs an HTTPS_PROXY with http://, or NO_PROXY",
         ));
     };
+
     let mut socket = dial::tcp(&format!("{host}:{}", proxy.uri().port_u16().unwrap_or(80))).await?;
-    let login = proxy.basic_auth().and_then(|value| value.to_str().ok());
-    let login = login
+    let authorization = proxy.basic_auth().and_then(|value| value.to_str().ok());
+    let authorization = authorization
         .map(|value| format!("Proxy-Authorization: {value}\r\n"))
         .unwrap_or_default();
     socket
         .write_all(
-            format!("CONNECT {address} HTTP/1.1\r\nHost: {address}\r\n{login}\r\n").as_bytes(),
+            format!("CONNECT {address} HTTP/1.1\r\nHost: {address}\r\n{authorization}\r\n")
+                .as_bytes(),
         )
         .await?;
+
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") && head.len() < PIECE_BYTES {
         head.push(socket.read_u8().await?);
     }
+
     match String::from_utf8_lossy(&head)
         .split_whitespace()
         .nth(1)
@@ -175,17 +187,19 @@ mod tests {
         let proxies = Matcher::builder()
             .https(format!("http://a:b@{}", listener.local_addr().unwrap()))
             .build();
-        let asked = "CONNECT [::1]:443 HTTP/1.1\r\nHost: [::1]:443\r\nProxy-Authorization: Basic YTpi\r\n\r\n";
+        let expected_request = "CONNECT [::1]:443 HTTP/1.1\r\nHost: [::1]:443\r\nProxy-Authorization: Basic YTpi\r\n\r\n";
+
         let through = async |response: &str| {
             let proxy = async {
                 let (mut socket, _) = listener.accept().await.unwrap();
-                let mut request = vec![0; asked.len()];
+                let mut request = vec![0; expected_request.len()];
                 socket.read_exact(&mut request).await.unwrap();
-                assert_eq!(request, asked.as_bytes());
+                assert_eq!(request, expected_request.as_bytes());
                 socket.write_all(response.as_bytes()).await.unwrap();
             };
             tokio::join!(connect("https://[::1]/", &proxies), proxy).0
         };
+
         assert_eq!(
             through("HTTP/1.1 200 OK\r\n\r\nx")
                 .await

@@ -22,15 +22,16 @@ const TOKEN_FILE: &str = "AZURE_FEDERATED_TOKEN_FILE";
 
 /// Describes the vault and its login. Reads the login's files, but makes no request.
 pub(crate) fn service(vault: &AzureVault, variables: Variables<'_>) -> Result<Service, Error> {
-    let usual = format!(
+    let default_endpoint = format!(
         "https://{}.{}",
         request::name("name of the vault", &vault.name, "-")?,
         DOMAINS[0]
     );
     let address = request::address(
         "endpoint of the vault",
-        vault.endpoint.as_ref().unwrap_or(&usual),
+        vault.endpoint.as_ref().unwrap_or(&default_endpoint),
     )?;
+
     let host = address.host_str().unwrap_or_default();
     let domain = DOMAINS
         .into_iter()
@@ -41,6 +42,7 @@ pub(crate) fn service(vault: &AzureVault, variables: Variables<'_>) -> Result<Se
         variables,
         resource: format!("https://{domain}"),
     };
+
     let login = match vault.auth_mode {
         AzureAuthMode::ClientSecret => identity.by_client_secret(),
         AzureAuthMode::WorkloadIdentity => identity.of_workload(),
@@ -57,6 +59,7 @@ pub(crate) fn service(vault: &AzureVault, variables: Variables<'_>) -> Result<Se
             identity.managed(Some(&identity.client_id()?))
         }
     };
+
     Ok(Service {
         label: "azure-vault",
         address,
@@ -75,21 +78,25 @@ struct Identity<'a> {
 
 impl Identity<'_> {
     fn by_client_secret(&self) -> Result<Login, Error> {
-        let of_variable =
+        let from_env =
             || (self.variables)("AZURE_CLIENT_SECRET").map(|text| ClientSecret::Text(text.into()));
-        let secret = self.vault.client_secret.clone().or_else(of_variable);
-        let ways = "client-secret-file (clientSecret in a key file) or AZURE_CLIENT_SECRET, or another auth-mode";
-        let secret: MakeSecret = match secret.ok_or_else(|| missing("client secret", ways))? {
+        let secret = self.vault.client_secret.clone().or_else(from_env);
+        let options = "client-secret-file (clientSecret in a key file) or AZURE_CLIENT_SECRET, or another auth-mode";
+        let secret: MakeSecret = match secret.ok_or_else(|| missing("client secret", options))? {
             ClientSecret::Text(text) => Box::new(move || Ok(text.clone())),
             ClientSecret::File(path) => from_file("client secret file", path)?,
         };
+
         let hint = "check tenant id and client id, and that the client secret is the secret's value and has not expired";
         self.at_authority(Vec::new(), ("client_secret", secret), hint)
     }
 
     fn of_workload(&self) -> Result<Login, Error> {
-        let ways = format!("{TOKEN_FILE}, as the label azure.workload.identity/use of a pod does");
-        let path = (self.variables)(TOKEN_FILE).ok_or_else(|| missing("federated token", &ways))?;
+        let options =
+            format!("{TOKEN_FILE}, as the label azure.workload.identity/use of a pod does");
+        let path =
+            (self.variables)(TOKEN_FILE).ok_or_else(|| missing("federated token", &options))?;
+
         let kind = (
             "client_assertion_type",
             "urn:ietf:params:oauth:client-assertion-type:jwt-bearer".to_owned(),
@@ -123,6 +130,7 @@ impl Identity<'_> {
                 "tenant-id (tenantId in a key file) or AZURE_TENANT_ID",
             )
         })?;
+
         let authority = self
             .vault
             .authority
@@ -137,6 +145,7 @@ impl Identity<'_> {
         };
         let authority =
             request::address("authorityHostOverride or AZURE_AUTHORITY_HOST", &authority)?;
+
         let url = http::join(
             &authority,
             &[
@@ -147,9 +156,11 @@ impl Identity<'_> {
             ],
             &[],
         );
+
         fields.push(("grant_type", "client_credentials".to_owned()));
         fields.push(("client_id", self.client_id()?));
         fields.push(("scope", format!("{}/.default", self.resource)));
+
         Ok(Login {
             url,
             credential: Credential::Form {
@@ -171,6 +182,7 @@ impl Identity<'_> {
             query.extend(client_id.map(|id| ("client_id", id)));
             http::join(&base, path, &query)
         };
+
         let hint = "does this node run in Azure, with this managed identity assigned? If not, use another auth-mode";
         let (url, credential) = match (
             (self.variables)("IDENTITY_ENDPOINT"),
@@ -211,6 +223,7 @@ impl Identity<'_> {
                 )
             }
         };
+
         Ok(Login {
             url,
             credential,
@@ -239,8 +252,8 @@ fn from_file(what: &'static str, path: PathBuf) -> Result<MakeSecret, Error> {
     Ok(Box::new(read))
 }
 
-fn missing(what: &'static str, ways: &str) -> Error {
-    Error::new(format!("{what}: missing; set {ways}"))
+fn missing(what: &'static str, options: &str) -> Error {
+    Error::new(format!("{what}: missing; set {options}"))
 }
 
 #[cfg(test)]
@@ -270,6 +283,7 @@ mod tests {
                 .find(|(key, _)| *key == name)
                 .map(|(_, value)| (*value).to_owned())
         };
+
         service(&vault, &variable).map_or_else(
             |error| error.to_string(),
             |it| format!("{} {}", it.address, it.login.url),
@@ -283,6 +297,7 @@ mod tests {
             ("AZURE_TENANT_ID", "t"),
             ("AZURE_CLIENT_ID", "c"),
         ];
+
         assert_eq!(
             addresses(AzureAuthMode::ClientSecret, None, &application),
             "https://keys.vault.azure.net/ https://login.microsoftonline.com/t/oauth2/v2.0/token"
@@ -296,14 +311,15 @@ mod tests {
             "https://keys.vault.azure.cn/ http://169.254.169.254/metadata/identity/oauth2/token\
              ?api-version=2018-02-01&resource=https%3A%2F%2Fvault.azure.cn&client_id=c"
         );
-        for (given, lacking) in ["client secret", "tenant id", "client id"]
+
+        for (count, missing_name) in ["client secret", "tenant id", "client id"]
             .into_iter()
             .enumerate()
         {
-            let said = addresses(AzureAuthMode::ClientSecret, None, &application[..given]);
+            let message = addresses(AzureAuthMode::ClientSecret, None, &application[..count]);
             assert!(
-                said.starts_with(&format!("{lacking}: missing; set ")),
-                "{said}"
+                message.starts_with(&format!("{missing_name}: missing; set ")),
+                "{message}"
             );
         }
     }

@@ -32,22 +32,24 @@ pub(crate) fn service(project: &GcpProject, variables: Variables<'_>) -> Result<
         "endpoint of Secret Manager",
         project.endpoint.as_deref().unwrap_or(ENDPOINT),
     )?;
+
     let mut headers = HeaderMap::new();
-    let named = variables("GOOGLE_APPLICATION_CREDENTIALS").map(PathBuf::from);
-    let login = match named.or_else(|| gcloud_file(variables)) {
+    let explicit_path = variables("GOOGLE_APPLICATION_CREDENTIALS").map(PathBuf::from);
+    let login = match explicit_path.or_else(|| gcloud_file(variables)) {
         Some(path) => {
             let credentials = Credentials::read(&path)?;
-            let paying = credentials
+            let quota_project = credentials
                 .quota_project_id
                 .as_deref()
                 .and_then(|id| HeaderValue::from_str(id).ok());
-            if let Some(paying) = paying {
-                headers.insert("x-goog-user-project", paying);
+            if let Some(quota_project) = quota_project {
+                headers.insert("x-goog-user-project", quota_project);
             }
             credentials.login(&path)?
         }
         None => of_machine(variables)?,
     };
+
     Ok(Service {
         label: "gcp-secrets",
         address,
@@ -78,6 +80,7 @@ fn of_machine(variables: Variables<'_>) -> Result<Login, Error> {
             format!("http://{host}")
         },
     )?;
+
     Ok(Login {
         url: http::join(
             &server,
@@ -121,7 +124,7 @@ struct Credentials {
 impl Credentials {
     fn read(path: &Path) -> Result<Self, Error> {
         let text = consigner_base::text::decode(&files::bytes(FILE, path)?)
-            .map_err(|why| unusable(path, why))?;
+            .map_err(|reason| unusable(path, reason))?;
         // The parser's reason may quote a secret.
         serde_json::from_str(&text).map_err(|error| {
             unusable(
@@ -137,7 +140,9 @@ impl Credentials {
     fn login(self, path: &Path) -> Result<Login, Error> {
         let missing = |field: &str| unusable(path, format!("{field} is missing"));
         let token_uri = self.token_uri.unwrap_or_else(|| TOKEN_URI.to_owned());
-        let url = request::address("token_uri", &token_uri).map_err(|why| unusable(path, why))?;
+        let url =
+            request::address("token_uri", &token_uri).map_err(|reason| unusable(path, reason))?;
+
         let (credential, hint) = match self.kind.ok_or_else(|| missing("type"))?.as_str() {
             "service_account" => {
                 let email = self.client_email.ok_or_else(|| missing("client_email"))?;
@@ -185,14 +190,15 @@ impl Credentials {
                 )
             }
             other => {
-                let why = format!(
+                let reason = format!(
                     "type \"{:.40}\" is not supported; use service_account, authorized_user, or no file and the \
                      service account of the machine",
                     other.escape_debug().to_string()
                 );
-                return Err(unusable(path, why));
+                return Err(unusable(path, reason));
             }
         };
+
         Ok(Login {
             url,
             credential,
@@ -202,18 +208,18 @@ impl Credentials {
 }
 
 fn rsa_key(path: &Path, pem: &SecretText) -> Result<RsaKeyPair, Error> {
-    let wrong = || {
+    let invalid_key = || {
         unusable(
             path,
             "private_key is not an RSA key in PEM; create a new key for the service account",
         )
     };
     let der = Zeroizing::new(
-        consigner_base::pem::private_key_in(path, pem.0.as_bytes()).map_err(|_| wrong())?,
+        consigner_base::pem::private_key_in(path, pem.0.as_bytes()).map_err(|_| invalid_key())?,
     );
     RsaKeyPair::from_pkcs8(der.secret_der())
         .or_else(|_| RsaKeyPair::from_der(der.secret_der()))
-        .map_err(|_| wrong())
+        .map_err(|_| invalid_key())
 }
 
 //= Google, "Using OAuth 2.0 for Server to Server Applications": header and claims of the JWT.
@@ -224,22 +230,25 @@ fn assertions(
     audience: String,
 ) -> MakeSecret {
     let header = json!({"alg": "RS256", "typ": "JWT", "kid": key_id.unwrap_or_default()});
+
     Box::new(move || {
         let now = consigner_base::time::now_secs();
         let claims = json!({"iss": email, "scope": SCOPE, "aud": audience, "iat": now, "exp": now + ASSERTION_SECONDS});
-        let signed = [&header, &claims]
+        let signing_input = [&header, &claims]
             .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()))
             .join(".");
+
         let mut signature = Zeroizing::new(vec![0; key.public_modulus_len()]);
         key.sign(
             &RSA_PKCS1_SHA256,
             &SystemRandom::new(),
-            signed.as_bytes(),
+            signing_input.as_bytes(),
             &mut signature,
         )
         .map_err(|_| Error::new(format!("{FILE}: private_key does not sign")))?;
+
         Ok([
-            signed.as_str(),
+            signing_input.as_str(),
             ".",
             &Zeroizing::new(URL_SAFE_NO_PAD.encode(&signature)),
         ]
@@ -248,8 +257,8 @@ fn assertions(
     })
 }
 
-fn unusable(path: &Path, why: impl std::fmt::Display) -> Error {
-    Error::new(format!("{FILE}: {}: {why}", path.display()))
+fn unusable(path: &Path, reason: impl std::fmt::Display) -> Error {
+    Error::new(format!("{FILE}: {}: {reason}", path.display()))
 }
 
 #[cfg(test)]
@@ -265,6 +274,7 @@ mod tests {
         if let Some(file) = file {
             std::fs::write(folder.join("application_default_credentials.json"), file).unwrap();
         }
+
         let project = GcpProject {
             id: "p".to_owned(),
             endpoint: None,
@@ -285,6 +295,7 @@ mod tests {
             "https://secretmanager.googleapis.com/ \
              http://metadata.google.internal/computeMetadata/v1/instance/service-accounts/default/token"
         );
+
         let user = r#"{"type": "authorized_user", "client_id": "c", "client_secret": "s", "refresh_token": "r"}"#;
         let expected = "https://secretmanager.googleapis.com/ https://oauth2.googleapis.com/token";
         assert_eq!(addresses(Some(&format!("\u{feff}{user}\r\n"))), expected);
@@ -292,7 +303,7 @@ mod tests {
 
     #[test]
     fn credentials_that_cannot_be_used_say_why() {
-        for (file, why) in [
+        for (file, expected) in [
             (
                 r#"{"type": "external_account"}"#,
                 "type \"external_account\" is not supported; use service_account",
@@ -311,12 +322,12 @@ mod tests {
             ),
             ("\n\"s3cret\"", "line 2 is not the JSON"),
         ] {
-            let said = addresses(Some(file));
+            let message = addresses(Some(file));
             assert!(
-                said.contains("credentials.json: ")
-                    && said.contains(why)
-                    && !said.contains("s3cret"),
-                "{said}"
+                message.contains("credentials.json: ")
+                    && message.contains(expected)
+                    && !message.contains("s3cret"),
+                "{message}"
             );
         }
     }

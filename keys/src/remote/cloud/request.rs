@@ -27,7 +27,8 @@ pub(crate) fn variable(name: &str) -> Option<String> {
     Some(value.trim().to_owned()).filter(|value| !value.is_empty())
 }
 
-/// An address that gets credentials or tokens: plain HTTP only to this machine.
+/// Parses an address that will receive credentials or tokens. Plain HTTP is allowed only to
+/// loopback.
 pub(super) fn address(what: &str, text: &str) -> Result<Url, Error> {
     checked(what, text, |_| false)
 }
@@ -48,10 +49,13 @@ fn checked(what: &str, text: &str, may_be_plain: impl Fn(&str) -> bool) -> Resul
     if text.contains(['@', '?']) {
         bail!("{what}: an address with a password or a query does not fit; {ALLOWED}");
     }
-    let is_local =
+
+    let allows_http =
         |url: &Url| http::is_loopback(url) || may_be_plain(url.host_str().unwrap_or_default());
     match Url::parse(text) {
-        Ok(url) if url.scheme() == "https" || (url.scheme() == "http" && is_local(&url)) => Ok(url),
+        Ok(url) if url.scheme() == "https" || (url.scheme() == "http" && allows_http(&url)) => {
+            Ok(url)
+        }
         Ok(_) | Err(_) => bail!("{what}: {text:?} does not fit; {ALLOWED}"),
     }
 }
@@ -63,6 +67,7 @@ pub(crate) fn name<'t>(what: &str, text: &'t str, marks: &str) -> Result<&'t str
     if (1..=255).contains(&text.len()) && text.chars().all(is_plain) && !text.starts_with('.') {
         return Ok(text);
     }
+
     bail!(
         "{what}: \"{:.80}\" does not fit; allowed are letters, digits and {marks}",
         text.escape_debug().to_string()
@@ -88,6 +93,7 @@ fn authorities(path: &Path) -> Result<Vec<Certificate>, Error> {
             path.display()
         ))
     };
+
     bundle
         .iter()
         .map(|der| Certificate::from_der(der).map_err(malformed))
@@ -146,6 +152,7 @@ fn classify(refusal: &Refusal, secret: Option<&SecretText>) -> RequestError {
             .iter()
             .any(|text| words.iter().any(|word| text.contains(word)))
     };
+
     let failure = match status {
         400 | 403
             if mentions(&[
@@ -161,6 +168,7 @@ fn classify(refusal: &Refusal, secret: Option<&SecretText>) -> RequestError {
         408 | 410 => Failure::Service,
         _ => refusal.failure(),
     };
+
     let mut cause = format!("status {status}");
     if (300..400).contains(status) {
         cause.push_str(": a redirect is not followed");
@@ -169,12 +177,14 @@ fn classify(refusal: &Refusal, secret: Option<&SecretText>) -> RequestError {
         cause.push_str(": ");
         cause.push_str(text);
     }
+
     // A server may quote the request.
     if let Some(SecretText(secret)) = secret.filter(|secret| !secret.0.is_empty()) {
         cause = cause
             .replace(secret.as_str(), "(hidden)")
             .replace(form_encoded(secret).as_str(), "(hidden)");
     }
+
     refusal.error(failure, &cause)
 }
 
@@ -193,6 +203,7 @@ mod tests {
         ] {
             assert!(address("a", good).is_ok(), "{good}");
         }
+
         for bad in [
             "http://a.example",
             "http://localhost.example",
@@ -205,6 +216,7 @@ mod tests {
                 "{bad}"
             );
         }
+
         assert!(
             address("a", "http://169.254.0.1").is_err()
                 && metadata_address("a", "http://169.254.0.1").is_ok()

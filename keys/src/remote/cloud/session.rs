@@ -57,7 +57,7 @@ pub(super) enum Credential {
 }
 
 impl Credential {
-    /// What a failure means if it is that of a login.
+    /// Reinterprets a failure that occurred during login.
     fn interpret(&self, failure: Failure) -> Failure {
         match (self, failure) {
             // A metadata service fails for a minute while it starts or is updated, and Azure's
@@ -116,8 +116,8 @@ struct Token {
     text: SecretText,
     header: HeaderValue,
     renew_at: Instant,
-    /// Set while a replacement for a rejected token has never been accepted: a third token would
-    /// fare no better.
+    /// Set while the replacement for a rejected token has not been accepted yet. Fetching a third
+    /// token would not help.
     is_unverified: AtomicBool,
 }
 
@@ -126,10 +126,12 @@ impl Session {
     pub(crate) fn new(service: Service) -> Result<Self, Error> {
         let client = request::client(&service.address, service.ca.clone())?;
         let login_client = request::client(&service.login.url, service.ca.clone())?;
+
         let [address, login] =
             [&service.address, &service.login.url].map(|url| url.origin().ascii_serialization());
         let endpoint = format!("{address} (with its login at {login})");
         let guard = Guard::new(service.label, endpoint, service.deadline, Workload::Bulk);
+
         Ok(Self {
             service,
             client,
@@ -150,6 +152,7 @@ impl Session {
         {
             return Ok(());
         }
+
         bail!(
             "endpointOverride: {host} is not below {} and would get this machine's token; name it under keys.source \
              instead",
@@ -181,12 +184,13 @@ impl Session {
         remedies: &Hints<'_>,
     ) -> Result<T, CallError> {
         let token = self.token(call, None).await?;
-        let mut answer = self.send(url, &token).await;
-        if is_rejected(&answer) && !token.is_unverified.load(Ordering::Relaxed) {
+        let mut result = self.send(url, &token).await;
+        if is_rejected(&result) && !token.is_unverified.load(Ordering::Relaxed) {
             let token = self.token(call, Some(&token)).await?;
-            answer = self.send(url, &token).await;
+            result = self.send(url, &token).await;
         }
-        answer.map_err(|error| {
+
+        result.map_err(|error| {
             let hints = [
                 (
                     Failure::Unauthenticated,
@@ -214,11 +218,11 @@ impl Session {
             .headers_mut()
             .insert(AUTHORIZATION, token.header.clone());
 
-        let answer = request::send(&self.client, request, Some(&token.text)).await;
-        if !is_rejected(&answer) {
+        let result = request::send(&self.client, request, Some(&token.text)).await;
+        if !is_rejected(&result) {
             token.is_unverified.store(false, Ordering::Relaxed);
         }
-        answer
+        result
     }
 
     /// The cached token, or a new one if that is about to expire or is the `rejected` one.
@@ -228,9 +232,11 @@ impl Session {
         rejected: Option<&Arc<Token>>,
     ) -> Result<Arc<Token>, CallError> {
         let mut state = self.state.lock().await;
-        let is_good = |token| rejected.is_none_or(|rejected| !Arc::ptr_eq(rejected, token));
+        let is_not_rejected = |token| rejected.is_none_or(|rejected| !Arc::ptr_eq(rejected, token));
         let error = match &*state {
-            LoginState::LoggedIn(token) if Instant::now() < token.renew_at && is_good(token) => {
+            LoginState::LoggedIn(token)
+                if Instant::now() < token.renew_at && is_not_rejected(token) =>
+            {
                 return Ok(Arc::clone(token));
             }
             LoginState::Refused(error, at) if at.elapsed() < REFUSAL_KEPT => error.clone(),
@@ -248,6 +254,7 @@ impl Session {
                 }
             }
         };
+
         let Login {
             url,
             credential,
@@ -280,6 +287,7 @@ impl Session {
         let header = header.ok_or_else(|| {
             RequestError::new(Failure::Malformed, "the token is not one line of text")
         })?;
+
         Ok(Arc::new(Token {
             text,
             header,
@@ -349,11 +357,12 @@ fn call_error(error: RequestError, call: Call<'_>, server: &Url, hint: &str) -> 
     } else {
         hint.to_owned()
     };
+
     error.for_call(call, hint)
 }
 
-fn is_rejected<T>(answer: &Result<T, RequestError>) -> bool {
-    answer
+fn is_rejected<T>(result: &Result<T, RequestError>) -> bool {
+    result
         .as_ref()
         .is_err_and(|error| error.failure == Failure::Unauthenticated)
 }

@@ -81,6 +81,7 @@ impl Client {
             wrap: None,
             namespace,
         };
+
         Ok(Self {
             http: http_client(config, pins, identity)?,
             address: config.address.clone(),
@@ -116,6 +117,7 @@ impl Client {
         let request = request.map_err(|error| {
             RequestError::new(Failure::Refused, &error.to_string()).for_call(call, String::new())
         })?;
+
         http::send(
             &self.http,
             request,
@@ -183,9 +185,11 @@ pub(super) fn check(config: &VaultConfig, pins: Option<&Pins>) -> Result<(), Err
     {
         bail!("Vault namespace: not printable ASCII");
     }
+
     if url.scheme() == "http" && !http::is_loopback(&url) {
         tracing::warn!(address = %url, "tokens and secrets travel to this Vault server in clear: use https");
     }
+
     http_client(config, pins, None).map(drop)
 }
 

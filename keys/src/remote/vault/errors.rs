@@ -48,6 +48,7 @@ pub(super) fn classify(refusal: &Refusal) -> RequestError {
         301..=308 | 412 | 472 | 473 => Failure::Service,
         _ => refusal.failure(),
     };
+
     let cause = match messages(refusal).filter(|messages| !messages.is_empty()) {
         Some(messages) => format!("status {}: {}", refusal.status, messages.join("; ")),
         None => format!("status {}", refusal.status),

@@ -61,6 +61,7 @@ impl Lease {
         if now >= self.expires {
             return false;
         }
+
         self.renew_at = now
             + POSTPONED_FOR
                 .min((self.expires - now) / 2)

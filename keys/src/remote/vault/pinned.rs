@@ -14,7 +14,7 @@ use std::path::Path;
 pub(crate) struct Pins(Vec<[u8; 32]>);
 
 impl Pins {
-    /// Those of `server` (`host:port`) in a file of known servers.
+    /// Reads the pins of `server` (`host:port`) from a known-servers file.
     pub(crate) fn read(path: &Path, server: &str) -> error::Result<Self> {
         let what = "file of known servers";
         let context = format!("{what}: {}", path.display());
@@ -25,8 +25,9 @@ impl Pins {
     }
 
     fn parse(text: &str, server: &str) -> Result<Self, String> {
-        let comparable = |server: &str| server.to_ascii_lowercase().replace(".:", ":");
+        let normalize = |server: &str| server.to_ascii_lowercase().replace(".:", ":");
         let mut pins = Vec::new();
+
         for (number, line) in (1..).zip(text.lines().flat_map(|line| line.split('\r'))) {
             // Files that were joined have byte-order marks in the middle.
             let line = line
@@ -36,14 +37,16 @@ impl Pins {
                 .unwrap_or_default();
             let mut words = line.split_whitespace();
             let Some(name) = words.next() else { continue };
+
             let mut pin = [0_u8; 32];
             hex::decode_to_slice(words.next().unwrap_or_default().replace(':', ""), &mut pin).map_err(|_| {
                 format!("line {number}: expected HOST:PORT AA:BB:.. (SHA-256, 32 bytes in hexadecimal)")
             })?;
-            if comparable(name) == comparable(server) {
+            if normalize(name) == normalize(server) {
                 pins.push(pin);
             }
         }
+
         if pins.is_empty() {
             Err(format!("it does not name this server: add {server}"))
         } else {
@@ -66,11 +69,13 @@ mod tests {
         let two = ["0c"; 32].join(":");
         let text =
             format!("# known\nvault:8200 {one}\n\n  VAULT:8200 {two} # both\nother:8200 {one}\n");
+
         assert_eq!(
             Pins::parse(&text, "vault:8200"),
             Ok(Pins(vec![[0xAB; 32], [0x0C; 32]]))
         );
         assert_eq!(Pins::parse(&text, "other:8200"), Ok(Pins(vec![[0xAB; 32]])));
+
         for bad in [
             "vault:8200",
             &format!("vault:8200 {}", "AB".repeat(31)),
@@ -80,14 +85,16 @@ mod tests {
         ] {
             assert!(Pins::parse(bad, "vault:8200").is_err(), "{bad}");
         }
+
         assert_eq!(
             Pins::parse(&text, "vault:8201"),
             Err("it does not name this server: add vault:8201".to_owned())
         );
         assert!(
             Pins::parse("# known\r\nvault:8200", "vault:8200")
-                .is_err_and(|why| why.starts_with("line 2: "))
+                .is_err_and(|error| error.starts_with("line 2: "))
         );
+
         let joined = format!("other:8200 {two}\r\u{feff}vault.:8200 {one}");
         assert_eq!(
             Pins::parse(&joined, "vault:8200"),

@@ -52,6 +52,7 @@ impl Session {
         workload: Workload,
     ) -> Result<Arc<Self>, Error> {
         client::check(&config, pins.as_ref())?;
+
         let guard = Guard::new(service, &config.address, deadline, workload);
         let (changed, changes) = watch::channel(());
         let session = Arc::new(Self {
@@ -62,6 +63,7 @@ impl Session {
             login: Mutex::new(None),
             changed,
         });
+
         tokio::spawn(keep_alive(Arc::downgrade(&session), changes));
         Ok(session)
     }
@@ -87,6 +89,7 @@ impl Session {
                 Err(refusal) => Err(client.refused(call, permission, &refusal)),
             }
         };
+
         let login = self.login().await?;
         match self
             .guard
@@ -97,6 +100,7 @@ impl Session {
             Err(error) if error.failure == Failure::Denied && login.may_be_revoked() => {}
             result => return result,
         }
+
         self.login
             .lock()
             .await
@@ -128,6 +132,7 @@ impl Session {
                 Some(_) | None => return Ok(login.clone()),
             }
         }
+
         let error = match self.log_in().await {
             Ok(login) => {
                 self.changed.send_replace(());
@@ -135,6 +140,7 @@ impl Session {
             }
             Err(error) => error,
         };
+
         if let Some(login) = current.as_mut()
             && login.lease.as_mut().is_some_and(Lease::postpone)
         {
@@ -145,7 +151,7 @@ impl Session {
     }
 
     /// Returns whether the lease was extended.
-    async fn renew(&self, login: &mut Login, before: Lease) -> bool {
+    async fn renew(&self, login: &mut Login, previous: Lease) -> bool {
         let call = Call {
             name: "vault:auth/token/renew-self",
             key: "the token",
@@ -158,11 +164,12 @@ impl Session {
                 RenewTokenSelfRequest::default(),
             )
         };
+
         match self.guard.call(call, attempt).await {
             Ok(auth) => {
                 // Near its maximum TTL a token gets ever shorter leases; a new login is better
                 // then.
-                let renewable = Duration::from_secs(auth.lease_duration) >= before.duration / 2;
+                let renewable = Duration::from_secs(auth.lease_duration) >= previous.duration / 2;
                 login.lease = Lease::new(auth.lease_duration, renewable);
                 self.changed.send_replace(());
                 true
@@ -242,6 +249,7 @@ impl Session {
             let hint = "no token: set VAULT_TOKEN or a token file, one line of printable text";
             return Err(call.failed(Failure::Unauthenticated, hint, None));
         }
+
         let client = Arc::new(self.client(LOOKUP)?.with_token(&token));
         let attempt = || {
             client.send(
@@ -250,6 +258,7 @@ impl Session {
                 LookupTokenSelfRequest {},
             )
         };
+
         match self.guard.call(call, attempt).await {
             Ok(Data {
                 data: Lookup { ttl, renewable },
@@ -277,12 +286,14 @@ impl Session {
         let path = format!("auth/{mount}");
         let call = Call { name, key: &path };
         let client = self.client(name)?;
+
         let attempt = || async {
             grant(&client, call, &path, request())
                 .await
                 .map_err(as_unauthenticated)
         };
         let auth = self.guard.call(call, attempt).await?;
+
         Ok(Login {
             lease: Lease::new(auth.lease_duration, auth.renewable),
             confirmed: Some(Instant::now()),
@@ -321,6 +332,7 @@ async fn keep_alive(session: Weak<Session>, mut changes: watch::Receiver<()>) {
                 Instant::now() + jitter(retry.next_pause())
             }
         };
+
         drop(session);
         let _ = tokio::time::timeout_at(wake_at, changes.changed()).await;
     }

@@ -83,12 +83,13 @@ pub(super) fn config(
             key.display()
         );
     };
+
     let what = "client certificate for Vault";
     let chain = pem::certificates_in(cert, &files::bytes(what, cert)?)
         .map_err(|error| pem_error(what, error))?;
 
-    // rustls's own comparison would refuse a certificate of version 1, which is for the server to
-    // judge.
+    // rustls's own check would reject an X.509 v1 certificate, but that is for the server to
+    // decide.
     if chain
         .first()
         .and_then(|leaf| PublicKey::of(leaf))
@@ -101,6 +102,7 @@ pub(super) fn config(
             key.display()
         );
     }
+
     Ok(
         builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(CertifiedKey::new(
             chain, private,
@@ -142,8 +144,9 @@ impl ServerCertVerifier for Verifier {
             Err(Error::InvalidCertificate(CertificateError::Other(fault)))
                 if fault.0.downcast_ref() == Some(&webpki::Error::CaUsedAsEndEntity)
                     && trusted.iter().any(|trusted| trusted == leaf) => {}
-            verdict => verdict?,
+            result => result?,
         }
+
         verify_server_name(&parsed, host).map(|()| ServerCertVerified::assertion())
     }
 
