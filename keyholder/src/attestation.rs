@@ -40,12 +40,12 @@ pub struct Expected {
     pub pcr8: Option<Pcr>,
 }
 
-/// What an attestation document says.
+/// The contents of an attestation document.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Document {
     /// Names the instance and the enclave.
     pub module_id: String,
-    /// When it was made, since 1970, by the hypervisor's clock.
+    /// When it was created, in milliseconds since the Unix epoch, by the hypervisor's clock.
     pub timestamp_ms: u64,
     /// The measurement of the image.
     pub pcr0: Pcr,
@@ -167,8 +167,8 @@ pub fn measure_role(arn: &str) -> Pcr {
     pcr3
 }
 
-/// Accepts a document that is genuine, fresh and of an expected enclave. Without a nonce, any is
-/// accepted.
+/// Accepts a document that is genuine, fresh and from an expected enclave. If `nonce` is `None`,
+/// the document's nonce is not checked.
 pub fn verify(
     signed: &[u8],
     expected: &Expected,
@@ -180,6 +180,7 @@ pub fn verify(
         .payload
         .document()
         .ok_or(AttestationError::Malformed)?;
+
     // A certificate may be only seconds older than the document, so a clock that lags a little must
     // not refuse it.
     signed.authenticate(&expected.root, now_ms.max(document.timestamp_ms))?;
@@ -188,10 +189,11 @@ pub fn verify(
             .payload
             .nonce
             .as_ref()
-            .is_none_or(|given| given.as_slice() != nonce)
+            .is_none_or(|actual| actual.as_slice() != nonce)
     }) {
         return Err(AttestationError::OtherNonce);
     }
+
     check_age(document.timestamp_ms, now_ms)?;
     check_measurements(&document, expected)?;
     Ok(document)
@@ -204,10 +206,10 @@ pub fn read_unverified(signed: &[u8]) -> Result<Document, AttestationError> {
         .ok_or(AttestationError::Malformed)
 }
 
-const fn check_age(made_ms: u64, now_ms: u64) -> Result<(), AttestationError> {
-    match made_ms.abs_diff(now_ms) {
+const fn check_age(created_ms: u64, now_ms: u64) -> Result<(), AttestationError> {
+    match created_ms.abs_diff(now_ms) {
         0..=SKEW_MS_MAX => Ok(()),
-        skew if made_ms < now_ms => Err(AttestationError::TooOld(skew.div_ceil(1000))),
+        skew if created_ms < now_ms => Err(AttestationError::TooOld(skew.div_ceil(1000))),
         skew => Err(AttestationError::FromTheFuture(skew.div_ceil(1000))),
     }
 }
@@ -222,6 +224,7 @@ fn check_measurements(document: &Document, expected: &Expected) -> Result<(), At
     if !expected.pcr0.is_empty() && !expected.pcr0.contains(&document.pcr0) {
         return Err(AttestationError::WrongPcr0(document.pcr0));
     }
+
     match expected.pcr8 {
         Some(_) if document.pcr8 == UNMEASURED => Err(AttestationError::Unsigned),
         Some(pcr8) if pcr8 != document.pcr8 => Err(AttestationError::WrongPcr8(document.pcr8)),
@@ -248,6 +251,7 @@ impl Payload {
     fn document(&self) -> Option<Document> {
         let pcr = |index| Pcr::try_from(self.pcrs.get(&index)?.as_slice()).ok();
         let bytes = |field: &Option<ByteBuf>| field.clone().unwrap_or_default().into_vec();
+
         (self.digest == DIGEST).then_some(Document {
             module_id: self.module_id.clone(),
             timestamp_ms: self.timestamp,
@@ -260,7 +264,7 @@ impl Payload {
     }
 }
 
-/// A COSE_Sign1, taken apart.
+/// A parsed COSE_Sign1.
 struct Signed {
     payload: Payload,
     /// The payload as it was signed.
@@ -273,10 +277,12 @@ impl Signed {
         if signed.len() > DOCUMENT_BYTES_MAX {
             return None;
         }
+
         let mut value: Value = from_cbor(signed)?;
         if let Value::Tag(COSE_SIGN1_TAG, inner) = value {
             value = *inner;
         }
+
         let parts = <[Value; 4]>::try_from(value.into_array().ok()?).ok()?;
         let [
             Value::Bytes(protected),
@@ -287,6 +293,7 @@ impl Signed {
         else {
             return None;
         };
+
         (protected == ES384).then_some(Self {
             payload: from_cbor(&encoded)?,
             encoded,
@@ -294,7 +301,7 @@ impl Signed {
         })
     }
 
-    /// Checks the chain at a time, and the signature.
+    /// Verifies the signature, and the certificate chain as of `at_ms`.
     fn authenticate(&self, root: &[u8], at_ms: u64) -> Result<(), AttestationError> {
         let root = CertificateDer::from(root);
         let roots = [anchor_from_trusted_cert(&root).map_err(|_| AttestationError::BadRoot)?];
@@ -355,7 +362,7 @@ pub(crate) fn from_cbor<T: DeserializeOwned>(mut bytes: &[u8]) -> Option<T> {
 
 pub(crate) fn to_cbor(value: &impl Serialize) -> Vec<u8> {
     let mut bytes = Vec::new();
-    // Plain data always fits into a vector; and no reader accepts an empty message.
+    // Serializing plain data into a vector cannot fail, and no reader accepts an empty message.
     ciborium::into_writer(value, &mut bytes)
         .map(|()| bytes)
         .unwrap_or_default()

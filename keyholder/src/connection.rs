@@ -1,4 +1,4 @@
-//! How a node begins a connection to its keyholder: TLS, then the attestation of the key behind it.
+//! How a node connects to its keyholder: a TLS handshake, then the attestation of the TLS key.
 
 use crate::attestation::Expected;
 use crate::identity::{self, Distrust};
@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::client::TlsStream;
 
-/// A keyholder that has just started makes its keys first.
+/// Leaves time for a keyholder that has just started to generate its keys.
 const DEADLINE: Duration = Duration::from_secs(20);
 
 /// Why there is no connection.
@@ -51,7 +51,8 @@ pub async fn begin<S: AsyncRead + AsyncWrite + Unpin>(
     expected: Option<&Expected>,
 ) -> Result<(TlsStream<S>, Identity), ConnectError> {
     let nonce = identity::nonce().map_err(failed)?;
-    let ask = async {
+
+    let handshake = async {
         let no_name = ServerName::from(std::net::IpAddr::from(Ipv4Addr::UNSPECIFIED));
         let mut stream = node_key
             .connector()
@@ -59,6 +60,7 @@ pub async fn begin<S: AsyncRead + AsyncWrite + Unpin>(
             .connect(no_name, stream)
             .await
             .map_err(failed)?;
+
         frame::write(&mut stream, &[(0, Request::Attest(nonce))])
             .await
             .map_err(failed)?;
@@ -71,13 +73,17 @@ pub async fn begin<S: AsyncRead + AsyncWrite + Unpin>(
         };
         Ok::<_, ConnectError>((stream, identity))
     };
-    let late = |_| {
+
+    let timed_out = |_| {
         failed(Error::new(format!(
             "no answer within {} s",
             DEADLINE.as_secs()
         )))
     };
-    let (stream, identity) = tokio::time::timeout(DEADLINE, ask).await.map_err(late)??;
+    let (stream, identity) = tokio::time::timeout(DEADLINE, handshake)
+        .await
+        .map_err(timed_out)??;
+
     if let Some(expected) = expected {
         identity::verify(&identity, expected, &nonce)?;
     }
@@ -86,5 +92,6 @@ pub async fn begin<S: AsyncRead + AsyncWrite + Unpin>(
     {
         return Err(Distrust::OtherKeys.into());
     }
+
     Ok((stream, identity))
 }

@@ -35,6 +35,7 @@ pub fn run() -> Result<()> {
             "this program runs only as the first process of an enclave; elsewhere, use `consigner keyholder run`"
         );
     }
+
     let parts = boot().and_then(|()| open_parts());
     // Also after a failure: nitro-cli attaches the console only to an enclave that has started.
     if let Err(error) = send_heartbeat() {
@@ -42,20 +43,22 @@ pub fn run() -> Result<()> {
             "consigner-enclave: the parent does not answer the heartbeat: {error}"
         ));
     }
+
     serve(parts?)
 }
 
 fn boot() -> Result<()> {
-    for (kind, at) in [("devtmpfs", "/dev"), ("proc", "/proc"), ("sysfs", "/sys")] {
+    for (kind, mount_point) in [("devtmpfs", "/dev"), ("proc", "/proc"), ("sysfs", "/sys")] {
         mount(
             kind,
-            at,
+            mount_point,
             kind,
             MountFlags::NOSUID | MountFlags::NOEXEC,
             None,
         )
-        .with_context(|| format!("cannot mount {at}; the kernel needs {kind}"))?;
+        .with_context(|| format!("cannot mount {mount_point}; the kernel needs {kind}"))?;
     }
+
     load_modules()?;
     seed(Path::new("/"), cpu_has_generator())
 }
@@ -63,16 +66,19 @@ fn boot() -> Result<()> {
 fn open_parts() -> Result<Parts> {
     let nsm = Nsm::open(Path::new("/dev/nsm"))
         .context("cannot open /dev/nsm; add the kernel's nsm.ko to the image")?;
+
     let settings = fs::read(Path::new("/").join(SETTINGS))?;
     let settings = serde_json::from_slice(&settings).with_context(|| {
         format!(
             "cannot read /{SETTINGS}; make the image with the consigner of this program's version"
         )
     })?;
+
     let socket = Socket::new(Domain::VSOCK, Type::STREAM, None)
         .context("no vsock; add its modules to the image")?;
     socket.bind(&SockAddr::vsock(libc::VMADDR_CID_ANY, VSOCK_PORT))?;
     socket.listen(BACKLOG)?;
+
     Ok(Parts {
         socket,
         settings,
@@ -98,6 +104,7 @@ fn load_modules() -> Result<()> {
         .map(|entry| Ok(entry?.path()))
         .collect::<Result<Vec<_>>>()?;
     paths.sort();
+
     for path in paths {
         let stem = path.file_stem().unwrap_or_default().to_string_lossy();
         let name = stem.split_once('-').map_or(&*stem, |(_, name)| name);
@@ -109,10 +116,12 @@ fn load_modules() -> Result<()> {
             ),
         }
     }
+
     Ok(())
 }
 
-/// The kernel hands no module its part of the command line, where the hypervisor names the devices.
+/// Extracts a module's options from the kernel command line, where the hypervisor names the
+/// devices. The kernel does not pass them to the module itself.
 fn options_of(module: &str, command_line: &str) -> String {
     let options = command_line
         .split_whitespace()
@@ -120,7 +129,8 @@ fn options_of(module: &str, command_line: &str) -> String {
     options.collect::<Vec<_>>().join(" ")
 }
 
-/// The command line has the kernel seed itself from such a generator.
+/// Whether the CPU has a random number generator; the command line makes the kernel seed itself
+/// from it.
 fn cpu_has_generator() -> bool {
     #[cfg(target_arch = "x86_64")]
     return std::arch::is_x86_feature_detected!("rdrand");
@@ -130,23 +140,24 @@ fn cpu_has_generator() -> bool {
     false
 }
 
-/// Adds the NSM's randomness to the kernel's. Without it and the CPU's, only timings are left,
-/// which the parent can sway.
+/// Adds the NSM's randomness to the kernel's. Without it or the CPU's, the only entropy is timing,
+/// which the parent can influence.
 fn seed(root: &Path, cpu_has_generator: bool) -> Result<()> {
     if fs::read_to_string(root.join(CURRENT_GENERATOR))
         .is_ok_and(|name| name.trim() == NSM_GENERATOR)
     {
         let mut bytes = Zeroizing::new([0; 64]);
-        let read = File::open(root.join("dev/hwrng"))
+        let result = File::open(root.join("dev/hwrng"))
             .and_then(|mut device| device.read_exact(&mut *bytes));
-        read.context("the Nitro Secure Module gives no randomness")?;
+        result.context("the Nitro Secure Module gives no randomness")?;
         fs::write(root.join("dev/urandom"), bytes.as_slice())?;
     } else if !cpu_has_generator {
         bail!(
             "neither the CPU nor a Nitro Secure Module gives randomness: add the kernel's nsm.ko to the image"
         );
     }
-    // Waits until the kernel is seeded, so before the parent can send anything.
+
+    // Blocks until the kernel is seeded, so that this happens before the parent can send anything.
     aws_lc_rs::rand::fill(&mut [0]).context("the kernel gives no randomness")
 }
 
@@ -175,6 +186,7 @@ mod tests {
             fs::create_dir_all(root.join(file).parent().unwrap()).unwrap();
             fs::write(root.join(file), content).unwrap();
         }
+
         assert!(
             seed(root, false)
                 .unwrap_err()
@@ -187,6 +199,7 @@ mod tests {
         fs::write(root.join(CURRENT_GENERATOR), "nsm-hwrng\n").unwrap();
         seed(root, false).unwrap();
         assert_eq!(fs::read(root.join("dev/urandom")).unwrap(), [7; 64]);
+
         fs::write(root.join("dev/hwrng"), []).unwrap();
         assert!(
             seed(root, true)

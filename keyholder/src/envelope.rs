@@ -45,21 +45,22 @@ pub struct RecipientKey {
 impl RecipientKey {
     /// Makes a key of 2,048 bits.
     pub fn generate() -> Result<Self, Error> {
-        let failed = "cannot generate an RSA key";
+        let message = "cannot generate an RSA key";
         let private = PrivateDecryptingKey::generate(KeySize::Rsa2048)
             .ok()
-            .context(failed)?;
+            .context(message)?;
         let public_der = private
             .public_key()
             .as_der()
             .ok()
-            .context(failed)?
+            .context(message)?
             .as_ref()
             .to_vec();
+
         Ok(Self {
             private: OaepPrivateDecryptingKey::new(private)
                 .ok()
-                .context(failed)?,
+                .context(message)?,
             public_der,
         })
     }
@@ -72,17 +73,19 @@ impl RecipientKey {
 
     /// The 32 bytes in an envelope.
     ///
-    /// Length and padding are fixed and all failures are alike, so altered envelopes make no
-    /// padding oracle.
+    /// Length and padding are fixed and all failures look the same, so altered envelopes do not
+    /// create a padding oracle.
     #[must_use]
     pub fn open(&self, envelope: &[u8]) -> Option<Zeroizing<[u8; 32]>> {
         let envelope = Envelope::parse(envelope)?;
         let mut content = Zeroizing::new(<[u8; 48]>::try_from(envelope.content).ok()?);
+
         let mut key = Zeroizing::new(vec![0; self.private.min_output_size()]);
         let key = self
             .private
             .decrypt(&OAEP_SHA256_MGF1SHA256, envelope.key, &mut key, None)
             .ok()?;
+
         let cipher = DecryptingKey::cbc(UnboundCipherKey::new(&AES_256, key).ok()?).ok()?;
         cipher
             .decrypt(
@@ -90,6 +93,7 @@ impl RecipientKey {
                 DecryptionContext::Iv128(envelope.iv.into()),
             )
             .ok()?;
+
         let mut secret = Zeroizing::new([0; 32]);
         secret.copy_from_slice(&content[..32]);
         bool::from(content[32..].ct_eq(&PADDING)).then_some(secret)
@@ -108,23 +112,27 @@ impl<'a> Envelope<'a> {
         if ber.len() > ENVELOPE_BYTES_MAX {
             return None;
         }
+
         let mut data = Reader(ber)
             .identified(ENVELOPED_DATA)?
             .enter(FIRST_CONSTRUCTED)?
             .enter(SEQUENCE)?;
         let _version = data.take(INTEGER)?;
+
         let mut recipient = data.enter(SET)?.enter(SEQUENCE)?;
         let _version = recipient.take(INTEGER)?;
         let _key_id = recipient.any()?;
         // Its parameters need no check: with other hashes than SHA-256 the key does not decrypt.
         recipient.identified(RSAES_OAEP)?;
         let key = recipient.take(OCTETS)?;
+
         let mut encrypted = data.identified(DATA)?;
         let iv = encrypted
             .identified(AES_256_CBC)?
             .take(OCTETS)?
             .try_into()
             .ok()?;
+
         // KMS sends the content whole or in pieces.
         let content = match encrypted.any()? {
             (FIRST, whole) => whole.to_vec(),

@@ -44,6 +44,7 @@ impl OwnKeys {
                 })
             })
             .transpose()?;
+
         Ok(Self {
             tls: TlsKey::from_pkcs8(&TlsKey::generate_pkcs8()?)?,
             parcels: ParcelKey::generate()?,
@@ -98,8 +99,9 @@ impl Enclave {
         attestation::read_unverified(&signed).map_err(|_| Refusal::NoAttestation)
     }
 
-    /// The key of another enclave, if that has the signer in the settings, or without one the same
-    /// image. Blocks on the security module.
+    /// Verifies another enclave's document and returns its recipient key. The enclave must have the
+    /// signer named in the settings or, if there is none, the same image. Blocks on the security
+    /// module.
     ///
     /// It must have the same settings too. An image that the signer made for another master key,
     /// such as one that has leaked, would reseal the keys under that.
@@ -109,6 +111,7 @@ impl Enclave {
         settings: &Settings,
     ) -> std::result::Result<Recipient, Refusal> {
         let own = self.own_document()?;
+
         let verify = |pcr0, pcr8| {
             attestation::verify(
                 signed,
@@ -129,11 +132,13 @@ impl Enclave {
             Some(signer) => verify(Vec::new(), Some(signer)),
             None => verify(vec![own.pcr0], None),
         };
-        let document = document.map_err(refusal)?;
+        let document = document.map_err(refusal_for)?;
+
         // Whoever has the image could start it in an account of their own, and sign there for ever.
         if document.pcr3 != own.pcr3 {
             return Err(Refusal::OtherRole);
         }
+
         let sibling =
             Identity::from_user_data(&document.user_data).ok_or(Refusal::UntrustedDocument)?;
         if sibling.settings == settings.digest() {
@@ -144,7 +149,7 @@ impl Enclave {
     }
 }
 
-const fn refusal(error: AttestationError) -> Refusal {
+const fn refusal_for(error: AttestationError) -> Refusal {
     use AttestationError as Error;
     match error {
         Error::Malformed | Error::BadRoot | Error::ForeignChain | Error::BadSignature => {
@@ -159,7 +164,7 @@ const fn refusal(error: AttestationError) -> Refusal {
     }
 }
 
-/// Why a keyholder is not believed.
+/// Why a keyholder is not trusted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Distrust {
     /// It shows no document.

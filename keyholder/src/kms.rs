@@ -1,9 +1,9 @@
 //! Calls `kms:Decrypt` over a TLS connection of the keyholder's own, whose bytes the node relays.
 //!
 //! Anybody can make an envelope, so only one that came from KMS itself holds a data key that the
-//! host does not know. The host signs the request, but cannot bend it: the keyholder writes the
-//! request line, the operation and the framing, sends one request on a connection, and reads one
-//! response.
+//! host does not know. The host signs the request but cannot alter its meaning: the keyholder
+//! writes the request line, the operation and the framing, sends one request per connection, and
+//! reads one response.
 
 use crate::envelope::RecipientKey;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -39,7 +39,7 @@ const CALL_LIFE: Duration = Duration::from_secs(30);
 
 /// The KMS key that the image names, and the calls under way.
 pub(crate) struct Kms {
-    /// As all its replicas are named.
+    /// The key's ARN, in the form that all its replicas share.
     key: String,
     roots: Arc<RootCertStore>,
     calls: Mutex<Calls>,
@@ -63,6 +63,7 @@ impl Kms {
                 "{key:?} is not the ARN of a KMS key; write arn:aws:kms:REGION:ACCOUNT:key/ID, not an alias or id"
             );
         }
+
         let mut roots = RootCertStore::empty();
         for certificate in CertificateDer::pem_slice_iter(ca.as_bytes()) {
             let certificate = certificate.context("the CAs of KMS are not valid PEM")?;
@@ -73,6 +74,7 @@ impl Kms {
         if roots.is_empty() {
             bail!("no CA is given for KMS; give Amazon's root certificates as PEM");
         }
+
         Ok(Self {
             key: KeyArn::of_any_region(key),
             roots: Arc::new(roots),
@@ -97,12 +99,14 @@ impl Kms {
         let server_name = server_name
             .filter(|_| self.names(&key))
             .ok_or(KmsFault::OtherKey)?;
+
         let http = http_request(request, &server_name)?;
         let mut tls = self.connect(server_name, now_ms).ok_or(KmsFault::Tls)?;
-        // rustls holds it back until the server is verified.
+        // rustls buffers this until the server is verified.
         tls.writer()
             .write_all(http.as_bytes())
             .map_err(|_| KmsFault::Tls)?;
+
         let call = Call {
             tls,
             key,
@@ -112,10 +116,12 @@ impl Kms {
             received: 0,
             response: Zeroizing::new(Vec::new()),
         };
+
         let mut calls = self.calls();
         calls.begun += 1;
         let id = calls.begun;
         drop(calls);
+
         self.wait(id, call)
     }
 
@@ -131,6 +137,7 @@ impl Kms {
             .filter(|call| call.began.elapsed() < CALL_LIFE)
             .ok_or(KmsFault::Dropped)?;
         call.receive(bytes)?;
+
         match parse_response(&call.response)? {
             None => self.wait(id, call),
             Some((200, body)) => call.open(body, recipient).map(Progress::Opened),
@@ -146,6 +153,7 @@ impl Kms {
         let clock = Arc::new(Attested(UnixTime::since_unix_epoch(Duration::from_millis(
             now_ms,
         ))));
+
         let builder = ClientConfig::builder_with_details(provider, clock)
             .with_safe_default_protocol_versions()
             .ok()?;
@@ -153,15 +161,17 @@ impl Kms {
             .with_root_certificates(Arc::clone(&self.roots))
             .with_no_client_auth();
         config.resumption = Resumption::disabled();
+
         ClientConnection::new(Arc::new(config), ServerName::try_from(server_name).ok()?).ok()
     }
 
-    /// Keeps the call until the node brings more.
+    /// Parks the call until the node relays more bytes, and returns the bytes to send.
     fn wait(&self, id: u64, mut call: Call) -> Result<Progress<PlainDataKey>, KmsFault> {
         let mut bytes = Vec::new();
         while call.tls.wants_write() {
             call.tls.write_tls(&mut bytes).map_err(|_| KmsFault::Tls)?;
         }
+
         let mut calls = self.calls();
         calls
             .waiting
@@ -170,6 +180,7 @@ impl Kms {
         if calls.waiting.len() > CALLS_MAX {
             calls.waiting.pop_first();
         }
+
         Ok(Progress::Relay { call: id, bytes })
     }
 
@@ -204,6 +215,7 @@ impl Call {
         if self.received > RECEIVED_BYTES_MAX {
             return Err(KmsFault::BadResponse);
         }
+
         // Nothing is read after the server has closed the connection.
         while !bytes.is_empty() && self.tls.read_tls(&mut bytes).map_err(|_| KmsFault::Tls)? > 0 {
             self.tls.process_new_packets().map_err(|error| {
@@ -222,6 +234,7 @@ impl Call {
                 return Err(KmsFault::Tls);
             }
         }
+
         Ok(())
     }
 
@@ -232,11 +245,13 @@ impl Call {
             key_id: String,
             ciphertext_for_recipient: Option<String>,
         }
+
         let decrypted: Decrypted =
             serde_json::from_slice(body).map_err(|_| KmsFault::BadResponse)?;
         if decrypted.key_id != self.key {
             return Err(KmsFault::OtherKey);
         }
+
         let envelope = BASE64_STANDARD.decode(
             decrypted
                 .ciphertext_for_recipient
@@ -250,7 +265,7 @@ impl Call {
     }
 }
 
-/// The key in a body that asks for an envelope of the named data key, and for nothing else.
+/// Checks that the body asks only for an envelope of the named data key, and returns its KMS key.
 fn checked_key(request: &SignedDecrypt) -> Result<String, KmsFault> {
     #[derive(Deserialize)]
     #[serde(rename_all = "PascalCase", deny_unknown_fields)]
@@ -262,6 +277,7 @@ fn checked_key(request: &SignedDecrypt) -> Result<String, KmsFault> {
         #[serde(rename = "Recipient")]
         _recipient: HashMap<String, String>,
     }
+
     let header_bytes: usize = request
         .headers
         .iter()
@@ -270,6 +286,7 @@ fn checked_key(request: &SignedDecrypt) -> Result<String, KmsFault> {
     if header_bytes + request.body.len() > REQUEST_BYTES_MAX {
         return Err(KmsFault::BadRequest);
     }
+
     let context = encryption_context(&request.cluster_id, &request.data_key);
     let body = serde_json::from_str::<Body>(&request.body)
         .ok()
@@ -283,9 +300,10 @@ fn http_request(request: &SignedDecrypt, server_name: &str) -> Result<String, Km
          content-type: application/x-amz-json-1.1\r\ncontent-length: {}\r\nconnection: close\r\n",
         request.body.len()
     );
+
     let mut unused = NODE_HEADERS.to_vec();
     for (name, value) in &request.headers {
-        let at = unused
+        let index = unused
             .iter()
             .position(|allowed| allowed == name)
             .ok_or(KmsFault::BadRequest)?;
@@ -296,8 +314,9 @@ fn http_request(request: &SignedDecrypt, server_name: &str) -> Result<String, Km
         {
             return Err(KmsFault::BadRequest);
         }
-        text.extend([unused.swap_remove(at), ": ", value, "\r\n"]);
+        text.extend([unused.swap_remove(index), ": ", value, "\r\n"]);
     }
+
     text.extend(["\r\n", &request.body]);
     Ok(text)
 }
@@ -308,6 +327,7 @@ pub(crate) fn parse_response(bytes: &[u8]) -> Result<Option<(u16, &[u8])>, KmsFa
     let Some(end) = bytes.windows(4).position(|window| window == b"\r\n\r\n") else {
         return Ok(None);
     };
+
     let (status, length) = parse_head(&bytes[..end]).ok_or(KmsFault::BadResponse)?;
     let length = match length {
         Some(length) => length,
@@ -329,6 +349,7 @@ fn parse_head(head: &[u8]) -> Option<(u16, Option<usize>)> {
         .next()?
         .parse()
         .ok()?;
+
     let is_framing =
         |line: &&str| line.starts_with("content-length:") || line.starts_with("transfer-encoding:");
     let length = match lines.filter(is_framing).collect::<Vec<_>>()[..] {
@@ -349,5 +370,6 @@ fn error_document(body: &[u8]) -> Option<String> {
         #[serde(alias = "Message")]
         message: Option<String>,
     }
+
     serde_json::to_string(&serde_json::from_slice::<Refusal>(body).ok()?).ok()
 }

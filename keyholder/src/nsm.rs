@@ -74,6 +74,7 @@ impl Nsm {
                 "neither a character device nor a Unix socket; in an enclave, use /dev/nsm";
             return Err(io::Error::new(ErrorKind::InvalidInput, problem));
         }
+
         let socket = UnixStream::connect(path)?;
         socket.set_read_timeout(Some(TIMEOUT))?;
         socket.set_write_timeout(Some(TIMEOUT))?;
@@ -91,6 +92,7 @@ impl Nsm {
             nonce: field(nonce),
             public_key: field(public_key),
         };
+
         match from_cbor(&self.exchange(&to_cbor(&request))?) {
             Some(Response::Attestation { document }) => Ok(document.into_vec()),
             Some(Response::Error(code)) => Err(io::Error::other(format!(
@@ -124,6 +126,7 @@ impl Nsm {
                 let mut socket = shared
                     .take()
                     .ok_or_else(|| io::Error::new(ErrorKind::NotConnected, problem))?;
+
                 write_frame(&mut socket, request)?;
                 let response = read_frame(&mut socket)?;
                 *shared = Some(socket);
@@ -133,14 +136,14 @@ impl Nsm {
     }
 }
 
-pub(crate) fn write_frame(to: &mut impl Write, message: &[u8]) -> io::Result<()> {
+pub(crate) fn write_frame(writer: &mut impl Write, message: &[u8]) -> io::Result<()> {
     let length = u32::try_from(message.len()).map_err(io::Error::other)?;
-    to.write_all(&[&length.to_be_bytes(), message].concat())
+    writer.write_all(&[&length.to_be_bytes(), message].concat())
 }
 
-pub(crate) fn read_frame(from: &mut impl Read) -> io::Result<Vec<u8>> {
+pub(crate) fn read_frame(reader: &mut impl Read) -> io::Result<Vec<u8>> {
     let mut length = [0; 4];
-    from.read_exact(&mut length)?;
+    reader.read_exact(&mut length)?;
     let length = u32::from_be_bytes(length) as usize;
     if length > MESSAGE_BYTES_MAX {
         let problem = format!(
@@ -148,7 +151,8 @@ pub(crate) fn read_frame(from: &mut impl Read) -> io::Result<Vec<u8>> {
         );
         return Err(io::Error::new(ErrorKind::InvalidData, problem));
     }
+
     let mut message = vec![0; length];
-    from.read_exact(&mut message)?;
+    reader.read_exact(&mut message)?;
     Ok(message)
 }

@@ -12,7 +12,7 @@ use std::mem::discriminant;
 /// Four times the requests that a node has in flight by default; about 4 MB.
 const STEPS_MAX: usize = 16_384;
 
-/// The latest steps by which watermarks have risen.
+/// The most recent steps by which watermarks have advanced.
 #[derive(Default)]
 pub(crate) struct RecentSteps(VecDeque<Step>);
 
@@ -40,17 +40,23 @@ impl RecentSteps {
         duty: AgreedDuty,
         root: Root,
     ) -> Option<History> {
-        let is_alike = |step: &&mut Step| {
+        let is_same_kind = |step: &&mut Step| {
             step.public_key == public_key && discriminant(&step.duty) == discriminant(&duty)
         };
-        let before = self.0.iter_mut().rev().filter(is_alike).find_map(|step| {
-            let mut between = step.before;
-            between.judge(&duty, &root, None).ok()?;
 
-            let mut after = between;
-            after.judge(&step.duty, &step.root, None).ok()?;
-            Some(std::mem::replace(&mut step.before, between))
-        })?;
+        let before = self
+            .0
+            .iter_mut()
+            .rev()
+            .filter(is_same_kind)
+            .find_map(|step| {
+                let mut between = step.before;
+                between.judge(&duty, &root, None).ok()?;
+
+                let mut after = between;
+                after.judge(&step.duty, &step.root, None).ok()?;
+                Some(std::mem::replace(&mut step.before, between))
+            })?;
 
         self.push(Step {
             public_key,

@@ -72,7 +72,7 @@ const ALLOWED: &[i64] = &[
     libc::SYS_rt_sigreturn,
     libc::SYS_exit,
     libc::SYS_exit_group,
-    // Facts.
+    // Process and system information.
     libc::SYS_getrandom,
     libc::SYS_clock_gettime,
     libc::SYS_gettimeofday,
@@ -92,7 +92,7 @@ pub struct Confinement {
     pub all_memory_locked: bool,
 }
 
-/// Takes files, new sockets, programs, other processes and core dumps from this process, for good.
+/// Permanently denies this process files, new sockets, programs, other processes and core dumps.
 ///
 /// Call it before the second thread starts: Landlock binds only the caller and the threads that it
 /// starts.
@@ -101,16 +101,18 @@ pub fn confine() -> Result<Confinement> {
     if !hardening.complete() {
         bail!("the keyholder cannot protect its memory: {hardening}; allow it setrlimit and prctl");
     }
-    // Both look at files when they are first asked. In a static program, `getrandom` keeps
-    // /dev/urandom open.
+
+    // Both open files on first use. In a static program, `getrandom` keeps /dev/urandom open.
     getrandom::fill(&mut [0]).context("the kernel gives no randomness")?;
     aws_lc_rs::rand::fill(&mut [0]).context("the kernel gives no randomness")?;
+
     let all_memory_locked = lock_all_memory()?;
     let landlock = landlock().is_ok_and(|status| status != RulesetStatus::NotEnforced);
     seccomp().context(
         "the keyholder cannot filter its system calls: allow seccomp on this host, or keep the keys in the node with \
          `keys: {keyholder: {address: null}}`",
     )?;
+
     Ok(Confinement {
         landlock,
         all_memory_locked,
@@ -122,12 +124,14 @@ fn lock_all_memory() -> Result<bool> {
     let lock = || {
         mlockall(MlockAllFlags::CURRENT | MlockAllFlags::FUTURE | MlockAllFlags::ONFAULT).is_ok()
     };
+
     let limit = getrlimit(Resource::Memlock);
     if limit.current.is_none() {
         return Ok(lock());
     }
-    // Under a limit of zero, only a process that no limit binds succeeds. Root in a container is no
-    // such process.
+
+    // With a limit of zero, locking succeeds only for a process that is exempt from the limit. Root
+    // in a container is not exempt.
     if setrlimit(
         Resource::Memlock,
         Rlimit {
@@ -139,6 +143,7 @@ fn lock_all_memory() -> Result<bool> {
     {
         return Ok(false);
     }
+
     let locked = lock();
     setrlimit(Resource::Memlock, limit).context("cannot restore the limit of locked memory")?;
     Ok(locked)
@@ -160,10 +165,11 @@ fn seccomp() -> Result<()> {
     Ok(())
 }
 
-/// The filters, in the order of loading: the allowlist forbids a further one.
+/// The filters in the order they must be loaded: the allowlist forbids loading another filter.
 fn filters() -> Result<[BpfProgram; 2]> {
     let architecture = TargetArch::try_from(std::env::consts::ARCH)?;
     let fail = |error: i32| SeccompAction::Errno(error.unsigned_abs());
+
     // A filter cannot read the flags of `clone3`. Told that there is no such call, libc uses
     // `clone`.
     let clone3 = BTreeMap::from([(libc::SYS_clone3, Vec::new())]);
@@ -173,6 +179,7 @@ fn filters() -> Result<[BpfProgram; 2]> {
         fail(libc::ENOSYS),
         architecture,
     )?;
+
     let allowed = ALLOWED
         .iter()
         .map(|call| (*call, Vec::new()))
@@ -184,14 +191,16 @@ fn filters() -> Result<[BpfProgram; 2]> {
         SeccompAction::Allow,
         architecture,
     )?;
+
     Ok([clone3.try_into()?, allowed.try_into()?])
 }
 
 /// System calls that are allowed if one of their rules holds.
 fn allowed_by_argument() -> Result<Vec<(i64, Vec<SeccompRule>)>> {
     let number = |value: i32| u64::from(value.cast_unsigned());
-    let compare =
-        |index, how, value| SeccompCondition::new(index, SeccompCmpArgLen::Dword, how, value);
+    let compare = |index, operator, value| {
+        SeccompCondition::new(index, SeccompCmpArgLen::Dword, operator, value)
+    };
     let is = |index, value| compare(index, SeccompCmpOp::Eq, number(value));
     let bits =
         |index, mask, value| compare(index, SeccompCmpOp::MaskedEq(number(mask)), number(value));
@@ -218,6 +227,7 @@ fn allowed_by_argument() -> Result<Vec<(i64, Vec<SeccompRule>)>> {
         rule(is(1, libc::FIONBIO as i32)?)?,
         rule(compare(1, SeccompCmpOp::Eq, NSM_REQUEST)?)?,
     ];
+
     Ok(vec![
         (libc::SYS_mmap, vec![rule(bits(2, libc::PROT_EXEC, 0)?)?]),
         (
@@ -261,8 +271,8 @@ fn allowed_by_argument() -> Result<Vec<(i64, Vec<SeccompRule>)>> {
                 ],
             )?,
         ),
-        // The size of an open file. A filter cannot see whether the path is empty, so that of any
-        // file.
+        // For the size of an open file. A filter cannot see whether the path is empty, so this
+        // allows it for any file.
         (libc::SYS_statx, one_of(2, &[libc::AT_EMPTY_PATH])?),
         (libc::SYS_newfstatat, one_of(3, &[libc::AT_EMPTY_PATH])?),
     ])

@@ -14,7 +14,7 @@ const MASTER_KEYS_MAX: usize = 32;
 /// A cluster has a handful. Each takes a page of locked memory.
 const DATA_KEYS_MAX: usize = 256;
 
-/// A secret, and whether only those know it whom the [`Settings`] trust.
+/// A secret, and whether it is known only to parties that the [`Settings`] trust.
 struct Secret<T> {
     key: T,
     may_seal: bool,
@@ -27,9 +27,14 @@ pub(crate) struct MasterKeys(Vec<Secret<MasterKey>>);
 impl MasterKeys {
     pub(crate) fn add(&mut self, key: MasterKey, settings: &Settings) -> Result<(), Refusal> {
         let digest = key.digest();
-        if self.0.iter().any(|known| known.key.digest() == digest) {
+        if self
+            .0
+            .iter()
+            .any(|existing| existing.key.digest() == digest)
+        {
             return Ok(());
         }
+
         if settings.key_file_digest == Some(digest) {
             self.0.insert(
                 0,
@@ -73,6 +78,7 @@ impl MasterKeys {
         if !master.may_seal {
             return Err(Refusal::ForeignMasterKey);
         }
+
         Ok(master
             .key
             .new_data_key(cluster_id)
@@ -116,11 +122,11 @@ impl MasterKeys {
 pub(crate) struct DataKeys(BTreeMap<[u8; 16], Secret<PlainDataKey>>);
 
 impl DataKeys {
-    /// One that is open stays, unless only the new one may seal. What may seal is a property of the
-    /// secret, never of the id, which the node chooses.
+    /// An open data key is replaced only if the new one may seal and the old one may not. The right
+    /// to seal belongs to the secret, never to the id, which the node chooses.
     pub(crate) fn add(&mut self, key: PlainDataKey, may_seal: bool) -> Result<(), Refusal> {
         match self.0.get(key.id()) {
-            Some(known) if known.may_seal || !may_seal => {}
+            Some(existing) if existing.may_seal || !may_seal => {}
             None if self.0.len() >= DATA_KEYS_MAX => return Err(Refusal::Overloaded),
             Some(_) | None => drop(self.0.insert(*key.id(), Secret { key, may_seal })),
         }

@@ -1,4 +1,4 @@
-//! The keyholder's process: confines itself, and lets in one node.
+//! The keyholder process: confines itself, and serves a single node.
 
 use crate::identity::OwnKeys;
 use crate::nsm::Nsm;
@@ -29,9 +29,9 @@ const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(10);
 /// Handshakes at one time; further callers wait in the listener's backlog.
 const HANDSHAKES_MAX: usize = 64;
 
-/// All that a keyholder has of the outside world. It can open nothing else.
+/// Everything that a keyholder gets from the outside world. It cannot open anything else.
 pub struct Parts {
-    /// A listener; or a connection, with which the keyholder ends.
+    /// A listener, or a single connection whose end also ends the keyholder.
     pub socket: Socket,
     /// Whom it trusts.
     pub settings: Settings,
@@ -49,6 +49,7 @@ pub fn serve(parts: Parts) -> Result<()> {
         .enable_all()
         .max_blocking_threads(4)
         .build()?;
+
     let entered = runtime.enter();
     let is_listener = parts.socket.is_listener().context("it has no socket")?;
     // A service manager signals the node and its child at once, and the node signs on while it
@@ -64,12 +65,18 @@ pub fn serve(parts: Parts) -> Result<()> {
         .map(signal)
         .collect::<std::io::Result<Vec<_>>>()?;
     drop(entered);
-    // Reads the control group's files, which it cannot do later.
-    let keyring = KeyringOptions::default();
+
+    // Reads the cgroup's files, which the sandbox forbids later.
+    let keyring_options = KeyringOptions::default();
     let confinement = sandbox::confine()?;
-    let served = runtime.block_on(serve_unconfined(parts, keyring, confinement.landlock));
+
+    let result = runtime.block_on(serve_unconfined(
+        parts,
+        keyring_options,
+        confinement.landlock,
+    ));
     runtime.shutdown_background();
-    served
+    result
 }
 
 /// [`serve`] without its sandbox.
@@ -85,10 +92,12 @@ pub(crate) async fn serve_unconfined(
         watermarks,
         nsm,
     } = parts;
+
     let mut master_keys = MasterKeys::default();
     master_key
         .map(|key| master_keys.add(key, &settings))
         .transpose()?;
+
     let own = OwnKeys::generate(nsm, &settings)?;
     let acceptor = own.tls.acceptor()?;
     let master_keys = Mutex::new(master_keys);
@@ -108,6 +117,7 @@ pub(crate) async fn serve_unconfined(
         acceptor,
         node_key: OnceLock::new(),
     });
+
     let serving = async {
         if socket.is_listener()? {
             return server.listen(socket).await;
@@ -118,7 +128,7 @@ pub(crate) async fn serve_unconfined(
         Ok(())
     };
     tokio::select! {
-        served = serving => served,
+        result = serving => result,
         never = server.shared.watermarks.keep_syncing() => match never {},
     }
 }
@@ -126,7 +136,7 @@ pub(crate) async fn serve_unconfined(
 struct Server {
     shared: Arc<Shared>,
     acceptor: TlsAcceptor,
-    /// The first that was seen. Any process of an enclave's host can connect to it.
+    /// The first node key seen. It is pinned because any process on an enclave's host can connect.
     node_key: OnceLock<Root>,
 }
 
@@ -137,6 +147,7 @@ impl Server {
         listener.set_nonblocking(false)?;
         std::thread::Builder::new()
             .spawn(move || while callers.blocking_send(listener.accept()).is_ok() {})?;
+
         let mut handshakes = JoinSet::new();
         let mut current: Option<JoinHandle<()>> = None;
         loop {
@@ -148,7 +159,8 @@ impl Server {
                 },
                 Some(admitted) = handshakes.join_next() => {
                     let Ok(Some((stream, node_key))) = admitted else { continue };
-                    // The node has given up its last connection, whether or not that shows here.
+                    // The node has abandoned its previous connection, even if that is not visible
+                    // here yet.
                     OptionFuture::from(current.take().inspect(JoinHandle::abort)).await;
                     current = Some(tokio::spawn(service::serve(Arc::clone(&self.shared), stream, node_key)));
                 }
@@ -175,16 +187,19 @@ impl Server {
             .await
             .map_err(|_| Refusal::Handshake)?;
         let node_key = tls::peer_key(stream.get_ref().1).ok_or(Refusal::Handshake)?;
+
         if *self.node_key.get_or_init(|| node_key) == node_key {
             return Ok((stream, node_key));
         }
-        // It learns the reason as the reply to its first request.
+
+        // Tell the caller why, as the reply to its first request.
         if let Ok(Some([(id, _), ..])) = frame::read::<Request>(&mut stream)
             .await
             .as_ref()
             .map(Option::as_deref)
         {
-            let _gone = frame::write(&mut stream, &[(*id, Reply::Err(Refusal::ForeignNode))]).await;
+            let _ignored =
+                frame::write(&mut stream, &[(*id, Reply::Err(Refusal::ForeignNode))]).await;
         }
         Err(Refusal::ForeignNode)
     }

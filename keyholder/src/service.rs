@@ -25,7 +25,7 @@ use tokio::task::JoinSet;
 /// More than the keyring queues, so that its refusal comes first.
 const UNANSWERED_MAX: usize = 16_384;
 
-/// What lasts as long as the keyholder runs.
+/// State that outlives a connection.
 pub(crate) struct Shared {
     pub(crate) settings: Settings,
     pub(crate) own: OwnKeys,
@@ -34,7 +34,7 @@ pub(crate) struct Shared {
     pub(crate) master_keys: Mutex<MasterKeys>,
     pub(crate) keyring: KeyringOptions,
     pub(crate) has_landlock: bool,
-    /// Refusals that no reply has told the node, one entry for each kind.
+    /// Refusals that the node has not been told about yet, one entry per kind.
     pub(crate) untold: Mutex<Vec<(Refusal, u64)>>,
 }
 
@@ -65,12 +65,14 @@ pub(crate) async fn serve(
     let Ok(keyring) = Keyring::new(&shared.keyring) else {
         return shared.note(Refusal::Failed);
     };
+
     let service = Arc::new(Service {
         shared,
         node_key,
         keyring,
         data_keys: Mutex::default(),
     });
+
     let (reader, mut writer) = tokio::io::split(stream);
     let (replies, mut outbox) = mpsc::channel(UNANSWERED_MAX);
     let send = async {
@@ -81,9 +83,10 @@ pub(crate) async fn serve(
             items.clear();
         }
     };
+
     tokio::select! {
         () = send => {}
-        ended = service.receive(reader, replies) => ended.unwrap_or_else(|refusal| service.shared.note(refusal)),
+        result = service.receive(reader, replies) => result.unwrap_or_else(|refusal| service.shared.note(refusal)),
     }
 }
 
@@ -93,22 +96,25 @@ impl Service {
         mut reader: impl AsyncRead + Unpin,
         replies: mpsc::Sender<(u64, Reply)>,
     ) -> Result<(), Refusal> {
-        let mut under_way = JoinSet::new();
+        let mut in_flight = JoinSet::new();
         while let Some(requests) = frame::read(&mut reader).await? {
-            while under_way.try_join_next().is_some() {}
+            while in_flight.try_join_next().is_some() {}
             for (id, request) in requests {
-                let Ok(room) = replies.clone().reserve_owned().await else {
+                let Ok(reply_slot) = replies.clone().reserve_owned().await else {
                     return Ok(());
                 };
+
                 let service = Arc::clone(self);
                 let mut work =
-                    async move { drop(room.send((id, service.answer(request).await))) }.boxed();
-                // The first poll does all that depends on the order of requests.
+                    async move { drop(reply_slot.send((id, service.answer(request).await))) }
+                        .boxed();
+                // The first poll performs every step that depends on the order of requests.
                 if (&mut work).now_or_never().is_none() {
-                    under_way.spawn(work);
+                    in_flight.spawn(work);
                 }
             }
         }
+
         Ok(())
     }
 
@@ -179,6 +185,7 @@ impl Service {
             is_agreed,
             priority,
         } = *request;
+
         let needs_agreement = signable.object.duty().is_some();
         match (signable.fits_domain(), needs_agreement) {
             (true, true) if is_agreed => {}
@@ -192,11 +199,13 @@ impl Service {
         if !self.keyring.contains(&public_key) {
             return Err(Refusal::UnknownKey);
         }
+
         let watermarks = &self.shared.watermarks;
         let permit = watermarks
             .judge(public_key, &signable)
-            .map_err(|why| Refusal::Slashable(public_key, why))?;
-        // The disk works while the signature is made.
+            .map_err(|violation| Refusal::Slashable(public_key, violation))?;
+
+        // Sync the disk concurrently with signing.
         let synced = needs_agreement.then(|| watermarks.synced());
         let signature =
             self.keyring
@@ -208,6 +217,7 @@ impl Service {
                     SignError::Overloaded => Refusal::Overloaded,
                     SignError::Stopped | SignError::Keyholder(_) => Refusal::Failed,
                 })?;
+
         if let Some(synced) = synced {
             synced.await;
         }
@@ -244,15 +254,16 @@ impl Service {
             master_keys,
             ..
         } = &*self.shared;
+
         // Anybody can encrypt a key of their choice to the keyholder.
-        let believes_node = !settings.names_master_key();
+        let trusts_node = !settings.names_master_key();
         let (key, may_seal) = match secret {
             DataKeySecret::Wrapped(record) => lock(master_keys).unwrap(record, &cluster_id)?,
             DataKeySecret::Parcel(parcel) => (
                 own.parcels
                     .open_data_key(cluster_id, id, parcel)
                     .ok_or(Refusal::OtherRecipient)?,
-                believes_node,
+                trusts_node,
             ),
             DataKeySecret::Envelope(envelope) => {
                 let secret = own
@@ -263,15 +274,16 @@ impl Service {
                     .open(envelope);
                 (
                     PlainDataKey::new(id, cluster_id, &*secret.ok_or(Refusal::OtherRecipient)?),
-                    believes_node,
+                    trusts_node,
                 )
             }
         };
+
         lock(&self.data_keys).add(key, may_seal)?;
         Ok(Answer::Done)
     }
 
-    /// Takes a step of a call to KMS. The data key at its end may seal.
+    /// Runs one step of a call to KMS. The resulting data key may seal.
     fn with_kms(
         &self,
         step: impl FnOnce(&Kms, &Enclave) -> Result<Progress<PlainDataKey>, Refusal>,
@@ -288,7 +300,7 @@ impl Service {
             .map(Answer::Kms)
     }
 
-    /// Returns the keys that it does not have afterwards.
+    /// Loads the keys, and returns those that could not be loaded.
     fn hold(&self, keys: &[SealedKey]) -> Vec<PublicKey> {
         let data_keys = lock(&self.data_keys);
         let fails = |sealed: &&SealedKey| {
@@ -300,6 +312,7 @@ impl Service {
             !data_keys.for_opening(&sealed.data_key).is_ok_and(opens)
                 && !self.keyring.contains(&sealed.public_key)
         };
+
         keys.iter()
             .filter(fails)
             .map(|sealed| sealed.public_key)
@@ -313,9 +326,11 @@ impl Service {
             .parcels
             .open_secret(&public_key, parcel)
             .ok_or(Refusal::OtherRecipient)?;
+
         let data_keys = lock(&self.data_keys);
         let data_key = data_keys.for_sealing(data_key)?;
         let sealed = seal(data_key, data_key.cluster_id(), &secret).map_err(|_| Refusal::Failed)?;
+
         if sealed.public_key == public_key {
             Ok(Answer::Sealed(sealed))
         } else {
@@ -341,6 +356,7 @@ impl Service {
             .as_ref()
             .ok_or(Refusal::NoAttestation)?
             .sibling(document, &self.shared.settings)?;
+
         let master_keys = lock(&self.shared.master_keys).parcels(&to)?;
         Ok(Answer::HandOver(HandOver {
             master_keys,

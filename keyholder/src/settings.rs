@@ -10,9 +10,9 @@ use std::path::Path;
 
 /// Whom a keyholder trusts.
 ///
-/// Whoever knows a data key can read what is sealed under it. So a keyholder that names a master
-/// key seals only under data keys that it has from that master key; others only open. One that
-/// names none believes its node.
+/// Whoever knows a data key can read what is sealed under it. A keyholder that names a master key
+/// therefore seals only under data keys that came from that master key, and uses others only to
+/// unseal. A keyholder that names none trusts its node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case", deny_unknown_fields)]
 pub struct Settings {
@@ -22,8 +22,8 @@ pub struct Settings {
     pub kms_key: Option<String>,
     /// The CAs of KMS, PEM.
     pub kms_ca: Option<String>,
-    /// PCR8 of the images that it hands its secrets to, in hexadecimal. Its own PCR8 would not do:
-    /// a host can sign the same image anew.
+    /// PCR8 of the images that it hands its secrets to, in hexadecimal. Its own PCR8 cannot be used
+    /// for this: a host can re-sign the same image.
     pub signer: Option<String>,
     /// The root of other enclaves' attestation documents, PEM; AWS's if not set.
     pub root_ca: Option<String>,
@@ -47,8 +47,8 @@ impl Settings {
             .transpose()
     }
 
-    /// What an enclave attests of them. The role is left out: a hand-over compares PCR3 itself, and
-    /// so also reaches the first image that names the role.
+    /// The digest of the settings that an enclave attests. The role is left out: a hand-over
+    /// compares PCR3 directly, and so also works towards the first image that names the role.
     pub(crate) fn digest(&self) -> Root {
         crate::tls::sha256(&consigner_rules::codec::encode(&Self {
             host_role: None,
@@ -61,6 +61,7 @@ impl Settings {
         let Some(text) = &self.root_ca else {
             return Ok(attestation::aws_root());
         };
+
         let certificates = pem::certificates_in(Path::new("root-ca"), text.as_bytes())?;
         Ok(certificates
             .first()

@@ -23,6 +23,7 @@ pub fn listen(path: &Path) -> io::Result<Socket> {
     if is_socket && std::os::unix::net::UnixStream::connect(path).is_err_and(is_dead) {
         std::fs::remove_file(path)?;
     }
+
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
     socket.bind(&address)?;
     socket.listen(BACKLOG)?;

@@ -28,7 +28,7 @@ pub type Tamper = fn(&mut u16, &mut Value);
 pub struct State {
     /// The key policy: the enclaves that get data keys.
     pub policy: Expected,
-    /// Every data key made, with its encryption context. Its place is its ciphertext.
+    /// Every data key generated, with its encryption context. Its index serves as its ciphertext.
     pub data_keys: Vec<([u8; 32], Value)>,
     /// Operation, TLS server name and status of every call.
     pub calls: Vec<(String, Option<String>, u16)>,
@@ -65,6 +65,7 @@ impl TestKms {
             identity.signing_key.into(),
         )?;
         let config = Arc::new(config);
+
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         let state = Arc::new(Mutex::new(State {
             policy,
@@ -72,6 +73,7 @@ impl TestKms {
             calls: Vec::new(),
             tamper: |_, _| {},
         }));
+
         let accepting = listener.try_clone()?;
         let shared = Arc::clone(&state);
         std::thread::spawn(move || {
@@ -81,6 +83,7 @@ impl TestKms {
                 }
             });
         });
+
         Ok(Self {
             address: listener.local_addr()?,
             ca: identity.cert.pem(),
@@ -106,47 +109,52 @@ fn serve(socket: TcpStream, config: &Arc<ServerConfig>, state: &Mutex<State>) ->
     socket.set_read_timeout(Some(Duration::from_secs(30)))?;
     let mut tls = StreamOwned::new(ServerConnection::new(Arc::clone(config))?, socket);
     let (headers, body) = read_request(&mut BufReader::new(&mut tls))?;
+
     let operation = headers
         .get("x-amz-target")
         .and_then(|target| target.strip_prefix("TrentService."));
     let operation = operation.context("no operation")?;
+
     let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
     let outcome = match signature(&headers, &body) {
-        Some(right) if headers["authorization"].ends_with(&right) => {
+        Some(expected) if headers["authorization"].ends_with(&expected) => {
             state.answer(operation, &serde_json::from_slice(&body)?)
         }
         Some(_) | None => Err("InvalidSignatureException"),
     };
-    let (mut status, mut answer) = match outcome {
-        Ok(answer) => (200, answer),
+
+    let (mut status, mut response) = match outcome {
+        Ok(response) => (200, response),
         Err(code) => (400, json!({ "__type": code, "Message": "said by KMS" })),
     };
-    (state.tamper)(&mut status, &mut answer);
+    (state.tamper)(&mut status, &mut response);
     state.calls.push((
         operation.to_owned(),
         tls.conn.server_name().map(str::to_owned),
         status,
     ));
     drop(state);
-    let answer = answer.to_string();
-    let length = answer.len();
+
+    let response = response.to_string();
+    let length = response.len();
     write!(
         tls,
-        "HTTP/1.1 {status} X\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{answer}"
+        "HTTP/1.1 {status} X\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{response}"
     )?;
     tls.conn.send_close_notify();
     Ok(tls.flush()?)
 }
 
-fn read_request(from: &mut impl BufRead) -> Result<(HashMap<String, String>, Vec<u8>)> {
+fn read_request(reader: &mut impl BufRead) -> Result<(HashMap<String, String>, Vec<u8>)> {
     let mut headers = HashMap::new();
-    for line in from.lines().skip(1) {
+    for line in reader.lines().skip(1) {
         let line = line?;
         let Some((name, value)) = line.split_once(": ") else {
             break;
         };
         headers.insert(name.to_ascii_lowercase(), value.to_owned());
     }
+
     let mut body = vec![
         0;
         headers
@@ -154,7 +162,7 @@ fn read_request(from: &mut impl BufRead) -> Result<(HashMap<String, String>, Vec
             .context("no length")?
             .parse()?
     ];
-    from.read_exact(&mut body)?;
+    reader.read_exact(&mut body)?;
     Ok((headers, body))
 }
 
@@ -170,6 +178,7 @@ pub(crate) fn signature(headers: &HashMap<String, String>, body: &[u8]) -> Optio
     };
     let (_, scope) = field("Credential=")?.split_once('/')?;
     let names = field("SignedHeaders=")?;
+
     let lines: Option<String> = names
         .split(';')
         .map(|name| Some(format!("{name}:{}\n", headers.get(name)?)))
@@ -180,6 +189,7 @@ pub(crate) fn signature(headers: &HashMap<String, String>, body: &[u8]) -> Optio
         "AWS4-HMAC-SHA256\n{}\n{scope}\n{request}",
         headers.get("x-amz-date")?
     );
+
     let sign = |key: Vec<u8>, part: &str| {
         hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), part.as_bytes())
             .as_ref()
@@ -203,8 +213,9 @@ impl State {
         let recipient = self
             .recipient(&request["Recipient"])
             .ok_or("AccessDeniedException")?;
+
         let context = &request["EncryptionContext"];
-        let place = match operation {
+        let index = match operation {
             "GenerateDataKey" => {
                 let mut secret = [0; 32];
                 aws_lc_rs::rand::fill(&mut secret).map_err(|_| "KMSInternalException")?;
@@ -216,16 +227,18 @@ impl State {
                 .map(usize::from_be_bytes),
             _ => return Err("AccessDeniedException"),
         };
-        let place = place.ok_or("InvalidCiphertextException")?;
+
+        let index = index.ok_or("InvalidCiphertextException")?;
         let found = self
             .data_keys
-            .get(place)
-            .filter(|(_, made_for)| made_for == context);
+            .get(index)
+            .filter(|(_, key_context)| key_context == context);
         let (secret, _) = found.ok_or("InvalidCiphertextException")?;
+
         let envelope = seal(&recipient, secret).map_err(|_| "ValidationException")?;
         Ok(json!({
             "KeyId": request["KeyId"],
-            "CiphertextBlob": BASE64_STANDARD.encode(place.to_be_bytes()),
+            "CiphertextBlob": BASE64_STANDARD.encode(index.to_be_bytes()),
             "CiphertextForRecipient": BASE64_STANDARD.encode(envelope),
         }))
     }
@@ -238,6 +251,7 @@ impl State {
             .as_millis()
             .try_into()
             .ok()?;
+
         let document = attestation::verify(
             &decoded(&recipient["AttestationDocument"])?,
             &self.policy,

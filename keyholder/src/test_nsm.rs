@@ -61,6 +61,7 @@ impl TestRoot {
             .context("the test root lacks its key")?;
         let der = CertificateDer::from_pem_slice(pem.as_bytes())?.to_vec();
         let key = KeyPair::try_from(&PrivatePkcs8KeyDer::from_pem_slice(text.as_bytes())?)?;
+
         Ok(Self {
             pem: pem.to_owned(),
             der,
@@ -123,6 +124,7 @@ impl TestNsm {
             &ECDSA_P384_SHA384_FIXED_SIGNING,
             &key.serialize_der(),
         )?);
+
         Ok(Self {
             pcr0,
             pcr3: [3; 48],
@@ -145,6 +147,7 @@ impl TestNsm {
         let exceeds = |field: &Option<ByteBuf>, limit| {
             field.as_ref().is_some_and(|bytes| bytes.len() > limit)
         };
+
         to_cbor(&match from_cbor(request) {
             None => Response::Error(ErrorCode::InvalidOperation),
             Some(Request::Attestation {
@@ -190,6 +193,7 @@ impl TestNsm {
             user_data,
             nonce,
         });
+
         let signature = self
             .key
             .sign(&SystemRandom::new(), &to_be_signed(&payload))
@@ -211,6 +215,7 @@ impl TestNsm {
         let thread = std::thread::Builder::new()
             .name("test-nsm".to_owned())
             .spawn(move || device.accept(&accepting))?;
+
         Ok(Serving {
             path: path.to_owned(),
             listener,
@@ -267,6 +272,7 @@ pub fn seal(public_der: &[u8], plaintext: &[u8]) -> Result<Vec<u8>> {
     aws_lc_rs::rand::fill(&mut key)?;
     let mut wrapped = vec![0; recipient.ciphertext_size()];
     let wrapped = recipient.encrypt(&OAEP_SHA256_MGF1SHA256, &key, &mut wrapped, None)?;
+
     let mut content = plaintext.to_vec();
     let context = PaddedBlockEncryptingKey::cbc_pkcs7(UnboundCipherKey::new(&AES_256, &key)?)?
         .encrypt(&mut content)?;
@@ -289,6 +295,7 @@ pub fn seal(public_der: &[u8], plaintext: &[u8]) -> Result<Vec<u8>> {
     ]
     .concat();
     let recipients = definite(SET, &definite(SEQUENCE, &recipient)?)?;
+
     let aes = definite(
         SEQUENCE,
         &[definite(OID, AES_256_CBC)?, definite(OCTETS, iv)?].concat(),

@@ -1,5 +1,5 @@
-//! The keyholder's own record of what it has signed: a second line behind the cluster's, with which
-//! it shares nothing.
+//! The keyholder's own record of what it has signed: a second line of defence, independent of the
+//! cluster's slashing protection.
 //!
 //! The file has slots of 256 bytes: a header, then one for each validator with a CRC-32 (4), a
 //! length (1) and its key and [`History`]. A slot is overwritten in place; it lies within a sector,
@@ -63,8 +63,10 @@ impl Watermarks {
             .mode(0o600)
             .open(path)?;
         file.try_lock().context("another keyholder has them")?;
+
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
+
         let header = padded(HEADER);
         // A slot that a crash left short or empty was never synced, so nothing was signed for it.
         let is_empty = |slot: &[u8]| slot.iter().all(|byte| *byte == 0);
@@ -73,6 +75,7 @@ impl Watermarks {
         } else if !bytes.starts_with(&header) {
             bail!("the file holds something else, or is of a later version; name another one");
         }
+
         let slots = bytes.as_chunks::<SLOT_BYTES>().0;
         let mut state = State {
             slots: slots.len().max(1),
@@ -91,7 +94,8 @@ impl Watermarks {
             };
             state.histories.insert(public_key, (number, history));
         }
-        // The keyholder before may have been killed between a write and its sync.
+
+        // The previous keyholder may have been killed between a write and its sync.
         file.sync_all()?;
         File::open(
             path.parent()
@@ -99,6 +103,7 @@ impl Watermarks {
                 .unwrap_or(Path::new(".")),
         )?
         .sync_all()?;
+
         Ok(Self {
             file: Some(Arc::new(file)),
             state: Mutex::new(state),
@@ -117,11 +122,12 @@ impl Watermarks {
         signable: &Signable,
     ) -> std::result::Result<SignPermit, Violation> {
         let mut state = self.lock();
-        let (number, before) = state
+        let (slot_index, before) = state
             .histories
             .get(&public_key)
             .copied()
             .unwrap_or((state.slots, History::default()));
+
         let mut history = before;
         let verdict = SignPermit::from_watermarks(public_key, signable, &mut history);
         let Some(duty) = signable.object.duty() else {
@@ -146,19 +152,21 @@ impl Watermarks {
             duty,
             root: *permit.signing_root(),
         });
-        state.histories.insert(public_key, (number, history));
-        state.slots = state.slots.max(number + 1);
+        state.histories.insert(public_key, (slot_index, history));
+        state.slots = state.slots.max(slot_index + 1);
+
         if let Some(file) = &self.file {
             state.writes += 1;
-            if let Err(error) = write_slot(file, number, &public_key, &history) {
+            if let Err(error) = write_slot(file, slot_index, &public_key, &history) {
                 state.failure = Some(error);
             }
             self.written.notify_one();
         }
+
         Ok(permit)
     }
 
-    /// Ends when all that is recorded now is on disk.
+    /// Resolves once everything recorded so far is on disk.
     pub(crate) fn synced(&self) -> impl Future<Output = ()> + use<> {
         let writes = self.lock().writes;
         let mut synced = self.synced.subscribe();
@@ -361,6 +369,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("watermarks");
         let watermarks = Watermarks::open(&path).unwrap();
+
         assert!(
             watermarks.judge(KEY, &vote(u64::MAX, 1)).is_ok()
                 && watermarks.judge(KEY, &block(u64::MAX, 1)).is_ok()
@@ -373,6 +382,7 @@ mod tests {
                 .contains("another keyholder")
         );
         drop(watermarks);
+
         let whole = std::fs::read(&path).unwrap();
         for tail in [&[][..], &[0; SLOT_BYTES], &[7; 100]] {
             std::fs::write(&path, [&whole, tail].concat()).unwrap();
@@ -408,8 +418,10 @@ mod tests {
                 .judge(KEY, &vote(3, 1))
                 .unwrap(),
         );
+
         let mut damaged = std::fs::read(&path).unwrap();
         damaged[SLOT_BYTES + 20] ^= 1;
+
         for (bytes, expected) in [
             (damaged, "slot 1 is damaged"),
             (b"notes".to_vec(), "holds something else"),
@@ -426,6 +438,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("watermarks");
         let mut watermarks = Watermarks::open(&path).unwrap();
+
         drop(watermarks.judge(KEY, &vote(3, 1)).unwrap());
         assert!(watermarks.synced().now_or_never().is_none());
         tokio::select! {

@@ -52,6 +52,7 @@ pub(super) fn write(
         pcr2: measure(&[second]),
         pcr8: signer.map(|signer| measure_signer(signer.certificate())),
     };
+
     let metadata = metadata();
     let signature = signer
         .map(|signer| signer.sign(&measurements.pcr0))
@@ -85,6 +86,7 @@ pub(super) fn write(
         );
         body.extend_from_slice(data);
     }
+
     let flags = u16::from(architecture == Architecture::Aarch64);
     let mut header = MAGIC.to_vec();
     header.extend([VERSION, flags].map(u16::to_be_bytes).as_flattened());
@@ -100,6 +102,7 @@ pub(super) fn write(
     );
     header.extend(offsets.into_iter().chain(sizes).flat_map(u64::to_be_bytes));
     header.extend([0; 4]);
+
     let mut checksum = crc32fast::Hasher::new();
     checksum.update(&header);
     checksum.update(&body);

@@ -49,6 +49,7 @@ impl Contents {
                 self.modules.len()
             );
         }
+
         let mut system = Ramdisk::default();
         for directory in ["dev", "proc", "sys", MODULES] {
             system.directory(directory);
@@ -56,6 +57,7 @@ impl Contents {
         // Both are opened before the first process can mount anything.
         system.device("dev/console", 5, 1);
         system.device("dev/null", 1, 3);
+
         for (index, module) in self.modules.iter().enumerate() {
             let name = module.module_name(architecture)?;
             system.file(
@@ -64,9 +66,11 @@ impl Contents {
                 &module.bytes,
             )?;
         }
+
         let mut keyholder = Ramdisk::default();
         keyholder.file("init", 0o500, &self.program.bytes)?;
         keyholder.file(SETTINGS, 0o400, &self.settings)?;
+
         let ramdisks = [system.finish(), keyholder.finish()];
         eif::write(
             architecture,

@@ -29,9 +29,8 @@ impl fmt::Display for Architecture {
 
 /// A program, kernel or module.
 pub struct Part {
-    /// Names it in errors. Of a module, the file name goes into the image.
+    /// Used in errors. A module's file name also goes into the image.
     pub path: PathBuf,
-    /// Its content.
     pub bytes: Vec<u8>,
 }
 
@@ -49,6 +48,7 @@ impl Part {
     /// Fails unless this is a program that runs without libraries.
     pub fn check_static(&self) -> Result<()> {
         self.program_architecture()?;
+
         let path = self.path.display();
         let segments = self
             .segment_types()
@@ -72,11 +72,11 @@ impl Part {
     }
 
     pub(super) fn check_kernel(&self, architecture: Architecture) -> Result<()> {
-        let (at, magic, form) = match architecture {
+        let (offset, magic, form) = match architecture {
             Architecture::X86_64 => (0x202, b"HdrS", "a bzImage"),
             Architecture::Aarch64 => (0x38, b"ARM\x64", "an uncompressed Image"),
         };
-        if self.field(at) != Some(*magic) {
+        if self.field(offset) != Some(*magic) {
             bail!(
                 "{} is no kernel for a program for {architecture}: name {form}",
                 self.path.display()
@@ -93,6 +93,7 @@ impl Part {
                 "{path} is no kernel module for {architecture}: name a .ko file, and unpack a compressed one first"
             );
         }
+
         let name = self
             .path
             .file_stem()
@@ -108,8 +109,8 @@ impl Part {
         Ok(name)
     }
 
-    fn field<const N: usize>(&self, at: usize) -> Option<[u8; N]> {
-        self.bytes.get(at..)?.first_chunk().copied()
+    fn field<const N: usize>(&self, offset: usize) -> Option<[u8; N]> {
+        self.bytes.get(offset..)?.first_chunk().copied()
     }
 
     /// The type and the machine of an ELF file.
@@ -130,6 +131,7 @@ impl Part {
         let table = offset(32)?;
         let size = usize::from(u16::from_le_bytes(self.field(54)?));
         let count = usize::from(u16::from_le_bytes(self.field(56)?));
+
         let segment = |index: usize| {
             let at = table.checked_add(index * size)?;
             let kind = u32::from_le_bytes(self.field(at)?);

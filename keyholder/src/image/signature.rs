@@ -40,6 +40,7 @@ impl Signer {
             .first()
             .context("no certificate")?
             .to_vec();
+
         let key = Zeroizing::new(pem::private_key(key_path)?);
         let key_path = key_path.display();
         let Ok(key) =
@@ -49,6 +50,7 @@ impl Signer {
                 "{key_path} is no P-384 key: make one with `openssl ecparam -name secp384r1 -genkey`"
             );
         };
+
         // webpki would refuse the certificates of version 1 that `openssl x509 -req` makes.
         let public = key.public_key().as_ref();
         if !certificate
@@ -60,6 +62,7 @@ impl Signer {
                 certificate_path.display()
             );
         }
+
         Ok(Self { certificate, key })
     }
 
@@ -78,6 +81,7 @@ impl Signer {
         let signature = self
             .key
             .sign(&SystemRandom::new(), &to_be_signed(&payload))?;
+
         let message = vec![
             ES384[..].into(),
             Value::Map(Vec::new()),
@@ -88,6 +92,7 @@ impl Signer {
             signing_certificate: to_pem(&self.certificate).into_bytes(),
             signature: to_cbor(&Value::Array(message)),
         };
+
         let section = to_cbor(&vec![signed]);
         if section.len() > SECTION_BYTES_MAX {
             bail!(
