@@ -30,7 +30,6 @@ pub struct Deployment {
 /// One node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeEntry {
-    /// Node id.
     pub id: u64,
     /// Process id of the current or most recent child.
     pub pid: u32,

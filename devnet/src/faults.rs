@@ -45,14 +45,14 @@ fn timed_out(what: &str) -> Error {
 
 /// Waits for a leader and returns its id.
 pub async fn leader(admin: &ClusterClient) -> Result<u64> {
-    let until = Instant::now() + TIMEOUT;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Ok(status) = admin::status(admin).await
             && let Some(leader) = status.leader()
         {
             return Ok(leader);
         }
-        if Instant::now() > until {
+        if Instant::now() > deadline {
             return Err(timed_out("an election"));
         }
         tokio::time::sleep(POLL).await;
@@ -73,22 +73,24 @@ pub async fn kill_leader(dir: &Path, mut duty: impl FnMut() -> Duty) -> Result<K
         .filter(|node| node.id != leader || deployment.nodes.len() == 1)
         .map(|node| signer.only(&node.api_url).following(true))
         .collect();
+
     signal_pid(pid, Signal::KILL);
-    let killed = Instant::now();
+    let killed_at = Instant::now();
     for other in others.iter().cycle() {
         let duty = duty();
         if let Ok(Signed::Signature(_)) = sign(other, &duty).await {
             return Ok(Kill {
                 leader,
                 pid,
-                gap: killed.elapsed(),
+                gap: killed_at.elapsed(),
             });
         }
-        if killed.elapsed() > TIMEOUT {
+        if killed_at.elapsed() > TIMEOUT {
             break;
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }
+
     Err(timed_out("a signature after the leader was killed"))
 }
 
@@ -102,32 +104,36 @@ pub(crate) async fn kill_keyholders(deployment: &Deployment) -> Result<Duration>
             .iter()
             .filter_map(|node| keyholder_of(node.pid))
     };
+
     let killed: Vec<u32> = keyholders().collect();
     killed.iter().for_each(|pid| signal_pid(*pid, Signal::KILL));
-    let begun = Instant::now();
+
+    let started = Instant::now();
     while keyholders().filter(|pid| !killed.contains(pid)).count() < killed.len()
         || !not_ready(&admin).await.is_empty()
     {
-        if begun.elapsed() > TIMEOUT {
+        if started.elapsed() > TIMEOUT {
             return Err(timed_out("new keyholders"));
         }
         tokio::time::sleep(POLL).await;
     }
-    Ok(begun.elapsed())
+
+    Ok(started.elapsed())
 }
 
 /// Waits until node `id` runs with a process id other than `pid` and every node is ready.
 pub async fn until_back(dir: &Path, id: u64, pid: u32) -> Result<Duration> {
-    let begun = Instant::now();
+    let started = Instant::now();
     let admin = Deployment::read(dir)?.admin()?;
+
     loop {
         let restarted = Deployment::read(dir)?
             .node(id)
             .is_some_and(|node| node.pid != pid);
         if restarted && not_ready(&admin).await.is_empty() {
-            return Ok(begun.elapsed());
+            return Ok(started.elapsed());
         }
-        if begun.elapsed() > TIMEOUT {
+        if started.elapsed() > TIMEOUT {
             return Err(timed_out(&format!("node {id} to come back")));
         }
         tokio::time::sleep(POLL).await;
@@ -162,30 +168,33 @@ pub(crate) async fn until_up(admin: &ClusterClient, url: &str) {
 ///
 /// Fails if two nodes differ at the same index (invariant S8).
 pub async fn equal_digests(admin: &ClusterClient) -> Result<(u64, String)> {
-    let until = Instant::now() + TIMEOUT;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let status = admin::status(admin).await?;
-        let known: Vec<(u64, Option<u64>, &str)> = status
+        let states: Vec<(u64, Option<u64>, &str)> = status
             .nodes
             .iter()
             .filter_map(|node| node.status.as_ref())
             .map(|status| (status.id, status.applied_index, status.digest.as_str()))
             .collect();
-        for (id, index, digest) in &known {
-            let other = known
+
+        for (id, index, digest) in &states {
+            let other = states
                 .iter()
                 .find(|(_, other_index, other)| index == other_index && digest != other);
             if let Some((other_id, _, other)) = other {
                 bail!("nodes {id} and {other_id} differ at index {index:?}: {digest}, {other}");
             }
         }
-        if let Some((_, Some(index), digest)) = known.first()
-            && known.len() == status.nodes.len()
-            && known.iter().all(|(_, other, _)| *other == Some(*index))
+
+        if let Some((_, Some(index), digest)) = states.first()
+            && states.len() == status.nodes.len()
+            && states.iter().all(|(_, other, _)| *other == Some(*index))
         {
             return Ok((*index, (*digest).to_owned()));
         }
-        if Instant::now() > until {
+
+        if Instant::now() > deadline {
             return Err(timed_out("one applied index on all nodes"));
         }
         tokio::time::sleep(POLL).await;

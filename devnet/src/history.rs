@@ -15,6 +15,7 @@ pub async fn first_free_epoch(admin: &ClusterClient, chain: &Chain) -> Result<Ep
     let blocks = histories
         .iter()
         .filter_map(|history| Some(chain.network().epoch_at_slot(history.block?.slot)));
+
     Ok(targets
         .chain(blocks)
         .fold(chain.newest_fork_epoch(), Epoch::max)

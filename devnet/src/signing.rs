@@ -25,7 +25,6 @@ pub struct Chain {
 /// One request: who signs what.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Duty {
-    /// The validator.
     pub public_key: PublicKey,
     /// The JSON body.
     pub body: Bytes,
@@ -110,7 +109,6 @@ impl Chain {
         }
     }
 
-    /// The network.
     #[must_use]
     pub const fn network(&self) -> &Network {
         &self.network
@@ -205,6 +203,7 @@ impl Chain {
                 .collect();
             let _infallible = write!(aggregate, r#","committee_bits":"0x{bits}""#);
         }
+
         let payload = format!(
             r#""aggregate_and_proof":{{"version":"{}","data":{{"aggregator_index":"{aggregator}","aggregate":{aggregate}}},"selection_proof":"{selection_proof}"}}}}"#,
             fork.name()
@@ -232,11 +231,13 @@ impl Chain {
             .get(position.saturating_sub(1))
             .copied()
             .unwrap_or(fork);
+
         let version = |fork| self.network.fork_version(fork).unwrap_or_default();
         let previous = version(before);
         let current = version(fork);
         let epoch = self.network.fork_epoch(fork);
         let genesis = self.genesis_validators_root;
+
         format!(
             r#"{{"type":"{kind}","fork_info":{{"fork":{{"previous_version":"{previous}","current_version":"{current}","epoch":"{epoch}"}},"genesis_validators_root":"{genesis}"}},{payload}}}"#
         )

@@ -8,7 +8,7 @@ use rustix::time::{ClockId, clock_gettime};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-/// Interval between two looks at servers that finish their work.
+/// The polling interval while waiting for servers to finish their work.
 const SETTLE_STEP: Duration = Duration::from_millis(10);
 
 /// Servers that use less than this share of a core are idle: heartbeats stay below it.
@@ -17,8 +17,8 @@ const IDLE: f64 = 0.2;
 /// Ends the wait for servers that are never idle.
 const SETTLE_STEPS_MAX: usize = 10;
 
-/// How the names of sled's threads begin. They write on a timer, long after the burst that caused
-/// it.
+/// Name prefixes of sled's threads. They write on a timer, long after the burst that caused the
+/// write.
 const FLUSHERS: [&str; 2] = ["sled-io", "log flusher"];
 
 /// Plain signatures timed after each slot; their overall median is the baseline.
@@ -30,8 +30,9 @@ const TIME_FIELDS: std::ops::Range<usize> = 11..15;
 
 /// Counts the CPU time of a process.
 ///
-/// `schedstat` has nanoseconds, but only for threads that live. `stat` includes those that exited,
-/// but in clock ticks. So the first is counted, and raised to what the second proves.
+/// `schedstat` has nanosecond resolution, but covers only live threads. `stat` includes exited
+/// threads, but counts in clock ticks. So the meter counts `schedstat`, and uses `stat` as a lower
+/// bound.
 #[derive(Debug)]
 pub struct Meter {
     pid: u32,
@@ -64,20 +65,23 @@ impl Meter {
     /// CPU time since the previous call, without that of flushing. Fails if the process is gone.
     pub fn lap(&mut self) -> Result<Duration> {
         let (at_least, threads) = read(self.pid, self.with_children)?;
-        let mut seen = Duration::ZERO;
+
+        let mut observed = Duration::ZERO;
         let mut flushing = Duration::ZERO;
         for (tid, now) in &threads {
-            let grown = now.saturating_sub(self.threads.get(tid).copied().unwrap_or_default());
-            seen += grown;
-            if !grown.is_zero() && self.is_flusher(*tid) {
-                flushing += grown;
+            let delta = now.saturating_sub(self.threads.get(tid).copied().unwrap_or_default());
+            observed += delta;
+            if !delta.is_zero() && self.is_flusher(*tid) {
+                flushing += delta;
             }
         }
-        let used = seen.max(
+
+        let used = observed.max(
             at_least
                 .saturating_sub(self.before)
                 .saturating_sub(self.counted),
         );
+
         self.counted += used;
         self.flushing += flushing;
         self.threads = threads;
@@ -116,16 +120,17 @@ fn read(pid: u32, with_children: bool) -> Result<(Duration, BTreeMap<u32, Durati
 pub async fn settle(meters: &mut [Meter]) -> Result<Vec<Duration>> {
     let mut used = laps(meters)?;
     for _ in 0..SETTLE_STEPS_MAX {
-        let begun = Instant::now();
+        let started = Instant::now();
         tokio::time::sleep(SETTLE_STEP).await;
         let step = laps(meters)?;
         used.iter_mut()
             .zip(&step)
             .for_each(|(sum, more)| *sum += *more);
-        if step.iter().sum::<Duration>() < begun.elapsed().mul_f64(IDLE) {
+        if step.iter().sum::<Duration>() < started.elapsed().mul_f64(IDLE) {
             break;
         }
     }
+
     Ok(used)
 }
 
@@ -193,9 +198,9 @@ pub fn plain_signatures(slot: u64) -> Vec<f64> {
     let time = |number| {
         let mut root = Root([number; 32]);
         root.0[..8].copy_from_slice(&slot.to_le_bytes());
-        let begun = now();
+        let started = now();
         std::hint::black_box(reference.sign_plain(std::hint::black_box(&root)));
-        now().saturating_sub(begun).as_secs_f64() * 1e6
+        now().saturating_sub(started).as_secs_f64() * 1e6
     };
     (0..BASELINES_PER_SLOT).map(time).collect()
 }

@@ -71,12 +71,13 @@ impl Tally {
     }
 
     /// Counts one signature, or why there is none.
-    pub fn count<T>(&mut self, took: Duration, answer: Result<T, String>) {
-        let microseconds = u64::try_from(took.as_micros())
+    pub fn count<T>(&mut self, elapsed: Duration, result: Result<T, String>) {
+        let microseconds = u64::try_from(elapsed.as_micros())
             .unwrap_or(LATENCY_MAX_US)
             .clamp(1, LATENCY_MAX_US);
         self.latency.saturating_record(microseconds);
-        match answer {
+
+        match result {
             Ok(_) => self.signed += 1,
             Err(error) => {
                 self.errors += 1;
@@ -134,6 +135,7 @@ impl Load {
         let (answers, mut burst) = self
             .send(duties.iter().map(|duty| (duty.path(), duty.body.clone())))
             .await;
+
         for Timed { took, answer, .. } in answers {
             burst.count(took, answer.and_then(|answer| signature(&answer)));
         }
@@ -157,18 +159,21 @@ impl Load {
                 json!(keys)
             )
         };
+
         let (answers, mut burst) = self
             .send(
                 keys.chunks(size)
                     .map(|keys| (BATCH_PATH.into(), request(keys).into())),
             )
             .await;
+
         for (Timed { took, answer, .. }, keys) in answers.into_iter().zip(keys.chunks(size)) {
             let results = answer.and_then(|answer| signatures(answer, keys));
             for result in results.unwrap_or_else(|error| vec![Err(error); keys.len()]) {
                 burst.count(took, result);
             }
         }
+
         let duties: Vec<Duty> = keys
             .iter()
             .map(|key| Duty {
@@ -180,8 +185,8 @@ impl Load {
         burst
     }
 
-    /// Posts each body to its path. Returns the answers in order, and a burst that has only its
-    /// duration yet.
+    /// Posts each body to its path. Returns the answers in order, and a burst in which only the
+    /// duration is set.
     async fn send(
         &self,
         requests: impl Iterator<Item = (String, Bytes)>,
@@ -195,6 +200,7 @@ impl Load {
             let url = [load.endpoints[worker % load.endpoints.len()].as_str(), path].concat();
             post(load.http.clone(), url, body.clone())
         };
+
         let (answers, elapsed) = concurrently(self.in_flight(), count, post).await;
         (
             answers,
@@ -252,9 +258,11 @@ fn signatures(
         .ok()
         .and_then(|answer| answer.json())
         .map_err(|error| one_line(&error))?;
+
     if !results.iter().map(|result| &result.identifier).eq(keys) {
         return Err("the results of a batch are not those of its keys".to_owned());
     }
+
     let signed =
         |KeyResult {
              signature, error, ..
@@ -263,9 +271,9 @@ fn signatures(
 }
 
 impl Burst {
-    fn count(&mut self, took: Duration, answer: Result<Signature, String>) {
-        self.signatures.push(answer.as_ref().ok().copied());
-        self.tally.count(took, answer);
+    fn count(&mut self, elapsed: Duration, result: Result<Signature, String>) {
+        self.signatures.push(result.as_ref().ok().copied());
+        self.tally.count(elapsed, result);
     }
 
     /// Verifies one signature per burst, since timing wrong signatures would be meaningless.
@@ -307,7 +315,8 @@ where
 {
     let run = Arc::new(run);
     let next = Arc::new(AtomicUsize::new(0));
-    let begun = Instant::now();
+    let batch_started = Instant::now();
+
     let work = |worker| {
         let run = run.clone();
         let next = next.clone();
@@ -328,12 +337,14 @@ where
             }
         }
     };
+
     let done = (0..workers.min(jobs))
         .map(work)
         .collect::<JoinSet<_>>()
         .join_all()
         .await;
-    let elapsed = begun.elapsed();
+    let elapsed = batch_started.elapsed();
+
     let mut done: Vec<_> = done.into_iter().flatten().collect();
     done.sort_by_key(|timed| timed.job);
     (done, elapsed)

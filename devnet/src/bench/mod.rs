@@ -62,9 +62,11 @@ pub async fn run(options: &BenchOptions) -> Result<Report> {
     let mut cluster = Cluster::open(&options.dir, options.validators, options.connections).await?;
     let deployment = Deployment::read(&options.dir)?;
     let leader = faults::leader(&deployment.admin()?).await?;
+
     let before = scrape::all(&deployment).await;
     cluster.warm_up(options.slots).await;
     cluster.flushes().await?;
+
     let mut measured = Measured::default();
     let mut plain_us = Vec::new();
     for number in 0..options.slots {
@@ -80,10 +82,12 @@ pub async fn run(options: &BenchOptions) -> Result<Report> {
         plain_us.extend(cpu::plain_signatures(number));
     }
     measured.add_flushes(&cluster.flushes().await?, 1);
+
     tokio::time::sleep(METRICS_LAG).await;
     let after = scrape::all(&deployment).await;
     let counters = scrape::difference(&before, &after, leader);
     let kills = Kills::of(cluster.kill_leaders(options.kills.unwrap_or(0)).await?);
+
     Ok(report::put_together(
         options,
         cluster.keys().len(),

@@ -148,6 +148,7 @@ pub(super) fn put_together(
     let count = |name: &str| duties.get(name).map_or(0, |duty| duty.count);
     let signatures = duties.values().map(|duty| duty.count).sum();
     let slashable = count("attestation") + count("block");
+
     let node_cpu_us_per_signature: BTreeMap<u64, f64> = measured
         .cpu
         .iter()
@@ -158,6 +159,7 @@ pub(super) fn put_together(
         count("attestation"),
     );
     let plain_bls_us = median(plain_us);
+
     Report {
         validators,
         slots: options.slots,
@@ -254,11 +256,13 @@ impl Report {
                 self.signatures, self.signatures_per_second, self.errors
             ),
         ];
+
         for (name, duty) in &self.duties {
             if let Some(error) = &duty.first_error {
                 lines.push(format!("first error of {name}: {error}"));
             }
         }
+
         let nodes: Vec<String> = self
             .node_cpu_us_per_signature
             .iter()
@@ -273,6 +277,7 @@ impl Report {
             "CPU us per attestation, all nodes: {:.0}; one plain BLS signature: {:.0}; ratio {:.2}",
             self.cpu_us_per_attestation, self.plain_bls_us, self.attestation_ratio
         ));
+
         if let Some((signature, attestation)) = self
             .keyholder_cpu_us_per_signature
             .zip(self.keyholder_cpu_us_per_attestation)
@@ -300,6 +305,7 @@ impl Report {
                 "leader SIGKILL to next signature, {count} kills: median {median_ms:.0} ms, max {max_ms:.0} ms"
             ));
         }
+
         lines.join("\n")
     }
 

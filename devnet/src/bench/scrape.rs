@@ -34,18 +34,20 @@ pub async fn all(deployment: &Deployment) -> Scraped {
     let Ok(tls) = client_config(&deployment.signer_tls(), ALPN_API) else {
         return Scraped::new();
     };
+
     let client = HttpsClient::new(tls, 1);
     let mut scraped = Scraped::new();
     for node in &deployment.nodes {
-        let answer = client
+        let response = client
             .request(Method::GET, &node.metrics_url, &[], Bytes::new(), DEADLINE)
             .await;
-        if let Ok(answer) = answer
-            && answer.status == StatusCode::OK
+        if let Ok(response) = response
+            && response.status == StatusCode::OK
         {
-            scraped.insert(node.id, samples(&String::from_utf8_lossy(&answer.body)));
+            scraped.insert(node.id, samples(&String::from_utf8_lossy(&response.body)));
         }
     }
+
     scraped
 }
 
@@ -61,7 +63,7 @@ pub fn samples(text: &str) -> BTreeMap<String, f64> {
 /// `None` if a node did not respond or lacks these counters.
 #[must_use]
 pub fn difference(before: &Scraped, after: &Scraped, leader: u64) -> Option<Counters> {
-    let grown = |node: u64, matches: &dyn Fn(&str) -> bool| -> Option<f64> {
+    let increase = |node: u64, matches: &dyn Fn(&str) -> bool| -> Option<f64> {
         let before = before.get(&node)?;
         let after = after.get(&node)?;
         let mut total = 0.0;
@@ -72,14 +74,16 @@ pub fn difference(before: &Scraped, after: &Scraped, leader: u64) -> Option<Coun
         }
         found.then_some(total)
     };
+
     let with_entries = |name: &str| name.starts_with(APPENDS) && !name.contains("heartbeat");
     let append_rpcs = after
         .keys()
-        .filter_map(|node| grown(*node, &with_entries))
+        .filter_map(|node| increase(*node, &with_entries))
         .sum();
+
     Some(Counters {
-        leader_fsyncs: grown(leader, &|name| name == FSYNCS)?,
-        leader_entries: grown(leader, &|name| name == ENTRIES)?,
+        leader_fsyncs: increase(leader, &|name| name == FSYNCS)?,
+        leader_entries: increase(leader, &|name| name == ENTRIES)?,
         append_rpcs,
     })
 }

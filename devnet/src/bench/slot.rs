@@ -38,7 +38,7 @@ pub const DUTIES: [&str; 6] = [
     "aggregate_and_proof",
 ];
 
-/// How the validators of a slot ask.
+/// The request pattern of a slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Shape {
     /// Whether every attester sees a different head.
@@ -120,15 +120,17 @@ impl Cluster {
         let chain = plan
             .with_context(|| format!("{} was not made by `consigner dev`", dir.display()))?
             .chain()?;
+
         let mut keys = public_keys(&deployment.signer(1)?).await?;
-        let asked = validators.unwrap_or(keys.len()).max(1);
-        if keys.len() < asked {
+        let requested = validators.unwrap_or(keys.len()).max(1);
+        if keys.len() < requested {
             bail!(
-                "the cluster holds only {} keys: start `consigner dev` with --validators {asked}",
+                "the cluster holds only {} keys: start `consigner dev` with --validators {requested}",
                 keys.len()
             );
         }
-        keys.truncate(asked);
+        keys.truncate(requested);
+
         let keyholders = deployment
             .nodes
             .iter()
@@ -139,6 +141,7 @@ impl Cluster {
             .map(|node| (node.id, node.pid))
             .chain(keyholders)
             .collect();
+
         Ok(Self {
             dir: dir.to_owned(),
             first_epoch: first_free_epoch(&deployment.admin()?, &chain).await?,
@@ -165,8 +168,8 @@ impl Cluster {
         self.meters.len() > self.nodes
     }
 
-    /// Opens all connections, and triggers the public key check that each node does once before a
-    /// key's first signature, for the attesters of so many slots.
+    /// Opens all connections and, for the attesters of the first `slots` slots, triggers the public
+    /// key check that each node does before a key's first signature.
     pub async fn warm_up(&self, slots: u64) {
         let randao = self.chain.randao(self.slot(0));
         for node in self.load.each_node() {
@@ -233,6 +236,7 @@ impl Cluster {
             measured,
         )
         .await;
+
         self.settle(measured).await?;
         Ok(())
     }
@@ -252,7 +256,7 @@ impl Cluster {
         total(&mut self.meters)
     }
 
-    /// Kills the leader so many times, and returns the gap until the next signature after each.
+    /// Kills the leader `kills` times, and returns the gap until the next signature after each.
     pub async fn kill_leaders(&self, kills: usize) -> Result<Vec<Duration>> {
         let first_epoch = self.chain.network().epoch_at_slot(self.slot(self.played)) + 2;
         let mut gaps = Vec::new();
@@ -271,6 +275,7 @@ impl Cluster {
                     body,
                 }
             };
+
             let kill = faults::kill_leader(&self.dir, next).await?;
             gaps.push(kill.gap);
             faults::until_back(&self.dir, kill.leader, kill.pid).await?;
@@ -289,6 +294,7 @@ impl Cluster {
             .all(aggregators, &self.chain.selection_proof(slot), shape)
             .await;
         measured.add("selection_proof", &proofs.tally);
+
         let aggregate = |position: usize| {
             let proof = proofs.signatures[position].unwrap_or(Signature([0; 96]));
             self.chain

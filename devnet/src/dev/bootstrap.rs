@@ -18,31 +18,35 @@ const EXPLAIN: Duration = Duration::from_secs(10);
 /// Fails if initialisation is refused or a file cannot be written. Keeps waiting for unresponsive
 /// nodes.
 pub async fn until_ready(layout: &Layout, plan: &mut Plan, supervisor: &Supervisor) -> Result<()> {
-    let begun = Instant::now();
+    let started = Instant::now();
     let admin = supervisor.deployment().admin()?;
+
     if !plan.initialised {
         initialise(plan, &admin).await?;
         plan.initialised = true;
         layout.write_plan(plan)?;
     }
+
     super::growth::join_missing(layout, plan, &admin).await?;
-    let mut explained = Instant::now();
+
+    let mut last_report = Instant::now();
     loop {
         let missing = not_ready(&admin).await;
         if missing.is_empty() {
             break;
         }
-        if explained.elapsed() > EXPLAIN {
-            explained = Instant::now();
+        if last_report.elapsed() > EXPLAIN {
+            last_report = Instant::now();
             say(&format!("waiting for {}", missing.join("; ")));
         }
         tokio::time::sleep(POLL).await;
     }
+
     let deployment = supervisor.deployment();
     output::line(&format!(
         "ready: {} nodes after {:.1} s: {}",
         deployment.nodes.len(),
-        begun.elapsed().as_secs_f64(),
+        started.elapsed().as_secs_f64(),
         deployment.endpoints().join(" ")
     ));
     Ok(())
@@ -53,6 +57,7 @@ async fn initialise(plan: &Plan, admin: &ClusterClient) -> Result<()> {
     for endpoint in admin.endpoints() {
         until_up(admin, endpoint).await;
     }
+
     let members: Vec<InitMember> = (1..=plan.nodes)
         .map(|id| InitMember {
             id,
@@ -61,10 +66,12 @@ async fn initialise(plan: &Plan, admin: &ClusterClient) -> Result<()> {
             api_url: plan.api_url(id),
         })
         .collect();
+
     let Some(first) = admin.endpoints().first() else {
         return Err(CallError::NoEndpoint.into());
     };
     let first = admin.only(first);
+
     loop {
         match admin::initialise(&first, &members).await {
             Ok(_) => return Ok(()),

@@ -33,6 +33,7 @@ impl NodeProcess {
             .create(true)
             .append(true)
             .open(layout.log(id))?;
+
         let mut command = Command::new(own_binary());
         command
             .arg("run")
@@ -49,6 +50,7 @@ impl NodeProcess {
             .stderr(log);
         // Ctrl-C in the terminal goes to the supervisor, which stops the nodes in order.
         command.process_group(0).kill_on_drop(true);
+
         let mut child = command.spawn()?;
         let pid = child
             .id()
@@ -74,7 +76,7 @@ impl NodeProcess {
     }
 }
 
-/// The binary that runs; by way of `/proc` if a new build has taken its place on disk meanwhile.
+/// The path of the running binary, through `/proc` if a new build has replaced it on disk.
 fn own_binary() -> PathBuf {
     std::env::current_exe()
         .ok()
@@ -90,6 +92,7 @@ pub fn last_log_line(layout: &Layout, id: u64) -> Option<String> {
     let length = file.metadata().ok()?.len();
     file.seek(SeekFrom::Start(length.saturating_sub(LOG_TAIL_BYTES)))
         .ok()?;
+
     let mut tail = Vec::new();
     file.read_to_end(&mut tail).ok()?;
     let tail = String::from_utf8_lossy(&tail);

@@ -42,18 +42,21 @@ pub(super) async fn join_missing(
     let Some(joined) = plan.joined else {
         return Ok(());
     };
+
     for id in joined + 1..=plan.nodes {
         say(&format!("node {id} joins"));
         join(layout, plan, admin, id).await?;
         plan.joined = Some(id);
         layout.write_plan(plan)?;
     }
+
     plan.joined = None;
     layout.write_plan(plan)
 }
 
 async fn join(layout: &Layout, plan: &Plan, admin: &ClusterClient, id: u64) -> Result<()> {
     until_up(admin, &plan.api_url(id)).await;
+
     // Ask only members; the other nodes know nothing yet.
     let mut deployment = layout.deployment(plan);
     deployment.nodes.retain(|node| node.id < id);
@@ -62,8 +65,9 @@ async fn join(layout: &Layout, plan: &Plan, admin: &ClusterClient, id: u64) -> R
     } else {
         deployment.admin()?
     };
+
     loop {
-        let tried = match leaders_view(&members).await.map(Option::unwrap_or_default) {
+        let result = match leaders_view(&members).await.map(Option::unwrap_or_default) {
             Ok((voters, _)) if voters.contains(&id) => return Ok(()),
             Ok((_, learners)) if learners.contains(&id) => {
                 let promote = PromoteMembers {
@@ -75,9 +79,11 @@ async fn join(layout: &Layout, plan: &Plan, admin: &ClusterClient, id: u64) -> R
             Ok(_) => add(layout, plan, &members, id).await?,
             Err(error) => Err(error),
         };
-        match tried {
-            Ok(made) => {
-                made.warnings
+
+        match result {
+            Ok(change) => {
+                change
+                    .warnings
                     .iter()
                     .for_each(|warning| say(&format!("warning: {warning}")));
                 return Ok(());
@@ -88,7 +94,8 @@ async fn join(layout: &Layout, plan: &Plan, admin: &ClusterClient, id: u64) -> R
     }
 }
 
-/// Gives the node a join token and adds it. The inner error is the cluster's, and may pass.
+/// Gives the node a join token and adds it. The inner error comes from the cluster, and may be
+/// transient.
 async fn add(
     layout: &Layout,
     plan: &Plan,
@@ -99,25 +106,27 @@ async fn add(
         node: id,
         expires_in_s: TOKEN_LIFETIME_S,
     };
-    let made: NewJoinToken = match members.post(path::JOIN_TOKENS, &request).await {
-        Ok(made) => made,
+    let join_token: NewJoinToken = match members.post(path::JOIN_TOKENS, &request).await {
+        Ok(join_token) => join_token,
         Err(error) => return Ok(Err(error)),
     };
+
     files::replace(
         &layout.join_token(id),
-        made.token.0.as_bytes(),
+        join_token.token.0.as_bytes(),
         files::SECRET,
     )
     .context("a join token cannot be written")?;
+
     let peer_addr = Some(plan.peer_addr(id));
-    let new = NewMember {
+    let new_member = NewMember {
         id,
         peer_addr,
         api_url: plan.api_url(id),
         promote: true,
         catch_up_s: CATCH_UP_S,
     };
-    Ok(members.post(path::MEMBERS_ADD, &new).await)
+    Ok(members.post(path::MEMBERS_ADD, &new_member).await)
 }
 
 /// Voters and learners according to the leader, if one is known.
@@ -151,9 +160,11 @@ pub(super) async fn stop_removed_nodes(
         let Ok(Some((voters, learners))) = leaders_view(&deployment.admin()?).await else {
             continue;
         };
+
         let members: BTreeSet<u64> = voters.union(&learners).copied().collect();
         missed.retain(|node, _| !members.contains(node));
         known.extend(members.iter().copied());
+
         for node in deployment
             .nodes
             .iter()
@@ -163,9 +174,10 @@ pub(super) async fn stop_removed_nodes(
             if members.contains(&node) {
                 continue;
             }
-            let looks = missed.entry(node).or_default();
-            *looks += 1;
-            if *looks >= ABSENT_CHECKS {
+
+            let absences = missed.entry(node).or_default();
+            *absences += 1;
+            if *absences >= ABSENT_CHECKS {
                 say(&format!(
                     "node {node} was removed from the cluster and is stopped"
                 ));

@@ -66,7 +66,6 @@ impl Layout {
         })
     }
 
-    /// The certificates.
     #[must_use]
     pub fn certificates(&self) -> CertificateDir {
         CertificateDir::new(self.dir.join("certs"))
@@ -116,6 +115,7 @@ impl Layout {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             read => read.with_context(unreadable)?,
         };
+
         let plan: Plan = serde_json::from_slice(&text).with_context(unreadable)?;
         if plan.format != PLAN_FORMAT {
             bail!(
@@ -149,6 +149,7 @@ impl Layout {
                 data_dir: self.node(id).join("data"),
             })
             .collect();
+
         Deployment {
             nodes,
             ca: certificates.cert("ca"),
@@ -173,6 +174,7 @@ impl Plan {
         getrandom::fill(&mut id)
             .map_err(std::io::Error::from)
             .context("the system has no randomness")?;
+
         Ok(Self {
             format: PLAN_FORMAT,
             cluster_id: ClusterId(id),

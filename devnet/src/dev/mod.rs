@@ -91,6 +91,7 @@ pub async fn run(options: DevOptions) -> Result<(), DevError> {
     // Caught from here on, so that an early signal stops the nodes in order too.
     let mut interrupt = signal(SignalKind::interrupt()).context("SIGINT cannot be caught")?;
     let mut terminate = signal(SignalKind::terminate()).context("SIGTERM cannot be caught")?;
+
     let Prepared {
         layout,
         mut plan,
@@ -101,6 +102,7 @@ pub async fn run(options: DevOptions) -> Result<(), DevError> {
         plan.nodes,
         layout.dir.display()
     ));
+
     let supervisor = Supervisor::start(layout.clone(), layout.deployment(&plan))?;
     let stopped = || {
         if options.tour {
@@ -109,14 +111,15 @@ pub async fn run(options: DevOptions) -> Result<(), DevError> {
             Ok(())
         }
     };
-    let ended = tokio::select! {
-        ended = serve(&options, &layout, &mut plan, &supervisor) => ended,
+    let result = tokio::select! {
+        result = serve(&options, &layout, &mut plan, &supervisor) => result,
         _ = interrupt.recv() => stopped(),
         _ = terminate.recv() => stopped(),
     };
+
     say("stopping all nodes");
     supervisor.stop().await;
-    Ok(ended?)
+    Ok(result?)
 }
 
 async fn serve(
@@ -130,6 +133,7 @@ async fn serve(
         ready.await?;
         return growth::stop_removed_nodes(layout, plan, supervisor).await;
     }
+
     let Ok(ready) = tokio::time::timeout(TOUR_READY_TIMEOUT, ready).await else {
         bail!(
             "the cluster was not ready within {} s",
@@ -152,15 +156,18 @@ fn prepare(options: &DevOptions) -> Result<Prepared, DevError> {
     let overlay = overlay(options.config_overlay.as_deref())?;
     let layout = Layout::open(&options.dir)?;
     let lock = lock(&layout)?;
+
     let plan = match layout.read_plan()? {
         Some(stored) => resume(stored, options, &layout).map_err(usage)?,
         None => new_plan(options)?,
     };
+
     // Errors common to all nodes are reported once, before any of them starts.
     plan.chain().map_err(usage)?;
     if let Some(file) = &options.raw_keys {
         raw_secrets(file, LoosePermissions::Warn).map_err(usage)?;
     }
+
     let names: Vec<String> = (1..=plan.nodes).map(node_name).collect();
     layout
         .certificates()
@@ -169,12 +176,14 @@ fn prepare(options: &DevOptions) -> Result<Prepared, DevError> {
         LocalSealer::create_key_file(&layout.sealing_key())
             .context("the sealing key file cannot be created")?;
     }
+
     for id in 1..=plan.nodes {
         node_config::write(&layout, &plan, options, &overlay, id)
             .with_context(|| format!("the configuration of node {id} cannot be written"))?;
     }
     check_configurations(&layout, &plan)?;
     layout.write_plan(&plan)?;
+
     Ok(Prepared {
         layout,
         plan,
@@ -209,6 +218,7 @@ fn lock(layout: &Layout) -> Result<File, Error> {
         .truncate(false)
         .open(&path);
     let file = file.with_context(|| format!("lock file {} cannot be opened", path.display()))?;
+
     if flock(&file, FlockOperation::NonBlockingLockExclusive).is_err() {
         bail!("another `consigner dev` runs in {}", layout.dir.display());
     }
@@ -225,7 +235,8 @@ fn resume(mut plan: Plan, options: &DevOptions, layout: &Layout) -> Result<Plan,
         plan.nodes = nodes;
         check_size(&plan)?;
     }
-    let (stored, asked) = match options {
+
+    let (stored, requested) = match options {
         DevOptions {
             nodes: Some(nodes), ..
         } if *nodes != plan.nodes => (format!("{} nodes", plan.nodes), format!("--nodes {nodes}")),
@@ -257,8 +268,9 @@ fn resume(mut plan: Plan, options: &DevOptions, layout: &Layout) -> Result<Plan,
         }
         _ => return Ok(plan),
     };
+
     bail!(
-        "{} holds a cluster with {stored}, but {asked} was requested: use another --dir",
+        "{} holds a cluster with {stored}, but {requested} was requested: use another --dir",
         layout.dir.display()
     );
 }
@@ -296,6 +308,7 @@ fn overlay(file: Option<&Path>) -> Result<Tree, DevError> {
     let Some(file) = file else {
         return Ok(Tree::map());
     };
+
     let text = consigner_base::text::read(file, config::FILE_BYTES_MAX);
     let text = text.with_context(|| format!("overlay {} cannot be read", file.display()))?;
     Tree::parse(&text).map_err(|error| {

@@ -21,6 +21,7 @@ pub fn write(
 ) -> std::io::Result<()> {
     let dir = layout.node(id);
     std::fs::create_dir_all(&dir)?;
+
     let mut tree = tree(plan, options, id);
     tree.merge(overlay.clone());
     let text = serde_saphyr::to_string(&tree).map_err(std::io::Error::other)?;
@@ -29,6 +30,7 @@ pub fn write(
         format!("{HEAD}{text}").as_bytes(),
         files::PUBLIC,
     )?;
+
     link(&dir)
 }
 
@@ -46,6 +48,7 @@ fn tree(plan: &Plan, options: &DevOptions, id: u64) -> Tree {
     let cert = |stem: &str| format!("../certs/{stem}.pem");
     let mut tree = Tree::map();
     let mut set = |path: &str, text: String| tree.set(path, Tree::text(text));
+
     set("node.id", id.to_string());
     set("node.name", name.clone());
     set("node.data-dir", "data".into());
@@ -54,10 +57,12 @@ fn tree(plan: &Plan, options: &DevOptions, id: u64) -> Tree {
     if plan.joined.is_some_and(|joined| id > joined) {
         set("cluster.join-token-file", JOIN_TOKEN_FILE.to_owned());
     }
+
     set("network", plan.network.clone());
     if let Some(root) = plan.genesis_validators_root {
         set("genesis-validators-root", root.to_string());
     }
+
     set("api.listen", plan.api_addr(id));
     set("api.advertise-url", plan.api_url(id));
     set("api.follower-requests", options.follower_requests.clone());
@@ -66,11 +71,13 @@ fn tree(plan: &Plan, options: &DevOptions, id: u64) -> Tree {
     set("api.tls.cert", cert(&name));
     set("api.tls.key", cert(&format!("{name}-key")));
     set("api.tls.client-ca", cert("ca"));
+
     set("peer.listen", plan.peer_addr(id));
     set("peer.advertise", plan.peer_addr(id));
     set("peer.tls.cert", cert(&name));
     set("peer.tls.key", cert(&format!("{name}-key")));
     set("peer.tls.ca", cert("ca"));
+
     set("metrics.listen", plan.metrics_addr(id));
     // Served on the API port, for the admin certificate.
     set("keymanager.enabled", "true".into());
@@ -79,6 +86,7 @@ fn tree(plan: &Plan, options: &DevOptions, id: u64) -> Tree {
         set(&format!("{key}.per-second"), "0".into());
     }
     set("limits.failed-credentials.free", "0".into());
+
     set("keys.sealer.local.key-file", "../sealing.key".into());
     if options.keyholder {
         set("keys.keyholder.address", "child".into());
@@ -89,6 +97,7 @@ fn tree(plan: &Plan, options: &DevOptions, id: u64) -> Tree {
         // Throw-away keys in the user's own file: accept its permissions, with a warning.
         set("keys.source.allow-loose-permissions", "true".into());
     }
+
     tree.set("api.clients", Tree::list([CLIENT_NAME]));
     tree.set("api.admins", Tree::list([ADMIN_NAME]));
     tree

@@ -44,6 +44,7 @@ impl Supervisor {
             started.push((node.id, running));
         }
         deployment.write(&layout.dir)?;
+
         let shared = Arc::new(Shared {
             layout,
             deployment: Mutex::new(deployment),
@@ -56,6 +57,7 @@ impl Supervisor {
             .into_iter()
             .map(|(id, running)| keep(shared.clone(), id, running, stops[&id].clone()));
         let keepers = keepers.collect();
+
         Ok(Self {
             shared,
             stops,
@@ -97,15 +99,16 @@ async fn keep(
     dismissed: CancellationToken,
 ) {
     loop {
-        let ended = tokio::select! {
-            ended = running.wait() => ended,
+        let exit = tokio::select! {
+            exit = running.wait() => exit,
             () = dismissed.cancelled() => return stop(id, running).await,
         };
         say(&format!(
             "node {id} (pid {}) ended: {}",
             running.pid,
-            describe_exit(&shared.layout, id, ended)
+            describe_exit(&shared.layout, id, exit)
         ));
+
         running = loop {
             tokio::select! {
                 () = tokio::time::sleep(RESTART_PAUSE) => {}
@@ -116,6 +119,7 @@ async fn keep(
                 Err(error) => say(&format!("node {id} cannot be started: {error}")),
             }
         };
+
         say(&format!("node {id} runs again, pid {}", running.pid));
         shared.update(|nodes| {
             nodes
@@ -127,12 +131,12 @@ async fn keep(
 }
 
 /// Describes how a node exited. One that exited by itself logged the reason.
-fn describe_exit(layout: &Layout, id: u64, ended: std::io::Result<ExitStatus>) -> String {
-    match ended {
+fn describe_exit(layout: &Layout, id: u64, exit: std::io::Result<ExitStatus>) -> String {
+    match exit {
         Ok(status) if status.code().is_some_and(|code| code != 0) => {
-            let words =
-                last_log_line(layout, id).map(|words| format!(", its log ends with: {words}"));
-            format!("{status}{}", words.unwrap_or_default())
+            let last_line = last_log_line(layout, id)
+                .map(|last_line| format!(", its log ends with: {last_line}"));
+            format!("{status}{}", last_line.unwrap_or_default())
         }
         Ok(status) => status.to_string(),
         Err(error) => error.to_string(),

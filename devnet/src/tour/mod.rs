@@ -21,6 +21,7 @@ pub async fn run(dir: &Path, chain: Chain, follower_requests: &str) -> Result<()
     let tour = prepare(dir, chain, follower_requests)
         .await
         .context("the tour cannot begin")?;
+
     let mut scorecard = Scorecard::default();
     tour.walk(&mut scorecard).await;
     scorecard.end()
@@ -35,15 +36,15 @@ struct Scorecard {
 
 impl Scorecard {
     /// Prints one step and records its result.
-    fn step(&mut self, promise: &str, seen: Result<String, Error>) {
-        match seen {
-            Ok(seen) => {
+    fn step(&mut self, promise: &str, outcome: Result<String, Error>) {
+        match outcome {
+            Ok(outcome) => {
                 self.held += 1;
-                tell(&format!("held    {promise}: {seen}"));
+                tell(&format!("held    {promise}: {outcome}"));
             }
-            Err(seen) => {
+            Err(outcome) => {
                 self.failed.push(promise.to_owned());
-                tell(&format!("FAILED  {promise}: {seen}"));
+                tell(&format!("FAILED  {promise}: {outcome}"));
             }
         }
     }
@@ -63,6 +64,7 @@ impl Scorecard {
             ));
             bail!("the tour failed");
         }
+
         tell(&format!("all {} promises held", self.held));
         Ok(())
     }
@@ -76,11 +78,13 @@ async fn prepare(dir: &Path, chain: Chain, follower_requests: &str) -> Result<To
     let deployment = Deployment::read(dir)?;
     let admin = deployment.admin()?;
     let signer = deployment.signer(4)?;
+
     let keys = crate::signing::public_keys(&signer).await?;
     let key: PublicKey = *keys
         .first()
         .context("the cluster holds no keys; start it with --validators 1 or more")?;
     let first_epoch = first_free_epoch(&admin, &chain).await?;
+
     Ok(Tour {
         dir: dir.to_owned(),
         nodes: deployment.nodes.len(),

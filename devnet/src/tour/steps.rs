@@ -22,7 +22,7 @@ const UNKNOWN_AGENT: &str = "tour";
 /// overloaded.
 const GAP_MAX: Duration = Duration::from_secs(10);
 
-/// How many elections may fall into one step.
+/// How many elections may interrupt one step.
 const ELECTIONS_MAX: usize = 5;
 
 /// State shared by the steps.
@@ -47,6 +47,7 @@ impl Tour {
             "validator {}, from epoch {}",
             self.key, self.first_epoch
         ));
+
         self.followers(scorecard).await;
         scorecard.step(
             "a repeated vote gets the same signature on every node",
@@ -60,6 +61,7 @@ impl Tour {
             "a surrounding vote is refused by every node",
             self.surround().await,
         );
+
         let second_block = "a second block for a slot is refused by every node";
         if self
             .chain
@@ -69,12 +71,14 @@ impl Tour {
         } else {
             scorecard.skip(second_block, "this network's forks send whole blocks");
         }
+
         if self.has_keyholders {
             scorecard.step(
                 "signing resumes after the keyholders are killed",
                 self.kill_keyholders().await,
             );
         }
+
         match self.kill().await {
             Ok(kill) => {
                 scorecard.step("signing resumes after the leader is killed", judge(&kill));
@@ -88,6 +92,7 @@ impl Tour {
             }
             Err(error) => scorecard.step("signing resumes after the leader is killed", Err(error)),
         }
+
         scorecard.step(
             "all nodes hold equal state at equal index",
             self.digests().await,
@@ -103,11 +108,13 @@ impl Tour {
             scorecard.skip(forward, "a single node has no follower");
             return;
         }
+
         if self.follower_requests == "forward" {
             scorecard.skip(redirect, "--follower-requests forward");
         } else {
             scorecard.step(redirect, self.redirected().await);
         }
+
         if self.follower_requests == "redirect" {
             scorecard.skip(forward, "--follower-requests redirect");
         } else {
@@ -146,6 +153,7 @@ impl Tour {
         let duty = self.duty(self.chain.attestation(&self.vote(1, 1)));
         let signed = sign_as(&follower, &duty, Some(UNKNOWN_AGENT)).await?;
         self.verified(&duty, signed)?;
+
         Ok(format!(
             "{} answered 200 itself, signature verified",
             follower.endpoints().join(",")
@@ -155,12 +163,14 @@ impl Tour {
     async fn repeat(&self) -> Seen {
         let duty = self.duty(self.chain.attestation(&self.vote(2, 1)));
         let mut first: Option<Signature> = None;
+
         for node in self.each_node() {
             let signature = self.verified(&duty, sign(&node, &duty).await?)?;
             if *first.get_or_insert(signature) != signature {
                 bail!("{} gave another signature", node.endpoints().join(","));
             }
         }
+
         Ok(format!("{} nodes, one signature", self.nodes))
     }
 
@@ -192,6 +202,7 @@ impl Tour {
             &duty,
             sign(&self.signer.clone().following(true), &duty).await?,
         )?;
+
         self.refused_everywhere(self.chain.block(slot, 2), None)
             .await
     }
@@ -200,7 +211,8 @@ impl Tour {
     async fn refused_everywhere(&self, body: Bytes, dead: Option<u64>) -> Seen {
         let deployment = Deployment::read(&self.dir)?;
         let duty = self.duty(body);
-        let mut words = String::new();
+        let mut last_reason = String::new();
+
         for entry in deployment
             .nodes
             .iter()
@@ -208,20 +220,21 @@ impl Tour {
         {
             let node = self.signer.only(&entry.api_url).following(true);
             match sign(&node, &duty).await? {
-                Signed::Refused(reason) => words = reason,
+                Signed::Refused(reason) => last_reason = reason,
                 other @ (Signed::Signature(_) | Signed::Redirect(_) | Signed::Other(..)) => {
                     bail!("{} answered {other}", entry.api_url);
                 }
             }
         }
-        Ok(format!("412 {words}"))
+
+        Ok(format!("412 {last_reason}"))
     }
 
     async fn kill_keyholders(&self) -> Seen {
-        let took = faults::kill_keyholders(&Deployment::read(&self.dir)?).await?;
+        let elapsed = faults::kill_keyholders(&Deployment::read(&self.dir)?).await?;
         Ok(format!(
             "SIGKILL; every node is ready {} ms later; {}",
-            took.as_millis(),
+            elapsed.as_millis(),
             self.repeat().await?
         ))
     }
@@ -236,11 +249,11 @@ impl Tour {
     }
 
     async fn back(&self, kill: &Kill) -> Seen {
-        let took = faults::until_back(&self.dir, kill.leader, kill.pid).await?;
+        let elapsed = faults::until_back(&self.dir, kill.leader, kill.pid).await?;
         Ok(format!(
             "node {} runs again and every node is ready, {:.1} s later",
             kill.leader,
-            took.as_secs_f64()
+            elapsed.as_secs_f64()
         ))
     }
 
@@ -255,6 +268,7 @@ impl Tour {
     async fn leader_and_follower(&self) -> Result<(String, ClusterClient)> {
         let leader = faults::leader(&self.admin).await?;
         let deployment = Deployment::read(&self.dir)?;
+
         let url = deployment
             .node(leader)
             .map(|node| node.api_url.clone())
@@ -312,8 +326,8 @@ impl Tour {
     }
 }
 
-/// Makes an observation that depends on which node leads. On a busy machine an election can fall
-/// into it, and then its result says nothing, whether good or bad.
+/// Makes an observation that depends on which node leads. On a busy machine an election can
+/// interrupt it, which makes the result meaningless either way, so it is repeated.
 async fn within_one_term<T, Term, Observation>(
     term: impl Fn() -> Term,
     observe: impl Fn() -> Observation,
@@ -335,16 +349,16 @@ where
 }
 
 fn judge(kill: &Kill) -> Seen {
-    let seen = format!(
+    let description = format!(
         "node {} (pid {}) got SIGKILL; next signature after {} ms",
         kill.leader,
         kill.pid,
         kill.gap.as_millis()
     );
     if kill.gap <= GAP_MAX {
-        Ok(seen)
+        Ok(description)
     } else {
-        Err(Error::new(seen))
+        Err(Error::new(description))
     }
 }
 

@@ -1,5 +1,5 @@
-//! Runs the same slots on a cluster, on one with keyholders or of another program, and on Postgres,
-//! for one table.
+//! Runs the same slots against several targets and compares them in one table: a cluster, a cluster
+//! with keyholders, a cluster of another build, and Postgres.
 //!
 //! The sides take turns slot by slot, so that noise on the machine hits all alike.
 
@@ -32,7 +32,8 @@ use tokio::signal::unix::{SignalKind, signal};
 const VALIDATORS: usize = 10_000;
 const NODES: usize = 3;
 
-/// Leader kills in a cluster that the comparison starts. Any other is only hurt on request.
+/// How often to kill the leader of a cluster that the comparison started. An existing cluster's
+/// leader is killed only on request.
 const KILLS: usize = 10;
 
 /// Keys in a batch: a slot of [`VALIDATORS`] then makes one request to each node.
@@ -42,10 +43,10 @@ const BATCH: usize = 128;
 /// connection.
 const WARM_UP_SLOTS: u64 = 2;
 
-/// A cluster on loopback that takes longer to answer does not run.
+/// A cluster on loopback that takes longer than this to answer is considered down.
 const PROBE: Duration = Duration::from_secs(5);
 
-/// The number of the cluster that the others are compared with.
+/// The index of the cluster that the others are compared with.
 const OURS: usize = 0;
 
 /// What the cluster is compared with.
@@ -57,7 +58,7 @@ pub struct Others {
     pub keyholder: bool,
     /// Another `consigner` program.
     pub against: Option<PathBuf>,
-    /// So many slots are also run in real time, without duties and with them.
+    /// The number of slots to also run in real time, both idle and with duties.
     pub real_slots: Option<u32>,
 }
 
@@ -108,24 +109,26 @@ impl Target {
     }
 }
 
-/// Uses the cluster in `options.dir` if it runs, and starts everything else in a temporary
-/// directory. Leaves nothing behind, after an error or a signal too. `say` gets the progress.
+/// Uses the cluster in `options.dir` if it is running, and starts everything else in a temporary
+/// directory. Cleans up even after an error or a signal. Progress goes to `say`.
 pub async fn run(options: &BenchOptions, others: &Others, say: fn(&str)) -> Result<Comparison> {
     let catch = |kind| signal(kind).context("signals cannot be caught");
     let mut interrupt = catch(SignalKind::interrupt())?;
     let mut terminate = catch(SignalKind::terminate())?;
     let mut hangup = catch(SignalKind::hangup())?;
+
     let mut scratch = Scratch::create()?;
-    let compared = tokio::select! {
-        compared = compare(options, others, &mut scratch, say) => Some(compared),
+    let result = tokio::select! {
+        result = compare(options, others, &mut scratch, say) => Some(result),
         _ = interrupt.recv() => None,
         _ = terminate.recv() => None,
         _ = hangup.recv() => None,
     };
+
     if let Err(error) = scratch.close().await {
         say(&error.to_string());
     }
-    compared.unwrap_or_else(|| Err(Error::new("the comparison was interrupted")))
+    result.unwrap_or_else(|| Err(Error::new("the comparison was interrupted")))
 }
 
 async fn compare(
@@ -141,6 +144,7 @@ async fn compare(
         say,
         nodes: running.as_ref().map_or(NODES, |found| found.nodes.len()),
     };
+
     #[cfg(feature = "postgres")]
     let installation = others
         .postgres
@@ -149,6 +153,7 @@ async fn compare(
     if others.postgres && !cfg!(feature = "postgres") {
         bail!("--compare-postgres: this program was built without Postgres (feature `postgres`)");
     }
+
     let program = std::env::current_exe()?;
     let ours = if running.is_some() {
         say(&format!(
@@ -166,6 +171,7 @@ async fn compare(
             )
             .await?
     };
+
     let validators = ours.keys().len();
     let mut clusters = vec![ours];
     if others.keyholder {
@@ -180,6 +186,7 @@ async fn compare(
                 .await?,
         );
     }
+
     let loads = loads(options);
     let slots = WARM_UP_SLOTS + options.slots + u64::from(others.real_slots.unwrap_or(0));
     for cluster in &clusters {
@@ -187,11 +194,13 @@ async fn compare(
             .warm_up(slots.saturating_mul(loads.len() as u64))
             .await;
     }
+
     let mut sides: Vec<Side> = loads
         .iter()
         .flat_map(|load| load.sides(&clusters))
         .collect();
     let twins = if others.keyholder { sides.len() } else { 0 };
+
     if let Some(program) = &others.against {
         let cluster = setup.cluster(program, "against", validators, false).await?;
         cluster.warm_up(slots).await;
@@ -206,6 +215,7 @@ async fn compare(
         ));
         clusters.push(cluster);
     }
+
     #[cfg(feature = "postgres")]
     let postgres = match &installation {
         Some(installation) => Some(
@@ -227,6 +237,7 @@ async fn compare(
     sides
         .iter_mut()
         .for_each(|side| side.measured = Measured::default());
+
     let before = cpu::CoreTime::now();
     let plain_us = take_turns(&mut clusters, &mut sides, options.slots).await?;
     let steal_percent = cpu::CoreTime::now().steal_percent(before);
@@ -257,6 +268,7 @@ async fn compare(
         let column = Column::new(&side.name, &side.title, &report(side, None), &side.measured);
         column.with_slot_cost(side.slot_cost.as_ref(), report::median(&plain_us))
     };
+
     let in_memory =
         is_in_memory(setup.scratch.path()) || (running.is_some() && is_in_memory(&options.dir));
     let comparison = Sides::new(
@@ -273,7 +285,7 @@ async fn compare(
     })
 }
 
-/// A way to ask.
+/// A request pattern.
 struct Load {
     name: &'static str,
     title: String,
@@ -314,6 +326,7 @@ fn loads(options: &BenchOptions) -> Vec<Load> {
             batch,
         },
     };
+
     let mut loads = vec![
         load("one_head", "one head", false, None),
         load("distinct_roots", "all roots distinct", true, None),
@@ -321,6 +334,7 @@ fn loads(options: &BenchOptions) -> Vec<Load> {
     if options.distinct_roots {
         loads.reverse();
     }
+
     let size = options.batch.unwrap_or(BATCH);
     loads.push(load(
         "batches",
@@ -331,7 +345,7 @@ fn loads(options: &BenchOptions) -> Vec<Load> {
     loads
 }
 
-/// Gives each side so many slots, and returns the baseline that was timed between them.
+/// Runs `slots` slots on each side in turn, and returns the baseline timings taken between them.
 async fn take_turns(clusters: &mut [Cluster], sides: &mut [Side], slots: u64) -> Result<Vec<f64>> {
     let mut plain_us = Vec::new();
     for number in 0..slots {
@@ -340,20 +354,23 @@ async fn take_turns(clusters: &mut [Cluster], sides: &mut [Side], slots: u64) ->
         if number % 2 == 1 {
             order.reverse();
         }
+
         for side in order {
             side.target.play(clusters, &mut side.measured).await?;
         }
         plain_us.extend(cpu::plain_signatures(number));
     }
+
     for (number, cluster) in clusters.iter_mut().enumerate() {
         let flushes = cluster.flushes().await?;
-        let is_on_it = |side: &&mut Side| side.target.cluster() == Some(number);
-        let on_it: Vec<&mut Side> = sides.iter_mut().filter(is_on_it).collect();
-        let parts = u32::try_from(on_it.len())?;
-        on_it
+        let uses_cluster = |side: &&mut Side| side.target.cluster() == Some(number);
+        let cluster_sides: Vec<&mut Side> = sides.iter_mut().filter(uses_cluster).collect();
+        let parts = u32::try_from(cluster_sides.len())?;
+        cluster_sides
             .into_iter()
             .for_each(|side| side.measured.add_flushes(&flushes, parts));
     }
+
     Ok(plain_us)
 }
 
@@ -388,6 +405,7 @@ impl Setup<'_> {
             program.display(),
             dir.display()
         ));
+
         let port = free_ports(u16::try_from(nodes)? * 10)?;
         let mut dev = Command::new(program);
         dev.args([
@@ -400,6 +418,7 @@ impl Setup<'_> {
         dev.args(["--base-port", &port.to_string(), "--dir"])
             .arg(&dir);
         dev.args(keyholder.then_some("--keyholder"));
+
         let dev = self.scratch.spawn(dev, Signal::TERM)?;
         dev.until(async |dev| dev.output().lines().any(|line| line.starts_with("ready")))
             .await?;
@@ -419,6 +438,7 @@ impl Setup<'_> {
             "starting Postgres {version} in {}",
             self.scratch.path().display()
         ));
+
         let in_flight = self.nodes * self.options.connections;
         let mut start = async |synchronous| {
             postgres::Database::start(
@@ -432,6 +452,7 @@ impl Setup<'_> {
         };
         let alone = start(false).await?;
         let replicated = start(true).await?;
+
         let connections = alone.connections();
         sides.push(Side::new("postgres", "Postgres", Target::Postgres(alone)));
         sides.push(Side::new(
@@ -439,6 +460,7 @@ impl Setup<'_> {
             "Postgres, synchronous standby",
             Target::Postgres(replicated),
         ));
+
         Ok(PostgresSetup {
             version,
             connections,

@@ -1,4 +1,4 @@
-//! Sends the attestations of slots to the slashing check of a usual signer.
+//! Sends the slots' attestations to the slashing check of a conventional signer.
 
 use super::scratch::Scratch;
 use super::server::Installation;
@@ -47,6 +47,7 @@ impl Database {
         // One more, for the slashable votes.
         let spare = i32::try_from(validators)?;
         protection::create(&primary.db, spare + 1, &HISTORY).await?;
+
         let mut meters = vec![Meter::start(primary.pid, true)?];
         if synchronous {
             meters.push(Meter::start(
@@ -54,15 +55,18 @@ impl Database {
                 true,
             )?);
         }
+
         check_refusals(&mut Protection::connect(&primary.db).await?, spare).await?;
+
         let mut pool = Vec::new();
-        // No connection is left cold by a small burst.
+        // Limit the pool to the size of a burst, so that no connection stays cold.
         for _ in 0..in_flight
             .min(POOL_MAX)
             .min(share(validators, 0, SLOTS_PER_ROUND).count())
         {
             pool.push(Mutex::new(Protection::connect(&primary.db).await?));
         }
+
         Ok(Self {
             pool: pool.into(),
             validators,
@@ -98,6 +102,7 @@ impl Database {
             .map(vote)
             .collect::<Result<Vec<_>>>()?;
         self.played += 1;
+
         let count = votes.len();
         let pool = self.pool.clone();
         let attest = move |worker: usize, job: usize| {
@@ -105,12 +110,14 @@ impl Database {
             let vote = votes[job];
             async move { pool[worker % pool.len()].lock().await.attest(&vote).await }
         };
+
         // As for the cluster, the time between slots does not count.
         laps(&mut self.meters)?;
         let burst =
             tokio::time::timeout(BURST_TIMEOUT, concurrently(self.in_flight, count, attest)).await;
         let (answers, elapsed) = burst.context("Postgres does not answer")?;
         let cpu = settle(&mut self.meters).await?;
+
         let mut tally = Tally {
             elapsed,
             ..Tally::default()
@@ -122,6 +129,7 @@ impl Database {
             }
             tally.count(took, Ok(()));
         }
+
         measured.add_attestations(&tally, &cpu);
         Ok(())
     }

@@ -20,8 +20,7 @@ pub(super) struct SlotCost {
     pub measured: Measured,
 }
 
-/// Measures so many slots without requests, and then as many with duties. All sides run at the same
-/// time.
+/// Measures `slots` idle slots, then as many with duties. All sides run at the same time.
 pub(super) async fn measure(
     clusters: &mut [Cluster],
     sides: &mut [Side],

@@ -54,15 +54,17 @@ impl Scratch {
             other if parent.is_dir() && !suits(&parent) && suits(other) => other.to_owned(),
             _ => parent,
         };
-        let made = tempfile::Builder::new()
+
+        let created = tempfile::Builder::new()
             .prefix("consigner-bench-")
             .tempdir_in(&parent);
-        let dir = made.with_context(|| {
+        let dir = created.with_context(|| {
             format!(
                 "no directory can be made in {} (set TMPDIR)",
                 parent.display()
             )
         })?;
+
         // Under root, Postgres runs as another user.
         std::fs::set_permissions(dir.path(), Permissions::from_mode(0o711))?;
         Ok(Self {
@@ -71,7 +73,6 @@ impl Scratch {
         })
     }
 
-    /// The directory.
     pub fn path(&self) -> &Path {
         self.dir.path()
     }
@@ -85,6 +86,7 @@ impl Scratch {
         let log = self.path().join(format!("{number}.log"));
         let file =
             File::create(&log).with_context(|| format!("{} cannot be written", log.display()))?;
+
         command
             .stdin(Stdio::null())
             .stdout(file.try_clone()?)
@@ -93,6 +95,7 @@ impl Scratch {
         let child = command
             .spawn()
             .with_context(|| format!("{name} cannot be started"))?;
+
         let guard = child.id().and_then(|pid| guard(pid, stop));
         self.processes.push(Process {
             name,
@@ -118,6 +121,7 @@ impl Scratch {
                 let _reaped = process.wait().await;
             }
         }
+
         let path = self.path().to_owned();
         self.dir
             .close()
@@ -148,13 +152,13 @@ impl Process {
 
     /// Waits until a server is ready. Fails if it ends first.
     pub async fn until(&mut self, is_ready: impl AsyncFn(&Self) -> bool) -> Result<()> {
-        let begun = Instant::now();
+        let started = Instant::now();
         while !is_ready(self).await {
             if self.child.try_wait()?.is_some() {
                 let status = self.wait().await?;
                 return Err(self.failure(&format!("ended with {status}")));
             }
-            if begun.elapsed() > START_TIMEOUT {
+            if started.elapsed() > START_TIMEOUT {
                 return Err(self.failure(&format!(
                     "was not ready within {} s",
                     START_TIMEOUT.as_secs()
@@ -173,6 +177,7 @@ impl Process {
             .map(str::trim)
             .filter(|line| !line.is_empty())
             .collect();
+
         match &lines[lines.len().saturating_sub(LAST_LINES)..] {
             [] => Error::new(format!("{} {what}, and printed nothing", self.name)),
             last => Error::new(format!(
@@ -219,6 +224,7 @@ fn suits(dir: &Path) -> bool {
     let is_reached = dir
         .canonicalize()
         .is_ok_and(|dir| !geteuid().is_root() || dir.ancestors().all(is_open));
+
     is_reached
         && !is_in_memory(dir)
         && rustix::fs::access(dir, rustix::fs::Access::WRITE_OK).is_ok()

@@ -52,6 +52,7 @@ impl Installation {
             "--compare-postgres needs initdb, postgres and pg_basebackup: install the Postgres server (Debian: \
              postgresql), or add their directory to PATH",
         )?;
+
         Ok(Self {
             bin: std::path::absolute(bin)?,
             owner: geteuid().is_root().then(unprivileged).transpose()?,
@@ -60,12 +61,12 @@ impl Installation {
 
     /// Such as `15.8`.
     pub async fn version(&self) -> Result<String> {
-        let printed = Command::new(self.bin.join("postgres"))
+        let stdout = Command::new(self.bin.join("postgres"))
             .arg("--version")
             .output()
             .await?
             .stdout;
-        Ok(String::from_utf8_lossy(&printed)
+        Ok(String::from_utf8_lossy(&stdout)
             .split_whitespace()
             .nth(2)
             .unwrap_or_default()
@@ -80,12 +81,14 @@ impl Installation {
         } else {
             "postgres"
         });
+
         let mut random = Root([0; 32]);
         getrandom::fill(&mut random.0).map_err(std::io::Error::from)?;
         let password = random.to_string();
         let password_file = dir.join("password");
         // Root reads no path that the server's user can replace.
         let own_copy = dir.with_extension("password");
+
         DirBuilder::new().mode(0o700).create(&dir)?;
         for file in [&password_file, &own_copy] {
             files::replace(file, password.as_bytes(), files::SECRET)?;
@@ -95,6 +98,7 @@ impl Installation {
                 .into_iter()
                 .try_for_each(|path| chown(path, Some(user), Some(group)))?;
         }
+
         let data = dir.join("primary");
         let mut initdb = self.command("initdb", &data);
         initdb.args([
@@ -110,6 +114,7 @@ impl Installation {
         ]);
         initdb.arg(&password_file);
         run(scratch, initdb).await?;
+
         let port = free_ports(1)?;
         let server = self.serve(scratch, &data, port, if synchronous { "*" } else { "" })?;
         let db = Web3SignerDb {
@@ -118,10 +123,13 @@ impl Installation {
             server: ServerProof::None,
             deadline: CONNECT_TIMEOUT,
         };
-        // By its own log: if somebody else took the port meanwhile, it is not ours to call.
+
+        // Judge readiness by its own log: if another process took the port in the meantime, we must
+        // not connect to it.
         server
             .until(async |server| server.output().contains("ready to accept connections"))
             .await?;
+
         Ok(Primary {
             db,
             pid: server.pid().context("Postgres ended")?,
@@ -147,6 +155,7 @@ impl Installation {
         .env("PGPASSWORD", &primary.password);
         copy.args(["--write-recovery-conf", "--checkpoint=fast"]);
         run(scratch, copy).await?;
+
         let standby = self.serve(scratch, &data, free_ports(1)?, "")?;
         standby
             .until(async |_| has_synchronous_standby(&primary.db).await.unwrap_or(false))
@@ -180,7 +189,8 @@ impl Installation {
     fn command(&self, program: &str, data: &Path) -> Command {
         let mut command = Command::new(self.bin.join(program));
         command.arg("-D").arg(data).current_dir("/");
-        // They are meant for the user's own databases.
+
+        // The PG* variables are meant for the user's own databases.
         for (name, _) in
             std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"PG"))
         {
@@ -215,6 +225,7 @@ fn versions(parent: &str, prefix: &str) -> Vec<PathBuf> {
             .ok()?;
         Some((version, entry.path().join("bin")))
     };
+
     let mut found: Vec<_> = std::fs::read_dir(parent)
         .into_iter()
         .flatten()

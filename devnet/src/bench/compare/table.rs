@@ -20,7 +20,7 @@ pub struct Comparison {
 pub(super) struct Sides {
     cores: usize,
     nodes: usize,
-    /// Whether data lay where fsync does nothing.
+    /// Whether the data was on a file system where fsync does nothing.
     in_memory: bool,
     /// The share of the wanted CPU time that a hypervisor gave to others.
     steal_percent: u64,
@@ -230,6 +230,7 @@ impl Sides {
             .iter()
             .filter_map(KeyholderCost::of)
             .collect();
+
         Self {
             cores,
             nodes,
@@ -270,12 +271,14 @@ impl Comparison {
             columns,
             ..
         } = &self.comparison;
+
         let line = |label: &str, cell: &dyn Fn(&Column) -> String| {
             format!(
                 "| {label} | {} |",
                 columns.iter().map(cell).collect::<Vec<_>>().join(" | ")
             )
         };
+
         let mut lines = vec![
             format!(
                 "{validators} validators, {slots} slots, {nodes} nodes with {connections_per_node} requests in flight \
@@ -284,6 +287,7 @@ impl Comparison {
             line("", &|column| column.title.clone()),
             format!("|{}", "---|".repeat(columns.len() + 1)),
         ];
+
         let rows = ROWS
             .iter()
             .filter(|(_, cell)| columns.iter().any(|column| cell(column).is_some()));
@@ -292,6 +296,7 @@ impl Comparison {
                 cell(column).unwrap_or_else(|| "-".to_owned())
             })
         }));
+
         lines.extend(self.notes().iter().map(|note| format!("\n{note}")));
         lines.join("\n")
     }
@@ -306,6 +311,7 @@ impl Comparison {
             steal_percent,
             ..
         } = &self.comparison;
+
         let mut notes = Vec::new();
         if let Some(PostgresSetup {
             version,
@@ -318,6 +324,7 @@ impl Comparison {
                  {history_epochs} epochs of history: its figures hold no signature, TLS, HTTP or JVM."
             ));
         }
+
         if let Some(Ratios {
             p99_ratio,
             median_slot_p99_ratio,
@@ -330,6 +337,7 @@ impl Comparison {
                 columns[0].title
             ));
         }
+
         for KeyholderCost {
             title,
             added_cpu_us,
@@ -347,6 +355,7 @@ impl Comparison {
                 ratios.median_slot_p99_ratio
             ));
         }
+
         if let Some(Kills {
             count,
             median_ms,
@@ -359,18 +368,21 @@ impl Comparison {
                  {count} kills)."
             ));
         }
+
         if *in_memory {
             notes.push(
                 "The data lay in memory, where fsync is free: choose a disk with TMPDIR and --dir."
                     .to_owned(),
             );
         }
+
         if *steal_percent > 0 {
             notes.push(format!(
                 "The host gave {steal_percent} % of the CPU time to other machines (steal). That raises the servers' \
                  figures, but not that of a plain signature."
             ));
         }
+
         for Column {
             title,
             errors,
@@ -383,6 +395,7 @@ impl Comparison {
                 code(first_error.as_deref().unwrap_or_default())
             ));
         }
+
         notes
     }
 }
@@ -392,7 +405,7 @@ pub(super) fn title_of(program: &Path) -> String {
     code(&program.file_name().unwrap_or_default().to_string_lossy())
 }
 
-/// Foreign text as a code span that ends neither itself, its cell nor its line.
+/// Formats untrusted text as a code span that cannot break out of the span, its cell or its line.
 fn code(text: &str) -> String {
     format!(
         "`{}`",
