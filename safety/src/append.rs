@@ -47,8 +47,8 @@ const fn author(position: LogPosition) -> (u64, u64) {
     (position.term, position.node)
 }
 
-/// Whether one log can hold both entries, the first of which is not at a higher index. Authors only
-/// rise along a log.
+/// Whether one log can hold both entries, given that `earlier` is not at a higher index. The author
+/// (term and node id) never decreases along a log.
 fn can_lead_to(earlier: LogPosition, later: LogPosition) -> bool {
     if earlier.index == later.index {
         earlier == later
@@ -82,6 +82,8 @@ impl<C: PartialEq> Append<'_, C> {
             .chain(entries)
     }
 
+    /// Checks the append against the follower's log.
+    ///
     /// `stored` holds the follower's entries, with `None` for content that it cannot read. An
     /// append that `is_overtaken` by a later one does not show where the leader's log ends now.
     pub fn check(
@@ -130,10 +132,11 @@ impl<C: PartialEq> Append<'_, C> {
                     Some(_) | None => continue,
                 }
             };
+
             if *own == position {
                 if content
                     .zip(own_content.as_ref())
-                    .is_some_and(|(theirs, ours)| theirs != ours)
+                    .is_some_and(|(incoming, local)| incoming != local)
                 {
                     return Err(Conflict::Rewritten(position));
                 }
@@ -141,12 +144,13 @@ impl<C: PartialEq> Append<'_, C> {
                 return Err(Conflict::LacksCommitted(committed));
             }
         }
+
         Ok(())
     }
 }
 
 impl FollowerLog {
-    /// The committed position, if it covers this one's index.
+    /// The committed position, if it is at or past the index of `position`.
     fn commits(self, position: LogPosition) -> Option<LogPosition> {
         self.committed
             .filter(|committed| position.index <= committed.index)
@@ -279,6 +283,7 @@ mod tests {
         let trunk = Lineage::default();
         let mut branch = Lineage::default();
         branch.branch(1);
+
         let keeps = |end, lineage| snapshot_keeps((end, lineage), (at(2, 5), &branch));
 
         assert!(keeps(at(3, 6), &branch) && keeps(at(2, 5), &trunk));

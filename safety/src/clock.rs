@@ -22,9 +22,9 @@ pub struct Moment {
 }
 
 impl Moment {
-    /// Time since an earlier reading, by whichever clock says more. A machine that was reverted
-    /// with its memory goes on where its monotonic clock stood, and only the wall clock tells how
-    /// long ago that was.
+    /// The time since an earlier reading, by whichever clock has advanced more. When a machine is
+    /// restored from a memory snapshot, its monotonic clock resumes where it stopped, and only the
+    /// wall clock shows how much time has passed.
     pub fn since(self, earlier: Self) -> Duration {
         self.since_boot
             .saturating_sub(earlier.since_boot)
@@ -52,8 +52,8 @@ impl SlotClock {
         })
     }
 
-    /// How far ahead of a node's clock a duty may be: a slot, and no less than correct clocks may
-    /// differ.
+    /// How far ahead of a node's clock a duty may be: one slot, but at least the tolerated clock
+    /// skew.
     pub fn margin_ms(self) -> u64 {
         self.slot_duration_ms.max(CLOCKS_APART_MAX_MS)
     }

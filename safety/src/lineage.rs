@@ -1,4 +1,4 @@
-//! Forks of the log. A quorum that goes on after losing records starts a branch, which Raft does
+//! Forks of the log. A quorum that continues after losing records starts a branch, which Raft does
 //! not provide for.
 
 use serde::{Deserialize, Serialize};
@@ -7,18 +7,18 @@ use serde::{Deserialize, Serialize};
 /// checked.
 const BRANCHES_MAX: usize = 16;
 
-/// A branch follows a gap, so its term is higher by about as many seconds at least. Failed
-/// elections add fewer.
+/// The minimum jump in term at a branch. A branch follows a gap, so the term rises by about the
+/// length of the gap in seconds or more. Failed elections raise it by less.
 const BRANCH_LEAP_MIN: u64 = 8;
 
-/// The points at which a log went on although records may have been lost.
+/// The points at which a log continued although records may have been lost.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Lineage {
     entries: u64,
     /// Number and time of the first entry of each branch, oldest first.
     branches: Vec<(u64, u64)>,
-    /// By how much terms have run ahead of the clock. Fast clocks can be set back, but the term
-    /// that they gave cannot.
+    /// How far terms have run ahead of the clock. A fast clock can be set back, but a term that was
+    /// taken from it cannot.
     term_lead: u64,
 }
 
@@ -44,10 +44,10 @@ impl Lineage {
             .saturating_add(term.saturating_sub(self.branch_term(now_ms)));
     }
 
-    /// The term in which a quorum goes on without a voter that may have more records.
+    /// The term in which a quorum continues without a voter that may have more records.
     ///
-    /// That voter may also know later terms. Elections are rarer than seconds, so the clock
-    /// outranks them all.
+    /// That voter may also know later terms. There is less than one election per second, so a term
+    /// taken from the clock outranks them all.
     pub const fn branch_term(&self, now_ms: u64) -> u64 {
         self.term_lead.saturating_add(now_ms / 1_000)
     }
@@ -98,6 +98,7 @@ mod tests {
                 "{length}"
             );
         }
+
         for other in [
             &[0, 0, 0][..],
             &[0, 50],

@@ -33,12 +33,14 @@ pub fn decode_fixed<const N: usize>(text: &str) -> Result<[u8; N], HexError> {
         .strip_prefix("0x")
         .or_else(|| text.strip_prefix("0X"))
         .unwrap_or(text);
+
     if digits.len() != 2 * N {
         return Err(HexError::Length {
             expected: N,
             got: digits.len(),
         });
     }
+
     let mut bytes = [0_u8; N];
     hex::decode_to_slice(digits, &mut bytes).map_err(|_| HexError::Digit)?;
     Ok(bytes)
@@ -217,6 +219,7 @@ mod tests {
         let same: Root = "aB00000000000000000000000000000000000000000000000000000000000001"
             .parse()
             .unwrap();
+
         assert_eq!(root, same);
         assert_eq!(
             root.to_string(),

@@ -1,4 +1,4 @@
-//! Whether a leader may give an entry its time. The ceiling and the gap rule rely on that time.
+//! Decides whether a leader may timestamp an entry. The ceiling and the gap rule rely on that time.
 
 use crate::clock::clocks_agree;
 use crate::timeline::{GAP_MS, TimeNote, TimeRules, Timeline};
@@ -19,7 +19,7 @@ pub struct LeaderView<'a> {
     pub term: u64,
     /// Its settings.
     pub rules: Option<TimeRules>,
-    /// Of the entries that it has applied.
+    /// The timeline of the entries that it has applied.
     pub timeline: &'a Timeline,
     /// Two sets while the membership changes.
     pub voters: &'a [BTreeSet<u64>],
@@ -41,7 +41,7 @@ pub enum Delay {
 /// Decides on each entry of a leader.
 #[derive(Debug, Default)]
 pub struct Proposer {
-    /// The start of the gap for which absent voters are awaited, and since when they are.
+    /// The start of the gap for which the leader waits for absent voters, and when that wait began.
     waiting: Option<(Option<u64>, Duration)>,
 }
 
@@ -67,8 +67,8 @@ impl Proposer {
 
         let quiet_since_ms = quiet_since(voters, reports, now_ms);
         if quiet_since_ms.is_none() {
-            // An upgrade must not stop a cluster whose clocks differ. It goes on without the rules,
-            // and doctor says so.
+            // An upgrade must not stop a cluster whose clocks differ. It continues without the
+            // rules, and `doctor` reports that.
             return if timeline.rules().is_none() {
                 Ok(None)
             } else {
@@ -85,9 +85,11 @@ impl Proposer {
             self.waiting
                 .take_if(|(gap_start_ms, _)| *gap_start_ms != timeline.newest_ms());
             let (_, since) = *self.waiting.get_or_insert((timeline.newest_ms(), now));
+
             if now.saturating_sub(since) < VOTERS_WAIT {
                 return Err(Delay::AbsentVoters);
             }
+
             if term
                 < timeline
                     .lineage()
@@ -119,6 +121,7 @@ mod tests {
             clock,
             pauses: false,
         });
+
         let log_until = |newest_ms| {
             let mut timeline = Timeline::default();
             timeline.advance(
@@ -132,8 +135,10 @@ mod tests {
             );
             timeline
         };
+
         let [recent, old, older] = [99_000, 50_000, 40_000].map(log_until);
         let upgraded = Timeline::default();
+
         let report = Report {
             clock_ms: 100_000,
             running_since_ms: 90_000,

@@ -1,4 +1,4 @@
-//! What a quorum is, and how far the nearest one is.
+//! Quorum arithmetic, and the network distance to the nearest quorum.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -11,8 +11,8 @@ pub fn is_quorum(sets: &[BTreeSet<u64>], granted: &BTreeSet<u64>) -> bool {
             .all(|set| set.intersection(granted).count() > set.len() / 2)
 }
 
-/// The longest round trip to a member of the nearest quorum with `me`. Voters of which none is
-/// known do not count.
+/// The longest round trip to a member of the nearest quorum that includes `me`. Voters with an
+/// unknown round trip are ignored.
 pub fn distance(
     sets: &[BTreeSet<u64>],
     me: u64,
@@ -29,6 +29,7 @@ pub fn distance(
         .filter_map(|node| Some((round_trip(node)?, node)))
         .collect();
     trips.sort_unstable();
+
     let mut reached = BTreeSet::from([me]);
     let mut farthest = Duration::ZERO;
     for (trip, node) in trips {
@@ -38,6 +39,7 @@ pub fn distance(
         reached.insert(node);
         farthest = trip;
     }
+
     farthest
 }
 
@@ -55,6 +57,7 @@ mod tests {
                 .find(|(peer, _)| *peer == node)
                 .map(|(_, trip)| Duration::from_millis(*trip))
         };
+
         assert_eq!(distance(&sets, 1, trip), Duration::from_millis(90));
         assert_eq!(distance(&sets, 1, |_| None), Duration::ZERO);
         assert_eq!(distance(&[BTreeSet::from([1])], 1, trip), Duration::ZERO);

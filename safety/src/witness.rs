@@ -58,8 +58,8 @@ impl Witness {
         self.quiet_since_ms = self.quiet_since_ms.max(entry_ms);
     }
 
-    /// Starts over if the clocks have jumped, or if the last call is more than [`PAUSE_MAX_MS`]
-    /// ago.
+    /// Reports the current state. Starts over if the clocks have jumped, or if the last call was
+    /// more than [`PAUSE_MAX_MS`] ago.
     pub const fn report(&mut self, wall_ms: u64, monotonic_ms: u64) -> Report {
         let fresh = Self::new(wall_ms, monotonic_ms);
         let has_paused = monotonic_ms.abs_diff(self.awake_at_ms) > PAUSE_MAX_MS;
@@ -91,6 +91,7 @@ pub fn quiet_since(
             .get(node)
             .filter(|report| clocks_agree(report.clock_ms, now_ms))
     };
+
     let by_time: BTreeSet<(u64, u64)> = reports
         .keys()
         .filter_map(|node| Some((current(node)?.quiet_since_ms, *node)))
@@ -108,6 +109,7 @@ pub fn quiet_since(
             return Some(since_ms.min(all_running_since_ms));
         }
     }
+
     None
 }
 

@@ -8,15 +8,15 @@ use crate::primitives::LogPosition;
 pub struct Acked {
     /// The newest committed position on its disk.
     pub committed: Option<LogPosition>,
-    /// The newest term in which it gave this node a vote or followed it: stored on its disk before
-    /// it answered.
+    /// The newest term in which the peer voted for this node or followed it. The peer stored that
+    /// term on disk before it answered.
     term: u64,
     /// The newest position that it acknowledged in that term, committed or not.
     in_term: Option<LogPosition>,
 }
 
 impl Acked {
-    /// The peer gave this node its vote.
+    /// Records that the peer voted for this node in `term`.
     pub const fn voted(&mut self, term: u64) {
         if term > self.term {
             self.term = term;
@@ -42,6 +42,7 @@ impl Acked {
         let Some(committed) = committed.filter(|committed| committed.term <= term) else {
             return;
         };
+
         // Both are in the leader's own log, so the lower index is the earlier position.
         let floor = matched.map(|matched| {
             if matched.index <= committed.index {
@@ -72,7 +73,7 @@ impl Acked {
     }
 }
 
-/// The least that a disk must hold.
+/// The minimum that a peer's disk must hold. A disk below it was rolled back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Behind {
     /// Its log must reach this.
@@ -82,24 +83,24 @@ pub struct Behind {
 }
 
 impl Behind {
-    /// Whether a disk at this position and term is behind.
+    /// Whether a disk at this position and term is below the minimum.
     pub fn holds(&self, last: Option<LogPosition>, term: u64) -> bool {
         last < self.floor || term < self.term
     }
 
-    /// Judges this claim of `peer` about a hello that was sent in `term_asked`. The hello may have
-    /// been overtaken, so the disk's current state decides: the end of its log, and the term and
-    /// candidate of its vote.
+    /// Judges the claim of `peer` that this node's disk is behind. The claim answers a hello that
+    /// was sent in `request_term`. That hello may be out of date, so the disk's current state
+    /// decides: the end of its log, and the term and candidate of its vote.
     pub fn judge(
         &self,
         peer: u64,
-        term_asked: u64,
+        request_term: u64,
         last: Option<LogPosition>,
         vote: (u64, u64),
         reason: String,
     ) -> Answer {
         let (term, candidate) = vote;
-        if term > term_asked {
+        if term > request_term {
             // Another leader may have legitimately truncated what was acknowledged in that term.
             return Answer::HeldBack(reason);
         }
@@ -144,14 +145,17 @@ mod tests {
                 term: 0
             }
         );
+
         acked.acknowledged(3, at(3, 20), at(3, 10));
         assert_eq!(acked.committed, at(3, 10), "the rest may lawfully vanish");
+
         acked.acknowledged(3, at(3, 20), at(3, 30));
         assert_eq!(
             acked.committed,
             at(3, 20),
             "more was agreed, but not with it"
         );
+
         acked.acknowledged(3, at(3, 15), at(3, 40));
         assert_eq!(
             acked.committed,
@@ -163,6 +167,7 @@ mod tests {
     #[test]
     fn what_a_deposed_leader_matched_is_no_floor() {
         let mut acked = Acked::default();
+
         // Entry 20 of term 3 was matched; meanwhile a leader of term 4 has agreed on another one.
         acked.acknowledged(3, at(3, 20), at(4, 25));
         assert_eq!(acked.committed, None);
@@ -174,12 +179,14 @@ mod tests {
     fn in_the_term_in_which_it_followed_not_an_entry_may_be_missing() {
         let mut acked = Acked::default();
         acked.acknowledged(3, at(3, 20), at(3, 10));
+
         acked.voted(3);
         assert!(
             acked.behind(None, 3).holds(at(3, 19), 3),
             "uncommitted, but nobody else can have taken it"
         );
         assert!(!acked.behind(None, 3).holds(at(3, 20), 3));
+
         assert!(
             !acked.behind(None, 4).holds(at(3, 10), 4),
             "a later leader may have"
@@ -195,6 +202,7 @@ mod tests {
         let mut acked = Acked::default();
         acked.acknowledged(3, at(3, 20), at(3, 20));
         acked.voted(7);
+
         assert!(acked.behind(None, 6).holds(at(3, 20), 6));
         assert!(acked.behind(None, 3).holds(at(3, 20), 3));
         assert!(!acked.behind(None, 7).holds(at(3, 20), 7));
@@ -205,6 +213,7 @@ mod tests {
         let mut acked = Acked::default();
         let behind = acked.behind(at(3, 20), 5);
         assert!(behind.holds(at(3, 19), 5) && behind.holds(None, 5) && !behind.holds(at(3, 20), 5));
+
         acked.acknowledged(5, at(5, 25), at(5, 25));
         assert_eq!(
             acked.behind(at(3, 20), 5).floor,

@@ -1,4 +1,4 @@
-//! Whether this node holds every record that the cluster has agreed on.
+//! Tracks whether this node holds every committed record.
 //!
 //! Under a live lease it does. When the lease ends it still does, as long as enough of the others
 //! answer that they have just started or hear no leader. A closed port or a long silence proves
@@ -11,7 +11,8 @@ use crate::timeline::GAP_MS;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Lease lengths without a sign after which a node no longer knows what the others have agreed on.
+/// After this many lease lengths without contact, a node no longer knows what the others have
+/// committed.
 const LEASES_UNSEEN: u32 = 2;
 
 /// What one poll of another voter showed.
@@ -44,7 +45,6 @@ pub struct Observations {
 }
 
 impl Observations {
-    /// Has seen nothing yet.
     pub fn new(lease: Duration) -> Self {
         Self {
             unseen_max: lease * LEASES_UNSEEN,
@@ -58,7 +58,7 @@ impl Observations {
         self.proved = self.proved.max(Some(since));
     }
 
-    /// Whether it holds everything now.
+    /// Whether this node still holds every committed record.
     pub fn is_complete(&self, now: Moment) -> bool {
         let unproved_max = Duration::from_millis(GAP_MS).max(self.unseen_max);
         recent(self.complete, now, self.unseen_max)
@@ -66,26 +66,27 @@ impl Observations {
             .is_some()
     }
 
-    /// Records a poll of all other voters that began at `asked` and ends `now`.
+    /// Records a poll of all other voters that began at `started` and ends `now`.
     pub fn poll(
         &mut self,
         voters: &[BTreeSet<u64>],
         me: u64,
-        (asked, now): (Moment, Moment),
+        (started, now): (Moment, Moment),
         states: &BTreeMap<u64, VoterState>,
     ) {
         let answered = states
             .iter()
             .filter(|(_, state)| **state != VoterState::Silent);
         self.answered
-            .extend(answered.map(|(node, _)| (*node, asked.since_boot)));
+            .extend(answered.map(|(node, _)| (*node, started.since_boot)));
+
         let Some(complete) = recent(self.complete, now, self.unseen_max) else {
             return;
         };
 
         // A voter that was silent long before this node was last complete is down, and must rejoin.
         let long_before = complete.since_boot.saturating_sub(self.unseen_max);
-        let may_agree = |node: &u64| match states.get(node) {
+        let may_commit = |node: &u64| match states.get(node) {
             Some(VoterState::Idle | VoterState::Starting | VoterState::Closed) => false,
             Some(VoterState::Active | VoterState::Refused) | None => true,
             Some(VoterState::Silent) => self
@@ -93,9 +94,10 @@ impl Observations {
                 .get(node)
                 .is_some_and(|answered| *answered >= long_before),
         };
+
         let others = voters.iter().flatten().copied().filter(|node| *node != me);
-        if !is_quorum(voters, &others.clone().filter(may_agree).collect()) {
-            self.complete = Some(complete.max(asked));
+        if !is_quorum(voters, &others.clone().filter(may_commit).collect()) {
+            self.complete = Some(complete.max(started));
         }
 
         let unproved = others.filter(|node| {
@@ -104,10 +106,11 @@ impl Observations {
                 Some(VoterState::Idle | VoterState::Starting)
             )
         });
+
         if recent(self.proved, now, self.unseen_max).is_some()
             && !is_quorum(voters, &unproved.collect())
         {
-            self.proved = self.proved.max(Some(asked));
+            self.proved = self.proved.max(Some(started));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The rule for whether a node that has started may vote again, without sockets or clocks.
+//! Decides whether a node that has just started may vote again.
 //!
 //! A disk that was rolled back looks like one that was merely stopped at that moment. Only other
 //! nodes can tell, and only those that were neither down nor rolled back themselves.
@@ -20,7 +20,8 @@ pub struct Holdings {
     pub is_complete: bool,
     /// Whether records may be lost, and the floor is not set yet.
     pub is_floor_due: bool,
-    /// Whether it runs `3fdeff2`, which cannot set a floor and reports only whether it is complete.
+    /// Whether it runs commit `3fdeff2`, which cannot set a floor and reports only whether it is
+    /// complete.
     pub is_legacy: bool,
     /// How far its clock is ahead of this node's.
     pub ahead_ms: i64,
@@ -42,8 +43,8 @@ impl Responses {
     /// Whether a voter that answers reports that it holds every committed record. Older versions do
     /// not report this.
     pub fn is_nothing_lost(&self) -> bool {
-        let holds_all = |(id, held): (&u64, &Holdings)| {
-            held.is_complete && held.last.is_some() && self.welcomed.contains(id)
+        let holds_all = |(id, status): (&u64, &Holdings)| {
+            status.is_complete && status.last.is_some() && self.welcomed.contains(id)
         };
         self.holdings.iter().any(holds_all)
     }
@@ -52,15 +53,15 @@ impl Responses {
 /// Whether a node that has started may take part.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Admission {
-    /// Too few answer, or somebody objects.
+    /// Too few voters answer, or one of them objects.
     Wait,
-    /// It may vote, but until its own log reaches `reach`, only for logs that do: it may have lost
-    /// earlier entries.
+    /// It may vote. It may have lost entries, though, so until its own log is at `reach` it votes
+    /// only for candidates whose logs are.
     Enter {
         /// The newest position that another voter reported.
         reach: Option<LogPosition>,
     },
-    /// A quorum answers, and nobody in it can know whether it holds every agreed record.
+    /// A quorum answers, but none of its members can know whether it holds every committed record.
     Unknown,
 }
 
@@ -71,22 +72,26 @@ pub fn is_quorum_with(configs: &[BTreeSet<u64>], me: u64, others: &BTreeSet<u64>
 
 /// Judges the start of node `me`. `configs` are the sets of voters that decide; more than one while
 /// they change.
-pub fn judge(configs: &[BTreeSet<u64>], me: u64, heard: &Responses) -> Admission {
-    if heard.is_refused || !is_quorum_with(configs, me, &heard.welcomed) {
+pub fn judge(configs: &[BTreeSet<u64>], me: u64, responses: &Responses) -> Admission {
+    if responses.is_refused || !is_quorum_with(configs, me, &responses.welcomed) {
         return Admission::Wait;
     }
+
     let voters = || configs.iter().flatten().filter(|id| **id != me);
-    let said = || voters().filter_map(|id| Some((id, heard.holdings.get(id)?)));
-    let complete = said().filter(|(id, said)| said.is_complete && heard.welcomed.contains(id));
-    if let Some(reach) = complete.map(|(_, said)| said.last).max() {
+    let reports = || voters().filter_map(|id| Some((id, responses.holdings.get(id)?)));
+    let complete =
+        reports().filter(|(id, status)| status.is_complete && responses.welcomed.contains(id));
+    if let Some(reach) = complete.map(|(_, status)| status.last).max() {
         return Admission::Enter { reach };
     }
+
     // Every disk was seen, so a record that none of them has cannot reappear.
-    if voters().all(|id| heard.holdings.contains_key(id)) {
+    if voters().all(|id| responses.holdings.contains_key(id)) {
         return Admission::Enter {
-            reach: said().map(|(_, said)| said.last).max().flatten(),
+            reach: reports().map(|(_, status)| status.last).max().flatten(),
         };
     }
+
     Admission::Unknown
 }
 

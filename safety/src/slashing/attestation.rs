@@ -46,6 +46,7 @@ pub(super) fn judge(
             newest,
         });
     }
+
     Ok(allowed)
 }
 
@@ -62,6 +63,7 @@ fn check(
             target_epoch: target,
         });
     }
+
     if let Some(limit) = limit.filter(|limit| source >= limit.epoch || target >= limit.epoch) {
         return Err(Violation::HighWatermarkEpoch {
             source_epoch: source,
@@ -69,9 +71,11 @@ fn check(
             limit: limit.epoch,
         });
     }
+
     let Some(stored) = mark else {
         return Ok(Allowed::New);
     };
+
     //= EIP-3076 condition 4
     // "Refuse to sign any attestation with source epoch less than the minimum source epoch"; the
     // minimal strategy keeps the maximum, which also excludes surrounding a signed vote.
@@ -82,9 +86,11 @@ fn check(
             stored: stored.max_source,
         });
     }
+
     if target > stored.max_target {
         return Ok(Allowed::New);
     }
+
     //= EIP-3076 condition 5
     // "Refuse to sign any attestation with target epoch less than or equal to the minimum target
     // epoch"; below the maximum the vote could double a signed one or be surrounded by it.
@@ -95,6 +101,7 @@ fn check(
             stored: stored.max_target,
         });
     }
+
     //= EIP-3076 condition 3
     // "Refuse to sign any attestation that is slashable with respect to the attestations";
     // identical is not.
@@ -106,6 +113,7 @@ fn check(
     {
         return Ok(Allowed::Repeat);
     }
+
     Err(Violation::DoubleVote {
         source_epoch: source,
         target_epoch: target,
@@ -124,13 +132,15 @@ pub(super) fn merge(mark: &mut Option<AttestationMark>, imported: &ImportedAttes
         });
         return;
     };
+
     if imported.max_target_epoch >= stored.max_target {
-        let same = imported.max_target_epoch == stored.max_target
+        let is_identical = imported.max_target_epoch == stored.max_target
             && imported.at_max_target == stored.newest.map(|newest| (newest.source, newest.root));
-        if !same {
+        if !is_identical {
             stored.newest = None;
         }
         stored.max_target = imported.max_target_epoch;
     }
+
     stored.max_source = stored.max_source.max(imported.max_source_epoch);
 }

@@ -27,6 +27,7 @@ pub(super) fn judge(
             limit: limit.slot,
         });
     }
+
     if let Some(stored) = mark {
         //= EIP-3076 condition 2
         // "Refuse to sign any block with slot <= min(b.slot for b in data.signed_blocks ...)"; the
@@ -37,6 +38,7 @@ pub(super) fn judge(
                 stored: stored.max_slot,
             });
         }
+
         //= EIP-3076 condition 1
         // "Refuse to sign any block that is slashable with respect to the blocks contained in the
         // interchange"; the same root again is the same message.
@@ -48,6 +50,7 @@ pub(super) fn judge(
             };
         }
     }
+
     *mark = Some(BlockMark {
         max_slot: slot,
         signed_root: Some(*root),

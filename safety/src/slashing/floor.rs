@@ -19,8 +19,8 @@ pub struct Floor {
 }
 
 impl Floor {
-    /// The most that is signed at this time. An epoch cannot be justified before it ends, so the
-    /// source is one lower.
+    /// The highest slot and epochs that may be signed at this time. An epoch cannot be justified
+    /// before it ends, so the source is one lower.
     pub fn ceiling(clock: SlotClock, now_ms: u64) -> Self {
         let ahead_ms = now_ms.saturating_add(clock.margin_ms());
         let target = clock.epoch_at(ahead_ms);
@@ -37,7 +37,7 @@ impl Floor {
         Self::ceiling(clock, now_ms.saturating_add(2 * CLOCKS_APART_MAX_MS))
     }
 
-    /// Whether no number of the duty is higher than here.
+    /// Whether the duty's slot or epochs are all at or below this floor.
     pub const fn covers(&self, duty: &AgreedDuty) -> bool {
         match *duty {
             AgreedDuty::Block { slot } => slot <= self.slot,
@@ -55,7 +55,7 @@ impl Floor {
         self.slot >= other.slot && self.target >= other.target
     }
 
-    /// The higher of each number.
+    /// The field-wise maximum.
     pub fn max(self, other: Self) -> Self {
         Self {
             slot: self.slot.max(other.slot),
@@ -109,9 +109,7 @@ impl fmt::Display for FloorCause {
 /// The floor of the cluster or of one key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ActiveFloor {
-    /// Its slot and epochs.
     pub marks: Floor,
-    /// Why it was set.
     pub cause: FloorCause,
     /// When it was set, in milliseconds since the Unix epoch.
     pub set_at_ms: u64,
@@ -126,6 +124,7 @@ impl ActiveFloor {
         } else {
             other
         };
+
         Self {
             marks: self.marks.max(other.marks),
             ..longer
@@ -145,6 +144,7 @@ impl ActiveFloor {
     pub fn corrected(self, limit: Floor, justified: Option<Epoch>) -> Self {
         let target = self.marks.target.min(limit.target);
         let source = justified.unwrap_or(self.marks.source).min(target);
+
         Self {
             marks: Floor {
                 slot: self.marks.slot.min(limit.slot),

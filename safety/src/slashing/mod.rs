@@ -20,25 +20,15 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum AgreedDuty {
     /// A beacon block.
-    Block {
-        /// The block's slot.
-        slot: Slot,
-    },
+    Block { slot: Slot },
     /// An attestation.
     Attestation {
-        /// The vote's source epoch.
         source_epoch: Epoch,
-        /// The vote's target epoch.
         target_epoch: Epoch,
     },
     /// A voluntary exit: not slashable but irrevocable, so it is agreed and recorded. Earlier exits
     /// never cause a refusal, whatever their epoch.
-    VoluntaryExit {
-        /// The exit's epoch.
-        epoch: Epoch,
-        /// The exiting validator's index.
-        validator_index: u64,
-    },
+    VoluntaryExit { epoch: Epoch, validator_index: u64 },
 }
 
 /// The decision on one intent.
@@ -156,7 +146,6 @@ pub enum Violation {
     HighWatermarkSlot {
         /// Slot of the request.
         asked: Slot,
-        /// The limit.
         limit: Slot,
     },
     /// At or above the operator's global epoch limit.
@@ -168,7 +157,6 @@ pub enum Violation {
         source_epoch: Epoch,
         /// Target epoch of the request.
         target_epoch: Epoch,
-        /// The limit.
         limit: Epoch,
     },
     /// The slot or target is not above a floor.
@@ -188,7 +176,6 @@ pub enum Violation {
     SourceBelowFloor {
         /// Source epoch of the request.
         asked: Epoch,
-        /// The floor.
         floor: ActiveFloor,
     },
     /// Too far ahead of the clock.
@@ -203,9 +190,7 @@ pub enum Violation {
 /// A validator's signing history, reduced to constant-size watermarks.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct History {
-    /// Blocks, if any.
     pub block: Option<BlockMark>,
-    /// Attestations, if any.
     pub attestation: Option<AttestationMark>,
 }
 
@@ -245,6 +230,7 @@ impl History {
         if let Some(imported) = &import.attestation {
             attestation::merge(&mut self.attestation, imported);
         }
+
         *self != before
     }
 
@@ -256,13 +242,14 @@ impl History {
         let vote = self
             .attestation
             .and_then(|mark| Some((mark.newest?.source, mark.max_target)));
+
         block.is_none_or(|mark| {
             import
                 .block
-                .is_some_and(|known| known.slot >= mark.max_slot)
+                .is_some_and(|imported| imported.slot >= mark.max_slot)
         }) && vote.is_none_or(|(source, target)| {
-            import.attestation.is_some_and(|known| {
-                known.max_source_epoch >= source && known.max_target_epoch >= target
+            import.attestation.is_some_and(|imported| {
+                imported.max_source_epoch >= source && imported.max_target_epoch >= target
             })
         })
     }
@@ -271,7 +258,6 @@ impl History {
 /// History of one validator reduced to what the minimal rule keeps (EIP-3076, "minimal" strategy).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HistoryImport {
-    /// The validator.
     pub public_key: PublicKey,
     /// The newest block that was signed elsewhere.
     pub block: Option<ImportedBlock>,
@@ -322,6 +308,5 @@ pub struct Verdict {
     pub duty: AgreedDuty,
     /// The signing root of the committed record.
     pub signing_root: Root,
-    /// The decision.
     pub ruling: Ruling,
 }

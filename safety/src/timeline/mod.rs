@@ -31,7 +31,7 @@ pub struct TimeRules {
     pub pauses: bool,
 }
 
-/// What a leader adds to an entry whose time alone does not tell enough.
+/// What a leader adds to an entry when its timestamp alone is not enough.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimeNote {
     /// The settings from this entry on; `None` turns the ceiling and the gap rule off.
@@ -42,10 +42,10 @@ pub struct TimeNote {
     pub term: u64,
 }
 
-/// The operator's word in `cluster resume`.
+/// What the operator asserts with `cluster resume`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Correction {
-    /// When it was given.
+    /// When the operator ran the command.
     pub asked_at_ms: u64,
     /// Nothing above this was signed anywhere.
     pub limit: Floor,
@@ -79,10 +79,10 @@ impl Timeline {
         }
     }
 
-    /// Takes the time of the next entry, before its commands are applied.
+    /// Advances to the time of the next entry, before its commands are applied.
     ///
-    /// After a gap it asks [`stalled_at`] of the votes up to the ceiling before the gap. Later
-    /// ones, which were imported or signed without a ceiling, say nothing about the chain.
+    /// After a gap, [`stalled_at`] is evaluated for the votes up to the ceiling before the gap.
+    /// Later votes, which were imported or signed without a ceiling, say nothing about the chain.
     pub fn advance(
         &mut self,
         now_ms: u64,
@@ -94,6 +94,7 @@ impl Timeline {
             self.rules = note.rules;
             self.lineage.note_term(now_ms, note.term);
         }
+
         let (Some(rules), Some(newest_ms)) = (self.rules, self.newest_ms) else {
             self.newest_ms = Some(now_ms);
             return;
@@ -102,6 +103,7 @@ impl Timeline {
         let latest_ms = newest_ms.max(now_ms);
         let marks = Floor::covering(rules.clock, latest_ms);
         let is_gap = self.is_gap(now_ms, note.and_then(|note| note.quiet_since_ms));
+
         // No gap would show until the clocks have caught up with the log, so that time is covered
         // in advance.
         let is_behind = latest_ms - now_ms > GAP_MS
@@ -121,6 +123,7 @@ impl Timeline {
         if is_gap && rules.pauses && now_ms - newest_ms > LONG_GAP_MS {
             self.paused_since_ms.get_or_insert(newest_ms);
         }
+
         self.newest_ms = Some(latest_ms);
     }
 
@@ -137,9 +140,11 @@ impl Timeline {
         let settled_source = self
             .fallback_source
             .or(self.floor.map(|before| before.marks.source));
+
         // A key whose own record is older may have lost a vote with the source of the stall.
         self.fallback_source =
             stalled_at.map(|justified| justified.max(settled_source.unwrap_or(0)));
+
         self.floor = Some(floor.max(self.floor));
         self.lineage.branch(floor.set_at_ms);
     }
@@ -185,6 +190,7 @@ impl Timeline {
         let Some(floor) = self.floor_with(key_floor) else {
             return Ok(());
         };
+
         match *duty {
             AgreedDuty::Block { slot } if slot <= floor.marks.slot => {
                 Err(Violation::BelowFloor(floor))
@@ -214,8 +220,8 @@ impl Timeline {
 
     /// Ends a pause, or the wait of a cluster that `is_restored`, and corrects the floor.
     ///
-    /// Returns the limit for the floors of single keys; `None`, and changes nothing, if the word is
-    /// too old to hold.
+    /// Returns the limit for the floors of single keys. Returns `None` and changes nothing if the
+    /// correction is too old.
     pub fn resume(
         &mut self,
         now_ms: u64,
@@ -237,6 +243,7 @@ impl Timeline {
             });
             self.fallback_source = None;
         }
+
         if correction.justified.is_some() {
             self.fallback_source = None;
             self.blocked_vote = None;
@@ -249,8 +256,8 @@ impl Timeline {
         Some(limit)
     }
 
-    /// Names the gap whose bound on the source ends once every voter follows this log, if there is
-    /// one.
+    /// Identifies the gap, if any, whose bound on the source is lifted once every voter follows
+    /// this log.
     pub fn awaited_return(&self) -> Option<u64> {
         self.fallback_source.and(self.lineage.last_branch())
     }

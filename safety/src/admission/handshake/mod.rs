@@ -1,8 +1,8 @@
 //! The handshake of a node that has started. The caller asks its peers, passes their answers to
 //! [`Handshake::step`], and does what that returns.
 //!
-//! The first round only asks, so that a copy that one member refuses replaces the original nowhere.
-//! Members store the start in a second round. No leader is needed.
+//! The first round is read-only, so that a cloned node that one member refuses does not replace the
+//! original on any other. Members store the start in a second round. No leader is needed.
 
 #[cfg(test)]
 mod tests;
@@ -16,15 +16,16 @@ use std::time::Duration;
 /// validator loses at most this time plus the rest of an epoch.
 pub const UNKNOWN_MAX: Duration = Duration::from_secs(30);
 
-/// A floor that is due is computed this far ahead of the clock. Nodes whose clocks differ by more
-/// set none together.
+/// A due floor is computed this far ahead of the clock. Nodes whose clocks differ by more cannot
+/// set a floor together.
 pub const FLOOR_MARGIN_MS: u64 = 12_000;
 
-/// How long a silent member's last report stays valid. Later it may have taken part in what this
-/// node did not see.
+/// How long the last report of a silent member stays valid. After that, it may have committed
+/// entries that this node has not seen.
 const REPORT_MAX: Duration = Duration::from_secs(10);
 
-/// How far apart the clocks of members that kept running may seem, the time of a call included.
+/// The largest apparent clock skew between members that kept running, including the latency of a
+/// call.
 const RUNNING_CLOCKS_APART_MS: u64 = 2_600;
 
 /// What one member answered.
@@ -56,7 +57,6 @@ pub struct Round {
 }
 
 impl Round {
-    /// Adds one member's answer.
     pub fn add(&mut self, node: u64, answer: Answer) {
         match answer {
             Answer::Welcome => drop(self.welcomed.insert(node)),
@@ -70,7 +70,6 @@ impl Round {
 /// What the node knows without asking. Times are readings of its monotonic clock.
 #[derive(Debug, Default)]
 pub struct LocalView {
-    /// The time.
     pub now: Duration,
     /// Two sets while the membership changes.
     pub voters: Vec<BTreeSet<u64>>,
@@ -121,7 +120,7 @@ pub struct Terms {
     pub starts_branch: bool,
     /// See [`Admission::Enter`].
     pub reach: Option<LogPosition>,
-    /// Whether nobody holds more, so that the next node to start may rely on this disk.
+    /// Whether no other node holds more, so that the next node to start may rely on this disk.
     pub is_complete: bool,
 }
 
@@ -133,7 +132,7 @@ pub struct Handshake {
     is_registering: bool,
     /// Each member's last report, and its time.
     reports: BTreeMap<u64, (Duration, Holdings)>,
-    /// Who gave no answer in the last round.
+    /// The members that did not answer in the last round.
     silent: BTreeSet<u64>,
     /// The first and the latest round with the result [`Admission::Unknown`].
     unknown: Option<(Duration, Duration)>,
@@ -150,17 +149,17 @@ impl Handshake {
         }
     }
 
-    /// Takes a round of a node that takes no part yet.
+    /// Processes one round of answers while this node is not admitted yet.
     pub fn step(&mut self, local: &LocalView, round: &Round) -> Action {
         let is_registered = std::mem::take(&mut self.is_registering);
         // A slow member may be the one that objects, so it is asked twice before this start is
         // stored anywhere.
-        let is_asked_twice = round.silent.keys().all(|node| self.silent.contains(node));
+        let silent_were_retried = round.silent.keys().all(|node| self.silent.contains(node));
         self.silent = round.silent.keys().copied().collect();
 
         match self.terms(local, round) {
             Ok(terms) if is_registered => Action::Enter(terms),
-            Ok(_) if is_asked_twice => {
+            Ok(_) if silent_were_retried => {
                 self.is_registering = true;
                 Action::Register
             }
@@ -169,9 +168,9 @@ impl Handshake {
         }
     }
 
-    /// Whether a node that takes part has been short of [`Terms::reach`], with no leader to catch
-    /// up from, for too long. The nodes that held that position may be gone for good. If so, it
-    /// must ask a round for [`Self::give_up_reach`].
+    /// Whether an admitted node has been short of [`Terms::reach`] for too long, with no leader to
+    /// catch up from. The nodes that held that position may be gone for good. If so, the caller
+    /// must poll the members and pass the round to [`Self::give_up_reach`].
     pub fn is_stranded(&mut self, now: Duration, lags_without_leader: bool) -> bool {
         self.stranded_since = lags_without_leader.then(|| self.stranded_since.unwrap_or(now));
         self.stranded_since
@@ -219,12 +218,12 @@ impl Handshake {
                 self.unknown = Some((since, local.now));
                 let terms = self.branch(local, &responses)?;
 
-                let left = (since + UNKNOWN_MAX).saturating_sub(local.now);
+                let remaining = (since + UNKNOWN_MAX).saturating_sub(local.now);
                 let has_peer_waited = local.is_floor_due && !self.was_floor_due;
-                if left.is_zero() || has_peer_waited {
+                if remaining.is_zero() || has_peer_waited {
                     Ok(terms)
                 } else {
-                    Err(Wait::Countdown(left))
+                    Err(Wait::Countdown(remaining))
                 }
             }
         }
@@ -245,29 +244,30 @@ impl Handshake {
         local: &LocalView,
         responses: &Responses,
     ) -> Result<BTreeSet<u64>, Wait> {
-        let mut able = BTreeSet::new();
-        let mut apart = BTreeSet::new();
+        let mut eligible = BTreeSet::new();
+        let mut skewed = BTreeSet::new();
         for (node, peer) in responses
             .holdings
             .iter()
             .filter(|(node, _)| responses.welcomed.contains(node))
         {
             if peer.ahead_ms.unsigned_abs() > FLOOR_MARGIN_MS {
-                apart.insert(*node);
+                skewed.insert(*node);
             } else if !peer.is_legacy {
-                able.insert(*node);
+                eligible.insert(*node);
             }
         }
 
-        if !is_quorum_with(&local.voters, self.me, &able) {
-            return Err(if apart.is_empty() {
+        if !is_quorum_with(&local.voters, self.me, &eligible) {
+            return Err(if skewed.is_empty() {
                 Wait::Upgrade
             } else {
-                Wait::Clocks(apart)
+                Wait::Clocks(skewed)
             });
         }
+
         if local.has_genesis_time {
-            Ok(able)
+            Ok(eligible)
         } else {
             Err(Wait::GenesisTime)
         }
@@ -292,6 +292,7 @@ impl Handshake {
                 },
             ));
         }
+
         self.reports
             .retain(|_, (at, _)| local.now.saturating_sub(*at) < REPORT_MAX);
 
@@ -308,6 +309,7 @@ impl Handshake {
             let is_confirmed = others
                 .chain([0])
                 .any(|other| other.abs_diff(report.ahead_ms) <= RUNNING_CLOCKS_APART_MS);
+
             holdings.insert(
                 *node,
                 Holdings {
