@@ -41,9 +41,7 @@ const BACKDATING: u64 = 3600;
 /// When a certificate is valid, in seconds since 1970.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Validity {
-    /// The start.
     pub from: u64,
-    /// The end.
     pub until: u64,
 }
 
@@ -70,7 +68,7 @@ pub enum Usage {
     Peer,
 }
 
-/// Whom a certificate is for.
+/// The subject of a certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Subject {
     /// The common name.
@@ -151,6 +149,7 @@ impl Key {
             .iter()
             .map(|der| Ok(Certificate::from_der(der)?))
             .collect::<Result<Vec<_>>>()?;
+
         let entry =
             PrivateKeyChain::new(name, PrivateKey::from_der(self.0.serialized_der())?, chain);
         let mut store = KeyStore::new();
@@ -183,6 +182,7 @@ impl Authority {
             .with_context(|| format!("certificate for {name}"))?
             .pem();
         let key_id = params.key_identifier_method.clone();
+
         Ok((
             Self {
                 issuer: Issuer::new(params, key.0),
@@ -197,10 +197,10 @@ impl Authority {
     /// its own issuers.
     pub fn open(cert_file: &Path, key_file: &Path) -> Result<Self> {
         let key = Key::read(key_file)?;
-        let mut all = pem::certificates(cert_file)?
+        let mut certificates = pem::certificates(cert_file)?
             .into_iter()
             .filter_map(|der| CertificateInfo::parse(&der));
-        let Some(own) = all.find(|certificate| key.fits(certificate)) else {
+        let Some(ca_certificate) = certificates.find(|certificate| key.fits(certificate)) else {
             bail!(
                 "{} is not the key of {}",
                 key_file.display(),
@@ -208,25 +208,26 @@ impl Authority {
             );
         };
 
-        let issuer = Issuer::from_ca_cert_der(&own.der.as_slice().into(), key.0);
+        let issuer = Issuer::from_ca_cert_der(&ca_certificate.der.as_slice().into(), key.0);
         let authority = Self {
             issuer: issuer
                 .with_context(|| format!("{} cannot be used as a CA", cert_file.display()))?,
-            key_id: own
+            key_id: ca_certificate
                 .key_id
                 .clone()
                 .map_or(KeyIdMethod::Sha256, KeyIdMethod::PreSpecified),
-            until: own.not_after.try_into().unwrap_or(0),
+            until: ca_certificate.not_after.try_into().unwrap_or(0),
         };
         authority
-            .check_issues_for(&own)
+            .check_issues_for(&ca_certificate)
             .with_context(|| format!("{} cannot be used as a CA", cert_file.display()))?;
+
         Ok(authority)
     }
 
     /// Checks that others will accept what this CA signs as coming from its certificate.
-    fn check_issues_for(&self, own: &CertificateInfo) -> Result<()> {
-        if !own.may_issue {
+    fn check_issues_for(&self, ca_certificate: &CertificateInfo) -> Result<()> {
+        if !ca_certificate.may_issue {
             bail!(
                 "its certificate needs basicConstraints CA:TRUE, and keyCertSign among its key usages"
             );
@@ -236,11 +237,14 @@ impl Authority {
         let sample = Subject::client("sample")
             .parameters()?
             .signed_by(&Key::generate()?.0, &self.issuer)?;
-        if CertificateInfo::parse(sample.der()).is_none_or(|sample| sample.issuer != own.subject) {
+        if CertificateInfo::parse(sample.der())
+            .is_none_or(|sample| sample.issuer != ca_certificate.subject)
+        {
             bail!(
                 "its name repeats an attribute, such as DC or OU; make a CA whose name has each only once"
             );
         }
+
         Ok(())
     }
 
@@ -252,13 +256,13 @@ impl Authority {
         Ok(certificates.any(|certificate| holds_key(&certificate, self.issuer.key())))
     }
 
-    /// When the CA ends, in seconds since 1970.
+    /// When the CA expires, in seconds since 1970.
     #[must_use]
     pub const fn until(&self) -> u64 {
         self.until
     }
 
-    /// A certificate as PEM. It ends with the CA at the latest.
+    /// Issues a certificate as PEM. It expires no later than the CA.
     pub fn issue(&self, subject: &Subject, key: &Key, validity: Validity) -> Result<String> {
         let mut params = dated(
             subject.parameters()?,
@@ -269,6 +273,7 @@ impl Authority {
         )?;
         params.is_ca = IsCa::ExplicitNoCa;
         params.use_authority_key_identifier_extension = true;
+
         Ok(params
             .signed_by(&key.0, &self.issuer)
             .with_context(|| format!("certificate for {}", subject.name))?
@@ -295,6 +300,7 @@ impl Authority {
             revoked_certs: revoked.iter().map(entry).collect(),
             key_identifier_method: self.key_id.clone(),
         };
+
         Ok(params
             .signed_by(&self.issuer)
             .context("its certificate needs cRLSign among its key usages")?
@@ -321,6 +327,7 @@ fn dated(mut params: CertificateParams, validity: Validity) -> Result<Certificat
     let date = |seconds| date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds);
     params.not_before = date(validity.from);
     params.not_after = date(validity.until);
+
     // The default serial number follows from the key, which a renewal keeps; Firefox refuses a
     // repeated one.
     let mut serial = [0; 16];
@@ -389,18 +396,20 @@ impl CertificateDir {
         names: &Names<'_>,
         nodes: impl Iterator<Item = &'n str>,
     ) -> Result<()> {
-        let named = names.hosts.iter().map(|host| host.trim_matches(['[', ']']));
-        let others = named.filter(|host| !NODE_SUBJECTS.contains(host));
+        let extra_hosts = names.hosts.iter().map(|host| host.trim_matches(['[', ']']));
+        let others = extra_hosts.filter(|host| !NODE_SUBJECTS.contains(host));
         let hosts: Vec<String> = NODE_SUBJECTS
             .into_iter()
             .chain(others)
             .map(str::to_owned)
             .collect();
+
         std::fs::create_dir_all(&self.dir)
             .with_context(|| format!("{} cannot be made", self.dir.display()))?;
         let authority = self.authority(names.authority)?;
         self.leaf(&authority, "client", &Subject::client(names.client))?;
         self.leaf(&authority, "admin", &Subject::client(names.admin))?;
+
         for node in nodes {
             self.leaf(
                 &authority,
@@ -412,6 +421,7 @@ impl CertificateDir {
                 },
             )?;
         }
+
         Ok(())
     }
 
@@ -420,6 +430,7 @@ impl CertificateDir {
         if self.has("ca") {
             return Authority::open(&self.cert("ca"), &self.key("ca"));
         }
+
         let key = Key::generate()?;
         let key_pem = key.pem();
         let (authority, certificate) = Authority::create(name, key, LASTING)?;
@@ -431,6 +442,7 @@ impl CertificateDir {
         if self.has(stem) {
             return Ok(());
         }
+
         let key = Key::generate()?;
         self.save(stem, &key.pem(), &authority.issue(subject, &key, LASTING)?)
     }

@@ -14,7 +14,7 @@ pub const PUBLIC: u32 = 0o644;
 /// Mode of keys.
 pub const SECRET: u32 = 0o600;
 
-/// Any of these bits would let somebody else than the owner read or change the file.
+/// Any of these bits would let somebody other than the owner read or change the file.
 pub const FOREIGN_MODE_BITS: u32 = 0o077;
 
 /// Why a file with a secret is not read.
@@ -22,12 +22,7 @@ pub const FOREIGN_MODE_BITS: u32 = 0o077;
 pub enum PrivateFileError {
     /// It cannot be opened.
     #[error("{} cannot be read", path.display())]
-    Read {
-        /// The file.
-        path: PathBuf,
-        /// The cause.
-        source: io::Error,
-    },
+    Read { path: PathBuf, source: io::Error },
     /// It is a directory, a pipe, a device.
     #[error("{} is no file", .0.display())]
     NotAFile(PathBuf),
@@ -85,6 +80,7 @@ fn open(path: &Path) -> Result<(File, Metadata), PrivateFileError> {
         path: path.to_owned(),
         source,
     };
+
     // Without NONBLOCK, opening a pipe would wait for a writer for ever; for files it changes
     // nothing.
     let no_wait = OFlags::NONBLOCK.bits().cast_signed();
@@ -94,9 +90,11 @@ fn open(path: &Path) -> Result<(File, Metadata), PrivateFileError> {
         .open(path)
         .map_err(failed)?;
     let metadata = file.metadata().map_err(failed)?;
+
     if !metadata.is_file() {
         return Err(PrivateFileError::NotAFile(path.to_owned()));
     }
+
     Ok((file, metadata))
 }
 
@@ -109,12 +107,14 @@ pub fn replace(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
         .to_owned();
     name.push(format!(".{}.tmp", std::process::id()));
     let temporary = path.with_file_name(name);
+
     let written =
         write_new(&temporary, content, mode).and_then(|()| std::fs::rename(&temporary, path));
     if written.is_err() {
         let _gone_or_never_there = std::fs::remove_file(&temporary);
     }
     written?;
+
     sync_directory(path)
 }
 

@@ -45,11 +45,13 @@ pub(crate) async fn gather_except(
     skip: &HashSet<String>,
 ) -> Gathered {
     let mut gathered = Gathered::default();
+
     if let Some(directory) = config.key_config.clone() {
         let source = directory.display().to_string();
         let read = blocking(move || KeyConfigSource { directory }.read_with(loose)).await;
         gathered.take(source, None, read);
     }
+
     if let Some(directory) = config.keystores.clone() {
         let source = directory.keystores.display().to_string();
         let read = blocking(move || directory.read_with(loose)).await;
@@ -69,6 +71,7 @@ pub(crate) async fn gather_except(
     // Boxed: the futures of the AWS SDK nest so deeply that every caller would reach the compiler's
     // recursion limit.
     Box::pin(remote(config, skip, &mut gathered)).await;
+
     gathered
         .candidates
         .retain(|candidate| !skip.contains(&candidate.origin));
@@ -125,6 +128,7 @@ pub fn unusable_logins(config: &SourceConfig) -> Vec<(&'static str, String)> {
             config.gcp_secrets.as_ref().map(|source| source.check()),
         ),
     ];
+
     let flaw = |error| format!("{error}; no key of this source is imported");
     checks
         .into_iter()
@@ -150,6 +154,7 @@ impl Gathered {
             Ok(candidates) => (candidates, None),
             Err(error) => (Vec::new(), Some(error)),
         };
+
         let loose = candidates.iter().filter_map(refused_as_loose).collect();
         self.reads.push(SourceRead {
             source,

@@ -45,6 +45,7 @@ impl User {
         let (user, group) = text
             .split_once(':')
             .map_or((text, None), |(user, group)| (user, Some(group)));
+
         let id = |file: &str, name: &str| {
             let known = || {
                 entries(file).into_iter().find(|entry| entry[0] == name)?[2]
@@ -56,10 +57,12 @@ impl User {
             };
             name.parse().ok().or_else(known).ok_or_else(unknown)
         };
+
         let mut reader = account(id(USERS, user)?);
         reader
             .groups
             .extend(group.map(|group| id(GROUPS, group)).transpose()?);
+
         Ok(Self {
             reader,
             found_by: Some("named by --user".to_owned()),
@@ -74,15 +77,16 @@ impl User {
         if own.reader.uid != 0 {
             return own;
         }
+
         let data_dir = settings.path("node.data-dir");
-        let written = || {
+        let pid_from_file = || {
             fs::read_to_string(settings.path("node.pid-file")?)
                 .ok()?
                 .trim()
                 .parse()
                 .ok()
         };
-        let holder = || lock_holder(&data_dir.as_ref()?.join("lock"));
+        let pid_from_lock = || lock_holder(&data_dir.as_ref()?.join("lock"));
         let owner = || {
             let dir = data_dir.as_ref()?;
             let metadata = fs::metadata(dir).ok()?;
@@ -95,9 +99,10 @@ impl User {
                 found_by: Some(format!("the owner of {}", dir.display())),
             })
         };
-        let found = written()
+
+        let found = pid_from_file()
             .and_then(running)
-            .or_else(|| holder().and_then(running))
+            .or_else(|| pid_from_lock().and_then(running))
             .or_else(owner);
         found.filter(|user| user.reader.uid != 0).unwrap_or(own)
     }
@@ -113,15 +118,17 @@ impl User {
     #[must_use]
     pub fn obstacle(&self, path: &Path, needed: u32) -> Option<String> {
         let found_by = self.found_by.as_ref().filter(|_| self.reader.uid != 0)?;
+
         // A link and its target are reached through different directories.
-        let written = std::path::absolute(path).ok()?;
+        let absolute = std::path::absolute(path).ok()?;
         let real = fs::canonicalize(path).ok()?;
-        let above = written
+        let ancestors = absolute
             .ancestors()
             .skip(1)
             .chain(real.ancestors().skip(1))
             .map(|dir| (dir, ENTER));
-        above.chain([(real.as_path(), needed)]).find_map(|(path, needed)| {
+
+        ancestors.chain([(real.as_path(), needed)]).find_map(|(path, needed)| {
             let metadata = fs::metadata(path).ok()?;
             let mode = metadata.mode() & 0o777;
             let owner = metadata.uid();
@@ -171,6 +178,7 @@ fn account(uid: u32) -> FileUser {
             groups: Vec::new(),
         };
     };
+
     let listed = entries(GROUPS)
         .into_iter()
         .filter(|group| group[3].split(',').any(|member| member == user[0]));
@@ -190,9 +198,11 @@ fn running(pid: u32) -> Option<User> {
             .find_map(|line| line.strip_prefix(name))
             .map(str::split_whitespace)
     };
+
     field("Name:")?
         .next()
         .filter(|name| name.starts_with("consigner"))?;
+
     // The second of each line is the effective id.
     let groups = field("Gid:")?
         .nth(1)
@@ -203,6 +213,7 @@ fn running(pid: u32) -> Option<User> {
         uid: field("Uid:")?.nth(1)?.parse().ok()?,
         groups: groups.collect(),
     };
+
     Some(User {
         reader,
         found_by: Some(format!("who runs process {pid}")),
@@ -216,6 +227,7 @@ fn lock_holder(file: &Path) -> Option<u32> {
     let major = rustix::fs::major(stat.st_dev);
     let minor = rustix::fs::minor(stat.st_dev);
     let wanted = format!("{major:02x}:{minor:02x}:{}", stat.st_ino);
+
     fs::read_to_string("/proc/locks")
         .ok()?
         .lines()

@@ -59,6 +59,7 @@ pub fn start(
              who the database is"
         );
     }
+
     let status = Arc::new(SharedStatus::new(config.database.address(), insecure));
     let (sender, requests) = mpsc::channel(REQUESTS_MAX);
     let exporter = Exporter {
@@ -69,6 +70,7 @@ pub fn start(
         status: status.clone(),
         requests,
     };
+
     let reader = ArchiveDb {
         application: READER,
         ..config.database.clone()
@@ -79,6 +81,7 @@ pub fn start(
         status,
         requests: sender,
     };
+
     (Arc::new(archive), supervise(exporter))
 }
 
@@ -89,6 +92,7 @@ async fn supervise(exporter: Exporter) {
         status.clone(),
         exporter.cluster.clone(),
     )));
+
     let exporter = Arc::new(Mutex::new(exporter));
     loop {
         let running = exporter.clone();
@@ -101,6 +105,7 @@ async fn supervise(exporter: Exporter) {
             tracing::error!(reason, "the exporter crashed and will restart");
             status.failed(&ErrorKind::Other.error(reason), now_ms());
         }
+
         tokio::time::sleep(PANIC_PAUSE).await;
     }
 }
@@ -151,6 +156,7 @@ impl DatabaseArchive {
         let cluster_id = cluster_id.ok_or_else(|| {
             ArchiveAccessError::Refused("the cluster is not initialised yet".to_owned())
         })?;
+
         // Read before the head, or a cursor that moves meanwhile would make the database look
         // behind.
         let cursor = self.cluster.archive_cursor();
@@ -161,10 +167,12 @@ impl DatabaseArchive {
         let archived = archived.ok_or_else(|| {
             ArchiveAccessError::Away("the database holds nothing of this cluster".to_owned())
         })?;
+
         if let Some(cursor) = cursor {
             let head = archive.head(&archived).await.map_err(away)?;
             holds(&cursor, head.as_ref()).map_err(ArchiveAccessError::Away)?;
         }
+
         Ok((archive, archived))
     }
 }
@@ -179,6 +187,7 @@ fn holds(cursor: &ArchiveCursor, head: Option<&ArchiveCursor>) -> Result<(), Str
             cursor.index
         ));
     }
+
     let is_other =
         head.is_some_and(|head| head.index == cursor.index && head.chain != cursor.chain);
     if is_other {
@@ -216,18 +225,20 @@ impl ArchiveAccess for DatabaseArchive {
     fn recorded(&self, mut after: u64, upto: u64, rows: usize) -> ArchiveCall<'_, Vec<Recorded>> {
         Box::pin(async move {
             let (mut archive, archived) = self.connect_complete().await?;
+
             let mut entries = Vec::new();
             let mut read = 0;
             while read < rows && after < upto {
-                let found = archive
+                let page = archive
                     .rows_after(&archived, after, upto, READ_ROWS)
                     .await
                     .map_err(away)?;
-                let Some(last) = found.last() else { break };
+                let Some(last) = page.last() else { break };
                 after = last.index;
-                read += found.len();
-                add_entries(&mut entries, found);
+                read += page.len();
+                add_entries(&mut entries, page);
             }
+
             Ok(entries)
         })
     }
@@ -283,6 +294,7 @@ impl ArchiveAccess for DatabaseArchive {
     fn backfill(&self, accept_gap: bool) -> ArchiveCall<'_, BackfillReport> {
         Box::pin(async move {
             check_leads(&self.cluster)?;
+
             let (answer, outcome) = oneshot::channel();
             let sent = self
                 .requests
@@ -290,6 +302,7 @@ impl ArchiveAccess for DatabaseArchive {
             sent.map_err(|_| {
                 ArchiveAccessError::Refused("another backfill is running on this node".to_owned())
             })?;
+
             outcome.await.unwrap_or_else(|_| {
                 Err(ArchiveAccessError::Away("the node is stopping".to_owned()))
             })
@@ -335,6 +348,7 @@ mod tests {
             rows: 7,
             ..ArchiveCursor::begin(&ClusterId([2; 16]))
         };
+
         assert_eq!(holds(&cursor, Some(&at(100))), Ok(()));
         assert_eq!(holds(&cursor, Some(&at(101))), Ok(()), "the cursor follows");
         assert!(

@@ -14,8 +14,8 @@ use consigner_raft::{Cluster, PeerAnswers};
 use consigner_rules::archive::ArchiveCursor;
 use consigner_storage::archive::{ArchiveError, ErrorKind, Gap};
 
-/// How many entries before the head are compared before the export goes on; older ones follow
-/// beside it.
+/// How many entries before the head are compared before the export resumes. Older ones are compared
+/// while it runs.
 const COMPARED_ENTRIES: u64 = 1_024;
 
 /// Returns the cursor at which database and cluster now agree, and what was done.
@@ -30,12 +30,14 @@ pub(super) async fn backfill(
     let head = writer.archive.head(&writer.archived).await?;
     writer.check_successor().await?;
     let gaps = writer.archive.gaps(&writer.archived).await?;
+
     let mut report = BackfillReport {
         before: head.as_ref().map(CursorView::from),
         ..BackfillReport::default()
     };
     writer.status.lock().head.clone_from(&report.before);
     writer.status.lock().gaps = gaps.iter().map(|gap| (gap.after, gap.upto)).collect();
+
     let begin = ArchiveCursor::begin(&writer.archived.cluster_id);
     let cursor = cluster.archive_cursor().unwrap_or(begin);
     let head = head.unwrap_or(begin);
@@ -45,6 +47,7 @@ pub(super) async fn backfill(
         check_not_ahead(&head, cluster.applied_index())?;
         let plan = plan_recovery(writer, &head, &cursor, &gaps, accept_gap == Some(true)).await?;
         report.unheard = plan.answers.unheard();
+
         let after = head
             .index
             .min(cursor.index)
@@ -56,6 +59,7 @@ pub(super) async fn backfill(
         while !newest.is_done() {
             newest.step(writer, &head).await?;
         }
+
         if head.index < cursor.index {
             tracing::warn!(
                 head = head.index,
@@ -73,6 +77,7 @@ pub(super) async fn backfill(
             at = recover(writer, at, plan, &cursor, &mut report).await?;
         }
     }
+
     if at != cursor {
         if at.index <= cursor.index {
             // The cursor only moves forward. The entry that set it comes after it, so there is
@@ -84,11 +89,13 @@ pub(super) async fn backfill(
         }
         writer.advance(&cursor, at).await?;
     }
+
     if head.index < cursor.index {
         writer
             .status
             .backfilled(head.index, cursor.index, report.rows);
     }
+
     report.after = (at.index > 0).then(|| CursorView::from(&at));
     Ok((at, report))
 }
@@ -105,6 +112,7 @@ async fn plan_recovery(
     let is_ahead = head.index > cursor.index;
     let from = if is_ahead { cursor } else { head };
     let plan = RecoveryPlan::make(writer.cluster, *from, head.index.max(cursor.index)).await;
+
     match check_plan(head, cursor, &plan, gaps, accept_gap) {
         Err(error) if error.kind == ErrorKind::Conflict => {
             let chain = if is_ahead { head } else { &plan.reached };
@@ -129,12 +137,14 @@ fn check_plan(
         // A gap is permanent, and waiting only costs lag.
         return Err(waits_for_members(head, cursor, plan));
     }
+
     let is_ahead = head.index > cursor.index;
     let expected = if is_ahead { head } else { cursor };
     // No chain can be compared across rows that nobody has.
     if plan.reached == *expected || !plan.lost.is_empty() {
         return Ok(());
     }
+
     // An earlier backfill wrote a gap and died before it moved the cursor.
     if gaps
         .iter()
@@ -142,6 +152,7 @@ fn check_plan(
     {
         return Ok(());
     }
+
     // A backup from before a gap has more rows than the cursor counts, but so may a forged one.
     let has_more_rows = !is_ahead && plan.reached.rows > cursor.rows;
     if has_more_rows && accept_gap {
@@ -159,12 +170,14 @@ async fn is_own_chain(writer: &Writer<'_>, chain: &ArchiveCursor) -> bool {
     let Ok(mut own) = read_outbox(writer.cluster, Cluster::recorded_base).await else {
         return false;
     };
+
     while own.index < chain.index {
         let Ok(batch) = writer.read(own, chain.index).await else {
             return false;
         };
         own = batch.after;
     }
+
     own == *chain
 }
 
@@ -187,6 +200,7 @@ async fn recover(
         report.baseline = writer.write_gap(&before, &at, &reason).await?;
         report.gaps.push((after, upto));
     }
+
     at = copy_rows(writer, at, plan.reached.index, &mut plan.answers, report).await?;
     report.unheard.extend(plan.answers.unheard());
     // The rows were fetched a second time, and the cursor must only follow those that were checked.
@@ -214,11 +228,13 @@ async fn copy_rows(
             );
             return Err(ErrorKind::Hole.error(message));
         };
+
         let rows_before = at.rows;
         for batch in batches(at, &page, writer.batch_size.rows()) {
             writer.write(&batch).await?;
             at = batch.after;
         }
+
         add_given(
             report,
             RecoveredRange {
@@ -229,18 +245,19 @@ async fn copy_rows(
             },
         );
     }
+
     Ok(at)
 }
 
 /// Adjacent pages from the same members are reported as one.
-fn add_given(report: &mut BackfillReport, given: RecoveredRange) {
-    report.rows += given.rows;
+fn add_given(report: &mut BackfillReport, range: RecoveredRange) {
+    report.rows += range.rows;
     match report.given.last_mut() {
-        Some(last) if last.nodes == given.nodes && last.upto == given.after => {
-            last.upto = given.upto;
-            last.rows += given.rows;
+        Some(last) if last.nodes == range.nodes && last.upto == range.after => {
+            last.upto = range.upto;
+            last.rows += range.rows;
         }
-        Some(_) | None => report.given.push(given),
+        Some(_) | None => report.given.push(range),
     }
 }
 
@@ -286,7 +303,8 @@ fn waits_for_members(
     let unheard = plan
         .unheard
         .iter()
-        .map(|(node, why)| format!("; node {node} may have some: {why}"));
+        .map(|(node, reason)| format!("; node {node} may have some: {reason}"));
+
     ErrorKind::Behind.error(format!(
         "the archive is at log index {}, the cluster's cursor at {}, and no member that answers has the records of the log \
          indexes {}{}; the export goes on when all members answer, or at once and with a gap after `consigner archive \
@@ -305,6 +323,7 @@ fn forked(expected: &ArchiveCursor, plan: &RecoveryPlan, has_more_rows: bool) ->
          rows, and {} with {}): it was altered, or is another one; see `consigner archive verify`",
         expected.chain, expected.rows
     ));
+
     if has_more_rows {
         error.message += "; if it is a backup that has the rows of an earlier gap, `consigner archive backfill \
                           --accept-gap` goes on from it";
@@ -315,6 +334,7 @@ fn forked(expected: &ArchiveCursor, plan: &RecoveryPlan, has_more_rows: bool) ->
             sources.join(", ")
         );
     }
+
     error
 }
 
@@ -339,6 +359,7 @@ mod tests {
             lost: vec![(40, 60)],
             ..RecoveryPlan::new(at(100, 8, 3))
         };
+
         assert_eq!(check_plan(&head, &cursor, &partly, &[], false), Ok(()));
         partly.unheard.insert(3, "connection refused".to_owned());
         let error = check_plan(&head, &cursor, &partly, &[], false).unwrap_err();
@@ -350,6 +371,7 @@ mod tests {
             "{error}"
         );
         assert_eq!(check_plan(&head, &cursor, &partly, &[], true), Ok(()));
+
         let whole = RecoveryPlan {
             unheard: partly.unheard,
             ..RecoveryPlan::new(cursor)
@@ -375,6 +397,7 @@ mod tests {
                 baseline: 1,
             }]
         };
+
         for (head, reached) in [
             (at(40, 4, 1), at(100, 10, 3)),
             (at(100, 10, 3), at(100, 10, 3)),
@@ -398,6 +421,7 @@ mod tests {
             );
             assert_eq!(check(&gap(cursor), false), Ok(()));
         }
+
         let head = at(40, 9, 1);
         let more_rows = RecoveryPlan::new(at(100, 15, 3));
         assert!(
@@ -438,6 +462,7 @@ mod tests {
                 },
             );
         }
+
         let given: Vec<_> = report
             .given
             .iter()

@@ -45,6 +45,7 @@ impl Batch {
             Self::read_blocking(cluster, from, upto, rows)
         })
         .await?;
+
         batch.ok_or_else(|| {
             ErrorKind::Hole.error(format!(
                 "this node lacks records after log index {}; the other members are asked for them, and all must answer \
@@ -63,6 +64,7 @@ impl Batch {
         let Some(upto) = complete_upto(cluster, from.index)?.map(|end| end.min(upto)) else {
             return Ok(None);
         };
+
         let mut batch = Self::new(from);
         let mut is_read = false;
         while !is_read && !batch.is_full(rows) {
@@ -77,6 +79,7 @@ impl Batch {
             }
             is_read |= batch.after.index >= upto;
         }
+
         // Checked again: reading may have found damage, which must not be skipped.
         Ok(batch
             .close(complete_upto(cluster, from.index)?, upto, is_read)
@@ -98,6 +101,7 @@ impl Batch {
         let Some(edge) = complete_upto.map(|end| end.min(upto)) else {
             return false;
         };
+
         // Without a bound, the batch ends with its last row.
         if is_read && edge != u64::MAX && self.after.index <= edge {
             self.after.pass(edge);
@@ -125,12 +129,12 @@ pub(super) async fn read_outbox<T: Send + 'static>(
     read: impl FnOnce(&Cluster) -> Result<T, RecordedError> + Send + 'static,
 ) -> Result<T, ArchiveError> {
     let cluster = cluster.clone();
-    let done = tokio::task::spawn_blocking(move || read(&cluster)).await;
-    let result = done.map_err(|_| ErrorKind::Other.error("reading the outbox failed"))?;
+    let joined = tokio::task::spawn_blocking(move || read(&cluster)).await;
+    let result = joined.map_err(|_| ErrorKind::Other.error("reading the outbox failed"))?;
     result.map_err(|error| ErrorKind::Other.error(one_line(&error)))
 }
 
-/// How many rows go into a batch: as configured, or fewer while the database is too slow for so
+/// How many rows go into a batch: as configured, or fewer while the database is too slow for that
 /// many.
 #[derive(Debug)]
 pub(super) struct BatchSize {
@@ -198,6 +202,7 @@ mod tests {
         let second = Duration::from_secs(1);
         let deadline = Duration::from_secs(30);
         let mut size = BatchSize::new(5_000);
+
         size.missed(400);
         assert_eq!(size.rows(), 100);
         size.took(100, second * 20, deadline);

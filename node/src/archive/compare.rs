@@ -36,6 +36,7 @@ impl Comparison {
         if self.is_done() {
             return Ok(());
         }
+
         let batch = writer
             .read(
                 ArchiveCursor {
@@ -45,6 +46,7 @@ impl Comparison {
                 self.upto,
             )
             .await?;
+
         let refilled = writer.refill(head, &batch).await;
         if refilled
             .as_ref()
@@ -53,6 +55,7 @@ impl Comparison {
         {
             self.after = batch.after.index;
         }
+
         refilled
     }
 }

@@ -31,8 +31,8 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_sec
 /// `keep-confirmed`.
 const COMPARISON_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// After each step the comparison rests this many times as long, so that signing and the database
-/// hardly feel it.
+/// After each step the comparison rests this many times as long as the step took, to keep the load
+/// on signing and the database low.
 const COMPARISON_REST: u32 = 9;
 
 /// An operator's `archive backfill`.
@@ -55,12 +55,14 @@ impl Exporter {
     pub(super) async fn run(&mut self) {
         let mut failures = 0;
         let mut older = Comparison { after: 0, upto: 0 };
+
         loop {
             if let Ok(request) = self.requests.try_recv() {
                 let _caller_left = request
                     .answer
                     .send(self.backfill_on_request(request.accept_gap).await);
             }
+
             if !leads(&self.cluster) {
                 failures = 0;
                 self.status.following();
@@ -104,6 +106,7 @@ impl Exporter {
         )
         .await?;
         let (mut cursor, _) = backfill(&mut writer, None).await?;
+
         let connected = Instant::now();
         let mut next = Some(Comparison {
             after: 0,
@@ -111,6 +114,7 @@ impl Exporter {
         });
         let mut next_step = connected;
         let mut is_first = true;
+
         while leads(&self.cluster) && self.requests.is_empty() {
             writer.check_successor().await?;
             let batch = writer.read(cursor, u64::MAX).await?;
@@ -123,19 +127,23 @@ impl Exporter {
                 writer.advance(&cursor, batch.after).await?;
                 cursor = batch.after;
             }
+
             if std::mem::take(&mut is_first) {
                 self.status.exporting();
                 *failures = 0;
             }
+
             if batch.is_full(writer.batch_size.rows()) {
                 continue;
             }
+
             if let Some(comparison) = next.take_if(|_| older.is_done()) {
                 *older = comparison;
             }
             if older.is_done() && connected.elapsed() >= COMPARISON_INTERVAL {
                 break;
             }
+
             let now = Instant::now();
             if !older.is_done() && now >= next_step {
                 match older.step(&mut writer, &cursor).await {
@@ -146,8 +154,10 @@ impl Exporter {
                 }
                 next_step = Instant::now() + now.elapsed() * COMPARISON_REST;
             }
+
             sleep(&self.cluster, &self.requests, self.flush_interval).await;
         }
+
         Ok(())
     }
 
@@ -163,6 +173,7 @@ impl Exporter {
             &mut self.batch_size,
         )
         .await;
+
         let (_, report) = backfill(&mut writer.map_err(fault)?, Some(accept_gap))
             .await
             .map_err(fault)?;
@@ -171,10 +182,10 @@ impl Exporter {
 }
 
 /// Ends early when this node gains or loses the leadership, or a request arrives.
-async fn sleep(cluster: &Cluster, requests: &mpsc::Receiver<BackfillRequest>, time: Duration) {
-    let end = Instant::now() + time;
-    let led = leads(cluster);
-    while Instant::now() < end && requests.is_empty() && leads(cluster) == led {
+async fn sleep(cluster: &Cluster, requests: &mpsc::Receiver<BackfillRequest>, duration: Duration) {
+    let end = Instant::now() + duration;
+    let was_leader = leads(cluster);
+    while Instant::now() < end && requests.is_empty() && leads(cluster) == was_leader {
         tokio::time::sleep_until(end.min(Instant::now() + until_next_multiple(LEADER_POLL))).await;
     }
 }

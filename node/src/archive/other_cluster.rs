@@ -27,11 +27,13 @@ pub fn one_must_stop(other: &OtherWriter) -> String {
         keys,
         ..
     } = other;
+
     let written = format_ms(*written_ms);
     let wrote = format!("cluster {cluster_id} wrote to this archive last, at {written}");
     if keys.is_empty() {
         return format!("{wrote}; keys that both may sign with: none");
     }
+
     format!(
         "{wrote}; keys that both may sign with: {} ({}). One of the two clusters must be stopped for good first, or \
          these keys get slashed",
@@ -43,6 +45,7 @@ pub fn one_must_stop(other: &OtherWriter) -> String {
 /// Lists the first three keys.
 pub fn first_few<'k>(keys: impl IntoIterator<Item = &'k PublicKey>) -> String {
     const NAMED_MAX: usize = 3;
+
     let mut named: Vec<String> = keys
         .into_iter()
         .take(NAMED_MAX + 1)
@@ -52,5 +55,6 @@ pub fn first_few<'k>(keys: impl IntoIterator<Item = &'k PublicKey>) -> String {
         named.truncate(NAMED_MAX);
         named.push("..".to_owned());
     }
+
     named.join(", ")
 }

@@ -31,6 +31,7 @@ impl RecoveryPlan {
                 .await;
             plan.add(page, upto);
         }
+
         plan.unheard = plan.answers.unheard();
         plan
     }
@@ -51,6 +52,7 @@ impl RecoveryPlan {
             self.lost.push((self.reached.index, begin));
             self.reached.skip(begin);
         }
+
         if let Some(page) = page {
             self.reached = batches(self.reached, &page, usize::MAX)
                 .last()
@@ -76,6 +78,7 @@ pub(super) fn batches(from: ArchiveCursor, page: &PeerRows, rows: usize) -> Vec<
         }
         batch.push(entry);
     }
+
     batch.after.pass(page.upto);
     full.push(batch);
     full
@@ -120,13 +123,16 @@ mod tests {
             page(&[2, 3], 20, 30, &[]),
             page(&[2], 40, 50, &[41]),
         ];
+
         let mut plan = RecoveryPlan::new(begin());
         pages
             .iter()
             .for_each(|page| plan.add(Some(page.clone()), 60));
         plan.add(None, 60);
+
         assert_eq!(plan.sources, [2, 3].into());
         assert_eq!(plan.lost, [(0, 10), (30, 40), (50, 60)]);
+
         let mut chain = begin();
         chain.skip(10);
         for (page, end) in pages.iter().zip([40, 40, 60]) {
@@ -142,6 +148,7 @@ mod tests {
                 chain.skip(end);
             }
         }
+
         assert_eq!(
             (plan.reached, plan.reached.index, plan.reached.rows),
             (chain, 60, 6)

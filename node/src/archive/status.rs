@@ -33,6 +33,7 @@ fn describe() {
     describe_histogram!(BATCH_ROWS, "Rows per batch");
     describe_histogram!(WRITE_SECONDS, "Time to write a batch");
     describe_counter!(ERRORS, "Failures of the export, by class");
+
     // An alert on an increase would miss the first failure of a class that did not start at 0.
     let of_database = [
         "address",
@@ -52,6 +53,7 @@ fn describe() {
     {
         counter!(ERRORS, "class" => class).increment(0);
     }
+
     describe_counter!(
         BACKFILLED,
         "Rows that this node wrote again because the database had lost them"
@@ -62,6 +64,7 @@ fn describe() {
     );
     counter!(BACKFILLED).increment(0);
     counter!(GAPS).increment(0);
+
     describe_gauge!(
         STATE,
         "0: another node exports, 1: this one does, 2: it waits, 3: something is wrong"
@@ -103,6 +106,7 @@ impl SharedStatus {
         if let Some(trouble) = &status.trouble {
             tracing::info!(class = trouble.class, "the archive takes records again");
         }
+
         enter(&mut status, ExporterState::Exporting, None);
     }
 
@@ -110,9 +114,11 @@ impl SharedStatus {
         let class = error.class();
         let reason = error.message.clone();
         let mut status = self.lock();
+
         if error.kind == ErrorKind::NotReady {
             return enter(&mut status, ExporterState::Waiting, Some(reason));
         }
+
         counter!(ERRORS, "class" => class).increment(1);
         if error.kind == ErrorKind::Superseded {
             // Logged on every try: it must not go unnoticed.
@@ -124,7 +130,7 @@ impl SharedStatus {
         } else if status
             .trouble
             .as_ref()
-            .is_none_or(|known| known.reason != reason)
+            .is_none_or(|trouble| trouble.reason != reason)
         {
             tracing::warn!(
                 class,
@@ -132,9 +138,10 @@ impl SharedStatus {
                 "the archive takes no records; signing goes on, they wait in the outbox"
             );
         }
-        let series = status.trouble.take_if(|known| known.class == class);
+
+        let series = status.trouble.take_if(|trouble| trouble.class == class);
         let (since_ms, times) =
-            series.map_or((now_ms, 1), |known| (known.since_ms, known.times + 1));
+            series.map_or((now_ms, 1), |trouble| (trouble.since_ms, trouble.times + 1));
         enter(&mut status, ExporterState::Paused, Some(reason.clone()));
         status.trouble = Some(ExportFailure {
             class: class.to_owned(),
@@ -149,10 +156,10 @@ impl SharedStatus {
         clippy::cast_precision_loss,
         reason = "a batch has at most 60,000 rows"
     )]
-    pub(super) fn wrote(&self, rows: usize, took: Duration, head: &ArchiveCursor) {
+    pub(super) fn wrote(&self, rows: usize, elapsed: Duration, head: &ArchiveCursor) {
         counter!(ROWS).increment(rows as u64);
         histogram!(BATCH_ROWS).record(rows as f64);
-        histogram!(WRITE_SECONDS).record(took.as_secs_f64());
+        histogram!(WRITE_SECONDS).record(elapsed.as_secs_f64());
         self.lock().head = Some(CursorView::from(head));
     }
 
@@ -164,6 +171,7 @@ impl SharedStatus {
             upto,
             "the archive has a gap: no member has these records any more; the export goes on"
         );
+
         let mut status = self.lock();
         status.gaps.push((after, upto));
         status.head = Some(CursorView::from(head));
@@ -177,6 +185,7 @@ impl SharedStatus {
             "the database had fallen back from log index {cursor} to {head}; {rows} rows were written again"
         );
         tracing::info!(reason, "the archive takes records again");
+
         let mut status = self.lock();
         enter(&mut status, ExporterState::Exporting, None);
         status.last_trouble = Some(failure("behind", reason));
@@ -203,6 +212,7 @@ impl SharedStatus {
         gauge!(CURSOR_INDEX).set(cursor as f64);
         gauge!(LAG_ENTRIES).set(entries as f64);
         gauge!(LAG_SECONDS).set(seconds as f64);
+
         let mut status = self.lock();
         status.lag_entries = entries;
         status.lag_seconds = seconds;
@@ -251,6 +261,7 @@ mod tests {
     fn failures_of_one_class_count_as_one_series() {
         let shared = SharedStatus::new("db:5432/archive".to_owned(), false);
         assert_eq!(shared.lock().clone().state, ExporterState::Following);
+
         shared.failed(&ErrorKind::Tls.error("expired"), 10);
         shared.failed(&ErrorKind::Tls.error("expired still"), 20);
         let status = shared.lock().clone();
@@ -263,8 +274,10 @@ mod tests {
             (status.state, status.reason.as_deref()),
             (ExporterState::Paused, Some("expired still"))
         );
+
         shared.failed(&ErrorKind::Auth.error("password"), 30);
         assert_eq!(shared.lock().clone().last_trouble.unwrap().class, "tls");
+
         shared.exporting();
         let status = shared.lock().clone();
         assert_eq!(
@@ -276,6 +289,7 @@ mod tests {
             "auth",
             "it stays to be seen"
         );
+
         shared.failed(&ErrorKind::NotReady.error("older rules"), 40);
         let status = shared.lock().clone();
         assert_eq!(

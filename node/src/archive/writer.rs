@@ -37,14 +37,17 @@ impl<'a> Writer<'a> {
         let identity = cluster.read(|state| state.identity().cloned());
         let identity = identity
             .ok_or_else(|| ErrorKind::NotReady.error("the cluster is not initialised yet"))?;
+
         cluster
             .barrier(BARRIER_DEADLINE)
             .await
             .map_err(|error| ErrorKind::Cluster.error(error.to_string()))?;
         check_rules(cluster).await?;
+
         let mut archive = database.connect_to_primary().await?;
         archive.ensure_schema().await?;
         let archived = enter(&mut archive, cluster, &identity).await?;
+
         Ok(Self {
             cluster,
             status,
@@ -71,21 +74,23 @@ impl<'a> Writer<'a> {
     }
 
     pub(super) async fn write(&mut self, batch: &Batch) -> Result<(), ArchiveError> {
-        let begun = Instant::now();
+        let started = Instant::now();
         let Batch {
             before,
             rows,
             after,
             ..
         } = batch;
+
         let written = self
             .archive
             .write(&self.archived, before, rows, after, self.cluster.node_id())
             .await;
         written.inspect_err(|error| self.shrink_if_late(error, batch))?;
+
         self.batch_size
-            .took(rows.len(), begun.elapsed(), self.deadline);
-        self.status.wrote(rows.len(), begun.elapsed(), after);
+            .took(rows.len(), started.elapsed(), self.deadline);
+        self.status.wrote(rows.len(), started.elapsed(), after);
         Ok(())
     }
 
@@ -102,6 +107,7 @@ impl<'a> Writer<'a> {
             .refill(&self.archived, head, range, &batch.rows)
             .await;
         let rows = refilled.inspect_err(|error| self.shrink_if_late(error, batch))?;
+
         if rows > 0 {
             self.status.refilled(range, rows);
         }
@@ -133,6 +139,7 @@ impl<'a> Writer<'a> {
                 self.cluster.node_id(),
             )
             .await?;
+
         self.status.wrote_gap(before.index, after);
         Ok(baseline.len() as u64)
     }
@@ -173,6 +180,7 @@ async fn enter(
         Err(error) if error.kind == ErrorKind::Foreign => error,
         entered => return entered,
     };
+
     let keys: Vec<PublicKey> =
         cluster.read(|state| state.keys().map(|sealed| sealed.public_key).collect());
     if let Ok(Some(other)) = archive
@@ -181,6 +189,7 @@ async fn enter(
     {
         error.message += &format!("; {}", one_must_stop(&other));
     }
+
     Err(error)
 }
 
@@ -192,10 +201,12 @@ async fn check_rules(cluster: &Cluster) -> Result<(), ArchiveError> {
         mark: cursor,
     }
     .rules_needed();
+
     let current = cluster.read(|state| state.rules_version());
     if current >= needed {
         return Ok(());
     }
+
     let lacking = cluster.members_lacking_rules(needed).await;
     let lacking: Vec<String> = lacking.iter().map(ToString::to_string).collect();
     let reason = format!(

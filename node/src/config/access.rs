@@ -86,8 +86,14 @@ impl Resolver<'_> {
             idle_timeout: self.duration("api.idle-timeout"),
             drain_delay: self.duration("api.drain-delay"),
         };
-        let what = format!("must be at most {DRAIN_DELAY_MAX:?}");
-        self.require(api.drain_delay <= DRAIN_DELAY_MAX, "api.drain-delay", what);
+
+        let message = format!("must be at most {DRAIN_DELAY_MAX:?}");
+        self.require(
+            api.drain_delay <= DRAIN_DELAY_MAX,
+            "api.drain-delay",
+            message,
+        );
+
         api
     }
 
@@ -98,18 +104,20 @@ impl Resolver<'_> {
             token_file: self.path("keymanager.token-file"),
             rate: self.rate("keymanager.rate"),
         };
+
         if self
             .settings
             .text(CERTIFICATE)
             .is_some_and(|word| word.eq_ignore_ascii_case("optional"))
         {
-            let what = "may be optional only with keymanager.token-file or oauth.issuer: callers must prove something";
+            let message = "may be optional only with keymanager.token-file or oauth.issuer: callers must prove something";
             self.require(
                 keymanager.token_file.is_some() || self.is_set("oauth.issuer"),
                 CERTIFICATE,
-                what,
+                message,
             );
         }
+
         self.switch("keymanager.enabled").then_some(keymanager)
     }
 
@@ -121,6 +129,7 @@ impl Resolver<'_> {
         let ca = self.path("oauth.ca");
         let leeway = self.duration("oauth.leeway");
         let refresh = self.duration("oauth.refresh");
+
         if !self.is_set("oauth.issuer") {
             self.unused(
                 |path| path.starts_with("oauth."),
@@ -129,6 +138,7 @@ impl Resolver<'_> {
             );
             return None;
         }
+
         if audiences.as_ref().is_some_and(Vec::is_empty) {
             self.complain(
                 "oauth.audience",
@@ -136,6 +146,7 @@ impl Resolver<'_> {
             );
             return None;
         }
+
         self.excludes(
             "oauth.jwks-url",
             "oauth.jwks-file",
@@ -159,6 +170,7 @@ impl Resolver<'_> {
                 return None;
             }
         };
+
         let oauth = OAuth {
             issuer: issuer?,
             audiences: audiences?,
@@ -182,12 +194,14 @@ impl Resolver<'_> {
             first: self.duration("limits.failed-credentials.pause"),
             longest: self.duration("limits.failed-credentials.pause-max"),
         };
-        let what = "must be at least limits.failed-credentials.pause";
+
+        let message = "must be at least limits.failed-credentials.pause";
         self.require(
             back_off.longest >= back_off.first,
             "limits.failed-credentials.pause-max",
-            what,
+            message,
         );
+
         Limits {
             sign_requests_max: self.number("api.sign-requests-max"),
             per_identity: self.rate("limits.identity"),
@@ -221,15 +235,17 @@ impl Resolver<'_> {
             checkpoint_interval: self.duration("audit.checkpoint-interval"),
             anchor_interval: self.duration("audit.anchor-interval"),
         };
-        let what = format!("must be at least {} KiB", ROTATE_BYTES_MIN >> 10);
+
+        let message = format!("must be at least {} KiB", ROTATE_BYTES_MIN >> 10);
         self.require(
             audit.rotate_bytes >= ROTATE_BYTES_MIN,
             "audit.rotate-size",
-            what,
+            message,
         );
-        let what =
+        let message =
             "must be 0 (all are kept) or at least 2: the file before the one being written stays";
-        self.require(audit.files_max != 1, "audit.files-max", what);
+        self.require(audit.files_max != 1, "audit.files-max", message);
+
         self.switch("audit.enabled").then_some(audit)
     }
 }

@@ -17,7 +17,6 @@ pub struct ArchiveConfig {
     pub retention_bytes: Option<u64>,
     /// How long rows stay after the database has confirmed them.
     pub keep_confirmed: Duration,
-    /// The database.
     pub postgres: Option<PostgresConfig>,
 }
 
@@ -70,32 +69,36 @@ impl Resolver<'_> {
             keep_confirmed: self.time_span(KEEP, "hours", HOUR).unwrap_or_default(),
             postgres: self.postgres(),
         };
+
         for key in [
             RETENTION,
             "archive.retention-days",
             "archive.retention-bytes",
         ] {
-            let what = format!(
+            let message = format!(
                 "set beside {URL}: rows leave the nodes when the database has them, after {KEEP}"
             );
-            self.require(!(self.is_set(URL) && self.is_set(key)), key, what);
+            self.require(!(self.is_set(URL) && self.is_set(key)), key, message);
         }
+
         archive
     }
 
-    /// A setting that was released as `PATH-UNITS` with a bare number, and is still understood so.
+    /// Reads a time span that an earlier release took as `PATH-UNITS` with a bare number. That form
+    /// is still accepted.
     fn time_span(&mut self, path: &str, units: &str, unit: Duration) -> Option<Duration> {
-        let former = format!("{path}-{units}");
-        if !self.is_set(&former) {
+        let legacy_key = format!("{path}-{units}");
+        if !self.is_set(&legacy_key) {
             return self.optional(path, values::time_span);
         }
 
         self.require(
             !self.is_set(path),
-            &former,
+            &legacy_key,
             format!("set beside {path}, which replaces it: remove it"),
         );
-        let count = u32::try_from(self.number::<u64>(&former)).unwrap_or(u32::MAX);
+
+        let count = u32::try_from(self.number::<u64>(&legacy_key)).unwrap_or(u32::MAX);
         // Zero days have been reported as wrong already.
         Some(unit * count).filter(|span| path == KEEP || !span.is_zero())
     }
@@ -110,6 +113,7 @@ impl Resolver<'_> {
             return None;
         }
         self.needs_feature(URL, "postgres", cfg!(feature = "postgres"));
+
         let server = self.postgres_server();
         let password = self.postgres_password();
         let strictest = ChannelBinding::strictest(&server, &password);
@@ -123,20 +127,23 @@ impl Resolver<'_> {
         let channel_binding = self
             .word("archive.postgres.channel-binding")
             .map_or(strictest, binding);
+
         let batch_rows = self.number_up_to("archive.postgres.batch-rows", BATCH_ROWS_MAX);
         let flush_interval = self.duration("archive.postgres.flush-interval");
         let deadline = self.duration("archive.postgres.deadline");
         let url = self.text(URL)?;
+
         let is_possible =
             channel_binding == ChannelBinding::Prefer || strictest == ChannelBinding::Require;
-        let what = "require needs TLS and a password: there is nothing to bind, and no connection would come about";
-        self.require(is_possible, "archive.postgres.channel-binding", what);
-        let what = format!("must lie between {DEADLINE_MIN:?} and {DEADLINE_MAX:?}");
+        let message = "require needs TLS and a password: there is nothing to bind, and no connection would come about";
+        self.require(is_possible, "archive.postgres.channel-binding", message);
+        let message = format!("must lie between {DEADLINE_MIN:?} and {DEADLINE_MAX:?}");
         self.require(
             (DEADLINE_MIN..=DEADLINE_MAX).contains(&deadline),
             "archive.postgres.deadline",
-            what,
+            message,
         );
+
         let database = ArchiveDb {
             url,
             password,
@@ -149,6 +156,7 @@ impl Resolver<'_> {
         if let Err(error) = database.check_url() {
             self.complain(URL, error.to_string());
         }
+
         Some(PostgresConfig {
             database,
             batch_rows,
@@ -160,21 +168,25 @@ impl Resolver<'_> {
         const CA: &str = "archive.postgres.ca";
         const CERT: &str = "archive.postgres.cert";
         const KEY: &str = "archive.postgres.key";
+
         if self.switch("archive.postgres.insecure-no-tls") {
             for key in [CA, CERT, KEY] {
-                let what = "set beside archive.postgres.insecure-no-tls: without TLS no certificate is looked at";
-                self.require(!self.is_set(key), key, what);
+                let message = "set beside archive.postgres.insecure-no-tls: without TLS no certificate is looked at";
+                self.require(!self.is_set(key), key, message);
             }
             return ServerProof::None;
         }
+
         for (one, other) in [(CERT, KEY), (KEY, CERT)] {
             if self.is_set(one) {
                 self.needs(other, &format!("{one} is set, and both belong together"));
             }
         }
-        let why = "the CAs that may issue the server's certificate (only archive.postgres.insecure-no-tls: true does \
+
+        let reason = "the CAs that may issue the server's certificate (only archive.postgres.insecure-no-tls: true does \
                    without, for a database on this machine)";
-        self.needs(CA, why);
+        self.needs(CA, reason);
+
         ServerProof::Tls {
             ca: self.path(CA).unwrap_or_default(),
             identity: self.path(CERT).zip(self.path(KEY)),
@@ -184,6 +196,7 @@ impl Resolver<'_> {
     fn postgres_password(&mut self) -> PasswordSource {
         const FILE: &str = "archive.postgres.password-file";
         const VARIABLE: &str = "archive.postgres.password-env";
+
         self.excludes(VARIABLE, FILE, "the password is in one place");
         let variable = self
             .optional(VARIABLE, values::variable)

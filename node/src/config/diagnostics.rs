@@ -53,8 +53,11 @@ impl<'s> Diagnostics<'s> {
 
     /// The node does not start: for now if a file could not be read, else until it is fixed.
     pub fn failed(&mut self, key: &str, error: &(dyn Error + 'static)) {
-        let said = one_line(error);
-        let what = said.strip_prefix(&format!("{key}: ")).unwrap_or(&said);
+        let message = one_line(error);
+        let what = message
+            .strip_prefix(&format!("{key}: "))
+            .unwrap_or(&message);
+
         let mut causes = std::iter::successors(Some(error), |error| (*error).source());
         if causes.any(|cause| cause.downcast_ref().is_some_and(is_transient)) {
             self.refuse_transient(key, what);

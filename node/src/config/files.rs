@@ -39,7 +39,6 @@ const PRIVATE_KEY: Kind = Kind::Secret(LoosePermissions::Warn);
 pub struct SecretFile {
     /// The key of the configuration that names it.
     pub key: String,
-    /// Where it is.
     pub path: PathBuf,
     /// Whether it is a key file or passphrase of the local sealer.
     pub is_master_key: bool,
@@ -82,10 +81,12 @@ impl<'c> Files<'c> {
                 self.add(&key("jwt-file"), [jwt_file], Kind::Public)
             }
             VaultAuth::Certificate {
-                cert, key: private, ..
+                cert,
+                key: private_key,
+                ..
             } => {
                 self.add(&key("cert"), [cert], Kind::Public);
-                self.add(&key("cert-key"), [private], SECRET);
+                self.add(&key("cert-key"), [private_key], SECRET);
             }
         }
     }
@@ -153,6 +154,7 @@ impl Config {
     fn needed_files(&self) -> Files<'_> {
         let mut files = Files::default();
         let api = self.api.listener.tls_files();
+
         for listener in self.listeners() {
             let inherits = !matches!(listener.section, ListenerName::Api | ListenerName::Peer);
             for (word, file) in listener
@@ -170,16 +172,19 @@ impl Config {
                     .push((format!("{}.tls.{word}", listener.section), file, kind));
             }
         }
+
         match self.oauth.as_ref().map(|oauth| &oauth.keys) {
             Some(KeySet::File(file)) => files.add("oauth.jwks-file", [file], Kind::Public),
             Some(KeySet::Url { ca, .. }) => files.add("oauth.ca", ca, Kind::Public),
             None => {}
         }
+
         files.add(
             "keys.import.raw-keys-file",
             &self.keys.import.raw_keys_file,
             Kind::Secret(self.keys.import.loose),
         );
+
         if !NETWORKS.contains(&self.network.name_or_file.as_str()) {
             files.add("network", [&self.network.name_or_file], Kind::Public);
         }
@@ -190,6 +195,7 @@ impl Config {
             files.add("traces.ca", &traces.ca, Kind::Public);
             files.add("traces.headers-file", &traces.headers_file, SECRET);
         }
+
         if let Some(enclave) = self
             .keys
             .keyholder
@@ -198,6 +204,7 @@ impl Config {
         {
             files.add("keys.keyholder.root-ca", &enclave.root_ca, Kind::Public);
         }
+
         if let Some(local) = &self.keys.sealer.local {
             let (key, file) = match &local.secret {
                 LocalSecret::KeyFile(file) => ("keys.sealer.local.key-file", file),
@@ -215,9 +222,11 @@ impl Config {
                 Kind::SealerSecret,
             );
         }
+
         if let Some(transit) = &self.keys.sealer.vault_transit {
             files.add_vault("keys.sealer.vault-transit", &transit.vault);
         }
+
         files
     }
 
@@ -230,6 +239,7 @@ impl Config {
             &source.key_config,
             Kind::Directory,
         );
+
         if let Some(keystores) = &source.keystores {
             files.add(
                 "keys.source.keystores-path",
@@ -252,6 +262,7 @@ impl Config {
                 }
             }
         }
+
         if let Some(azure) = &source.azure_vault
             && let Some(ClientSecret::File(file)) = &azure.vault.client_secret
         {
@@ -260,6 +271,7 @@ impl Config {
         if let Some(kv) = &source.vault_kv {
             files.add_vault("keys.source.vault-kv", &kv.vault);
         }
+
         let Some(postgres) = &self.archive.postgres else {
             return files;
         };
@@ -270,9 +282,11 @@ impl Config {
                 files.add("archive.postgres.key", [key], PRIVATE_KEY);
             }
         }
+
         if let PasswordSource::File(file) = &postgres.database.password {
             files.add("archive.postgres.password-file", [file], SECRET);
         }
+
         files
     }
 }
@@ -298,7 +312,7 @@ pub(super) fn is_empty(path: &Path) -> bool {
     std::fs::metadata(path).is_ok_and(|metadata| metadata.is_file() && metadata.len() == 0)
 }
 
-/// Returns a warning about a file that is used all the same.
+/// Checks one file. Returns a warning if it is used despite a flaw.
 fn check(path: &Path, kind: Kind, user: &User) -> Result<Option<String>, Fault> {
     let unreadable = |why: String| Fault::Unreadable(format!("{} cannot be {why}", path.display()));
     if let Some(why) = user.obstacle(
@@ -311,6 +325,7 @@ fn check(path: &Path, kind: Kind, user: &User) -> Result<Option<String>, Fault> 
     ) {
         return Err(unreadable(format!("read {why}")));
     }
+
     match kind {
         Kind::Public => File::open(path)
             .map(|_| None)

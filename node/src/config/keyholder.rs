@@ -20,7 +20,6 @@ const SOCKET_PATH_BYTES_MAX: usize = 107;
 /// See `keys.keyholder.*`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyholderConfig {
-    /// Where it is.
     pub address: KeyholderAddress,
     /// The enclave that it must be; `None` for a process.
     pub enclave: Option<Measurements>,
@@ -59,11 +58,11 @@ impl Measurements {
                 "zeros are the mark of a debug enclave or an unsigned image; {allowed}"
             )),
             Ok(pcr) => Ok(pcr),
-            Err(why) => Err(format!("\"{text}\" does not fit: {why}; {allowed}")),
+            Err(error) => Err(format!("\"{text}\" does not fit: {error}; {allowed}")),
         }
     }
 
-    /// These, with `other`'s for what they leave out.
+    /// Fills in from `other` whatever is not set here.
     #[must_use]
     pub fn or(self, other: Self) -> Self {
         let pcr0 = if self.pcr0.is_empty() {
@@ -71,6 +70,7 @@ impl Measurements {
         } else {
             self.pcr0
         };
+
         Self {
             pcr0,
             pcr8: self.pcr8.or(other.pcr8),
@@ -90,6 +90,7 @@ impl Measurements {
             .root_ca
             .as_deref()
             .map_or_else(|| Ok(aws_root()), read)?;
+
         Ok(Expected {
             root,
             pcr0: self.pcr0.clone(),
@@ -101,11 +102,13 @@ impl Measurements {
 impl KeyholderAddress {
     fn parse(text: &str, base: &Path) -> std::result::Result<Self, String> {
         let allowed = "allowed is `child`, the path of a socket such as /run/consigner-keyholder.sock, or vsock:CID[:PORT]";
-        let unfit = || format!("\"{text}\" does not fit; {allowed}");
+        let invalid = || format!("\"{text}\" does not fit; {allowed}");
+
         let lower = text.to_ascii_lowercase();
         if lower == "child" {
             return Ok(Self::Child);
         }
+
         if let Some(rest) = lower
             .strip_prefix("vsock:")
             .map(|rest| rest.trim_start_matches('/'))
@@ -118,16 +121,18 @@ impl KeyholderAddress {
                 .ok()
                 .zip(port.ok())
                 .map(|(cid, port)| Self::Vsock(cid, port))
-                .ok_or_else(unfit);
+                .ok_or_else(invalid);
         }
+
         // A bare word is more likely a mistyped `child` than a file.
         let path = text
             .strip_prefix("unix://")
             .or_else(|| text.strip_prefix("unix:"))
             .unwrap_or(text);
         if !path.contains(['/', '.']) || path.contains(':') {
-            return Err(unfit());
+            return Err(invalid());
         }
+
         let path = base.join(path);
         if path.as_os_str().len() > SOCKET_PATH_BYTES_MAX {
             return Err(format!(
@@ -135,6 +140,7 @@ impl KeyholderAddress {
                 path.display()
             ));
         }
+
         Ok(Self::Unix(path))
     }
 }
@@ -159,6 +165,7 @@ impl Resolver<'_> {
             );
             return None;
         }
+
         let base = self.settings.base();
         let address = self.checked(ADDRESS, |texts| {
             KeyholderAddress::parse(&texts.concat(), base)
@@ -176,16 +183,20 @@ impl Resolver<'_> {
             pcr8,
             root_ca: self.path(ROOT_CA),
         };
+
         if matches!(address, Some(KeyholderAddress::Vsock(..))) || measurements.root_ca.is_some() {
-            let why = format!("missing; name the enclave's image here, or its signer in {PCR8}");
-            self.require(is_measured, PCR0, why);
+            let message =
+                format!("missing; name the enclave's image here, or its signer in {PCR8}");
+            self.require(is_measured, PCR0, message);
         }
+
         let is_attested_child = is_measured && address == Some(KeyholderAddress::Child);
         self.require(
             !is_attested_child,
             ADDRESS,
             format!("a child cannot attest itself; remove {PCR0} and {PCR8}"),
         );
+
         Some(KeyholderConfig {
             address: address?,
             enclave: is_measured.then_some(measurements),
@@ -212,6 +223,7 @@ mod tests {
         ] {
             assert_eq!(parse(text).as_deref(), Ok(expected));
         }
+
         for text in [
             "",
             "true",

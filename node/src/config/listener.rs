@@ -54,7 +54,6 @@ impl fmt::Display for ListenerName {
 /// A listener with TLS.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Listener {
-    /// Which one it is.
     pub section: ListenerName,
     /// Where to listen.
     pub listen: SocketAddr,
@@ -107,6 +106,7 @@ impl Listener {
                 ]
             }
         };
+
         let ca = if self.section == ListenerName::Peer {
             "ca"
         } else {
@@ -117,12 +117,14 @@ impl Listener {
             ("known-clients", tls.trust.known_clients()),
             ("admin-ca", tls.admin_ca.as_ref()),
         ];
+
         files.extend(
             trusted
                 .into_iter()
                 .filter_map(|(word, file)| Some((word, file?.as_path()))),
         );
         files.extend(tls.crls.iter().map(|file| ("crl", file.as_path())));
+
         files
     }
 }
@@ -140,9 +142,11 @@ impl Resolver<'_> {
                 );
             }
         }
+
         if !self.is_set("api.tls.known-clients") {
             self.needs("api.tls.client-ca", "a path, or api.tls.known-clients");
         }
+
         let unset = ServerTls {
             cert: PathBuf::new(),
             key: PathBuf::new(),
@@ -164,13 +168,14 @@ impl Resolver<'_> {
         // The token listener has no such key: it is for callers without a certificate.
         let client_auth = match self.word(&certificate) {
             Some("optional") => {
-                let what = format!("may be optional only with {listen}, never on the API port");
-                self.require(self.is_set(&listen), &certificate, what);
+                let message = format!("may be optional only with {listen}, never on the API port");
+                self.require(self.is_set(&listen), &certificate, message);
                 ClientAuth::Optional
             }
             _ if section == ListenerName::Token => ClientAuth::Optional,
             _ => ClientAuth::Required,
         };
+
         let tls = self.tls(
             section,
             ListenerTls {
@@ -179,9 +184,11 @@ impl Resolver<'_> {
             },
         );
         let listener = self.listener(section, tls);
+
         if self.is_set(&listen) {
             return Some(listener);
         }
+
         // These keys have no effect without the listener, but an operator who set them relies on
         // them.
         let prefixes = ["host-allowlist", "ip-allowlist", "balancers", "tls."]
@@ -194,6 +201,7 @@ impl Resolver<'_> {
             &listen,
             "it would mean nothing, since nothing listens there",
         );
+
         None
     }
 
@@ -213,6 +221,7 @@ impl Resolver<'_> {
             }
             .into(),
         );
+
         let ListenerTls {
             crls,
             stale_crl,
@@ -227,9 +236,11 @@ impl Resolver<'_> {
                 "peer.listen is an address that no other node can connect to",
             );
         }
+
         let advertise = self
             .optional("peer.advertise", values::host_port)
             .unwrap_or(listener.listen.to_string());
+
         PeerConfig {
             listener,
             advertise,
@@ -258,6 +269,7 @@ impl Resolver<'_> {
                 .then(|| Balancers::parse(entries))
                 .transpose()
         };
+
         Listener {
             section,
             listen: self.address(&format!("{section}.listen")),
@@ -299,16 +311,19 @@ impl Resolver<'_> {
             (None, None) => tls.trust,
         };
         tls.admin_ca = self.path(&key("admin-ca")).or(tls.admin_ca);
+
         let tls = self.tls_rules(section, tls);
+
         // Problems with inherited values were already reported for the API.
         if self.is_set(&key("crl")) || self.is_set(&key("known-clients")) {
-            let what = "revocation lists need a CA (client-ca): remove known clients from their file instead";
+            let message = "revocation lists need a CA (client-ca): remove known clients from their file instead";
             self.require(
                 tls.crls.is_empty() || tls.trust.ca().is_some() || tls.admin_ca.is_some(),
                 &key("crl"),
-                what,
+                message,
             );
         }
+
         tls
     }
 
@@ -316,6 +331,7 @@ impl Resolver<'_> {
         let paths = ["cert", "key", "pkcs12", "pkcs12-password-file"]
             .map(|word| format!("{section}.tls.{word}"));
         let [cert, key, pkcs12, password] = &paths;
+
         match paths.each_ref().map(|path| self.path(path)) {
             [None, None, None, None] => {}
             [Some(cert), Some(key), None, None] => return Some(ServerIdentity::Pem { cert, key }),
@@ -346,6 +362,7 @@ impl Resolver<'_> {
                 ),
             ),
         }
+
         None
     }
 
@@ -353,6 +370,7 @@ impl Resolver<'_> {
     fn tls_rules(&mut self, section: ListenerName, mut tls: ListenerTls) -> ListenerTls {
         let key = |word: &str| format!("{section}.tls.{word}");
         tls.crls = self.paths(&key("crl")).unwrap_or(tls.crls);
+
         if let Some(word) = self.word(&key("stale-crl")) {
             tls.stale_crl = if word == "refuse" {
                 StaleCrl::Refuse
@@ -360,12 +378,14 @@ impl Resolver<'_> {
                 StaleCrl::Warn
             };
         }
+
         if let Some(min) = self
             .word(&key("min-version"))
             .and_then(|word| word.parse().ok())
         {
             tls.versions = TlsVersions { min };
         }
+
         let suites = |names: &[String]| {
             if names.is_empty() {
                 Ok(CipherSuites::default())
@@ -376,12 +396,14 @@ impl Resolver<'_> {
         tls.suites = self
             .checked(&key("cipher-suites"), suites)
             .unwrap_or(tls.suites);
+
         if (self.is_set(&key("min-version")) || self.is_set(&key("cipher-suites")))
             && tls.suites != CipherSuites::default()
-            && let Some(what) = suite_mismatch(tls.versions.min, &tls.suites)
+            && let Some(message) = suite_mismatch(tls.versions.min, &tls.suites)
         {
-            self.complain(&key("cipher-suites"), what);
+            self.complain(&key("cipher-suites"), message);
         }
+
         tls
     }
 
@@ -392,10 +414,10 @@ impl Resolver<'_> {
                 .iter()
                 .find(|(_, other)| overlap(*listen, *other))
             {
-                let what = format!(
+                let message = format!(
                     "{listen} is taken by {other}.listen: every listener needs an address of its own"
                 );
-                self.complain(&format!("{section}.listen"), what);
+                self.complain(&format!("{section}.listen"), message);
             }
         }
     }
@@ -408,6 +430,7 @@ fn suite_mismatch(min: TlsVersion, suites: &CipherSuites) -> Option<String> {
         .names()
         .into_iter()
         .partition(|name| name.contains("_WITH_"));
+
     match (min, tls12.first()) {
         _ if tls13.is_empty() => {
             Some("no suite of TLS 1.3 is listed, e.g. TLS_AES_256_GCM_SHA384".to_owned())

@@ -55,7 +55,6 @@ use tree::Tree;
 /// A checked configuration, with remarks about its sources.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Loaded {
-    /// The checked configuration.
     pub config: Config,
     /// Not wrong, but worth a warning.
     pub remarks: Vec<String>,
@@ -99,6 +98,7 @@ pub fn resolve(settings: &Settings) -> Result<Loaded, ConfigError> {
             [std::slice::from_ref(problem), &settings.problems].concat(),
         ));
     }
+
     let (config, mut problems) = Config::with_problems(settings);
     if !problems.is_empty() {
         // A tool that renders the file may have created it and not yet written it.
@@ -107,6 +107,7 @@ pub fn resolve(settings: &Settings) -> Result<Loaded, ConfigError> {
             .for_each(|problem| problem.is_transient = files::is_empty(&settings.file));
         return Err(ConfigError(problems));
     }
+
     Ok(Loaded {
         config,
         remarks: settings.remarks.clone(),

@@ -44,7 +44,6 @@ const SNAPSHOT_BYTES_MIN: u64 = 16 << 20;
 /// The configuration of a node.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Config {
-    /// The node itself.
     pub node: NodeConfig,
     /// The cluster that it belongs to.
     pub cluster_id: ClusterId,
@@ -234,15 +233,15 @@ impl Config {
     /// Every address that the node listens on, by section.
     #[must_use]
     pub fn addresses(&self) -> Vec<(ListenerName, SocketAddr)> {
-        let mut open: Vec<_> = self
+        let mut addresses: Vec<_> = self
             .listeners()
             .iter()
             .map(|listener| (listener.section, listener.listen))
             .collect();
         if let Some(metrics) = &self.metrics {
-            open.insert(2, (ListenerName::Metrics, metrics.listen));
+            addresses.insert(2, (ListenerName::Metrics, metrics.listen));
         }
-        open
+        addresses
     }
 
     /// Whether the cluster's keys are throw-away: it has interop keys, or sets their number to 0
@@ -270,6 +269,7 @@ impl Resolver<'_> {
             .unwrap_or(ClusterId([0; 16]));
         let network = self.network();
         let api = self.api();
+
         Config {
             peer: self.peer(),
             metrics: self.metrics(),
@@ -314,6 +314,7 @@ impl Resolver<'_> {
             (text.contains(['/', '.']) && !text.contains("://"))
                 .then(|| base.join(text).display().to_string())
         };
+
         NetworkConfig {
             name_or_file: self.value("network", name_or_file),
             genesis_validators_root: self
@@ -331,6 +332,7 @@ impl Resolver<'_> {
             raw_keys_file: self.path("keys.import.raw-keys-file"),
             loose: source.loose_files(),
         };
+
         KeysConfig {
             sealer,
             keyholder: self.keyholder(),
@@ -354,6 +356,7 @@ impl Resolver<'_> {
                 Election::Driver
             },
         };
+
         let Timing {
             heartbeat,
             election_min,
@@ -371,17 +374,20 @@ impl Resolver<'_> {
             "raft.election-max",
             "must be greater than raft.election-min",
         );
-        let what = format!("must lie between {:?} and {:?}", LEASE.start(), LEASE.end());
-        self.require(LEASE.contains(&lease), "raft.lease", what);
-        let what = format!(
+
+        let message = format!("must lie between {:?} and {:?}", LEASE.start(), LEASE.end());
+        self.require(LEASE.contains(&lease), "raft.lease", message);
+
+        let message = format!(
             "must be at most a fifth of raft.lease, {:?}",
             lease / HEARTBEATS_PER_LEASE
         );
         self.require(
             heartbeat * HEARTBEATS_PER_LEASE <= lease,
             "raft.heartbeat",
-            what,
+            message,
         );
+
         if timing.election == Election::Driver {
             self.require(
                 heartbeat >= HEARTBEAT_MIN,
@@ -389,6 +395,7 @@ impl Resolver<'_> {
                 format!("must be at least {HEARTBEAT_MIN:?}"),
             );
         }
+
         timing
     }
 
@@ -398,6 +405,7 @@ impl Resolver<'_> {
             stop_percent: self.number_up_to("disk.stop-percent", DISK_PERCENT_MAX),
             snapshot_bytes: self.value("raft.snapshot-bytes", values::bytes),
         };
+
         self.require(
             disk.warn_percent < disk.stop_percent,
             "disk.warn-percent",
@@ -408,6 +416,7 @@ impl Resolver<'_> {
             "raft.snapshot-bytes",
             "must be at least 16MiB",
         );
+
         disk
     }
 }

@@ -52,9 +52,9 @@ pub struct Profile {
 }
 
 impl Profile {
-    /// Fills in what the flags left out from the profile `named`. Without one, from the
-    /// environment, then from the profile that it names, or else from the user's default profile if
-    /// `use_default`.
+    /// Fills in what the flags left out from the profile `named`. If none is named, uses the
+    /// environment and then the profile that the environment names, or else the user's default
+    /// profile if `use_default`.
     pub fn complete(
         mut self,
         named: Option<&Path>,
@@ -64,10 +64,12 @@ impl Profile {
         let flag = |name: &str| Origin::Flag(format!("--{name}"));
         self.endpoints = endpoints(&self.endpoints.join(","))
             .map_err(|what| Problem::new(flag("endpoint"), "", what))?;
+
         // A named profile ignores the environment, which may be another cluster's.
         if named.is_none() {
             self.fill_from_environment(env)?;
         }
+
         let file = match named
             .map(Path::to_owned)
             .or_else(|| variable(env, PROFILE).map(PathBuf::from))
@@ -78,6 +80,7 @@ impl Profile {
                 .filter(|file| use_default && file.exists()),
         };
         let Some(file) = file else { return Ok(self) };
+
         // A command that gives all values must work even if the user's profile is broken. But it
         // must not send secrets to any node of a cluster whose profile names an enclave.
         if named.is_none() && self.missing().is_empty() {
@@ -96,17 +99,17 @@ impl Profile {
             return Ok(Self { enclave, ..self });
         }
 
-        let read = Self::read(&file, env)?;
+        let from_file = Self::read(&file, env)?;
         Ok(Self {
             endpoints: if self.endpoints.is_empty() {
-                read.endpoints
+                from_file.endpoints
             } else {
                 self.endpoints
             },
-            ca: self.ca.or(read.ca),
-            cert: self.cert.or(read.cert),
-            key: self.key.or(read.key),
-            ..read
+            ca: self.ca.or(from_file.ca),
+            cert: self.cert.or(from_file.cert),
+            key: self.key.or(from_file.key),
+            ..from_file
         })
     }
 
@@ -126,19 +129,21 @@ impl Profile {
     }
 
     fn fill_from_environment(&mut self, env: Environment<'_>) -> Result<(), Problem> {
-        let wrong = |name: &str, what| Problem::new(Origin::Variable(name.to_owned()), "", what);
+        let invalid = |name: &str, what| Problem::new(Origin::Variable(name.to_owned()), "", what);
         if let Some(text) = variable(env, ENDPOINT).filter(|_| self.endpoints.is_empty()) {
-            self.endpoints = endpoints(&text).map_err(|what| wrong(ENDPOINT, what))?;
+            self.endpoints = endpoints(&text).map_err(|what| invalid(ENDPOINT, what))?;
         }
+
         for (name, file) in [
             (CA, &mut self.ca),
             (CERT, &mut self.cert),
             (KEY, &mut self.key),
         ] {
             if let Some(text) = variable(env, name).filter(|_| file.is_none()) {
-                *file = Some(path(&text, env).map_err(|what| wrong(name, what))?);
+                *file = Some(path(&text, env).map_err(|what| invalid(name, what))?);
             }
         }
+
         Ok(())
     }
 
@@ -147,6 +152,7 @@ impl Profile {
             file: file.to_owned(),
             line,
         };
+
         let text = consigner_base::text::read(file, FILE_BYTES_MAX)
             .map_err(|why| Problem::new(at(0), "", format!("the profile cannot be read: {why}")))?;
         let tree =
@@ -158,6 +164,7 @@ impl Profile {
                 format!("a profile is YAML with the keys {}", KEYS.join(", ")),
             ));
         };
+
         let base = file.parent().unwrap_or(Path::new(""));
         let mut profile = Self::default();
         for (key, entry) in entries {
@@ -165,6 +172,7 @@ impl Profile {
                 .set(&key, &entry.value, base, env)
                 .map_err(|what| Problem::new(at(entry.line), &key, what))?;
         }
+
         Ok(profile)
     }
 
@@ -212,6 +220,7 @@ impl Profile {
                 ));
             }
         };
+
         *file = match value {
             Value::Null => None,
             Value::Text(text) => Some(base.join(path(text, env)?)),
@@ -223,22 +232,22 @@ impl Profile {
 
 /// The enclaves that the environment names.
 pub fn enclave_in(env: Environment<'_>) -> Result<Measurements, Problem> {
-    let wrong =
+    let invalid =
         |name: &'static str| move |what| Problem::new(Origin::Variable(name.to_owned()), "", what);
     Ok(Measurements {
         pcr0: variable(env, PCR0)
             .map(|text| pcrs(&text))
             .transpose()
-            .map_err(wrong(PCR0))?
+            .map_err(invalid(PCR0))?
             .unwrap_or_default(),
         pcr8: variable(env, PCR8)
             .map(|text| Measurements::parse_pcr(&text))
             .transpose()
-            .map_err(wrong(PCR8))?,
+            .map_err(invalid(PCR8))?,
         root_ca: variable(env, ROOT_CA)
             .map(|text| path(&text, env))
             .transpose()
-            .map_err(wrong(ROOT_CA))?,
+            .map_err(invalid(ROOT_CA))?,
     })
 }
 
@@ -256,11 +265,12 @@ fn variable(env: Environment<'_>, name: &str) -> Option<String> {
 
 /// Where the user's profiles are.
 fn directory(env: Environment<'_>) -> Option<PathBuf> {
-    let own = variable(env, "XDG_CONFIG_HOME")
+    let config_home = variable(env, "XDG_CONFIG_HOME")
         .map(PathBuf::from)
         .filter(|dir| dir.is_absolute());
     Some(
-        own.or_else(|| Some(Path::new(&variable(env, "HOME")?).join(".config")))?
+        config_home
+            .or_else(|| Some(Path::new(&variable(env, "HOME")?).join(".config")))?
             .join("consigner"),
     )
 }
@@ -310,11 +320,12 @@ fn members(value: &Value) -> Result<Vec<InitMember>, String> {
     let Value::List(items) = value else {
         return Err("must be a list, each item ID,NAME,PEER-HOST:PORT[,API-URL]".to_owned());
     };
+
     let texts = items
         .iter()
         .map(|item| joined(&item.value).unwrap_or_default());
     texts
-        .map(|text| member(&text).map_err(|why| format!("{text:?}: {why}")))
+        .map(|text| member(&text).map_err(|error| format!("{text:?}: {error}")))
         .collect()
 }
 
@@ -327,6 +338,7 @@ pub fn member(text: &str) -> Result<InitMember, String> {
             .filter(|part| !part.is_empty())
             .ok_or(format!("{what} is missing"))
     };
+
     let id = part("ID")?
         .parse()
         .map_err(|_| "ID must be a whole number".to_owned())?;
@@ -336,6 +348,7 @@ pub fn member(text: &str) -> Result<InitMember, String> {
     if parts.next().is_some() {
         return Err("more than four parts".to_owned());
     }
+
     Ok(InitMember {
         id,
         name,
@@ -358,11 +371,13 @@ fn endpoint(text: &str) -> Result<String, String> {
             "an endpoint takes no user or password: the certificate says who calls".to_owned(),
         );
     }
+
     let (scheme, rest) = text.split_once("://").unwrap_or(("https", text));
     let url = format!("https://{}", rest.trim_end_matches('/'));
     if !scheme.eq_ignore_ascii_case("https") {
         return Err(format!("{text}: nodes speak TLS only; write {url}"));
     }
+
     let is_base = |uri: http::Uri| {
         let Some(authority) = uri.authority() else {
             return false;
@@ -371,6 +386,7 @@ fn endpoint(text: &str) -> Result<String, String> {
             || authority.as_str() == authority.host();
         !authority.host().is_empty() && is_port_valid && uri.query().is_none()
     };
+
     if url.parse().is_ok_and(is_base) {
         return Ok(url);
     }

@@ -34,6 +34,7 @@ impl Resolver<'_> {
             );
             return None;
         };
+
         parse(&setting.texts)
             .map_err(|error| self.complain(path, error.to_string()))
             .ok()
@@ -69,16 +70,16 @@ impl Resolver<'_> {
     }
 
     pub(super) fn number<T: TryFrom<u64> + Default>(&mut self, path: &str) -> T {
-        let least = keys::find(path)
+        let min = keys::find(path)
             .is_some_and(|key| key.form == Form::Id)
             .into();
-        self.value(path, |text| values::number(text, least)?.try_into().ok())
+        self.value(path, |text| values::number(text, min)?.try_into().ok())
     }
 
-    pub(super) fn number_up_to<T: TryFrom<u64> + Default>(&mut self, path: &str, most: u64) -> T {
+    pub(super) fn number_up_to<T: TryFrom<u64> + Default>(&mut self, path: &str, max: u64) -> T {
         let number: u64 = self.number(path);
-        self.require(number <= most, path, format!("must be at most {most}"));
-        number.min(most).try_into().unwrap_or_default()
+        self.require(number <= max, path, format!("must be at most {max}"));
+        number.min(max).try_into().unwrap_or_default()
     }
 
     pub(super) fn switch(&mut self, path: &str) -> bool {
@@ -147,8 +148,9 @@ impl Resolver<'_> {
         );
     }
 
-    /// Reports the keys that `applies` picks, which have no effect because `switch` is not set. A
-    /// value that repeats the default passes: copies of an earlier example file list them all.
+    /// Reports the keys selected by `applies`, which have no effect because `switch` is not set. A
+    /// value equal to the default is accepted, because copies of an earlier example file list all
+    /// defaults.
     pub(super) fn unused(&mut self, applies: impl Fn(&str) -> bool, switch: &str, effect: &str) {
         for key in KEYS.iter().filter(|key| applies(key.path)) {
             let differs = self.is_set(key.path)
@@ -163,9 +165,9 @@ impl Resolver<'_> {
 
     /// Reports a section that needs a Cargo feature which this build lacks.
     pub(super) fn needs_feature(&mut self, path: &str, feature: &str, is_built: bool) {
-        let what = format!(
+        let message = format!(
             "this program was built without `{feature}`; build it with --features {feature}"
         );
-        self.require(is_built, path, what);
+        self.require(is_built, path, message);
     }
 }

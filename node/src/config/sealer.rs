@@ -16,8 +16,8 @@ pub struct SealerConfig {
     pub in_use: SealerKind,
     /// `keys.sealer.local`.
     pub local: Option<LocalConfig>,
-    /// Whether a keyholder can have a key file that the node has not; a child has only what the
-    /// node gives it.
+    /// Whether the keyholder may have a key file that the node lacks. A child keyholder has only
+    /// what the node gives it.
     pub keyholder_may_have_key_file: bool,
     /// `keys.sealer.aws-kms`.
     pub aws_kms: Option<AwsKmsConfig>,
@@ -84,25 +84,27 @@ impl Resolver<'_> {
         let keyholder = self.settings.text("keys.keyholder.address");
         let keyholder_may_have_key_file =
             keyholder.is_some_and(|address| !address.eq_ignore_ascii_case("child"));
+
         match in_use {
             Some(SealerKind::Local)
                 if !keyholder_may_have_key_file
                     && !self.is_set("keys.sealer.local.passphrase-file") =>
             {
-                let why = "keys.sealer.use is local, which needs a path here or a keys.sealer.local.passphrase-file \
+                let reason = "keys.sealer.use is local, which needs a path here or a keys.sealer.local.passphrase-file \
                            (a new key file: openssl rand -hex 32)";
-                self.needs("keys.sealer.local.key-file", why);
+                self.needs("keys.sealer.local.key-file", reason);
             }
             Some(SealerKind::AwsKms) => {
-                let why = "keys.sealer.use is aws-kms, which needs a key id, ARN or alias here";
-                self.needs("keys.sealer.aws-kms.key-id", why);
+                let reason = "keys.sealer.use is aws-kms, which needs a key id, ARN or alias here";
+                self.needs("keys.sealer.aws-kms.key-id", reason);
             }
             Some(SealerKind::VaultTransit) if !self.is_set("keys.sealer.vault-transit.key") => {
-                let why = "keys.sealer.use is vault-transit, which needs the server's URL here";
-                self.needs("keys.sealer.vault-transit.address", why);
+                let reason = "keys.sealer.use is vault-transit, which needs the server's URL here";
+                self.needs("keys.sealer.vault-transit.address", reason);
             }
             Some(SealerKind::Local | SealerKind::VaultTransit) | None => {}
         }
+
         SealerConfig {
             in_use: in_use.unwrap_or(SealerKind::Local),
             local: self.local_sealer(),
@@ -118,6 +120,7 @@ impl Resolver<'_> {
             "keys.sealer.local.key-file",
             "a node has one local key",
         );
+
         let settings = self.settings;
         let file = |text: &str| (!text.is_empty()).then(|| settings.credential_or_path(text));
         let files = |texts: &[String]| {
@@ -128,12 +131,14 @@ impl Resolver<'_> {
                     .collect(),
             )
         };
+
         let key_file = self
             .optional("keys.sealer.local.key-file", file)
             .map(LocalSecret::KeyFile);
         let passphrase_file = self
             .optional("keys.sealer.local.passphrase-file", file)
             .map(LocalSecret::PassphraseFile);
+
         Some(LocalConfig {
             secret: key_file.or(passphrase_file)?,
             previous_key_files: self
@@ -164,6 +169,7 @@ impl Resolver<'_> {
     fn vault_transit(&mut self) -> Option<VaultTransitConfig> {
         const ADDRESS: &str = "keys.sealer.vault-transit.address";
         const KEY: &str = "keys.sealer.vault-transit.key";
+
         if self.is_set(ADDRESS) {
             self.needs(
                 KEY,
@@ -172,6 +178,7 @@ impl Resolver<'_> {
         } else if self.is_set(KEY) {
             self.needs(ADDRESS, "keys.sealer.vault-transit.key is set");
         }
+
         let mount = self.value("keys.sealer.vault-transit.mount", values::text);
         let key = self.text(KEY);
         Some(VaultTransitConfig {

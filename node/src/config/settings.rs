@@ -148,6 +148,7 @@ impl Settings {
             );
             return;
         };
+
         for (name, value) in entries {
             let path = if path.is_empty() {
                 name.clone()
@@ -184,6 +185,7 @@ impl Settings {
                 return self.complain(file, tree.line, key.path, allowed(key));
             }
         };
+
         self.by_path.insert(key.path, Setting { texts, origin });
     }
 
@@ -193,16 +195,20 @@ impl Settings {
             if name == "CREDENTIALS_DIRECTORY" && !text.is_empty() {
                 self.credentials_dir = Some(PathBuf::from(&text));
             }
+
             if !name.starts_with(VARIABLE_PREFIX) {
                 continue;
             }
+
             if let Some(key) = KEYS.iter().find(|key| key.variable() == name) {
                 self.set(key, &text, Origin::Variable(name));
                 continue;
             }
+
             if super::profile::VARIABLES.contains(&name.as_str()) {
                 continue;
             }
+
             // Not an error: Kubernetes sets CONSIGNER_SERVICE_HOST and the like for a service of
             // that name.
             let known: Vec<String> = KEYS.iter().map(Key::variable).collect();
@@ -279,6 +285,7 @@ fn unknown(path: &str) -> String {
         .map(str::to_owned)
         .or_else(|| nearest(path, KEYS.iter().map(|key| key.path)).map(str::to_owned))
         .or_else(|| same_last_word(path));
+
     match near {
         Some(near) => format!("unknown key; did you mean \"{near}\"?"),
         None => format!("unknown key; known here are {}", siblings.join(", ")),
@@ -293,18 +300,20 @@ fn siblings(path: &str) -> Vec<String> {
     } else {
         format!("{parent}.")
     };
-    let mut found: Vec<String> = Vec::new();
+
+    let mut paths: Vec<String> = Vec::new();
     for rest in KEYS
         .iter()
         .filter_map(|key| key.path.strip_prefix(prefix.as_str()))
     {
         let name = rest.split('.').next().unwrap_or(rest);
         let full = format!("{prefix}{name}");
-        if !found.contains(&full) {
-            found.push(full);
+        if !paths.contains(&full) {
+            paths.push(full);
         }
     }
-    found
+
+    paths
 }
 
 fn same_last_word(path: &str) -> Option<String> {

@@ -97,8 +97,10 @@ impl Resolver<'_> {
         const PATH: &str = "keys.source.keystores-path";
         const DIRECTORY: &str = "keys.source.keystores-passwords-path";
         const FILE: &str = "keys.source.keystores-password-file";
+
         let directory = self.path(DIRECTORY).map(Passwords::Directory);
         let file = self.path(FILE).map(Passwords::File);
+
         if !self.is_set(PATH) {
             self.unused(
                 |path| [DIRECTORY, FILE].contains(&path),
@@ -106,6 +108,7 @@ impl Resolver<'_> {
                 "there are no keystores to open",
             );
         }
+
         self.excludes(FILE, DIRECTORY, "the passwords are in one place");
         Some(DirectorySource {
             keystores: self.path(PATH)?,
@@ -156,6 +159,7 @@ impl Resolver<'_> {
                 tags.iter().map(|tag| azure_tag(tag)).collect()
             })
             .unwrap_or_default();
+
         if !self.enabled(&key("enabled"), "azure", cfg!(feature = "azure")) {
             return None;
         }
@@ -171,6 +175,7 @@ impl Resolver<'_> {
             endpoint: self.optional("keys.source.gcp-secrets.endpoint", values::service_url),
         };
         let filter = self.text("keys.source.gcp-secrets.filter");
+
         if !self.enabled(
             "keys.source.gcp-secrets.enabled",
             "gcp",
@@ -210,15 +215,17 @@ impl Resolver<'_> {
         let threads =
             NonZeroUsize::new(self.number("keys.decrypt.threads")).unwrap_or(NonZeroUsize::MIN);
         let memory_max = self.value("keys.decrypt.memory-max", values::bytes);
-        let what = format!(
+
+        let message = format!(
             "must be at least {} MiB, what one scrypt keystore takes",
             DECRYPT_MEMORY_LEAST >> 20
         );
         self.require(
             memory_max >= DECRYPT_MEMORY_LEAST,
             "keys.decrypt.memory-max",
-            what,
+            message,
         );
+
         DecryptConfig {
             threads,
             memory_max,

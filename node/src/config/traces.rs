@@ -37,6 +37,7 @@ impl Resolver<'_> {
         let sample_ratio = self.value("traces.sample-ratio", values::ratio);
         let ca = self.path("traces.ca");
         let headers_file = self.path("traces.headers-file");
+
         if !self.is_set(ENDPOINT) {
             self.unused(
                 |path| path.starts_with("traces."),
@@ -44,14 +45,16 @@ impl Resolver<'_> {
                 "nothing is traced",
             );
         }
+
         let traces = TracesConfig {
             endpoint: endpoint?,
             sample_ratio,
             ca,
             headers_file,
         };
-        let what = "set with an http:// endpoint, which shows no certificate; use https://";
-        self.require(traces.ca.is_none() || traces.is_tls(), "traces.ca", what);
+        let message = "set with an http:// endpoint, which shows no certificate; use https://";
+        self.require(traces.ca.is_none() || traces.is_tls(), "traces.ca", message);
+
         Some(traces)
     }
 }
@@ -65,7 +68,8 @@ fn endpoint(text: &str) -> Result<String, String> {
             "a URL with credentials is not accepted; put them into traces.headers-file".to_owned(),
         );
     }
-    let misfit = || {
+
+    let invalid = || {
         format!(
             "\"{text}\" does not fit; allowed is {}",
             Form::Collector.allowed()
@@ -74,14 +78,15 @@ fn endpoint(text: &str) -> Result<String, String> {
     let (scheme, rest) = text
         .split_once("://")
         .filter(|(scheme, _)| matches!(*scheme, "http" | "https"))
-        .ok_or_else(misfit)?;
-    values::link(&format!("https://{rest}")).ok_or_else(misfit)?;
+        .ok_or_else(invalid)?;
+    values::link(&format!("https://{rest}")).ok_or_else(invalid)?;
+
     let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
     let url = format!(
         "{scheme}://{authority}/{}",
         if path.is_empty() { DEFAULT_PATH } else { path }
     );
-    url.parse::<http::Uri>().map_err(|_| misfit())?;
+    url.parse::<http::Uri>().map_err(|_| invalid())?;
     Ok(url)
 }
 
@@ -101,6 +106,7 @@ mod tests {
         ] {
             assert_eq!(endpoint(text).unwrap(), url);
         }
+
         for text in [
             "",
             "collector:4318",
@@ -115,6 +121,7 @@ mod tests {
                 "{text}"
             );
         }
+
         assert!(
             !endpoint("https://user:hunter2@otlp.example")
                 .unwrap_err()

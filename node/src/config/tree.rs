@@ -11,7 +11,6 @@ use std::path::Path;
 pub struct Tree {
     /// Line of the value (of the key, for values in a mapping), from 1; 0 when made by the program.
     pub line: usize,
-    /// Its content.
     pub value: Value,
 }
 
@@ -48,6 +47,7 @@ impl Tree {
                 what,
             )
         };
+
         let text = consigner_base::text::read(file, FILE_BYTES_MAX).map_err(|error| {
             problem(0, format!("cannot be read: {error}"), is_transient(&error))
         })?;
@@ -122,12 +122,14 @@ impl Tree {
         let (name, rest) = path
             .split_once('.')
             .map_or((path, None), |(name, rest)| (name, Some(rest)));
+
         if !matches!(self.value, Value::Map(_)) {
             self.value = Value::Map(Vec::new());
         }
         let Value::Map(entries) = &mut self.value else {
             return;
         };
+
         let position = entries
             .iter()
             .position(|(known, _)| known == name)
@@ -135,6 +137,7 @@ impl Tree {
                 entries.push((name.to_owned(), Self::map()));
                 entries.len() - 1
             });
+
         match rest {
             None => entries[position].1 = value,
             Some(rest) => entries[position].1.set(rest, value),

@@ -11,9 +11,9 @@ const NAME_LENGTH_MAX: usize = 64;
 /// Longer than any ARN, namespace or tag (AWS: 2,048 bytes at most for any identifier).
 const TEXT_LENGTH_MAX: usize = 2048;
 
-/// A whole number of at least `least`.
-pub fn number(text: &str, least: u64) -> Option<u64> {
-    text.parse().ok().filter(|number| *number >= least)
+/// A whole number of at least `min`.
+pub fn number(text: &str, min: u64) -> Option<u64> {
+    text.parse().ok().filter(|number| *number >= min)
 }
 
 /// A number from 0 to 1.
@@ -61,6 +61,7 @@ pub fn https_url(text: &str) -> Option<String> {
     let has_port = authority
         .rsplit_once(':')
         .is_some_and(|(_, port)| port.chars().all(|c| c.is_ascii_digit()));
+
     let with_port = if has_port {
         authority.to_owned()
     } else {
@@ -76,6 +77,7 @@ pub fn service_url(text: &str) -> Option<String> {
     let Some(authority) = url.strip_prefix("http://") else {
         return https_url(url);
     };
+
     let as_https = https_url(&format!("https://{authority}"))?;
     let host = as_https
         .strip_prefix("https://")
@@ -85,6 +87,7 @@ pub fn service_url(text: &str) -> Option<String> {
         || inner
             .parse::<IpAddr>()
             .is_ok_and(|address| address.is_loopback());
+
     loopback.then(|| url.to_owned())
 }
 
@@ -95,6 +98,7 @@ pub fn link(text: &str) -> Option<String> {
     let (authority, path) = rest
         .split_once('/')
         .map_or((rest, ""), |(authority, path)| (authority, path));
+
     let plain = |c: char| c.is_ascii_graphic() && !matches!(c, '"' | '<' | '>' | '#' | '\\');
     let fits = path.len() <= TEXT_LENGTH_MAX && path.chars().all(plain);
     service_url(&format!("{scheme}://{authority}"))
@@ -141,6 +145,7 @@ pub fn bytes(text: &str) -> Option<u64> {
         "GiB" => 30,
         _ => return None,
     };
+
     count.checked_mul(1 << shift).filter(|bytes| *bytes > 0)
 }
 
@@ -167,6 +172,7 @@ pub fn time_span(text: &str) -> Option<Duration> {
         "d" => 86_400_000,
         _ => return None,
     };
+
     digits
         .parse::<u64>()
         .ok()?
@@ -193,6 +199,7 @@ pub fn word(text: &str, words: &'static [&'static str]) -> Option<&'static str> 
         "ecs" | "gcp" | "logstash" | "gelf" => "json",
         other => other,
     };
+
     words.iter().copied().find(|word| *word == lower)
 }
 

@@ -13,6 +13,7 @@ impl Resolver<'_> {
         let ca = self.path(&key("ca"));
         let address = self.optional(&key("address"), values::service_url)?;
         self.needs_feature(&key("address"), "vault", cfg!(feature = "vault"));
+
         Some(VaultConfig {
             address,
             namespace,
@@ -35,6 +36,7 @@ impl Resolver<'_> {
             );
             self.path(&key(word)).unwrap_or_default()
         };
+
         match method {
             "approle" => VaultAuth::AppRole {
                 mount,

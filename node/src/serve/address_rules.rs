@@ -25,9 +25,15 @@ impl ListenerRules {
                 .iter()
                 .map(|metrics| (ListenerName::Metrics, &metrics.ip_allowlist)),
         );
+
         Arc::new(Self(
             lists
-                .map(|(name, own)| (name, (AddressRules::new(own.clone()), groups(config, name))))
+                .map(|(name, allowlist)| {
+                    (
+                        name,
+                        (AddressRules::new(allowlist.clone()), groups(config, name)),
+                    )
+                })
                 .collect(),
         ))
     }
@@ -45,8 +51,8 @@ impl ListenerRules {
     }
 }
 
-/// An address that may reach one of a listener's groups may connect; its requests are told apart
-/// later.
+/// An address that is allowed for any of a listener's groups may connect; each request is checked
+/// against its own group later.
 fn groups(config: &Config, listener: ListenerName) -> Vec<AddressGroup> {
     use AddressGroup::{Admin, KeyManager, Metrics, Sign};
     match listener {
@@ -75,8 +81,8 @@ mod tests {
     use crate::config::tests::{MINIMAL, loaded};
     use AddressGroup::{Admin, KeyManager, Metrics, Sign};
 
-    fn groups_with(lines: &str) -> Vec<(&'static str, Vec<AddressGroup>)> {
-        let config = loaded(&format!("{MINIMAL}{lines}\n"), &[], &[]).unwrap();
+    fn groups_with(extra_yaml: &str) -> Vec<(&'static str, Vec<AddressGroup>)> {
+        let config = loaded(&format!("{MINIMAL}{extra_yaml}\n"), &[], &[]).unwrap();
         ListenerRules::new(&config)
             .0
             .iter()
@@ -92,6 +98,7 @@ mod tests {
             ("metrics", vec![Metrics]),
         ];
         assert_eq!(groups_with("keymanager: {enabled: true}"), shared);
+
         let lines = "keymanager: {enabled: true, listen: 127.0.0.1:9003}\nadmin: {listen: 127.0.0.1:9004}\n\
                      token-door: {listen: 127.0.0.1:9005}";
         let separate = [

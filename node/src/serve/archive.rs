@@ -17,15 +17,18 @@ pub(super) fn start(
     let postgres = config.archive.postgres.as_ref()?;
     let (archive, run) = crate::archive::start(postgres, cluster.clone());
     tokio::spawn(background.clone().run_until_cancelled_owned(run));
+
     // Weak, because the archive holds the cluster.
     let exporter = Arc::downgrade(&archive);
     cluster
         .activity()
         .watch_export(move || Some(exporter.upgrade()?.status().trouble?.reason));
+
     Some(archive)
 }
 
-/// The configuration refused the section already.
+/// Without this feature, loading the configuration has already refused an `archive.postgres`
+/// section.
 #[cfg(not(feature = "postgres"))]
 pub(super) fn start(
     _: &Config,

@@ -36,6 +36,7 @@ impl Parts {
         } = secrets;
         let listener_tls = certificates.listeners;
         let peer_tls = certificates.outgoing;
+
         for sealer in sealers.iter() {
             tracing::info!(
                 kind = sealer.kind(),
@@ -43,20 +44,24 @@ impl Parts {
                 "sealer set up"
             );
         }
+
         let keyring = Arc::new(match &keyholder {
             Some(configured) => Keyring::behind(configured.keyholder.clone()),
             None => Keyring::new(&KeyringOptions::default())
                 .context("signing threads cannot be started")?,
         });
         let key_loader = KeyLoader::new(keyring.clone(), sealers, config.cluster_id);
+
         let decrypt = &config.keys.decrypt;
         let decrypt = Arc::new(DecryptPool::new(decrypt.threads, decrypt.memory_max));
+
         let address_rules = ListenerRules::new(config);
         let (audit, node_audit) = open_audit(config).await?;
         let traces = collector
             .map(|collector| Traces::start(config, collector))
             .transpose()
             .context("traces")?;
+
         Ok(Self {
             keyring,
             key_loader,
@@ -79,9 +84,11 @@ async fn open_audit(config: &Config) -> Result<(Auditor, Option<Arc<NodeAudit>>)
     let Some(settings) = config.audit.clone() else {
         return Ok((Auditor::to_log_only(), None));
     };
+
     let node = config.node.id;
     let cluster_id = config.cluster_id;
     let sample = settings.attestation_sample;
+
     let opened =
         tokio::task::spawn_blocking(move || NodeAudit::open(&settings, node, cluster_id)).await;
     let audit = opened?.context("the audit of this node")?;
@@ -112,6 +119,7 @@ fn outbox_options(archive: &ArchiveConfig) -> OutboxOptions {
     } else {
         OutboxMode::Embedded(retention)
     };
+
     let share_percent = archive.outbox_share_percent;
     let keep_confirmed = archive.keep_confirmed;
     OutboxOptions {
@@ -131,9 +139,10 @@ pub(super) fn cluster_options(
     on_fatal: OnFatal,
 ) -> ClusterOptions {
     let clock = network::clock(&config.network, chain);
-    let fed = parts.key_loader.clone();
-    let settling = parts.key_loader.clone();
+    let feed_loader = parts.key_loader.clone();
+    let settle_loader = parts.key_loader.clone();
     let address_rules = parts.address_rules.clone();
+
     ClusterOptions {
         node_id: config.node.id,
         cluster_id: config.cluster_id,
@@ -151,9 +160,9 @@ pub(super) fn cluster_options(
         snapshot_every: config.snapshot_every,
         disk: disk_options(config.disk),
         outbox: outbox_options(&config.archive),
-        on_keys: Arc::new(move |feed| key_feed::feed(&fed, feed)),
+        on_keys: Arc::new(move |feed| key_feed::feed(&feed_loader, feed)),
         on_settle: Arc::new(move || {
-            let key_loader = settling.clone();
+            let key_loader = settle_loader.clone();
             Box::pin(async move { key_loader.settled().await })
         }),
         on_keyholder_call: parts
@@ -209,6 +218,7 @@ pub(super) fn app(
         admins,
         ..
     } = config.api.clone();
+
     App {
         cluster,
         keyring: parts.keyring.clone(),

@@ -57,7 +57,7 @@ pub struct NodeAudit {
     log: Arc<LazyLog>,
     dir: PathBuf,
     node: u64,
-    /// A change was recorded.
+    /// Notified when a change is recorded.
     changed: Arc<Notify>,
     /// The newest anchored line.
     anchored: AtomicU64,
@@ -79,6 +79,7 @@ impl NodeAudit {
             ..AuditOptions::new(audit.dir.clone(), node, cluster_id.0)
         };
         let log = LazyLog::open(options, REOPEN_PAUSE)?;
+
         Ok(Arc::new(Self {
             log,
             dir: audit.dir.clone(),
@@ -93,12 +94,14 @@ impl NodeAudit {
         while !self.clone().compare(&cluster).await {
             sleep(RETRY).await;
         }
+
         let mut due = Instant::now();
         loop {
             tokio::select! {
                 () = self.changed.notified() => sleep(ANCHOR_DELAY).await,
                 () = tokio::time::sleep_until(due) => {}
             }
+
             let done = self.clone().anchor_now(&cluster, PROPOSE_TIMEOUT).await;
             due = Instant::now() + if done { every } else { RETRY };
         }
@@ -113,19 +116,21 @@ impl NodeAudit {
         {
             return false;
         }
-        let own = |state: &consigner_rules::State| {
+
+        let own_anchors = |state: &consigner_rules::State| {
             let anchors = state
                 .audit_anchors()
                 .filter(|anchor| anchor.node == self.node);
             anchors.cloned().collect::<Vec<AuditAnchor>>()
         };
-        let mut anchors = cluster.read(own);
+        let mut anchors = cluster.read(own_anchors);
         anchors.sort_by_key(|anchor| anchor.sequence);
-        let last = anchors.last().map_or(0, |anchor| anchor.sequence);
+        let last_sequence = anchors.last().map_or(0, |anchor| anchor.sequence);
+
         let audit = self.clone();
         match tokio::task::spawn_blocking(move || audit.first_missing(&anchors)).await {
             Ok(Ok(None)) => true,
-            Ok(Ok(Some(why))) => self.begin_segment(last, why).await,
+            Ok(Ok(Some(reason))) => self.begin_segment(last_sequence, reason).await,
             Ok(Err(error)) => {
                 tracing::error!(%error, "the audit cannot be compared with the cluster's anchors");
                 false
@@ -136,29 +141,32 @@ impl NodeAudit {
 
     fn first_missing(&self, anchors: &[AuditAnchor]) -> Result<Option<String>, AuditError> {
         let log = self.log.log().map_err(AuditError::Failing)?;
+
         for AuditAnchor { sequence, hash, .. } in anchors {
-            let what = match log.find(*sequence)? {
+            let problem = match log.find(*sequence)? {
                 Lookup::Here(found) if found == *hash => continue,
                 Lookup::Behind => continue,
                 Lookup::Here(_) => "the cluster remembers another line of this number",
                 Lookup::Missing => "the cluster remembers this line, and it is not here",
             };
             return Ok(Some(format!(
-                "line {sequence}, hash {}: {what}",
+                "line {sequence}, hash {}: {problem}",
                 hex::encode(hash)
             )));
         }
+
         Ok(None)
     }
 
-    async fn begin_segment(&self, after: u64, why: String) -> bool {
+    async fn begin_segment(&self, after: u64, reason: String) -> bool {
         let Ok(log) = self.log.log() else {
             return false;
         };
-        let (answer, answered) = oneshot::channel();
-        let done = Box::new(move |result: Result<u64, AuditError>| drop(answer.send(result)));
-        log.begin_segment(after, why, done);
-        matches!(answered.await, Ok(Ok(_)))
+
+        let (sender, receiver) = oneshot::channel();
+        let done = Box::new(move |result: Result<u64, AuditError>| drop(sender.send(result)));
+        log.begin_segment(after, reason, done);
+        matches!(receiver.await, Ok(Ok(_)))
     }
 
     /// Anchors the end of the chain, if it has moved. Returns `false` if it must be tried again.
@@ -172,11 +180,13 @@ impl NodeAudit {
         let Ok(log) = self.log.log() else {
             return false;
         };
+
         let anchor = log.head();
         let sequence = anchor.sequence;
         if sequence <= self.anchored.load(Ordering::Relaxed) {
             return true;
         }
+
         let proposed = cluster
             .propose(vec![Command::AnchorAudit(anchor)], deadline)
             .await;
@@ -188,10 +198,10 @@ impl NodeAudit {
             Ok(Some(Outcome::Rejected(Rejection::AuditWentBack { sequence: known })))
                 if known > sequence =>
             {
-                let why = format!(
+                let reason = format!(
                     "the cluster remembers line {known} of this chain, which ends at {sequence}"
                 );
-                self.begin_segment(known, why).await;
+                self.begin_segment(known, reason).await;
                 false
             }
             Ok(outcome) => {
@@ -280,6 +290,7 @@ impl AuditSink for NodeAudit {
         if self.log.stats().failing {
             return Err("the node cannot write its audit log".to_owned());
         }
+
         read_lines(&self.dir, Some(since_ms), |line, _| take(line))
             .map_err(|error| one_line(&error))
     }
@@ -292,16 +303,18 @@ impl AuditSink for NodeAudit {
                 return Box::pin(future::ready(Err(reason)));
             }
         };
-        let (answer, answered) = oneshot::channel();
+
+        let (sender, receiver) = oneshot::channel();
         let changed = self.changed.clone();
         let done = Box::new(move |result: Result<u64, AuditError>| {
             changed.notify_one();
             // The caller may have hung up; the line is written anyway.
-            drop(answer.send(result));
+            drop(sender.send(result));
         });
         log.append_durably(entry, done);
+
         Box::pin(async move {
-            let written = answered
+            let written = receiver
                 .await
                 .map_err(|_| "the writer of the audit is gone".to_owned())?;
             written.map(drop).map_err(|error| error.to_string())

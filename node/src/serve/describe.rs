@@ -39,10 +39,12 @@ fn first(
         .iter()
         .map(|(name, tls)| (*name, tls.expiries()))
         .chain([(ListenerName::Peer, peer_tls.expiries())]);
-    let ends = all.flat_map(|(name, ends)| ends.into_iter().map(move |end| (name, end)));
-    let (name, first) = ends
+    let expiries =
+        all.flat_map(|(name, expiries)| expiries.into_iter().map(move |end| (name, end)));
+    let (name, first) = expiries
         .filter(|(_, end)| end.what != ExpiryKind::Crl)
         .min_by_key(|(_, end)| end.unix)?;
+
     Some(CertificateEnd {
         what: format!("{name} {}", first.what.label()),
         not_after: first.unix,

@@ -39,16 +39,19 @@ pub(super) async fn import(config: &ImportConfig, app: &App, data_dir: &Path) ->
     if config.interop_count == 0 && config.raw_keys_file.is_none() {
         return Ok(());
     }
+
     let marker = data_dir.join(MARKER);
     let fingerprint = fingerprint(config)?;
     if std::fs::read_to_string(&marker).is_ok_and(|done| done == fingerprint) {
         return Ok(());
     }
+
     let mut backoff = BACKOFF;
     while let Err(error) = import_missing(app, derive(config.clone()).await?).await {
         tracing::warn!(%error, "key import goes on later");
         tokio::time::sleep(backoff.next_pause()).await;
     }
+
     let written = files::replace(&marker, fingerprint.as_bytes(), files::PUBLIC);
     written.with_context(|| format!("{} cannot be used", marker.display()))
 }
@@ -56,17 +59,19 @@ pub(super) async fn import(config: &ImportConfig, app: &App, data_dir: &Path) ->
 /// Waits until the cluster has the keys, or imports them if this node leads before then.
 async fn import_missing(app: &App, mut keys: Vec<ImportCandidate>) -> Result<()> {
     let cluster = &app.cluster;
-    // A deleted key was imported before, and does not come back.
+    // A deleted key counts as imported: it must not be imported again.
     let is_done = |validator: &Validator| validator.key.is_some() || validator.deletions > 0;
     let is_held = |key: &ImportCandidate| {
         cluster.read(|state| state.validator(&key.public_key).is_some_and(is_done))
     };
+
     loop {
-        // Keys arrive in order, so a poll looks at the last one only.
+        // Keys arrive in order, so each poll only needs to check the last one.
         while keys.pop_if(|key| is_held(key)).is_some() {}
         if keys.is_empty() {
             return Ok(());
         }
+
         // A leader is elected just before the cluster has its identity, and accepts no keys until
         // then.
         if cluster.read(|state| state.identity().is_some())
@@ -74,8 +79,10 @@ async fn import_missing(app: &App, mut keys: Vec<ImportCandidate>) -> Result<()>
         {
             break;
         }
+
         tokio::time::sleep(POLL).await;
     }
+
     keys.retain(|key| !is_held(key));
     let results = import_keys(
         cluster,
@@ -86,11 +93,13 @@ async fn import_missing(app: &App, mut keys: Vec<ImportCandidate>) -> Result<()>
         keys,
     )
     .await?;
+
     for result in &results {
-        if let ImportStatus::Failed(why) = &result.status {
-            bail!("{why}");
+        if let ImportStatus::Failed(reason) = &result.status {
+            bail!("{reason}");
         }
     }
+
     tracing::info!(count = results.len(), "development keys imported");
     // Another node may have become the leader, and answered before this one applied the keys.
     Ok(cluster.barrier(BARRIER_DEADLINE).await?)
@@ -103,6 +112,7 @@ async fn derive(config: ImportConfig) -> Result<Vec<ImportCandidate>> {
         if let Some(path) = &config.raw_keys_file {
             secrets.extend(raw_secrets(path, config.loose)?);
         }
+
         let candidate = |secret: SecretKey| ImportCandidate {
             justified: None,
             public_key: secret.public_key(),
@@ -111,6 +121,7 @@ async fn derive(config: ImportConfig) -> Result<Vec<ImportCandidate>> {
         };
         Ok(secrets.into_iter().map(candidate).collect())
     });
+
     candidates
         .await
         .context("the computation of public keys was interrupted")?

@@ -22,7 +22,7 @@ pub(super) struct GracefulClose<S> {
     is_ready: IsReady,
 }
 
-/// Whether the node can serve, as `/ready` says it. Asked after a 503 only.
+/// Whether the node can serve, as reported by `/ready`. Only called after a 503.
 pub(super) type IsReady = Arc<dyn Fn() -> bool + Send + Sync>;
 
 impl<S> GracefulClose<S> {
@@ -52,9 +52,10 @@ where
         let is_http1 = request.version() <= Version::HTTP_11;
         let readiness = self.readiness.clone();
         let is_ready = self.is_ready.clone();
-        let answering = self.inner.call(request);
+        let pending = self.inner.call(request);
+
         Box::pin(async move {
-            let mut response = answering.await?;
+            let mut response = pending.await?;
             let cannot_serve =
                 || response.status() == StatusCode::SERVICE_UNAVAILABLE && !is_ready();
             if is_http1 && (readiness.is_stopping() || cannot_serve()) {
@@ -86,6 +87,7 @@ mod tests {
         let answered = move || Response::builder().status(status).body(()).unwrap();
         let answer = move |_: Request<()>| async move { Ok::<_, Infallible>(answered()) };
         let inner = service_fn(answer);
+
         let request = Request::builder().version(version).body(()).unwrap();
         let service = GracefulClose::new(inner, readiness.clone(), Arc::new(move || ready));
         let response = service.oneshot(request).await.unwrap();
@@ -96,12 +98,14 @@ mod tests {
     async fn connections_end_with_their_next_answer_once_the_node_stops() {
         let readiness = Readiness::default();
         assert_eq!(says(&readiness, Version::HTTP_11).await, None);
+
         readiness.set_importing(true);
         assert_eq!(
             says(&readiness, Version::HTTP_11).await,
             None,
             "not ready is not stopping"
         );
+
         readiness.set_stopping();
         assert_eq!(
             says(&readiness, Version::HTTP_11).await,
@@ -119,6 +123,7 @@ mod tests {
         let readiness = Readiness::default();
         let busy = StatusCode::SERVICE_UNAVAILABLE;
         let version = Version::HTTP_11;
+
         assert_eq!(
             connection_header(&readiness, version, busy, false).await,
             Some(HeaderValue::from_static("close"))

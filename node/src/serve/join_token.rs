@@ -30,6 +30,7 @@ pub(super) fn read(file: &Path, reader: &FileUser) -> Result<[u8; 32], String> {
         .map_err(|error| consigner_base::error::one_line(&error))?;
     let text = text::read_open(&opened, FILE_BYTES_MAX);
     let text = text.map_err(|error| format!("{} holds no join token: {error}", file.display()))?;
+
     if text.trim().is_empty() {
         return Err(format!("{} is empty", file.display()));
     }
@@ -47,8 +48,10 @@ mod tests {
         let file = dir.path().join("join-token");
         let hash = reader(Some(file.clone()));
         assert_eq!(hash(), None, "not there yet");
+
         files::create(&file, "\u{feff}cjt_0011_2233\r\n".as_bytes(), files::SECRET).unwrap();
         assert_eq!(hash(), Some(join_token_hash("cjt_0011_2233")));
+
         std::fs::remove_file(&file).unwrap();
         files::create(&file, b"cjt_0011_2233", files::PUBLIC).unwrap();
         assert_eq!(hash(), None, "open to others");

@@ -27,7 +27,7 @@ const METRICS_CONNECTIONS_MAX: usize = 64;
 
 /// All listeners of a node.
 pub(super) struct Listeners {
-    /// Those of clients and operators; they close first.
+    /// The listeners for clients and operators; they close first.
     pub clients: Vec<RunningListener>,
     pub peer: RunningListener,
     pub metrics: Option<RunningListener>,
@@ -40,7 +40,7 @@ pub(super) struct RunningListener {
 }
 
 impl RunningListener {
-    /// A listener that ends before it is told to is fatal: the node would look alive and answer
+    /// It is fatal if a listener ends before it is stopped: the node would look alive but answer
     /// nobody.
     fn spawn(
         name: ListenerName,
@@ -50,15 +50,17 @@ impl RunningListener {
     ) -> Self {
         let stop = CancellationToken::new();
         let serving = socket.serve(service, stop.clone());
+
         let on_fatal = on_fatal.clone();
         let stopped = stop.clone();
         let task = tokio::spawn(async move {
-            let ended = tokio::spawn(serving).await;
+            let result = tokio::spawn(serving).await;
             if !stopped.is_cancelled() {
-                on_fatal(&format!("the {name} listener ended: {ended:?}"));
+                on_fatal(&format!("the {name} listener ended: {result:?}"));
             }
-            ended.unwrap_or_default()
+            result.unwrap_or_default()
         });
+
         Self { stop, task }
     }
 
@@ -91,6 +93,7 @@ pub(super) async fn open_listeners(
         limits: limits(config),
         counters: Vec::new(),
     };
+
     let api = binder.bind(&config.api.listener).await?;
     let peer = binder.bind(&config.peer.listener).await?;
     let keymanager = binder.bind_optional(keymanager).await?;
@@ -126,9 +129,11 @@ pub(super) async fn open_listeners(
             on_fatal,
         ));
     }
+
     let cluster = app.cluster.clone();
     let node_ready = ready.clone();
     let is_ready: IsReady = Arc::new(move || node_ready().is_ok() && cluster.ready().is_ok());
+
     let routes = consigner_api::router_with_readiness(app.clone(), ready.clone());
     let routes = GracefulClose::new(routes, readiness.clone(), is_ready.clone());
     let mut clients = vec![RunningListener::spawn(
@@ -137,41 +142,46 @@ pub(super) async fn open_listeners(
         routes,
         on_fatal,
     )];
-    if let Some((socket, own)) = keymanager {
+
+    if let Some((socket, listener)) = keymanager {
         let routes = consigner_api::keymanager_router(
             app.clone(),
-            keymanager_options(config, own, parts.token.as_ref()),
+            keymanager_options(config, listener, parts.token.as_ref()),
         );
         clients.push(RunningListener::spawn(
-            own.section,
+            listener.section,
             socket,
             routes,
             on_fatal,
         ));
     }
-    if let Some((socket, own)) = admin {
+
+    if let Some((socket, listener)) = admin {
         let routes = consigner_api::admin_router(
             app.clone(),
-            own.host_allowlist.clone(),
-            own.tls.client_auth,
+            listener.host_allowlist.clone(),
+            listener.tls.client_auth,
         );
         clients.push(RunningListener::spawn(
-            own.section,
+            listener.section,
             socket,
             routes,
             on_fatal,
         ));
     }
-    if let Some((socket, own)) = token_listener {
-        let routes = consigner_api::token_router(app.clone(), own.host_allowlist.clone(), ready);
+
+    if let Some((socket, listener)) = token_listener {
+        let routes =
+            consigner_api::token_router(app.clone(), listener.host_allowlist.clone(), ready);
         let routes = GracefulClose::new(routes, readiness.clone(), is_ready);
         clients.push(RunningListener::spawn(
-            own.section,
+            listener.section,
             socket,
             routes,
             on_fatal,
         ));
     }
+
     let peers = peers.with_tunnel_acceptor(peer.tunnel_acceptor());
     let peer = RunningListener::spawn(ListenerName::Peer, peer, peers, on_fatal);
     tokio::spawn(
@@ -179,6 +189,7 @@ pub(super) async fn open_listeners(
             .clone()
             .run_until_cancelled_owned(prometheus::upkeep()),
     );
+
     Ok(Listeners {
         clients,
         peer,
@@ -192,7 +203,7 @@ fn limits(config: &Config) -> Vec<(ListenerName, ListenerLimits)> {
         connections_max,
         ..ListenerLimits::default()
     };
-    let wanted = |name| match name {
+    let limits_of = |name| match name {
         ListenerName::Api => ListenerLimits {
             idle_timeout: config.api.idle_timeout,
             ..limited_to(config.api.connections_max)
@@ -209,7 +220,8 @@ fn limits(config: &Config) -> Vec<(ListenerName, ListenerLimits)> {
         .into_iter()
         .map(|listener| listener.section)
         .chain(metrics);
-    let mut all: Vec<_> = names.map(|name| (name, wanted(name))).collect();
+    let mut all: Vec<_> = names.map(|name| (name, limits_of(name))).collect();
+
     ListenerLimits::fit_open_files(
         &mut all.iter_mut().map(|(_, limits)| limits).collect::<Vec<_>>(),
     );
@@ -243,6 +255,7 @@ impl Binder<'_> {
             .find(|(section, _)| *section == name);
         let (_, tls) = loaded
             .with_context(|| format!("the TLS files of the {name} listener were not loaded"))?;
+
         let socket = self
             .socket(name, listener.listen, Some(tls.clone()))
             .await?;
@@ -274,6 +287,7 @@ impl Binder<'_> {
             limits,
         })
         .await?;
+
         self.counters.push((name.as_str(), socket.counters()));
         Ok(socket
             .with_addresses(rules)
@@ -284,7 +298,7 @@ impl Binder<'_> {
 /// The authentication and limits of the key manager API's own listener.
 fn keymanager_options(
     config: &Config,
-    own: &Listener,
+    listener: &Listener,
     token: Option<&TokenFile>,
 ) -> KeyManagerListener {
     let rate = assembly::keymanager_rate(
@@ -294,13 +308,14 @@ fn keymanager_options(
             .and_then(|keymanager| keymanager.rate),
     );
     let token = token.map(TokenFile::hash);
-    let proof = match (own.tls.client_auth, token) {
+    let proof = match (listener.tls.client_auth, token) {
         (ClientAuth::Optional, Some(token)) => KeyManagerProof::Token(token),
         (ClientAuth::Optional, None) => KeyManagerProof::Policy,
         (ClientAuth::Required, token) => KeyManagerProof::AdminCertificate { token },
     };
+
     KeyManagerListener {
-        hosts: own.host_allowlist.clone(),
+        hosts: listener.host_allowlist.clone(),
         proof,
         rate,
     }

@@ -90,9 +90,9 @@ pub struct Node {
     audit: Option<Arc<NodeAudit>>,
     traces: Option<Traces>,
     background: CancellationToken,
-    /// Ends what requests in flight still need while the node stops.
+    /// Cancels the tasks that requests in flight still need while the node stops.
     signing: CancellationToken,
-    /// How long balancers have to notice that it stops.
+    /// How long balancers get to notice that the node is stopping.
     drain_delay: Duration,
     _pid_file: Option<PidFile>,
 }
@@ -105,27 +105,31 @@ impl Node {
         version: &'static str,
         on_fatal: OnFatal,
     ) -> Result<Self> {
-        let begun = Instant::now();
+        let started = Instant::now();
         let Prepared {
             config,
             chain: (chain, genesis_validators_root),
             secrets,
             ..
         } = prepared;
+
         Phase::Audit.begin(None);
         let probes = Probes::start(config.metrics.clone());
+
         let chain = Arc::new(chain);
         let identity = ClusterIdentity {
             cluster_id: config.cluster_id,
             network: chain.name().to_owned(),
             genesis_validators_root,
         };
+
         let mut parts = Parts::new(&config, secrets).await?;
         let api_tls = parts
             .listener_tls
             .iter()
             .find(|(name, _)| *name == ListenerName::Api);
         let readiness = Readiness::new(api_tls.map(|(_, tls)| tls.clone()));
+
         let options = cluster_options(
             &config,
             &parts,
@@ -135,6 +139,7 @@ impl Node {
             on_fatal.clone(),
         );
         let (cluster, peers) = Cluster::open(options).await.context("the node's data")?;
+
         let background = CancellationToken::new();
         let archive = archive::start(&config, &cluster, &background);
         let key_floor = key_floor(&config, &chain, archive);
@@ -149,6 +154,7 @@ impl Node {
             chain,
             identity,
         ));
+
         Phase::Listeners.begin(None);
         probes.stop().await;
         let opened = open_listeners(&config, &parts, &app, peers, &readiness, &on_fatal).await;
@@ -159,6 +165,7 @@ impl Node {
                 write_pid_file(&config)?,
             ))
         });
+
         let (listeners, link, pid_file) = match opened {
             Ok(opened) => opened,
             Err(error) => {
@@ -168,6 +175,7 @@ impl Node {
                 return Err(error);
             }
         };
+
         let signing = CancellationToken::new();
         start_parts(&parts, &background, &on_fatal);
         if let Some(link) = link {
@@ -178,13 +186,15 @@ impl Node {
                 &on_fatal,
             );
         }
+
         let reporting = redirects::report_missing_keys(cluster.clone(), parts.key_loader.clone());
         spawn_essential("reports missing keys", reporting, &background, &on_fatal);
         start_import(&config, app.clone(), &readiness, &background);
-        let telling = starting::tell_until_ready(app.clone(), readiness.clone(), begun);
-        tokio::spawn(background.clone().run_until_cancelled_owned(telling));
+        let progress = starting::tell_until_ready(app.clone(), readiness.clone(), started);
+        tokio::spawn(background.clone().run_until_cancelled_owned(progress));
         start_availability_records(&app, &readiness, &background, &on_fatal);
         spawn_essential("reads key sources", sources.run(), &background, &on_fatal);
+
         let Listeners {
             clients,
             peer,
@@ -202,12 +212,14 @@ impl Node {
             &background,
             &on_fatal,
         );
+
         if let (Some(audit), Some(settings)) = (&parts.node_audit, &config.audit) {
             let anchoring = audit
                 .clone()
                 .anchor(cluster.clone(), settings.anchor_interval);
             spawn_essential("anchors the audit", anchoring, &background, &on_fatal);
         }
+
         log_started(&config, version);
         Ok(Self {
             cluster,
@@ -232,8 +244,8 @@ impl Node {
         &self.cluster
     }
 
-    /// Reads the TLS files and the key manager's token again, changed or not.
-    /// What cannot be used stays as it was; the log says so.
+    /// Reloads the TLS files and the key manager's token, whether or not they changed. A file that
+    /// cannot be used is logged, and its old content stays in effect.
     pub async fn reload_files(&self) {
         self.reload.files().await;
     }
@@ -242,19 +254,21 @@ impl Node {
     /// requests, finish those in flight, notify peers, close the storage, close the other
     /// listeners.
     pub async fn stop(self) {
-        let begun = Instant::now();
+        let started = Instant::now();
         self.readiness.set_stopping();
         self.background.cancel();
+
         // All listeners are still open: requests that arrive meanwhile wait for the new leader and
         // are signed here.
         self.cluster.step_aside(STEP_ASIDE).await;
         // Keep serving while balancers see `/ready` fail and send clients elsewhere.
         tokio::time::sleep(self.drain_delay).await;
+
         // Concurrently, since each may wait for its requests in flight.
         let listeners =
             futures::future::join_all(self.clients.into_iter().map(RunningListener::stop));
         if tokio::time::timeout(
-            LISTENERS_CLOSED_BY.saturating_sub(begun.elapsed()),
+            LISTENERS_CLOSED_BY.saturating_sub(started.elapsed()),
             listeners,
         )
         .await
@@ -262,16 +276,19 @@ impl Node {
         {
             tracing::warn!("requests in flight took too long and are cut");
         }
+
         self.keyring.stop();
         self.signing.cancel();
         if let Some(audit) = &self.audit {
             let _best_effort = audit.clone().anchor_now(&self.cluster, LAST_ANCHOR).await;
         }
+
         // Concurrently, so that a slow collector does not use up the deadline of the stop.
         tokio::join!(
             self.cluster.stop_raft(CLUSTER_STOP),
             OptionFuture::from(self.traces.map(Traces::flush))
         );
+
         let close_audit = async {
             self.peer.stop().await;
             if let Some(audit) = self.audit {
@@ -281,10 +298,11 @@ impl Node {
         };
         // Concurrently, so that saving a large state keeps neither the peers nor the audit waiting.
         tokio::join!(self.cluster.close_storage(), close_audit);
+
         if let Some(metrics) = self.metrics {
             metrics.stop().await;
         }
-        tracing::info!(milliseconds = begun.elapsed().as_millis(), "node stopped");
+        tracing::info!(milliseconds = started.elapsed().as_millis(), "node stopped");
     }
 }
 
@@ -323,7 +341,7 @@ fn start_parts(parts: &Parts, background: &CancellationToken, on_fatal: &OnFatal
     }
 }
 
-/// What `consigner history explain` needs of each node.
+/// Starts what `consigner history explain` needs from each node.
 fn start_availability_records(
     app: &Arc<App>,
     readiness: &Readiness,
@@ -376,12 +394,13 @@ fn spawn_essential(
     let on_fatal = on_fatal.clone();
     let stopped = background.clone();
     let run = tokio::spawn(background.clone().run_until_cancelled_owned(run));
+
     tokio::spawn(async move {
-        let ended = run.await;
+        let result = run.await;
         if !stopped.is_cancelled() {
             on_fatal(&format!(
                 "the task that {what} ended: {:?}",
-                ended.map(drop)
+                result.map(drop)
             ));
         }
     });
@@ -397,6 +416,7 @@ fn start_import(
     let data_dir = config.node.data_dir.clone();
     readiness.set_importing(true);
     let readiness = readiness.clone();
+
     let import = async move {
         match development_keys::import(&keys, &app, &data_dir).await {
             Ok(()) => readiness.set_importing(false),

@@ -24,7 +24,6 @@ pub enum ChainError {
     /// The network file cannot be read.
     #[error("network file {} cannot be read", path.display())]
     Read {
-        /// The file.
         path: PathBuf,
         /// The I/O error.
         source: std::io::Error,
@@ -32,7 +31,6 @@ pub enum ChainError {
     /// The network file is no network configuration.
     #[error("network file {}", path.display())]
     Parse {
-        /// The file.
         path: PathBuf,
         /// Which key is wrong.
         source: NetworkError,
@@ -52,11 +50,13 @@ pub fn load(config: &NetworkConfig) -> Result<(Network, Root), ChainError> {
         .genesis_validators_root
         .or(network.genesis_validators_root());
     let root = root.ok_or_else(|| ChainError::NoRoot(network.name().to_owned()))?;
+
     let network = network.with_genesis_validators_root(root);
     let network = match public_genesis_time(&network).or(config.genesis_time) {
         Some(seconds) => network.with_genesis_time(seconds),
         None => network,
     };
+
     Ok((network, root))
 }
 
@@ -66,9 +66,11 @@ pub(super) fn check(config: &Config, diagnostics: &mut Diagnostics<'_>) -> Optio
     let (network, root) = load(&config.network)
         .inspect_err(|error| diagnostics.failed("network", error))
         .ok()?;
+
     for (key, warning) in warnings(&config.network, &network) {
         diagnostics.warn(key, warning);
     }
+
     let noted = check_noted_network(&config.node.data_dir, &spec(&config.network, &network));
     noted
         .inspect_err(|error| diagnostics.failed("network", error))
@@ -76,10 +78,11 @@ pub(super) fn check(config: &Config, diagnostics: &mut Diagnostics<'_>) -> Optio
         .map(|_| (network, root))
 }
 
-/// The keys that do not fit the network that was loaded from them, and why.
+/// Warnings about settings that do not fit the loaded network, each with its key.
 fn warnings(config: &NetworkConfig, network: &Network) -> Vec<(&'static str, String)> {
     let name = network.name();
     let mut warnings = Vec::new();
+
     if let Some(root) = config
         .genesis_validators_root
         .filter(|_| is_borrowed(config, network))
@@ -97,23 +100,26 @@ fn warnings(config: &NetworkConfig, network: &Network) -> Vec<(&'static str, Str
             ),
         ));
     }
-    let Some((asked, own)) = config.genesis_time.zip(network.genesis_time()) else {
+
+    let Some((configured, builtin)) = config.genesis_time.zip(network.genesis_time()) else {
         return warnings;
     };
-    let dated = |seconds: u64| {
+
+    let with_date = |seconds: u64| {
         let date = UNIX_EPOCH
             .checked_add(Duration::from_secs(seconds))
             .map(time::format);
         format!("{seconds} ({})", date.unwrap_or_default())
     };
-    let owner = public().find(|public| public.genesis_time() == Some(asked));
-    if asked != own {
+    let owner = public().find(|public| public.genesis_time() == Some(configured));
+
+    if configured != builtin {
         warnings.push((
             "genesis-time",
             format!(
                 "{} does not fit network {name}, which began at {}; the network's own time is used: remove the key",
-                dated(asked),
-                dated(own)
+                with_date(configured),
+                with_date(builtin)
             ),
         ));
     } else if let Some(owner) = owner.filter(|_| public_genesis_time(network).is_none()) {
@@ -122,11 +128,12 @@ fn warnings(config: &NetworkConfig, network: &Network) -> Vec<(&'static str, Str
             format!(
                 "{} is when {} began, which is another chain; set the time of this one (`curl \
              BEACON-NODE/eth/v1/beacon/genesis`)",
-                dated(asked),
+                with_date(configured),
                 owner.name()
             ),
         ));
     }
+
     warnings
 }
 
@@ -141,6 +148,7 @@ fn public() -> impl Iterator<Item = Network> {
 fn public_genesis_time(network: &Network) -> Option<u64> {
     let root = network.genesis_validators_root()?;
     public().find(|public| public.genesis_validators_root() == Some(root))?;
+
     let schedule = |network: &Network| (network.genesis_fork_version(), network.slot_duration_ms());
     public()
         .find(|public| schedule(public) == schedule(network))?
@@ -169,6 +177,7 @@ fn has_clock(config: &NetworkConfig, network: &Network) -> bool {
     if is_left_over {
         return false;
     }
+
     config.genesis_time.is_some()
         || (network.genesis_time().is_some() && !is_borrowed(config, network))
 }
@@ -202,6 +211,7 @@ pub fn read(name_or_file: &str) -> Result<Network, ChainError> {
     if let Some(network) = Network::by_name(name_or_file) {
         return Ok(network);
     }
+
     let path = PathBuf::from(name_or_file);
     let text = match consigner_base::text::read(&path, FILE_BYTES_MAX) {
         Ok(text) => text,
@@ -210,6 +220,7 @@ pub fn read(name_or_file: &str) -> Result<Network, ChainError> {
         }
         Err(source) => return Err(ChainError::Read { path, source }),
     };
+
     let name = path.file_stem().map_or_else(
         || "custom".to_owned(),
         |stem| stem.to_string_lossy().into_owned(),
@@ -225,6 +236,7 @@ mod tests {
     fn a_file_is_read_as_windows_saves_it() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let text = "\u{feff}GENESIS_FORK_VERSION: 268437776\r\nSECONDS_PER_SLOT: 12\r\n";
+
         for bytes in [
             text.as_bytes().to_vec(),
             text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
@@ -249,10 +261,10 @@ mod tests {
             "less-swift",
             "https://devnet.example/config.yaml",
         ] {
-            let said = read(name).unwrap_err().to_string();
+            let message = read(name).unwrap_err().to_string();
             assert!(
-                said.contains(name) && said.contains("save its config.yaml"),
-                "{said}"
+                message.contains(name) && message.contains("save its config.yaml"),
+                "{message}"
             );
         }
     }
@@ -261,8 +273,10 @@ mod tests {
     fn a_network_that_does_not_know_when_it_began_is_told() {
         let mut config = NetworkConfig::new("minimal".to_owned(), Some(Root([7; 32])));
         assert_eq!(load(&config).unwrap().0.genesis_time(), None);
+
         config.genesis_time = Some(1_700_000_000);
         assert_eq!(load(&config).unwrap().0.genesis_time(), Some(1_700_000_000));
+
         let mainnet = NetworkConfig::new("mainnet".to_owned(), None);
         assert!(
             load(&mainnet).unwrap().0.genesis_time().is_some(),
@@ -284,29 +298,33 @@ mod tests {
                 network.genesis_time().unwrap(),
                 warnings(&config, &network)
                     .into_iter()
-                    .map(|(_, said)| said)
+                    .map(|(_, message)| message)
                     .collect::<String>(),
             )
         };
+
         assert_eq!(
             loaded("mainnet", mainnet.genesis_validators_root()),
             (1_606_824_023, String::new())
         );
-        let (time, said) = loaded("hoodi", None);
+
+        let (time, message) = loaded("hoodi", None);
         assert!(
-            time == 1_742_213_400 && said.contains("does not fit network hoodi"),
-            "{time} {said}"
+            time == 1_742_213_400 && message.contains("does not fit network hoodi"),
+            "{time} {message}"
         );
-        let (time, said) = loaded("hoodi", mainnet.genesis_validators_root());
+
+        let (time, message) = loaded("hoodi", mainnet.genesis_validators_root());
         assert!(
-            time == 1_742_213_400 && said.contains("is that of mainnet, not of hoodi"),
-            "{time} {said}"
+            time == 1_742_213_400 && message.contains("is that of mainnet, not of hoodi"),
+            "{time} {message}"
         );
+
         for (name, root) in [("lukso", None), ("minimal", Some(Root([7; 32])))] {
-            let (time, said) = loaded(name, root);
+            let (time, message) = loaded(name, root);
             assert!(
-                time == 1_606_824_023 && said.contains("is when mainnet began"),
-                "{time} {said}"
+                time == 1_606_824_023 && message.contains("is when mainnet began"),
+                "{time} {message}"
             );
         }
     }
@@ -320,6 +338,7 @@ mod tests {
             };
             clock(&config, &Arc::new(load(&config).unwrap().0)).is_some()
         };
+
         let other = Some(Root([7; 32]));
         assert!(has_clock("mainnet", None, None));
         assert!(

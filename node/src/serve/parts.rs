@@ -19,7 +19,7 @@ pub type OnFatal = Arc<dyn Fn(&str) + Send + Sync>;
 pub(super) struct Parts {
     pub keyring: Arc<Keyring>,
     pub key_loader: Arc<KeyLoader>,
-    /// Until the task that connects to it takes it.
+    /// Held here until the task that connects to the keyholder takes it.
     pub keyholder: Option<keyholder::Configured>,
     /// Shared by sources and key manager API, so that together they stay within its bounds.
     pub decrypt: Arc<DecryptPool>,

@@ -48,8 +48,8 @@ impl Readiness {
         self.0.stopping.load(Ordering::Acquire)
     }
 
-    /// In the form that `api` asks for; `keys_not_ready` says why the keys keep this node from
-    /// serving.
+    /// The readiness check in the form that `api` expects. `keys_not_ready` returns the reason, if
+    /// any, why the keys keep this node from serving.
     #[must_use]
     pub fn for_api(
         &self,
@@ -62,7 +62,7 @@ impl Readiness {
                 .map(str::to_owned)
                 .or_else(&keys_not_ready)
             {
-                Some(why) => Err(why),
+                Some(reason) => Err(reason),
                 None => Ok(()),
             }
         })
@@ -120,21 +120,26 @@ mod tests {
     fn imports_and_keys_arrive_and_a_stop_is_for_ever() {
         let readiness = Readiness::default();
         let keys_open = Arc::new(AtomicBool::new(true));
-        let seen = keys_open.clone();
+        let is_open = keys_open.clone();
         let keys_not_ready =
-            move || (!seen.load(Ordering::Relaxed)).then(|| "2 keys wait".to_owned());
-        let asked = readiness.for_api(keys_not_ready);
-        assert_eq!(asked(), Ok(()));
+            move || (!is_open.load(Ordering::Relaxed)).then(|| "2 keys wait".to_owned());
+        let check = readiness.for_api(keys_not_ready);
+
+        assert_eq!(check(), Ok(()));
         readiness.set_importing(true);
-        assert_eq!(asked(), Err("keys are being imported".to_owned()));
+        assert_eq!(check(), Err("keys are being imported".to_owned()));
+
         readiness.set_importing(false);
-        assert_eq!(asked(), Ok(()));
+        assert_eq!(check(), Ok(()));
+
         keys_open.store(false, Ordering::Relaxed);
-        assert_eq!(asked(), Err("2 keys wait".to_owned()));
+        assert_eq!(check(), Err("2 keys wait".to_owned()));
+
         keys_open.store(true, Ordering::Relaxed);
         readiness.set_stopping();
-        assert_eq!(asked(), Err("the node is stopping".to_owned()));
+        assert_eq!(check(), Err("the node is stopping".to_owned()));
+
         readiness.set_importing(false);
-        assert!(asked().is_err());
+        assert!(check().is_err());
     }
 }

@@ -15,6 +15,7 @@ pub(super) fn to_audit(audit: Auditor, listener: &'static str) -> OnRefusal {
             kind,
             ..
         } = *refusal;
+
         let identity = certificate.unwrap_or("anonymous").to_owned();
         // The caller's certificate was not accepted, or is no longer.
         let proof = match kind {
@@ -31,6 +32,7 @@ pub(super) fn to_audit(audit: Auditor, listener: &'static str) -> OnRefusal {
             door: Some(listener),
         };
         let event = Event::new(&actor, Operation::Connection, Outcome::Refused, reason);
+
         match kind {
             RefusalKind::Address | RefusalKind::Full => {
                 audit.record_rate_limited(AuditRateLimit::Connections, &event)

@@ -43,13 +43,15 @@ impl Reload {
     /// Takes the listeners that are open, and watches their files from now on.
     pub(super) fn watch(&self, handles: Vec<(String, TlsHandle)>) -> Arc<TlsWatcher> {
         let audit = self.audit.clone();
-        let made = || TlsWatcher::new(handles, move |reload| audit_tls_reload(&audit, reload));
-        self.tls.get_or_init(made).clone()
+        let new_watcher =
+            || TlsWatcher::new(handles, move |reload| audit_tls_reload(&audit, reload));
+        self.tls.get_or_init(new_watcher).clone()
     }
 
     /// Reads certificates, keys, CAs, revocation lists and the token again, changed or not.
     pub(super) async fn files(&self) {
         self.last_reload().state = ReloadState::Running;
+
         let reloads = match self.tls.get() {
             Some(tls) => tls.reload_now().await,
             None => Vec::new(),
@@ -58,6 +60,7 @@ impl Reload {
             .into_iter()
             .find_map(|reload| Some(format!("{}: {}", reload.listener, reload.result.err()?)));
         let last_error = failed.or(self.token_again());
+
         let state = if last_error.is_some() {
             ReloadState::Failed
         } else {
@@ -82,12 +85,14 @@ impl Reload {
                 format!("{why}: the old token stays in use"),
             ),
         };
+
         self.audit.record(&Event::new(
             &Actor::node(),
             Operation::ConfigReload,
             outcome,
             &reason,
         ));
+
         result.err()
     }
 
@@ -108,6 +113,7 @@ impl Reloader for OnRequest {
             }
             files.state = ReloadState::Running;
         }
+
         let reload = self.0.clone();
         tokio::spawn(async move { reload.files().await });
         self.0
@@ -121,6 +127,7 @@ impl Reloader for OnRequest {
         let Some(sources) = &self.0.sources else {
             return files;
         };
+
         let mut status = sources.last_run().clone();
         if files.state == ReloadState::Running {
             status.state = ReloadState::Running;
@@ -128,6 +135,7 @@ impl Reloader for OnRequest {
         if files.state == ReloadState::Failed && status.state == ReloadState::Completed {
             status.state = ReloadState::CompletedWithErrors;
         }
+
         status.last_operation = status.last_operation.max(files.last_operation);
         status.last_error = files.last_error.or(status.last_error);
         status
@@ -140,14 +148,15 @@ fn audit_tls_reload(audit: &Auditor, reload: &TlsReload) {
             Outcome::Done,
             format!("the {} listener: TLS files read again", reload.listener),
         ),
-        Err(why) => (
+        Err(error) => (
             Outcome::Failed,
             format!(
-                "the {} listener: {why}; the old files stay in use",
+                "the {} listener: {error}; the old files stay in use",
                 reload.listener
             ),
         ),
     };
+
     audit.record(&Event::new(
         &Actor::node(),
         Operation::TlsReload,

@@ -47,13 +47,14 @@ pub async fn build(
     if let Some(local) = config.local.clone() {
         // A passphrase is stretched for half a second.
         let files = local.clone();
-        let made =
+        let built =
             tokio::task::spawn_blocking(move || scrubbed(|| build_local(&files, &cluster_id)))
                 .await;
-        let sealer = made.map_err(|_| SealersError::NotSetUp(LOCAL_SEALER))??;
+        let sealer = built.map_err(|_| SealersError::NotSetUp(LOCAL_SEALER))??;
         if let Some(warning) = sealer.warning() {
             tracing::warn!("{warning}");
         }
+
         sealers.push(match keyholder {
             None => Arc::new(sealer),
             Some(keyholder) => {
@@ -70,6 +71,7 @@ pub async fn build(
             keyholder,
         ))));
     }
+
     #[cfg(feature = "aws")]
     if let Some(kms) = &config.aws_kms {
         let sealer = consigner_keys::AwsKmsSealer::connect(kms.clone()).await;
@@ -78,6 +80,7 @@ pub async fn build(
             source,
         })?));
     }
+
     #[cfg(feature = "vault")]
     if let Some(transit) = &config.vault_transit {
         let sealer = consigner_keys::VaultTransitSealer::connect(transit.clone());
@@ -86,6 +89,7 @@ pub async fn build(
             source,
         })?));
     }
+
     let in_use = config.in_use.word();
     let position = sealers.iter().position(|sealer| sealer.kind() == in_use);
     let in_use = sealers.swap_remove(position.ok_or(SealersError::NotSetUp(in_use))?);
@@ -93,8 +97,9 @@ pub async fn build(
 }
 
 fn build_local(config: &LocalConfig, cluster_id: &ClusterId) -> Result<LocalSealer, SealersError> {
-    let named = |key| move |source| SealersError::Local { key, source };
+    let error_for = |key| move |source| SealersError::Local { key, source };
     let is_current = matches!(config.secret, LocalSecret::PassphraseFile(_));
+
     if let Some(memory_limit) =
         MemoryLimit::now().filter(|_| is_current || !config.previous_passphrase_files.is_empty())
     {
@@ -106,23 +111,25 @@ fn build_local(config: &LocalConfig, cluster_id: &ClusterId) -> Result<LocalSeal
         memory_limit
             .admits(PASSPHRASE_MEMORY_BYTES, 0)
             .map_err(KeyFileError::Memory)
-            .map_err(named(key))?;
+            .map_err(error_for(key))?;
     }
+
     let current = match &config.secret {
         LocalSecret::KeyFile(file) => {
-            LocalSealer::from_key_file(file).map_err(named("key-file"))?
+            LocalSealer::from_key_file(file).map_err(error_for("key-file"))?
         }
-        LocalSecret::PassphraseFile(file) => {
-            LocalSealer::from_passphrase_file(file, cluster_id).map_err(named("passphrase-file"))?
-        }
+        LocalSecret::PassphraseFile(file) => LocalSealer::from_passphrase_file(file, cluster_id)
+            .map_err(error_for("passphrase-file"))?,
     };
+
     let key_files = config.previous_key_files.iter();
-    let key_files =
-        key_files.map(|file| LocalSealer::from_key_file(file).map_err(named("previous-key-files")));
+    let key_files = key_files
+        .map(|file| LocalSealer::from_key_file(file).map_err(error_for("previous-key-files")));
     let passphrases = config.previous_passphrase_files.iter().map(|file| {
         LocalSealer::from_passphrase_file(file, cluster_id)
-            .map_err(named("previous-passphrase-files"))
+            .map_err(error_for("previous-passphrase-files"))
     });
+
     key_files
         .chain(passphrases)
         .try_fold(current, |sealer, older| Ok(sealer.with_previous(older?)))
@@ -148,6 +155,7 @@ mod tests {
             previous_key_files,
             previous_passphrase_files,
         };
+
         let [key_file, passphrase] = [
             write("old.key", &"0123456789abcdef".repeat(4)),
             write("old-pass", "correct horse battery staple"),
@@ -158,6 +166,7 @@ mod tests {
             vec![],
             vec![],
         );
+
         let wrapped = [by_key_file, by_passphrase].map(|config| {
             build_local(&config, &cluster)
                 .unwrap()
@@ -172,10 +181,12 @@ mod tests {
             &cluster,
         )
         .unwrap();
+
         for data_key in &wrapped {
             assert!(moved.unwrap_data_key(data_key, &cluster).is_ok());
             assert!(!moved.is_current(data_key));
         }
+
         let without = build_local(&config(new, vec![], vec![]), &cluster).unwrap();
         assert!(
             wrapped

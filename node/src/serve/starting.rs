@@ -1,4 +1,4 @@
-//! Tells how far a start has come, and ends one that hangs.
+//! Reports the progress of startup, and ends one that hangs.
 //!
 //! The watchdog covers what precedes the listeners, which is local work. Peers and sealers are
 //! awaited afterwards, for any length of time: a restart brings neither back.
@@ -19,13 +19,13 @@ use std::time::{Duration, Instant};
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-/// How often the progress is looked at.
+/// How often progress is checked.
 const TICK: Duration = Duration::from_millis(100);
 
 /// The pause before the first line about a start, and between lines while it advances.
 const TELL_EVERY: Duration = Duration::from_secs(2);
 
-/// The pause between lines that say the same.
+/// The pause before an unchanged line is repeated.
 const REPEAT_EVERY: Duration = Duration::from_secs(30);
 
 /// How long the connections of probes may delay the listeners.
@@ -46,6 +46,7 @@ impl Watchdog {
         };
         let timeout = config.node.start_timeout;
         let data_dir = config.node.data_dir.clone();
+
         let watch = move || {
             let mut throttle = Throttle::new(Instant::now());
             while started.recv_timeout(TICK) == Err(RecvTimeoutError::Timeout) {
@@ -62,6 +63,7 @@ impl Watchdog {
                 }
             }
         };
+
         std::thread::Builder::new()
             .name("watchdog".to_owned())
             .spawn(watch)
@@ -70,8 +72,8 @@ impl Watchdog {
     }
 }
 
-/// How long the progress has stood still. Ticks are counted, so the time of a frozen process or
-/// machine is not.
+/// How long there has been no progress. Counts ticks instead of reading a clock, so that the time
+/// during which the process or machine was frozen does not count.
 struct Stall {
     progress: Progress,
     length: Duration,
@@ -129,16 +131,17 @@ impl<T: PartialEq> Throttle<T> {
         }
     }
 
-    fn is_due(&mut self, news: T, now: Instant) -> bool {
-        let pause = if self.told.as_ref() == Some(&news) {
+    fn is_due(&mut self, message: T, now: Instant) -> bool {
+        let pause = if self.told.as_ref() == Some(&message) {
             REPEAT_EVERY
         } else {
             TELL_EVERY
         };
         let is_due = now.duration_since(self.at) >= pause;
+
         if is_due {
             *self = Self {
-                told: Some(news),
+                told: Some(message),
                 at: now,
             };
         }
@@ -169,14 +172,15 @@ impl Probes {
                 answer_probes(metrics, stopped).await;
             }
         });
+
         Self {
             serving,
             stop: stop.drop_guard(),
         }
     }
 
-    /// Frees the port, and closes the connections: a scraper that kept one would hear of the start
-    /// for ever.
+    /// Frees the port and closes the connections: a scraper that kept one would be told forever
+    /// that the node is starting.
     pub(super) async fn stop(self) {
         drop(self.stop);
         let _panicked = self.serving.await;
@@ -189,6 +193,7 @@ async fn answer_probes(metrics: MetricsConfig, stop: CancellationToken) {
         host_allowlist,
         ip_allowlist,
     } = metrics;
+
     if addr.ip().is_unspecified() {
         addr.set_ip(if addr.is_ipv4() {
             Ipv4Addr::LOCALHOST.into()
@@ -196,6 +201,7 @@ async fn answer_probes(metrics: MetricsConfig, stop: CancellationToken) {
             Ipv6Addr::LOCALHOST.into()
         });
     }
+
     let limits = ListenerLimits {
         drain_timeout: PROBES_DRAIN,
         ..ListenerLimits::default()
@@ -206,6 +212,7 @@ async fn answer_probes(metrics: MetricsConfig, stop: CancellationToken) {
         tls: None,
         limits,
     };
+
     if addr.ip().is_loopback()
         && let Ok(socket) = HttpListener::bind(options).await
     {
@@ -219,9 +226,10 @@ async fn answer_probes(metrics: MetricsConfig, stop: CancellationToken) {
 }
 
 /// Logs what a node whose listeners are open waits for, until it is ready for the first time.
-pub(super) async fn tell_until_ready(app: Arc<App>, readiness: Readiness, begun: Instant) {
+pub(super) async fn tell_until_ready(app: Arc<App>, readiness: Readiness, started: Instant) {
     let key_loader = app.key_loader.clone();
     let node_ready = readiness.for_api(move || key_loader.not_ready());
+
     let mut throttle = Throttle::new(Instant::now());
     while let Err(reason) = consigner_api::check_ready(&app, &node_ready) {
         let keys = app.keyring.len();
@@ -234,9 +242,10 @@ pub(super) async fn tell_until_ready(app: Arc<App>, readiness: Readiness, begun:
         }
         tokio::time::sleep(TICK).await;
     }
+
     tracing::info!(
         keys = app.keyring.len(),
-        milliseconds = begun.elapsed().as_millis(),
+        milliseconds = started.elapsed().as_millis(),
         "node ready"
     );
 }
@@ -262,24 +271,29 @@ mod tests {
             ip_allowlist: IpAllowlist::default(),
         };
         let probes = Probes::start(Some(metrics));
+
         let scrape = async {
-            let mut kept = loop {
+            let mut stream = loop {
                 match TcpStream::connect(listen).await {
                     Ok(connection) => break connection,
                     Err(_) => tokio::time::sleep(TICK).await,
                 }
             };
-            kept.write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n")
+            stream
+                .write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n")
                 .await
                 .unwrap();
+
             let mut status = [0; 12];
-            kept.read_exact(&mut status).await.unwrap();
+            stream.read_exact(&mut status).await.unwrap();
             assert_eq!(&status, b"HTTP/1.1 503");
+
             probes.stop().await;
             let mut rest = String::new();
-            kept.read_to_string(&mut rest).await.unwrap();
+            stream.read_to_string(&mut rest).await.unwrap();
             assert!(rest.contains("the node is starting"), "{rest}");
         };
+
         tokio::time::timeout(Duration::from_secs(20), scrape)
             .await
             .expect("the connection is closed");
@@ -296,6 +310,7 @@ mod tests {
             progress: replayed(0),
             length: Duration::ZERO,
         };
+
         let longest = (0..10_000)
             .map(|tick| stall.tick(replayed(tick / 10)))
             .max();
@@ -311,10 +326,12 @@ mod tests {
 
     #[test]
     fn news_is_told_every_two_seconds_and_the_same_every_thirty() {
-        let begun = Instant::now();
-        let mut throttle = Throttle::new(begun);
-        let mut is_due =
-            |second: &u64| throttle.is_due((*second).min(5), begun + Duration::from_secs(*second));
+        let started = Instant::now();
+        let mut throttle = Throttle::new(started);
+        let mut is_due = |second: &u64| {
+            throttle.is_due((*second).min(5), started + Duration::from_secs(*second))
+        };
+
         assert_eq!(
             (0..70).filter(&mut is_due).collect::<Vec<_>>(),
             [2, 4, 6, 36, 66]

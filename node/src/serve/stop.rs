@@ -33,34 +33,39 @@ pub async fn until_stopped(
     } else {
         tracing::warn!("{hardening}");
     }
+
     // Installed first, so that a signal during the start also stops the node gracefully.
     let catch = |kind| signal(kind).context("signals cannot be caught");
     let mut terminate = catch(SignalKind::terminate())?;
     let mut interrupt = catch(SignalKind::interrupt())?;
     let mut hangup = catch(SignalKind::hangup())?;
-    let mut asked_to_stop = pin!(async {
+
+    let mut stop_signal = pin!(async {
         tokio::select! {
             _ = terminate.recv() => "SIGTERM",
             _ = interrupt.recv() => "SIGINT",
             () = stdin_end(stop_with_stdin) => "the supervisor is gone",
         }
     });
+
     let mut start = pin!(async {
         let _until_started = watchdog;
         Node::start(prepared, version, exit_on_fatal()).await
     });
+
     let (started, why) = tokio::select! {
         started = &mut start => {
             let node = started?;
             loop {
                 tokio::select! {
-                    why = &mut asked_to_stop => break (Some(node), why),
+                    why = &mut stop_signal => break (Some(node), why),
                     _ = hangup.recv() => node.reload_files().await,
                 }
             }
         }
-        why = &mut asked_to_stop => (None, why),
+        why = &mut stop_signal => (None, why),
     };
+
     tracing::info!(why, "stopping");
     let stop = async {
         let node = match started {
@@ -70,6 +75,7 @@ pub async fn until_stopped(
         node.stop().await;
         Ok(())
     };
+
     tokio::time::timeout(STOP_DEADLINE, stop)
         .await
         .unwrap_or_else(|_| {
@@ -85,6 +91,7 @@ pub fn watch_start(config: &Config) -> Result<Watchdog> {
         level: "error".to_owned(),
         format: config.log.format,
     };
+
     let exit = move |reason: &str| {
         // During the preflight there is no log yet.
         super::logging::start(&log);
@@ -124,7 +131,8 @@ async fn stdin_end(watch: bool) {
     if !watch {
         return std::future::pending().await;
     }
-    let (ended, end) = oneshot::channel();
+
+    let (sender, receiver) = oneshot::channel();
     // A thread of its own: tokio's stdin would hold up the end of the runtime.
     let spawned = std::thread::Builder::new()
         .name("stdin".to_owned())
@@ -134,13 +142,14 @@ async fn stdin_end(watch: bool) {
                 .read(&mut buffer)
                 .is_ok_and(|read| read > 0)
             {}
-            let _nobody_waits = ended.send(());
+            let _nobody_waits = sender.send(());
         });
     if let Err(error) = spawned {
         tracing::error!(%error, "standard input cannot be watched");
         return std::future::pending().await;
     }
-    let _ended = end.await;
+
+    let _ended = receiver.await;
 }
 
 #[cfg(test)]

@@ -25,12 +25,14 @@ pub(super) fn before_scrape(
     consigner_api::describe_metrics();
     audit::describe();
     describe();
-    // An alert sees a first increase only in a series that is there.
+
+    // An alert only sees the first increase of a series that already exists.
     counter!(keyholder::CONNECTIONS).increment(0);
     for reason in ["slashable", "not_agreed", "wrong_root"] {
         counter!(keyholder::REFUSALS, "reason" => reason).increment(0);
     }
     gauge!(CLUSTER_INFO, "cluster_id" => app.identity.cluster_id.to_string()).set(1.0);
+
     let idle = consigner_api::IdleGauges::default();
     move || {
         consigner_api::record_gauges(&app);
@@ -91,6 +93,7 @@ fn record_keys(app: &App) {
     if let Some(keyholder) = app.keyring.keyholder() {
         gauge!(KEYHOLDER_UP).set(f64::from(keyholder.trouble().is_none()));
     }
+
     let status = app.key_loader.status();
     for (kind, error) in &status.sealers {
         gauge!(SEALER_UP, "sealer" => kind.clone()).set(f64::from(error.is_none()));

@@ -61,8 +61,9 @@ pub fn read_token(path: &Path) -> Result<Text, Error> {
 fn read(path: &Path, reader: &FileUser) -> Result<(Text, TokenHash), TokenFileError> {
     let (file, _) = open_secret_for(reader, path, LoosePermissions::Refuse)?;
     let token = text::read_open(&file, FILE_BYTES_MAX)
-        .map_err(|why| TokenFileError::Read(path.to_owned(), why))?;
-    let hash = TokenHash::of(&token).map_err(|why| TokenFileError::Token(path.to_owned(), why))?;
+        .map_err(|error| TokenFileError::Read(path.to_owned(), error))?;
+    let hash =
+        TokenHash::of(&token).map_err(|error| TokenFileError::Token(path.to_owned(), error))?;
     Ok((token, hash))
 }
 
@@ -79,6 +80,7 @@ mod tests {
         std::fs::write(&file, "\u{feff}0123456789abcdef0123456789abcdef\n").unwrap();
         std::fs::set_permissions(&file, Permissions::from_mode(0o600)).unwrap();
         let token = TokenFile::open(&file, &FileUser::this_process()).unwrap();
+
         for mode in [0o640, 0o604, 0o620] {
             std::fs::set_permissions(&file, Permissions::from_mode(mode)).unwrap();
             let error = token.read_again().unwrap_err().to_string();
@@ -90,6 +92,7 @@ mod tests {
             );
             assert!(error.contains(&format!("chmod 600 {name}")), "{error}");
         }
+
         std::fs::set_permissions(&file, Permissions::from_mode(0o600)).unwrap();
         assert!(token.read_again().is_ok());
     }
@@ -113,12 +116,15 @@ mod tests {
 
     #[test]
     fn what_is_no_token_is_refused_without_being_shown() {
-        for (content, said) in [
+        for (content, expected) in [
             ("NIL", "3 characters"),
             (&format!("{TOKEN}\n{TOKEN}"), "ASCII"),
         ] {
             let error = token_in(content.as_bytes()).err().unwrap().to_string();
-            assert!(error.contains(said) && !error.contains(TOKEN), "{error}");
+            assert!(
+                error.contains(expected) && !error.contains(TOKEN),
+                "{error}"
+            );
         }
     }
 
@@ -128,6 +134,7 @@ mod tests {
         let pipe = dir.path().join("pipe");
         let mode = rustix::fs::Mode::RUSR | rustix::fs::Mode::WUSR;
         rustix::fs::mknodat(rustix::fs::CWD, &pipe, rustix::fs::FileType::Fifo, mode, 0).unwrap();
+
         for path in [&pipe, dir.path()] as [&Path; 2] {
             let error = read(path, &FileUser::this_process())
                 .err()

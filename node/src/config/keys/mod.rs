@@ -76,6 +76,7 @@ pub static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
         ("raft.", &[RAFT]),
         ("disk.", &[DISK]),
     ];
+
     let mut keys = Vec::new();
     for (prefix, rows) in sections {
         keys.extend(rows.concat().into_iter().map(|key| Key {
@@ -83,6 +84,7 @@ pub static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
             ..key
         }));
     }
+
     keys
 });
 

@@ -57,6 +57,7 @@ pub fn begins_command_line(words: &[OsString]) -> bool {
     let Some(first) = words.first().map(|word| word.to_string_lossy()) else {
         return false;
     };
+
     let is_mode = |word: &OsString| word == MODE || word == "eth1";
     match flag(&first) {
         Some((name, _)) => options::find(name).is_some() || words.iter().any(is_mode),
@@ -72,6 +73,7 @@ fn flag(word: &str) -> Option<(&str, Option<&str>)> {
                 .map_or((long, None), |(name, value)| (name, Some(value))),
         );
     }
+
     let (name, value) = word.strip_prefix('-')?.split_at_checked(1)?;
     Some((
         name,
@@ -84,13 +86,14 @@ fn is_command(word: &str) -> bool {
 }
 
 impl CommandLine {
-    /// Splits a command line into Web3Signer's part and our words. For each of our flags, `ours`
-    /// returns whether it takes a value.
+    /// Splits a command line into Web3Signer's part and our own arguments. For each of our flags,
+    /// `ours` returns whether it takes a value.
     pub fn split(words: &[OsString], ours: impl Fn(&str) -> Option<bool>) -> (Self, Vec<OsString>) {
         let mut line = Self::default();
-        let mut left = Vec::new();
-        let mut place = "at the beginning".to_owned();
+        let mut our_words = Vec::new();
+        let mut position = "at the beginning".to_owned();
         let mut words = words.iter().peekable();
+
         while let Some(original) = words.next() {
             let word = original.to_string_lossy();
             let Some((name, value)) = flag(&word) else {
@@ -101,11 +104,14 @@ impl CommandLine {
                         break;
                     }
                     None if word == MODE => line.is_eth2 = true,
-                    None if word == "help" && ours("help").is_some() => left.push("--help".into()),
-                    None => line.complain_of_word(&place),
+                    None if word == "help" && ours("help").is_some() => {
+                        our_words.push("--help".into())
+                    }
+                    None => line.complain_of_word(&position),
                 }
                 continue;
             };
+
             let spelled = format!(
                 "{}{}",
                 if word.starts_with("--") { "--" } else { "-" },
@@ -114,6 +120,7 @@ impl CommandLine {
             let mut next_if =
                 |fits: &dyn Fn(&str) -> bool| words.next_if(|next| fits(&next.to_string_lossy()));
             let is_plain = |next: &str| !next.starts_with('-') && !is_command(next);
+
             if name.is_empty() && value.is_none() {
                 continue;
             } else if let Some(option) = options::find(name) {
@@ -134,9 +141,9 @@ impl CommandLine {
                 // The only option that takes several words.
                 while name.starts_with("metrics-categor") && next_if(&is_plain).is_some() {}
             } else if let Some(takes_value) = ours(name) {
-                left.push(original.clone());
+                our_words.push(original.clone());
                 if takes_value && value.is_none() {
-                    left.extend(next_if(&|next| !next.starts_with("--")).cloned());
+                    our_words.extend(next_if(&|next| !next.starts_with("--")).cloned());
                 }
             } else {
                 if value.is_none() {
@@ -148,14 +155,16 @@ impl CommandLine {
                     unknown_flag(name),
                 ));
             }
-            place = format!("after {spelled}");
+
+            position = format!("after {spelled}");
         }
-        (line, left)
+
+        (line, our_words)
     }
 
-    fn complain_of_word(&mut self, place: &str) {
+    fn complain_of_word(&mut self, position: &str) {
         let what = format!(
-            "a word {place} belongs to no option: remove it, or put a value with spaces in quotes"
+            "a word {position} belongs to no option: remove it, or put a value with spaces in quotes"
         );
         let problem = Problem::new(Origin::COMMAND_LINE, "", what);
         if !self.problems.contains(&problem) {
@@ -172,6 +181,7 @@ impl CommandLine {
                 format!("needs a value: {spelled}=VALUE"),
             ));
         };
+
         match (
             self.given.iter_mut().find(|given| given.option == option),
             option.shape,
@@ -215,19 +225,24 @@ fn is_known(name: &str, ours: impl Fn(&str) -> Option<bool>) -> bool {
 }
 
 fn unknown_flag(name: &str) -> String {
-    let ours: Vec<String> = KEYS
+    let our_flags: Vec<String> = KEYS
         .iter()
         .map(keys::Key::flag)
         .chain(["config", "dry-run"].map(str::to_owned))
         .collect();
-    let theirs: Vec<&str> = options::all()
+    let web3signer_flags: Vec<&str> = options::all()
         .flat_map(Opt::names)
         .filter(|name| name.len() > 1)
         .collect();
+
     if matches!(name, "to" | "from") {
         return "belongs to `config from-web3signer`, before Web3Signer's command line".to_owned();
     }
-    match nearest(name, ours.iter().map(String::as_str).chain(theirs)) {
+
+    match nearest(
+        name,
+        our_flags.iter().map(String::as_str).chain(web3signer_flags),
+    ) {
         Some(near) if near == name => {
             "is no option of Web3Signer: set it in the file that is written".to_owned()
         }
@@ -240,6 +255,7 @@ fn unknown_flag(name: &str) -> String {
 pub(super) fn variables(environment: &[(String, String)]) -> (Vec<Given>, Vec<String>) {
     let mut given = Vec::new();
     let mut remarks = Vec::new();
+
     for (name, text) in environment
         .iter()
         .filter(|(name, text)| name.starts_with("WEB3SIGNER_") && !text.is_empty())
@@ -248,6 +264,7 @@ pub(super) fn variables(environment: &[(String, String)]) -> (Vec<Given>, Vec<St
         // web3signer-metrics.
         let is_of_service =
             text.starts_with("tcp://") || name.contains("_SERVICE_") || name.contains("_TCP_");
+
         match options::all().find(|option| option.variables().any(|known| known == *name)) {
             _ if is_of_service => {}
             Some(option) => given.push(Given::new(option, text, Origin::Variable(name.clone()))),
@@ -264,6 +281,7 @@ pub(super) fn variables(environment: &[(String, String)]) -> (Vec<Given>, Vec<St
             }
         }
     }
+
     (given, remarks)
 }
 
@@ -297,12 +315,14 @@ pub(super) fn file(file: &Path, tree: &Tree, problems: &mut Vec<Problem>) -> Vec
         file: file.to_owned(),
         line,
     };
+
     let Value::Map(entries) = &tree.value else {
         let what =
             "Web3Signer's file is YAML with lines such as `eth2.network: mainnet`".to_owned();
         problems.push(Problem::new(at(tree.line), "", what));
         return Vec::new();
     };
+
     if entries.is_empty() {
         problems.push(Problem::new(
             at(0),
@@ -310,6 +330,7 @@ pub(super) fn file(file: &Path, tree: &Tree, problems: &mut Vec<Problem>) -> Vec
             "is empty: fill it, or leave --config-file out".to_owned(),
         ));
     }
+
     let mut given = Vec::new();
     for (name, entry) in flattened(entries) {
         let is_other = name
@@ -324,6 +345,7 @@ pub(super) fn file(file: &Path, tree: &Tree, problems: &mut Vec<Problem>) -> Vec
             .unwrap_or_default()
             .escape_debug()
             .to_string();
+
         match option.map(|option| (option, text(&entry.value, option.shape))) {
             _ if is_other || (option.is_some() && entry.value == Value::Null) => {}
             Some((option, Some(text))) => given.push(Given {
@@ -339,6 +361,7 @@ pub(super) fn file(file: &Path, tree: &Tree, problems: &mut Vec<Problem>) -> Vec
             None => problems.push(Problem::new(at(entry.line), &shown, unknown_key(&shown))),
         }
     }
+
     given
 }
 
@@ -367,6 +390,7 @@ fn text(value: &Value, shape: Shape) -> Option<Zeroizing<String>> {
             None
         }
     };
+
     let text = match (value, shape) {
         (Value::Text(text), _) => text.clone(),
         (Value::List(items), Shape::List(by)) => items
@@ -389,6 +413,7 @@ fn unknown_key(name: &str) -> String {
     if matches!(name, "services" | "apiVersion") {
         return "a compose file or manifest is read by `consigner config from-web3signer --from FILE`".to_owned();
     }
+
     let known: Vec<String> = options::all().flat_map(Opt::file_keys).collect();
     let moved = options::find(name.trim_start_matches("eth2."))
         .and_then(|option| option.file_keys().next());

@@ -26,7 +26,7 @@ pub(super) struct Launch {
     /// Variables that apply unless they are set elsewhere.
     pub(super) defaults: Variables,
     pub(super) remarks: Vec<String>,
-    /// Paths in the container, and where they are here.
+    /// Paths in the container, each with its path on the host.
     volumes: Vec<(PathBuf, PathBuf)>,
     /// Names and contents of the files of config maps and secrets.
     files: Variables,
@@ -56,13 +56,15 @@ impl Launch {
                 what.to_owned(),
             )
         };
+
         let text = consigner_base::text::read(file, BYTES_MAX);
         let text = text.map_err(|error| problem(0, &format!("cannot be read: {error}")))?;
         let dir = file.parent().unwrap_or(Path::new(""));
         let is_yaml = text
             .lines()
             .any(|line| line.starts_with("services:") || line.starts_with("apiVersion:"));
-        let mut found = Vec::new();
+
+        let mut launches = Vec::new();
         match serde_saphyr::from_multiple::<Value>(&text) {
             _ if is_yaml && text.contains("{{") && text.contains(".Values") => {
                 return Err(problem(
@@ -79,8 +81,8 @@ impl Launch {
                 let environment = [environment, &variables_file(&dir.join(".env"))].concat();
                 documents
                     .iter()
-                    .for_each(|document| containers(document, dir, &environment, &mut found));
-                found
+                    .for_each(|document| containers(document, dir, &environment, &mut launches));
+                launches
                     .iter_mut()
                     .for_each(|launch| launch.files = embedded_files(&documents));
             }
@@ -100,17 +102,19 @@ impl Launch {
                     &service_lines(&text).unwrap_or_else(|| text.to_string()),
                     environment,
                 );
-                found.push(launch);
+                launches.push(launch);
             }
         }
-        found.retain(|launch| starts_signer(&launch.words));
-        found.dedup();
+
+        launches.retain(|launch| starts_signer(&launch.words));
+        launches.dedup();
+
         let several =
             "starts several Web3Signers with different options: pass a copy that has only one";
         let none = "starts no `web3signer .. eth2`: pass the script that does, or the command line after --, or \
                     Web3Signer's own YAML file after --config-file";
-        match found.pop() {
-            Some(launch) if found.is_empty() => Ok(launch),
+        match launches.pop() {
+            Some(launch) if launches.is_empty() => Ok(launch),
             Some(_) => Err(problem(0, several)),
             None => Err(problem(0, none)),
         }
@@ -123,6 +127,7 @@ impl Launch {
             .iter()
             .filter(|(name, _)| path.ends_with(name))
             .map(|(_, text)| text);
+
         if let Some(text) = texts.next() {
             let problem = |line, what| {
                 Problem::new(
@@ -144,10 +149,10 @@ impl Launch {
             };
             return (path, tree);
         }
-        let mounted = self
-            .volumes
-            .iter()
-            .find_map(|(inside, here)| Some(here.join(path.strip_prefix(inside).ok()?)));
+
+        let mounted = self.volumes.iter().find_map(|(container_path, host_path)| {
+            Some(host_path.join(path.strip_prefix(container_path).ok()?))
+        });
         let (file, mut tree) =
             super::read(mounted.map_or(path, |path| path.components().collect()));
         if let Err(problem) = &mut tree
@@ -157,12 +162,14 @@ impl Launch {
                 .what
                 .push_str("; name a copy of it in --config-file, before any --");
         }
+
         (file, tree)
     }
 
     fn take_script(&mut self, script: &str, environment: &[(String, String)]) {
         let commands = shell::commands(script);
         let constants = constants(&commands, environment);
+
         for words in commands {
             let known = [&constants, environment, &self.variables].concat();
             // Scripts collect the arguments in a variable: FLAGS=".. eth2 ..".
@@ -171,6 +178,7 @@ impl Launch {
                 .filter(|words| words.len() > 1 && starts_signer(words))
                 .unwrap_or(words);
             let words: Vec<String> = words.iter().map(|word| expanded(word, &known)).collect();
+
             if starts_signer(&words) && self.words.is_empty() {
                 self.take_command(words);
             } else if words
@@ -194,6 +202,7 @@ impl Launch {
                 && !word.contains('=')
         };
         let is_runner = |word: &String| word.ends_with("docker") || word.ends_with("podman");
+
         let leading = words
             .iter()
             .take_while(|word| !word.starts_with('-') && *word != MODE && *word != "eth1")
@@ -204,12 +213,15 @@ impl Launch {
             .position(is_image)
             .filter(|_| is_run)
             .or_else(|| program(&words));
+
         if is_run && program.is_some() {
             self.in_container();
         }
+
         let arguments =
             words.split_off(program.map_or(leading, |program| leading.max(program + 1)));
         self.take_assignments(&words);
+
         for word in arguments {
             let is_unset = word.starts_with("${")
                 && self
@@ -252,6 +264,7 @@ impl Launch {
     fn of_container(container: &Value, dir: &Path, environment: &[(String, String)]) -> Self {
         let mut launch = Self::default();
         launch.in_container();
+
         for (name, value) in ["environment", "env"]
             .iter()
             .flat_map(|key| pairs(&container[key]))
@@ -262,26 +275,36 @@ impl Launch {
                 None => {}
             }
         }
+
         let elsewhere = ["env_file", "envFrom"]
             .into_iter()
             .filter(|key| !container[key].is_null());
         launch.remarks.extend(elsewhere.map(not_read));
+
         // eth-docker's entrypoint turns this variable into `--network`.
         if let Some((_, network)) = launch.variables.iter().find(|(name, _)| name == "NETWORK") {
             launch
                 .defaults
                 .push(("WEB3SIGNER_ETH2_NETWORK".to_owned(), network.clone()));
         }
+
         for volume in items(&container["volumes"]) {
             let long = volume["source"].as_str().zip(volume["target"].as_str());
-            let Some((here, inside)) = long.or_else(|| volume.as_str()?.split_once(':')) else {
+            let Some((host_path, container_path)) =
+                long.or_else(|| volume.as_str()?.split_once(':'))
+            else {
                 continue;
             };
             launch.volumes.push((
-                inside.split(':').next().unwrap_or(inside).into(),
-                dir.join(here),
+                container_path
+                    .split(':')
+                    .next()
+                    .unwrap_or(container_path)
+                    .into(),
+                dir.join(host_path),
             ));
         }
+
         let known = [&launch.variables, environment].concat();
         let words: Vec<String> = ["entrypoint", "command", "args"]
             .iter()
@@ -294,6 +317,7 @@ impl Launch {
             Some(script) => launch.take_script(script, &known),
             None => launch.take_command(words.iter().map(|word| expanded(word, &known)).collect()),
         }
+
         launch
     }
 }
@@ -307,6 +331,7 @@ fn service_lines(text: &str) -> Option<String> {
         .filter(|line| !line.starts_with(['#', ';']))
         .collect();
     let joined = lines.join("\n").replace("\\\n", " ");
+
     let wanted = joined
         .lines()
         .filter(|line| line.starts_with("ExecStart=") || line.starts_with("Environment"));
@@ -331,6 +356,7 @@ fn program(words: &[String]) -> Option<usize> {
             .and_then(|name| name.split([':', '@']).next());
         !word.starts_with('-') && (name == Some("web3signer") || word.ends_with("Web3SignerApp"))
     };
+
     words[..words.iter().position(is_option).unwrap_or(words.len())]
         .iter()
         .rposition(is_program)
@@ -365,6 +391,7 @@ fn constants(commands: &[Vec<String>], environment: &[(String, String)]) -> Vari
         .iter()
         .filter_map(|words| assignment(words))
         .collect();
+
     let mut constants = Variables::new();
     for (name, value) in assigned.iter().take(CONSTANTS_MAX) {
         let value = expanded(value, &[&constants, environment].concat());
@@ -374,6 +401,7 @@ fn constants(commands: &[Vec<String>], environment: &[(String, String)]) -> Vari
             constants.push(((*name).to_owned(), value));
         }
     }
+
     constants
 }
 
@@ -410,20 +438,21 @@ fn containers(
     value: &Value,
     dir: &Path,
     environment: &[(String, String)],
-    found: &mut Vec<Launch>,
+    launches: &mut Vec<Launch>,
 ) {
     if ["entrypoint", "command", "args"]
         .iter()
         .any(|key| !value[key].is_null())
     {
-        return found.push(Launch::of_container(value, dir, environment));
+        return launches.push(Launch::of_container(value, dir, environment));
     }
+
     let below = value
         .as_object()
         .into_iter()
         .flat_map(|map| map.values())
         .chain(items(value));
-    below.for_each(|value| containers(value, dir, environment, found));
+    below.for_each(|value| containers(value, dir, environment, launches));
 }
 
 fn embedded_files(documents: &[Value]) -> Variables {

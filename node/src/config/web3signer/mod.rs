@@ -40,26 +40,30 @@ pub fn gather(
 ) -> Settings {
     let mut settings = Settings::default();
     let (variables, remarks) = given::variables(environment);
+
     let named = line
         .config_file()
         .or_else(|| given::config_file(&variables).filter(|_| line.is_eth2));
-    let mut theirs = named.map(read);
+    let mut web3signer_file = named.map(read);
     let is_ours = |(_, tree): &mut File| match tree {
         _ if is_flag || line.config_file().is_none() => false,
         Ok(tree) if line.is_eth2 => given::has_our_keys(tree),
         Ok(tree) => !is_web3signers(tree),
         Err(_) => !line.is_eth2,
     };
-    if let Some((file, tree)) = theirs
+
+    if let Some((file, tree)) = web3signer_file
         .take_if(is_ours)
         .or_else(|| config.map(Path::to_owned).map(read))
     {
         settings.take_read(&file, unless_theirs(&file, tree));
     }
+
     settings.take_environment(environment.iter().cloned());
     settings.take_flags(flags);
     settings.problems.extend(line.problems.iter().cloned());
-    if !line.is_eth2 && theirs.is_none() {
+
+    if !line.is_eth2 && web3signer_file.is_none() {
         let unread = |given: &Given| {
             format!(
                 "{} is not read: only a command line with `eth2` reads it",
@@ -70,15 +74,18 @@ pub fn gather(
         translate::apply(&mut settings, &line.given, Purpose::Flags);
         return settings;
     }
+
     settings.remarks.extend(remarks);
-    let given = merged(line, variables, theirs, &mut settings.problems);
+    let given = merged(line, variables, web3signer_file, &mut settings.problems);
     translate::apply(&mut settings, &given, Purpose::Start);
+
     // Web3Signer signs again by itself after any outage, and its operators rely on that.
     if let Some(pause) =
         keys::find("cluster.pause-after-outage").filter(|key| !settings.is_set(key.path))
     {
         settings.set(pause, "false", Origin::Default);
     }
+
     if settings.unread.is_none()
         && KEYS
             .iter()
@@ -90,6 +97,7 @@ pub fn gather(
             .problems
             .push(Problem::new(Origin::COMMAND_LINE, "", what.to_owned()));
     }
+
     settings
 }
 
@@ -98,6 +106,7 @@ pub(super) fn unless_theirs(file: &Path, read: Result<Tree, Problem>) -> Result<
     if !read.as_ref().is_ok_and(is_web3signers) {
         return read;
     }
+
     let what = "is Web3Signer's file: name it in --config-file beside ours, or make ours from it with \
                 `consigner config from-web3signer --config-file FILE --to DIR`";
     Err(Problem::new(
@@ -133,11 +142,13 @@ pub fn convert(
         Some(file) => Launch::read(file, environment)?,
         None => Launch::of_words(words, environment),
     };
+
     let words: Vec<OsString> = launch.words.iter().map(OsString::from).collect();
     let (line, _) = CommandLine::split(&words, |_| None);
-    if let Some(why) = &line.other_command {
-        return Err(usage(why));
+    if let Some(reason) = &line.other_command {
+        return Err(usage(reason));
     }
+
     let (variables, remarks) = given::variables(&[&launch.variables, environment].concat());
     let named = line
         .config_file()
@@ -146,24 +157,29 @@ pub fn convert(
         .map(Path::to_owned)
         .map(read)
         .or_else(|| named.map(|file| launch.config_file(file)));
+
     if words.is_empty() && variables.is_empty() && file.is_none() {
         return Err(usage(
             "say what Web3Signer was told: its command line after --, --config-file FILE or --from FILE",
         ));
     }
+
     let mut settings = Settings::default();
     settings.remarks = [remarks, launch.remarks].concat();
     settings.problems.clone_from(&line.problems);
     let is_yaml = file.as_ref().is_some_and(|(_, tree)| tree.is_ok());
     let mut given = merged(&line, variables, file, &mut settings.problems);
+
     if config_file.is_some() && is_yaml && given.is_empty() && !settings.problems.is_empty() {
         settings
             .problems
             .push(usage("--config-file is for Web3Signer's own YAML; a compose file or manifest goes after --from"));
     }
+
     add(&mut given, given::variables(&launch.defaults).0);
     translate::apply(&mut settings, &given, Purpose::Conversion);
     let database = translate::import_url(&given).filter(|_| settings.has_slashing_database);
+
     Ok(Converted { settings, database })
 }
 
@@ -198,9 +214,9 @@ fn merged(
 }
 
 fn add(given: &mut Vec<Given>, weaker: Vec<Given>) {
-    for one in weaker {
-        if !given.iter().any(|known| known.option == one.option) {
-            given.push(one);
+    for value in weaker {
+        if !given.iter().any(|known| known.option == value.option) {
+            given.push(value);
         }
     }
 }

@@ -421,6 +421,7 @@ pub fn help() -> String {
                 return None;
             }
         };
+
         let names: Vec<String> = option
             .names()
             .filter(|name| name.len() > 1)
@@ -428,5 +429,6 @@ pub fn help() -> String {
             .collect();
         Some(format!("\n  {:34} {what}", names.join(", ")))
     };
+
     all().filter_map(line).collect()
 }

@@ -14,6 +14,7 @@ pub(super) fn commands(script: &str) -> Vec<Vec<String>> {
     let mut word: Option<String> = None;
     let mut quote = None;
     let mut characters = script.chars().chain(['\n']).peekable();
+
     while let Some(character) = characters.next() {
         match (character, quote) {
             ('\\', None | Some('"')) => match characters.next() {
@@ -46,6 +47,7 @@ pub(super) fn commands(script: &str) -> Vec<Vec<String>> {
             _ => word.get_or_insert_default().push(character),
         }
     }
+
     commands.retain(|words| !words.is_empty());
     commands
 }
@@ -61,15 +63,17 @@ fn expand(text: &str, lookup: Lookup<'_>, depth: usize) -> String {
         text.find(|c: char| !c.is_ascii_alphanumeric() && c != '_')
             .unwrap_or(text.len())
     };
-    let mut done = String::new();
+
+    let mut output = String::new();
     let mut rest = text;
     while let Some((before, after)) = rest.split_once('$') {
-        done.push_str(before);
+        output.push_str(before);
         // Compose writes `$$` for a variable that the container's shell fills in.
         let after = after.trim_start_matches('$');
-        let (inner, behind) =
+        let (inner, remainder) =
             bracketed(after).unwrap_or_else(|| after.split_at(name_length(after)));
         let (name, operator) = inner.split_at(name_length(inner));
+
         let default = operator
             .trim_start_matches(':')
             .strip_prefix(['-', '='])
@@ -77,14 +81,16 @@ fn expand(text: &str, lookup: Lookup<'_>, depth: usize) -> String {
         let value = lookup(name).filter(|value| !value.is_empty() || !operator.starts_with(':'));
         let value =
             value.filter(|_| operator.is_empty() || default.is_some() || operator.contains('?'));
+
         match value.or_else(|| default.map(|default| expand(default, lookup, depth + 1))) {
-            Some(value) => done.push_str(&value),
-            None if inner.is_empty() => done.push('$'),
-            None => done.extend(["${", name, "}"]),
+            Some(value) => output.push_str(&value),
+            None if inner.is_empty() => output.push('$'),
+            None => output.extend(["${", name, "}"]),
         }
-        rest = behind;
+        rest = remainder;
     }
-    done + rest
+
+    output + rest
 }
 
 /// Splits into the content of the leading brackets and the text after them.

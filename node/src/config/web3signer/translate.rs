@@ -46,11 +46,13 @@ pub(super) fn apply(settings: &mut Settings, given: &[Given], purpose: Purpose) 
         purpose,
         notes: Vec::new(),
     };
+
     given.iter().for_each(|given| translation.take(given));
     translation.log_in();
     if purpose != Purpose::Flags {
         translation.keep_metrics_port();
     }
+
     let notes = translation
         .notes
         .into_iter()
@@ -64,6 +66,7 @@ impl<'s> Translation<'s> {
         if given.option.shape == Shape::Switch && switch.is_none() {
             return self.complain(given, "must be true or false");
         }
+
         match given.option.meaning {
             Meaning::Key(path, part) => {
                 let text =
@@ -85,6 +88,7 @@ impl<'s> Translation<'s> {
         let Some(key) = keys::find(path) else {
             return self.complain(given, "is not known to this build");
         };
+
         // An invalid value is quoted in the error, and a URL may hold a password.
         if text.contains("://") && (text.contains(['@', '?']) || key.form == Form::Network) {
             return self.complain(
@@ -92,6 +96,7 @@ impl<'s> Translation<'s> {
                 &format!("this URL is not taken; {path} is {}", key.form.allowed()),
             );
         }
+
         // Another option may have run into this value, and it may hold a password.
         if text.split_whitespace().skip(1).any(|word| {
             word.starts_with("--") || word.starts_with("eth2.") || word.contains("-password")
@@ -101,6 +106,7 @@ impl<'s> Translation<'s> {
                 "has another option in its value: give each its own word, item or line",
             );
         }
+
         let unset = text
             .split_once("${")
             .and_then(|(_, rest)| rest.split('}').next());
@@ -111,6 +117,7 @@ impl<'s> Translation<'s> {
                 &format!("the variable {name} has no value here: set it, and run this again"),
             );
         }
+
         if self.purpose == Purpose::Conversion
             && key.form == Form::Path
             && Path::new(&text).is_relative()
@@ -120,6 +127,7 @@ impl<'s> Translation<'s> {
                 "a relative path starts at the directory in which this command runs: check it in the file",
             );
         }
+
         let is_overridden = self.own.is_set(path) && !matches!(given.origin, Origin::Flag(_));
         let address = if is_overridden {
             &self.own
@@ -138,12 +146,14 @@ impl<'s> Translation<'s> {
             Part::Port => format!("{host}:{text}"),
             Part::Seconds => format!("{}s", if text == "0" { DAY_IN_SECONDS } else { &text }),
         };
+
         if !is_overridden {
             return self.settings.set(key, &text, given.origin.clone());
         }
-        let mut theirs = Settings::default();
-        theirs.set(key, &text, given.origin.clone());
-        if theirs.texts(path) != self.own.texts(path) {
+
+        let mut web3signer_settings = Settings::default();
+        web3signer_settings.set(key, &text, given.origin.clone());
+        if web3signer_settings.texts(path) != self.own.texts(path) {
             self.note(
                 given,
                 &format!("not used, because {} sets {path}", self.own.origin(path)),
@@ -159,6 +169,7 @@ impl<'s> Translation<'s> {
         let is_network_file =
             !is_named && (text.contains(['/', '.']) || Path::new(&text).is_file());
         let is_path = key.form == Form::Path || (key.form == Form::Network && is_network_file);
+
         match std::path::absolute(&text) {
             Ok(path) if is_path && self.purpose != Purpose::Flags => path.display().to_string(),
             Ok(_) | Err(_) => text,
@@ -169,9 +180,11 @@ impl<'s> Translation<'s> {
         const KEY: &str = "node.data-dir";
         const WHY: &str = "Web3Signer keeps temporary files there, but a node's data directory holds the slashing \
                            protection and must last";
+
         let Some(key) = keys::find(KEY) else { return };
         let text = given.text.trim().to_owned();
         let dir = self.settings.base().join(self.located(key, text.clone()));
+
         // An unreadable directory is left to the checks of the data directory, which report the
         // reason.
         let has_state = dir.join("initialized").try_exists().unwrap_or(true);
@@ -181,6 +194,7 @@ impl<'s> Translation<'s> {
             );
             return self.refuse(given, &what);
         }
+
         self.set(given, KEY, Part::Whole, text);
         if self.settings.origin(KEY) == given.origin {
             let dir = dir.display();
@@ -206,6 +220,7 @@ impl<'s> Translation<'s> {
              do not sign here yet. Move them with `consigner keys take-over --web3signer-db {url}`, then leave this \
              option out (docs/getting-started/migration.md)"
         );
+
         self.warn(given, &what);
     }
 
@@ -222,6 +237,7 @@ impl<'s> Translation<'s> {
         if let Some(mode) = mode.filter(|_| !is_mode("specified") && !is_mode("environment")) {
             self.complain(mode, "must be SPECIFIED or ENVIRONMENT");
         }
+
         let secret = |given: &Given| SecretText::from(given.text.as_str().to_owned());
         match (
             self.credential(Login::AwsKeyId),
@@ -244,6 +260,7 @@ impl<'s> Translation<'s> {
             }
             (None, None) => {}
         }
+
         if let Some(given) = self.credential(Login::AzureSecret) {
             self.settings.logins.azure = Some(secret(given));
             self.note_secret(
@@ -275,6 +292,7 @@ impl<'s> Translation<'s> {
                 .iter()
                 .find(|given| given.option.meaning == meaning)
         };
+
         let enabled = sets(Meaning::Key("metrics.enabled", Part::Whole));
         let Some(enabled) = enabled.filter(|enabled| given::switch(&enabled.text) == Some(true))
         else {
@@ -283,7 +301,8 @@ impl<'s> Translation<'s> {
         if sets(Meaning::Key(KEY, Part::Port)).is_some() || self.own.is_set(KEY) {
             return;
         }
-        let has_it = |key: &&str| {
+
+        let uses_port = |key: &&str| {
             self.settings
                 .text(key)
                 .is_some_and(|text| text.ends_with(&format!(":{METRICS_PORT}")))
@@ -295,7 +314,8 @@ impl<'s> Translation<'s> {
             "keymanager.listen",
             "token-door.listen",
         ];
-        match listeners.into_iter().find(has_it) {
+
+        match listeners.into_iter().find(uses_port) {
             Some(other) => {
                 let ours = self.settings.text(KEY).unwrap_or_default();
                 self.note(
@@ -372,13 +392,15 @@ pub(super) fn import_url(given: &[Given]) -> Option<String> {
     let url = given
         .iter()
         .find(|given| given.option.meaning == Meaning::Database)?;
+
     let is_plain = |text: &&str| {
         !text.is_empty()
             && text
                 .chars()
                 .all(|c| c.is_ascii_alphanumeric() || "._-".contains(c))
     };
-    let place = || {
+
+    let location = || {
         let rest = url
             .text
             .trim()
@@ -393,6 +415,7 @@ pub(super) fn import_url(given: &[Given]) -> Option<String> {
             .all(is_plain)
             .then(|| format!("{host}:{port}/{database}"))
     };
+
     let user = given.iter().find(|given| {
         given
             .option
@@ -403,8 +426,9 @@ pub(super) fn import_url(given: &[Given]) -> Option<String> {
         .map(|user| user.text.as_str())
         .filter(is_plain)
         .unwrap_or("USER");
+
     Some(format!(
         "postgres://{user}@{}",
-        place().as_deref().unwrap_or("HOST:PORT/DATABASE")
+        location().as_deref().unwrap_or("HOST:PORT/DATABASE")
     ))
 }

@@ -9,8 +9,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::thread;
 use std::time::Duration;
 
-/// How long a start waits: a file of the default size is read in a second or two, on a slow disk in
-/// ten.
+/// How long startup waits for the log. A file of the default size is read in a second or two, or in
+/// ten on a slow disk.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The audit log, once it is open.
@@ -44,6 +44,7 @@ impl LazyLog {
             left_out: AtomicU64::new(0),
             failed_attempts: AtomicU64::new(0),
         });
+
         let owner = Arc::downgrade(&lazy);
         let dir = options.dir.display().to_string();
         let run = move || retry_until_open(&options, &owner, &report, &stopped, pause);
@@ -53,6 +54,7 @@ impl LazyLog {
         thread.map_err(|error| {
             AuditError::Failing(format!("starting the thread that opens it: {error}"))
         })?;
+
         if reports
             .recv_timeout(START_TIMEOUT)
             .ok()
@@ -65,6 +67,7 @@ impl LazyLog {
                 "the audit log is not open yet; changes are refused until it is"
             );
         }
+
         Ok(lazy)
     }
 
@@ -73,6 +76,7 @@ impl LazyLog {
         if let Some(log) = self.log.get() {
             return Ok(log);
         }
+
         match &*self.pending() {
             Some(pending) => Err(pending.reason.clone()),
             None => self.log.get().ok_or_else(|| AuditError::Closed.to_string()),
@@ -123,6 +127,7 @@ impl LazyLog {
         let Some(Pending { reason, .. }) = pending.take() else {
             return;
         };
+
         let AuditStats {
             left_out,
             write_errors,
@@ -142,6 +147,7 @@ impl LazyLog {
                 ..AuditEntry::default()
             });
         }
+
         self.log.get_or_init(|| log);
     }
 }
@@ -161,6 +167,7 @@ fn retry_until_open(
             AuditError::InUse(_) | AuditError::Foreign(_) | AuditError::Options(_)
         )
     };
+
     loop {
         let opened = AuditLog::open(Arc::new(RealDisk), options.clone());
         let Some(lazy) = owner.upgrade() else { return };
@@ -170,6 +177,7 @@ fn retry_until_open(
             Err(error) => lazy.note_failure(&error),
         }
         drop(lazy);
+
         let _nobody_waits = report.send(Ok(()));
         if stopped.recv_timeout(pause) != Err(RecvTimeoutError::Timeout) {
             return;
@@ -199,6 +207,7 @@ mod tests {
         let (volume, record) = (dir.path().join("volume"), dir.path().join("volume/audit"));
         // A file in place of the volume's directory.
         std::fs::write(&volume, "").unwrap();
+
         let slot = slot(&record).unwrap();
         assert!(
             slot.log()
@@ -206,35 +215,39 @@ mod tests {
         );
         slot.leave_out();
         assert!(slot.stats().left_out == 1 && slot.stats().write_errors >= 1);
+
         std::fs::remove_file(&volume).unwrap();
         std::fs::create_dir(&volume).unwrap();
-        let begun = Instant::now();
+        let started = Instant::now();
         let (_never_sends, pause) = channel::<()>();
         while slot.log().is_err() {
-            assert!(begun.elapsed() < DEADLINE, "it is never opened");
+            assert!(started.elapsed() < DEADLINE, "it is never opened");
             let _timeout = pause.recv_timeout(Duration::from_millis(5));
         }
         slot.close();
-        let mut shown = Vec::new();
+
+        let mut lines = Vec::new();
         let keep = |line: serde_json::Value, _: &str| {
-            shown.push(line);
+            lines.push(line);
             std::ops::ControlFlow::Continue(())
         };
         read_lines(&record, None, keep).unwrap();
-        shown.retain(|line| line["kind"] == "event");
+        lines.retain(|line| line["kind"] == "event");
+
         assert!(
-            shown.len() == 1 && shown[0].to_string().contains("1 lines were left out"),
-            "{shown:?}"
+            lines.len() == 1 && lines[0].to_string().contains("1 lines were left out"),
+            "{lines:?}"
         );
     }
 
     #[test]
     fn the_directory_of_another_process_or_node_ends_a_start() {
         let dir = tempfile::tempdir().unwrap();
-        let held = slot(dir.path()).unwrap();
+        let first = slot(dir.path()).unwrap();
         assert!(matches!(slot(dir.path()), Err(AuditError::InUse(_))));
-        held.close();
-        drop(held);
+
+        first.close();
+        drop(first);
         let other = AuditOptions::new(dir.path().to_owned(), 2, [7; 16]);
         assert!(matches!(
             LazyLog::open(other, DEADLINE),
@@ -247,6 +260,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("volume"), "").unwrap();
         let slot = slot(&dir.path().join("volume/audit")).unwrap();
+
         slot.close();
         assert_eq!(slot.log().err(), Some(AuditError::Closed.to_string()));
     }

@@ -24,7 +24,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(250);
 const RETRY_FIRST: Duration = Duration::from_millis(200);
 const RETRY_MAX: Duration = Duration::from_secs(10);
 
-/// Answers the members that ask.
+/// Answers other members' requests for keys.
 pub(in crate::serve) fn giving(keyholder: Arc<Keyholder>, audit: Auditor) -> OnKeyholderCall {
     Arc::new(move |caller, document| {
         let keyholder = Arc::clone(&keyholder);
@@ -32,7 +32,7 @@ pub(in crate::serve) fn giving(keyholder: Arc<Keyholder>, audit: Auditor) -> OnK
         Box::pin(async move {
             let secrets = give(&keyholder, document)
                 .await
-                .map_err(|why| why.to_string())?;
+                .map_err(|error| error.to_string())?;
             record(
                 &audit,
                 &format!(
@@ -53,12 +53,14 @@ async fn give(keyholder: &Keyholder, document: Vec<u8>) -> Result<HandOver> {
     if document.len() > DOCUMENT_BYTES_MAX {
         bail!("{} bytes are no attestation document", document.len());
     }
+
     let Answer::HandOver(secrets) = keyholder.ask(Request::HandOver(document.into())).await? else {
         return Err(KeyholderError::Unexpected.into());
     };
     if secrets == HandOver::default() {
         bail!("its enclave has no keys either");
     }
+
     Ok(secrets)
 }
 
@@ -70,16 +72,18 @@ pub(super) async fn keep_asking(
     audit: &Auditor,
 ) {
     let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
-    let mut refused = BTreeMap::new();
-    let mut asked_for = None;
+    let mut last_errors = BTreeMap::new();
+    let mut last_enclave = None;
+
     loop {
         let enclave = keyholder
             .recipient()
             .ok()
             .filter(|_| lacks_keys(key_loader, keyholder));
-        if std::mem::replace(&mut asked_for, enclave) != enclave || enclave.is_none() {
+        if std::mem::replace(&mut last_enclave, enclave) != enclave || enclave.is_none() {
             backoff.reset();
         }
+
         for (node, member) in cluster.other_members() {
             if !lacks_keys(key_loader, keyholder) {
                 break;
@@ -92,14 +96,16 @@ pub(super) async fn keep_asking(
                     audit,
                     &format!("{taken} taken over from the enclave of node {node}"),
                 ),
-                Err(why) if refused.get(&node) == Some(&why) => {}
+                Err(why) if last_errors.get(&node) == Some(&why) => {}
                 Err(why) => {
                     tracing::warn!(node, why, "a member hands no keys to this enclave");
-                    refused.insert(node, why);
+                    last_errors.insert(node, why);
                 }
             }
         }
-        // A new enclave does not sit out the pause of the one before.
+
+        // Cut the pause short if the enclave is replaced: the new one should not inherit the
+        // backoff.
         let pause = tokio::time::Instant::now() + backoff.next_pause();
         while tokio::time::Instant::now() < pause
             && keyholder.recipient().ok().filter(|_| enclave.is_some()) == enclave
@@ -118,10 +124,12 @@ fn lacks_keys(key_loader: &KeyLoader, keyholder: &Keyholder) -> bool {
     {
         return false;
     }
+
     let is_locked = keyholder
         .status()
         .is_some_and(|status| status.own_master_key.is_none());
     let status = key_loader.status();
+
     status
         .data_keys
         .iter()
@@ -146,6 +154,7 @@ async fn take(
             .await
             .map_err(Error::new)?,
     )?;
+
     let taken = count(&secrets);
     key_loader.take_over(secrets).await?;
     Ok(taken)

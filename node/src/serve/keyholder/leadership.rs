@@ -1,5 +1,5 @@
-//! A leader without its keys gives way to a member that has them: a leader-only balancer knows no
-//! other node.
+//! A leader without its keys transfers leadership to a member that has them, because a leader-only
+//! balancer routes to no other node.
 
 use consigner_keys::KeyLoader;
 use consigner_raft::{Cluster, Leadership};
@@ -7,29 +7,32 @@ use std::time::Duration;
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// A keyholder that is only restarted is back before so many looks.
+/// Consecutive checks without keys before leadership moves. A keyholder that merely restarts is
+/// back sooner.
 const LOOKS: u32 = 4;
 
 const TRANSFER_DEADLINE: Duration = Duration::from_secs(2);
 
 /// Runs for ever.
 pub(super) async fn give_way_without_keys(cluster: &Cluster, key_loader: &KeyLoader) {
-    let mut looks = 0;
+    let mut failed_checks = 0;
     loop {
-        if looks == 0 {
+        if failed_checks == 0 {
             key_loader.until_keys_are_missing().await;
         }
         tokio::time::sleep(LOOK_EVERY).await;
 
         let is_unfit = cluster.leadership() == Leadership::This && key_loader.not_ready().is_some();
-        looks = if is_unfit { looks + 1 } else { 0 };
-        if looks < LOOKS {
+        failed_checks = if is_unfit { failed_checks + 1 } else { 0 };
+        if failed_checks < LOOKS {
             continue;
         }
-        looks = 0;
+
+        failed_checks = 0;
         let members = cluster.cluster_status().await.into_values().flatten();
-        let mut fit = members.filter(|member| member.id != cluster.node_id() && member.may_lead());
-        if let Some(node) = fit.next().map(|member| member.id) {
+        let mut candidates =
+            members.filter(|member| member.id != cluster.node_id() && member.may_lead());
+        if let Some(node) = candidates.next().map(|member| member.id) {
             tracing::warn!(node, "this leader has no keys: moving leadership");
             if let Err(error) = cluster.hand_over(Some(node), TRANSFER_DEADLINE).await {
                 tracing::warn!(node, %error, "leadership could not be moved");

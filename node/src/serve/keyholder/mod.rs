@@ -32,20 +32,21 @@ use tokio::process::{Child, Command};
 pub(super) const REFUSALS: &str = "consigner_keyholder_refusals_total";
 pub(super) const CONNECTIONS: &str = "consigner_keyholder_connections_total";
 
-/// In the data directory: what the keyholder knows this node by, and the watermarks of a child.
+/// Files in the data directory: the key that identifies this node to its keyholder, and the
+/// watermarks of a child keyholder.
 const NODE_KEY_FILE: &str = "keyholder-node.key";
 const WATERMARKS_FILE: &str = "keyholder-watermarks";
 
 const RETRY_FIRST: Duration = Duration::from_millis(20);
 const RETRY_MAX: Duration = Duration::from_secs(1);
 
-/// A connection that lasts this long was sound: the next attempt comes at once.
+/// A connection that lasts this long was healthy, so the backoff is reset.
 const SOUND_AFTER: Duration = Duration::from_secs(1);
 
-/// How long a child that has closed its connection gets to say why.
+/// How long to wait for a child's stderr after it has closed its connection.
 const LAST_WORDS: Duration = Duration::from_millis(200);
 
-/// A keyholder as the preflight has found it configured.
+/// A keyholder's configuration, as loaded by the preflight check.
 pub(super) struct Configured {
     pub(super) keyholder: Arc<Keyholder>,
     address: KeyholderAddress,
@@ -77,7 +78,7 @@ pub(super) struct Link {
 }
 
 impl Link {
-    /// Call it once the data directory is this node's.
+    /// Call this only once the data directory belongs to this node.
     pub(super) fn new(
         configured: Configured,
         key_loader: Arc<KeyLoader>,
@@ -91,18 +92,20 @@ impl Link {
                 file.display()
             )
         })?;
+
         let reporter = Arc::new(Reporter {
             audit,
             log: LogThrottle::new("refusals of and by the keyholder"),
         });
-        let told = Arc::clone(&reporter);
+        let callback_reporter = Arc::clone(&reporter);
         configured
             .keyholder
             .report_to(Box::new(move |refusal, times| {
                 refusal.label().into_iter().for_each(|label| {
-                    told.report(label, &refusal.to_string(), refusal.key(), times)
+                    callback_reporter.report(label, &refusal.to_string(), refusal.key(), times)
                 });
             }));
+
         Ok(Self {
             configured,
             key_loader,
@@ -128,36 +131,38 @@ impl Link {
 
     async fn keep_connected(&self) {
         let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
-        let mut last = None;
+        let mut last_reason = None;
         loop {
-            let began = Instant::now();
+            let started = Instant::now();
             let mut child = None;
-            let ended = self.connect_and_serve(&mut child).await;
+            let result = self.connect_and_serve(&mut child).await;
+
             let mut why = format!(
                 "{}: {}",
                 self.configured.address,
-                ended
+                result
                     .as_ref()
                     .map_or_else(ToString::to_string, Clone::clone)
             );
-            if let Some(words) = last_words(child).await {
-                why = format!("{why}; it said: {words}");
+            if let Some(output) = last_words(child).await {
+                why = format!("{why}; it said: {output}");
             }
-            // An attempt that fails like the one before is counted, but is no news for log and
-            // audit.
-            let is_news = ended.is_ok() || last.as_ref() != Some(&why);
-            match ended.err().and_then(|error| error.label()) {
-                Some(label) if is_news => self.reporter.report(label, &why, None, 1),
+
+            // A repeat of the previous failure is counted, but neither logged nor audited.
+            let is_new = result.is_ok() || last_reason.as_ref() != Some(&why);
+            match result.err().and_then(|error| error.label()) {
+                Some(label) if is_new => self.reporter.report(label, &why, None, 1),
                 Some(label) => counter!(REFUSALS, "reason" => label).increment(1),
-                None if is_news => tracing::error!(
+                None if is_new => tracing::error!(
                     why,
                     "no keyholder: this node signs nothing until it is back"
                 ),
                 None => {}
             }
+
             self.configured.keyholder.disconnect(why.clone());
-            last = Some(why);
-            if began.elapsed() >= SOUND_AFTER {
+            last_reason = Some(why);
+            if started.elapsed() >= SOUND_AFTER {
                 backoff.reset();
             }
             tokio::time::sleep(backoff.next_pause()).await;
@@ -174,6 +179,7 @@ impl Link {
             KeyholderAddress::Unix(path) => UnixStream::connect(path).await,
             KeyholderAddress::Vsock(cid, port) => socket::connect_vsock(*cid, *port).await,
         };
+
         let unreachable = |error| {
             ConnectError::Failed(Error::new(format!(
                 "it cannot be reached ({error}); does it run?"
@@ -182,6 +188,7 @@ impl Link {
         let expected = self.configured.expected.as_ref();
         let (stream, identity) =
             connection::begin(stream.map_err(unreachable)?, &self.node_key, expected).await?;
+
         counter!(CONNECTIONS).increment(1);
         let address = self.configured.address.to_string();
         let pid = child.as_ref().and_then(Child::id);
@@ -191,13 +198,15 @@ impl Link {
             attested = expected.is_some(),
             "keyholder connected"
         );
+
         Ok(self.key_loader.use_keyholder(stream, identity).await)
     }
 
     /// Starts this very program, even if its file was replaced since. It ends when its connection
     /// does.
     fn spawn(&self, child: &mut Option<Child>) -> std::io::Result<UnixStream> {
-        let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
+        let (node_end, child_end) = std::os::unix::net::UnixStream::pair()?;
+
         let mut command = Command::new("/proc/self/exe");
         command
             .arg0("consigner")
@@ -205,23 +214,27 @@ impl Link {
             .arg(&self.watermarks)
             .env_clear();
         command
-            .stdin(OwnedFd::from(theirs))
+            .stdin(OwnedFd::from(child_end))
             .stdout(Stdio::null())
             .stderr(Stdio::piped());
+
         *child = Some(command.kill_on_drop(true).spawn()?);
-        ours.set_nonblocking(true)?;
-        UnixStream::from_std(ours)
+        node_end.set_nonblocking(true)?;
+        UnixStream::from_std(node_end)
     }
 }
 
-/// Ends a child, and returns why it could not start, if it has said so.
+/// Kills a child and returns its stderr, which may say why it could not start.
 async fn last_words(child: Option<Child>) -> Option<String> {
     let mut child = child?;
-    let mut words = String::new();
+
+    let mut output = String::new();
     let mut stderr = child.stderr.take()?.take(4096);
-    let _silent = tokio::time::timeout(LAST_WORDS, stderr.read_to_string(&mut words)).await;
+    let _silent = tokio::time::timeout(LAST_WORDS, stderr.read_to_string(&mut output)).await;
     let _ended_already = child.kill().await;
-    Some(words.split_whitespace().collect::<Vec<_>>().join(" ")).filter(|words| !words.is_empty())
+
+    Some(output.split_whitespace().collect::<Vec<_>>().join(" "))
+        .filter(|output| !output.is_empty())
 }
 
 /// It outlasts the node's process, so that a node can restart without its keyholder.
@@ -248,6 +261,7 @@ impl Reporter {
                 "a refusal between this node and its keyholder"
             );
         }
+
         let actor = Actor::node();
         let reason = if times == 1 {
             format!("{label}: {why}")

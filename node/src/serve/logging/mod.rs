@@ -47,19 +47,22 @@ const CAPPED: [(&str, LevelFilter); 9] = [
 /// Starts logging for the whole process, once. Call [`finish`] before the process exits.
 pub fn start(config: &LogConfig) {
     let queue = Arc::new(Queue::default());
-    let theirs = queue.clone();
-    let tell = |count: u64| {
+    let writer_queue = queue.clone();
+    let report_dropped = |count: u64| {
         tracing::error!(
             count,
             "log lines were dropped: standard error did not take them"
         )
     };
+
     let thread = std::thread::Builder::new().name("log".to_owned());
-    let writer = match thread.spawn(move || theirs.write_to(std::io::stderr(), tell)) {
-        Ok(_detached) => BoxMakeWriter::new(QUEUE.get_or_init(|| queue).clone()),
-        // Without threads nothing will be served, and the log must say why.
-        Err(_) => BoxMakeWriter::new(std::io::stderr),
-    };
+    let writer =
+        match thread.spawn(move || writer_queue.write_to(std::io::stderr(), report_dropped)) {
+            Ok(_detached) => BoxMakeWriter::new(QUEUE.get_or_init(|| queue).clone()),
+            // Without threads nothing will be served, and the log must say why.
+            Err(_) => BoxMakeWriter::new(std::io::stderr),
+        };
+
     // The subscriber would report its own errors straight to stderr.
     let lines = tracing_subscriber::fmt()
         .with_env_filter(EnvFilter::new(directives(&config.level)))
@@ -76,6 +79,7 @@ pub fn start(config: &LogConfig) {
             .with(noise)
             .try_init(),
     };
+
     std::panic::set_hook(Box::new(log_panic));
 }
 
@@ -101,7 +105,7 @@ pub fn plain(text: &str) {
     }
 }
 
-/// The standard hook writes to stderr itself, and would hang there.
+/// Replaces the standard hook, which writes straight to stderr and would hang if that is stalled.
 fn log_panic(panic: &PanicHookInfo<'_>) {
     let thread = std::thread::current();
     let trace = Backtrace::capture();
@@ -114,11 +118,13 @@ fn log_panic(panic: &PanicHookInfo<'_>) {
         "thread '{}' {panic}{trace}",
         thread.name().unwrap_or("unnamed")
     );
+
     if tracing::enabled!(Level::ERROR) {
         tracing::error!("{text}");
     } else {
         plain(&text);
     }
+
     if let Some(queue) = QUEUE.get() {
         queue.wait(PANIC_TIMEOUT);
     }
@@ -139,6 +145,7 @@ fn directives(level: &str) -> String {
         .iter()
         .filter(|_| matches!(level, "info" | "debug"))
         .map(|directive| (*directive).to_owned());
+
     std::iter::once(level.to_owned())
         .chain(capped)
         .chain(quiet)
@@ -201,6 +208,7 @@ mod tests {
                 tracing::warn!(target: "consigner_raft::peer::service", caller, not_logged, "peer refused");
             }
         };
+
         let refused = "consigner_raft::peer::service WARN";
         for level in ["info", "warn"] {
             assert_eq!(

@@ -25,11 +25,12 @@ pub struct Noise(Mutex<HashMap<String, Instant>>);
 
 impl Noise {
     fn is_news(&self, line: String, now: Instant) -> bool {
-        let mut written = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        written.retain(|_, at| now.duration_since(*at) < REPEAT_EVERY);
-        let is_news = !written.contains_key(&line);
-        if is_news && written.len() < REMEMBERED_MAX {
-            written.insert(line, now);
+        let mut last_logged = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        last_logged.retain(|_, at| now.duration_since(*at) < REPEAT_EVERY);
+
+        let is_news = !last_logged.contains_key(&line);
+        if is_news && last_logged.len() < REMEMBERED_MAX {
+            last_logged.insert(line, now);
         }
         is_news
     }
@@ -37,17 +38,19 @@ impl Noise {
 
 impl<S: Subscriber> Layer<S> for Noise {
     fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
-        let about = event.metadata();
-        if about.target().starts_with("openraft") {
-            return is_fault_of_raft(about);
+        let metadata = event.metadata();
+        if metadata.target().starts_with("openraft") {
+            return is_fault_of_raft(metadata);
         }
-        if *about.level() > Level::WARN
+
+        if *metadata.level() > Level::WARN
             || !REPEATING
                 .iter()
-                .any(|module| about.target().starts_with(module))
+                .any(|module| metadata.target().starts_with(module))
         {
             return true;
         }
+
         let mut line = String::new();
         event.record(&mut |field: &Field, value: &dyn Debug| {
             // A changing count does not make it a new message.
@@ -55,16 +58,17 @@ impl<S: Subscriber> Layer<S> for Noise {
                 let _infallible = write!(line, "{value:?} ");
             }
         });
+
         self.is_news(line, Instant::now())
     }
 }
 
 /// openraft logs failed calls as errors, too: in its replication, and elsewhere with the peer as
 /// `target`. Its core repeats a storage error that replication meets.
-fn is_fault_of_raft(about: &Metadata<'_>) -> bool {
-    let is_call = about.target().starts_with("openraft::replication")
-        || about.fields().field("target").is_some();
-    *about.level() == Level::ERROR && !is_call
+fn is_fault_of_raft(metadata: &Metadata<'_>) -> bool {
+    let is_call = metadata.target().starts_with("openraft::replication")
+        || metadata.fields().field("target").is_some();
+    *metadata.level() == Level::ERROR && !is_call
 }
 
 #[cfg(test)]
@@ -76,10 +80,12 @@ mod tests {
         let noise = Noise::default();
         let start = Instant::now();
         let news = |after| noise.is_news("refused".to_owned(), start + after);
+
         assert_eq!(
             [Duration::ZERO, REPEAT_EVERY / 2, REPEAT_EVERY].map(news),
             [true, false, true]
         );
+
         assert!((0..1_000).all(|number| noise.is_news(number.to_string(), start + REPEAT_EVERY)));
         assert_eq!(
             noise.0.lock().unwrap_or_else(PoisonError::into_inner).len(),

@@ -59,6 +59,7 @@ impl Queue {
         state.lines.push_back(line);
         state.trim(BYTES_MAX);
         drop(state);
+
         self.filled.notify_one();
     }
 
@@ -72,12 +73,14 @@ impl Queue {
         let mut reported = 0;
         loop {
             let written = out.write_all(&self.next());
+
             let mut state = self.lock();
             state.dropped += u64::from(written.is_err());
             let dropped = state.dropped;
-            let flows = written.is_ok() && state.bytes < BYTES_MAX / 2;
+            let is_catching_up = written.is_ok() && state.bytes < BYTES_MAX / 2;
             drop(state);
-            if flows && dropped > reported {
+
+            if is_catching_up && dropped > reported {
                 report_dropped(dropped - reported);
                 reported = dropped;
             }
@@ -91,6 +94,7 @@ impl Queue {
                 state.writing_since = Some(Instant::now());
                 return line;
             }
+
             state.writing_since = None;
             self.emptied.notify_all();
             state = self
@@ -100,19 +104,20 @@ impl Queue {
         }
     }
 
-    /// Waits until everything is written, but no longer than `patience`, and not for a stalled
+    /// Waits until everything is written, but no longer than `timeout`, and not for a stalled
     /// write.
-    pub fn wait(&self, patience: Duration) {
+    pub fn wait(&self, timeout: Duration) {
         let state = self.lock();
-        let left = STALLED.saturating_sub(
+        let remaining = STALLED.saturating_sub(
             state
                 .writing_since
                 .map(|since| since.elapsed())
                 .unwrap_or_default(),
         );
+
         drop(
             self.emptied
-                .wait_timeout_while(state, patience.min(left), |state| state.is_busy()),
+                .wait_timeout_while(state, timeout.min(remaining), |state| state.is_busy()),
         );
     }
 
@@ -151,12 +156,13 @@ mod tests {
     fn a_stalled_reader_loses_old_lines_gets_the_last_and_is_told_how_many() {
         const LINES: u64 = 6_000;
         let (queue, (reader, writer)) = (Arc::new(Queue::default()), std::io::pipe().unwrap());
-        let theirs = queue.clone();
+        let writer_queue = queue.clone();
         std::thread::spawn(move || {
-            theirs.write_to(writer, |count| {
-                theirs.push(format!("lost {count}\n").into())
+            writer_queue.write_to(writer, |count| {
+                writer_queue.push(format!("lost {count}\n").into())
             })
         });
+
         (1..=LINES).for_each(|number| queue.push(format!("{number:01000}\n").into()));
         assert!(queue.dropped() > 0 && queue.lock().bytes <= BYTES_MAX);
         queue.finish();
@@ -176,6 +182,7 @@ mod tests {
                 None => (read, last) = (read + 1, line.parse().unwrap()),
             }
         }
+
         assert_eq!((read + lost, lost, last), (LINES, queue.dropped(), LINES));
     }
 }

@@ -18,6 +18,7 @@ pub(super) fn check(config: &Config, diagnostics: &mut Diagnostics<'_>) {
             diagnostics.warn(&format!("{section}.ip-allowlist"), allowlist_warning);
         }
     }
+
     let api = &config.api.listener;
     let advertised = config
         .api
@@ -26,17 +27,18 @@ pub(super) fn check(config: &Config, diagnostics: &mut Diagnostics<'_>) {
         .and_then(|url| url.strip_prefix("https://"));
     let is_default = HostAllowlist::parse(&["localhost", "127.0.0.1"])
         .is_ok_and(|default| default == api.host_allowlist);
+
     if let Some(host) = advertised.filter(|host| !api.host_allowlist.allows(host)) {
-        let what = format!(
+        let warning = format!(
             "does not hold the host of api.advertise-url ({host}), so clients that call it get 403: add it"
         );
-        diagnostics.warn("api.host-allowlist", what);
+        diagnostics.warn("api.host-allowlist", warning);
     } else if is_default && !api.listen.ip().is_loopback() {
-        let what = format!(
+        let warning = format!(
             "holds only localhost and 127.0.0.1, but the API listens on {}: callers from other machines get 403 until \
              the names that they use are added",
             api.listen
         );
-        diagnostics.warn("api.host-allowlist", what);
+        diagnostics.warn("api.host-allowlist", warning);
     }
 }

@@ -22,35 +22,40 @@ impl Certificates {
     pub(super) fn load(config: &Config, diagnostics: &mut Diagnostics<'_>) -> Option<Self> {
         let api = listener(&config.api.listener, diagnostics);
         if let (Some(api), Some(url)) = (&api, &config.api.advertise_url) {
-            let then = "clients that are redirected here cannot connect";
+            let consequence = "clients that are redirected here cannot connect";
             check_host(
                 "api.advertise-url",
                 url,
                 &api.certificate(),
-                then,
+                consequence,
                 diagnostics,
             );
         }
+
         let mut listeners = vec![(ListenerName::Api, api.clone())];
-        for own in config.client_listeners().into_iter().skip(1) {
+        for client_listener in config.client_listeners().into_iter().skip(1) {
             // With the API's files it has the API's problems, which are reported once.
-            let is_reported = api.is_none() && own.tls_files() == config.api.listener.tls_files();
+            let is_reported =
+                api.is_none() && client_listener.tls_files() == config.api.listener.tls_files();
             listeners.push((
-                own.section,
+                client_listener.section,
                 if is_reported {
                     None
                 } else {
-                    listener(own, diagnostics)
+                    listener(client_listener, diagnostics)
                 },
             ));
         }
+
         let (peer, outgoing) = peers(config, diagnostics)?;
         listeners.push((ListenerName::Peer, Some(peer)));
+
         let listeners = listeners
             .into_iter()
             .map(|(section, tls)| Some((section, tls?)))
             .collect::<Option<Vec<_>>>()?;
         check_chains(&listeners, diagnostics);
+
         Some(Self {
             listeners,
             outgoing,
@@ -64,6 +69,7 @@ fn listener(listener: &Listener, diagnostics: &mut Diagnostics<'_>) -> Option<Ar
     let tls = loaded(section, &files, diagnostics, || {
         ReloadableTls::load(listener.tls.clone(), ALPN_API)
     })?;
+
     let certificate = tls.certificate();
     for flaw in usage_flaws(&certificate, false) {
         diagnostics.warn(
@@ -74,11 +80,13 @@ fn listener(listener: &Listener, diagnostics: &mut Diagnostics<'_>) -> Option<Ar
             flaw,
         );
     }
+
     if certificate.lacks_tls12_suite {
-        let what = "no suite of TLS 1.2 works with the key of the certificate, so clients without TLS 1.3 (Teku, Nimbus) \
+        let warning = "no suite of TLS 1.2 works with the key of the certificate, so clients without TLS 1.3 (Teku, Nimbus) \
                     are refused: list a TLS_ECDHE_ECDSA_* suite for an EC key, a TLS_ECDHE_RSA_* suite for an RSA key";
-        diagnostics.warn(&format!("{section}.tls.cipher-suites"), what);
+        diagnostics.warn(&format!("{section}.tls.cipher-suites"), warning);
     }
+
     Some(tls)
 }
 
@@ -101,30 +109,34 @@ fn peers(
             ))
         },
     )?;
+
     let certificate = tls.certificate();
     for flaw in usage_flaws(&certificate, true) {
         diagnostics.warn("peer.tls.cert", flaw);
     }
-    if let Some(why) = tls
+
+    if let Some(reason) = tls
         .rejection_of_own_certificate()
         .filter(|_| certificate.may_call)
     {
-        let what = format!(
-            "nodes that trust {} refuse the certificate of {} ({why}): it must come from a CA in that file, be followed \
+        let warning = format!(
+            "nodes that trust {} refuse the certificate of {} ({reason}): it must come from a CA in that file, be followed \
              by its intermediate CAs, and with peer.tls.crl be covered and not revoked by their lists",
             peer.outgoing.files.ca.display(),
             certificate.name
         );
-        diagnostics.warn("peer.tls.cert", what);
+        diagnostics.warn("peer.tls.cert", warning);
     }
+
     if certificate.name != config.node.name {
         let name = &config.node.name;
-        let common = &certificate.name;
-        let what = format!(
-            "is {name}, but the common name of peer.tls.cert is {common}: other nodes refuse this one until they are equal"
+        let common_name = &certificate.name;
+        let warning = format!(
+            "is {name}, but the common name of peer.tls.cert is {common_name}: other nodes refuse this one until they are equal"
         );
-        diagnostics.warn("node.name", what);
+        diagnostics.warn("node.name", warning);
     }
+
     check_host(
         "peer.advertise",
         &config.peer.advertise,
@@ -132,6 +144,7 @@ fn peers(
         "other nodes cannot connect",
         diagnostics,
     );
+
     Some((tls, outgoing))
 }
 
@@ -146,6 +159,7 @@ fn check_chains(
         .filter(|end| end.what == ExpiryKind::Ca)
         .map(|end| end.subject)
         .collect();
+
     for (position, (section, tls)) in listeners.iter().enumerate() {
         let identity = &tls.settings().identity;
         if listeners[..position]
@@ -154,30 +168,36 @@ fn check_chains(
         {
             continue;
         }
-        let word = if matches!(identity, ServerIdentity::Pem { .. }) {
+
+        let setting = if matches!(identity, ServerIdentity::Pem { .. }) {
             "cert"
         } else {
             "pkcs12"
         };
-        let mut warn = |what: String| diagnostics.warn(&format!("{section}.tls.{word}"), what);
+        let mut warn =
+            |warning: String| diagnostics.warn(&format!("{section}.tls.{setting}"), warning);
         let certificate = tls.certificate();
         let name = &certificate.name;
+
         certificate.flaws.iter().cloned().for_each(&mut warn);
         if listeners.iter().any(|(_, tls)| tls.revokes(&certificate)) {
             warn(format!(
                 "the certificate of {name} is revoked by a list of this node: have a new one issued"
             ));
         }
-        // The checks of the peers' certificate say the rest more exactly.
+
+        // The peer certificate has more precise checks for the rest.
         if *section == ListenerName::Peer {
             continue;
         }
+
         if certificate.hosts.is_empty() {
             warn(format!(
                 "the certificate of {name} has no subjectAltName, and most clients do not look at the common name: issue \
                  it with the names and addresses that they call"
             ));
         }
+
         if let Some(issuer) = certificate
             .absent_issuer
             .filter(|issuer| !authorities.contains(issuer))
@@ -192,8 +212,8 @@ fn check_chains(
     }
 }
 
-/// The uses that a listener's certificate does not allow; that of the peers' listener is a
-/// client's, too.
+/// Describes the extended key usages that a listener's certificate lacks. The peer listener's
+/// certificate is also used as a client certificate.
 #[must_use]
 pub fn usage_flaws(certificate: &OwnCertificate, is_peer: bool) -> Vec<String> {
     let (who, wanted) = if is_peer {
@@ -205,12 +225,14 @@ pub fn usage_flaws(certificate: &OwnCertificate, is_peer: bool) -> Vec<String> {
         ("serverAuth", !certificate.may_serve),
         ("clientAuth", is_peer && !certificate.may_call),
     ];
+
     let flaw = |(usage, _)| {
         let name = &certificate.name;
         format!(
             "the certificate of {name} lacks {usage}, so {who} refuse it: issue it with extendedKeyUsage={wanted}"
         )
     };
+
     lacking
         .into_iter()
         .filter(|(_, lacks)| *lacks)
@@ -233,7 +255,7 @@ fn check_host(
     key: &str,
     address: &str,
     certificate: &OwnCertificate,
-    then: &str,
+    consequence: &str,
     diagnostics: &mut Diagnostics<'_>,
 ) {
     let host = host_of(address);
@@ -243,11 +265,11 @@ fn check_host(
         } else {
             certificate.hosts.join(", ")
         };
-        let what = format!(
-            "{host} is not among the alternative names of the certificate ({hosts}), so {then}: advertise one of them, \
+        let warning = format!(
+            "{host} is not among the alternative names of the certificate ({hosts}), so {consequence}: advertise one of them, \
              or issue it with {host} in subjectAltName"
         );
-        diagnostics.warn(key, what);
+        diagnostics.warn(key, warning);
     }
 }
 
@@ -258,16 +280,20 @@ fn loaded<T>(
     diagnostics: &mut Diagnostics<'_>,
     load: impl FnOnce() -> Result<T, TlsError>,
 ) -> Option<T> {
-    let whole = format!("{section}.tls");
-    let error = match logged::as_warnings(diagnostics, &whole, load) {
+    let section_key = format!("{section}.tls");
+    let error = match logged::as_warnings(diagnostics, &section_key, load) {
         Ok(loaded) => return Some(loaded),
         Err(error) => error,
     };
+
     let text = error.to_string();
-    let named = files
+    let culprit = files
         .iter()
         .find(|(_, file)| text.contains(&file.display().to_string()));
-    let key = named.map_or(whole, |(word, _)| format!("{section}.tls.{word}"));
+    let key = culprit.map_or(section_key, |(setting, _)| {
+        format!("{section}.tls.{setting}")
+    });
+
     if error.is_outside_validity() {
         diagnostics.refuse_transient(&key, one_line(&error));
     } else {

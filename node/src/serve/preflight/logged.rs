@@ -20,13 +20,14 @@ pub(super) fn as_warnings<T>(
         tracing_subscriber::registry().with(WarningCollector(sender)),
         load,
     );
+
     lines
         .try_iter()
         .for_each(|line| diagnostics.warn(key, line));
     loaded
 }
 
-/// [`as_warnings`] for a loader that waits.
+/// [`as_warnings`] for an async loader.
 pub(super) async fn awaited_as_warnings<T>(
     diagnostics: &mut Diagnostics<'_>,
     key: &str,
@@ -36,6 +37,7 @@ pub(super) async fn awaited_as_warnings<T>(
     let loaded = load
         .with_subscriber(tracing_subscriber::registry().with(WarningCollector(sender)))
         .await;
+
     lines
         .try_iter()
         .for_each(|line| diagnostics.warn(key, line));
@@ -49,6 +51,7 @@ impl<S: Subscriber> Layer<S> for WarningCollector {
         if *event.metadata().level() > Level::WARN {
             return;
         }
+
         let mut message = String::new();
         let mut fields = String::new();
         event.record(&mut |field: &Field, value: &dyn Debug| {
@@ -57,6 +60,7 @@ impl<S: Subscriber> Layer<S> for WarningCollector {
                 name => write!(fields, " {name}={value:?}"),
             };
         });
+
         let line = if fields.is_empty() {
             message
         } else {

@@ -1,8 +1,8 @@
-//! Everything of a start that comes before sockets and the lock on the data directory.
+//! The part of startup that comes before opening sockets and locking the data directory.
 //!
 //! `run` starts with what [`load`] returns; `config check`, `doctor` and `dev` call it and throw
-//! the result away, so a configuration that they accept also starts. What a node can live with is a
-//! warning, as is every line that a loader logs.
+//! the result away, so a configuration that they accept also starts. Problems that a node can
+//! tolerate are warnings, as is every line that a loader logs.
 
 mod allowlists;
 mod certificates;
@@ -28,11 +28,10 @@ use consigner_rules::Network;
 use consigner_rules::primitives::Root;
 use std::sync::Arc;
 
-/// A configuration and all that its files hold: what a node starts with.
+/// A configuration with the contents of all its files: everything a node needs to start.
 pub struct Prepared {
-    /// The configuration.
     pub config: Config,
-    /// What an operator should know, each with file, line and key.
+    /// Warnings for the operator, each with file, line and key.
     pub warnings: Vec<String>,
     pub(super) chain: (Network, Root),
     pub(super) secrets: Secrets,
@@ -54,30 +53,36 @@ pub(super) struct Secrets {
 /// Every problem of the settings; if there is none, every file that cannot be read; then everything
 /// else.
 pub async fn load(settings: &Settings, user: &User) -> Result<Prepared, ConfigError> {
-    // Secrets are read from here on. The node says later whether this worked.
+    // Secrets are read from here on. The node logs later whether hardening succeeded.
     let _hardening = consigner_keys::harden_process();
+
     let config = config::resolve(settings)?.config;
     let mut diagnostics = Diagnostics::new(settings);
     diagnostics.warnings.clone_from(&settings.warnings);
-    if let Some(why) = user.obstacle(&settings.file, user::READ) {
-        diagnostics.refuse_transient("", format!("cannot be read {why}"));
+    if let Some(reason) = user.obstacle(&settings.file, user::READ) {
+        diagnostics.refuse_transient("", format!("cannot be read {reason}"));
     }
     config.check_file_access(user, &mut diagnostics);
+
     if !diagnostics.problems.is_empty() {
         return Err(ConfigError(diagnostics.problems));
     }
+
     let chain = network::check(&config, &mut diagnostics);
     // Before a passphrase is stretched, whose memory would count as in use.
-    for (key, what) in sources::memory::shortages(&config) {
-        diagnostics.warn(key, what);
+    for (key, warning) in sources::memory::shortages(&config) {
+        diagnostics.warn(key, warning);
     }
+
     let secrets = secrets(&config, user, &mut diagnostics).await;
     places::check(&config, user, &mut diagnostics);
     allowlists::check(&config, &mut diagnostics);
     warn(&config, user, &mut diagnostics);
+
     for problem in &mut diagnostics.problems {
         problem.is_transient |= config.has_empty_file(&problem.key);
     }
+
     match (chain, secrets) {
         (Some(chain), Some(secrets)) => Ok(Prepared {
             config,
@@ -106,13 +111,14 @@ pub fn check(settings: &Settings, user: &User) -> Result<Vec<String>, ConfigErro
             .block_on(load(settings, user))
             .map(|prepared| prepared.warnings)
     };
+
     std::thread::scope(|scope| scope.spawn(loading).join())
         .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
-/// Warns of what lets a node start, but keeps it from doing all of its work.
+/// Warns of problems that let a node start but limit what it can do.
 fn warn(config: &Config, user: &User, diagnostics: &mut Diagnostics<'_>) {
-    // It need not be there: it comes before the node joins, and goes afterwards.
+    // The file may be absent: it is put there before the node joins and removed afterwards.
     if let Some(file) = config
         .node
         .join_token_file
@@ -121,14 +127,15 @@ fn warn(config: &Config, user: &User, diagnostics: &mut Diagnostics<'_>) {
     {
         let unreadable = user
             .obstacle(file, user::READ)
-            .map(|why| format!("{} cannot be read {why}", file.display()));
-        if let Some(why) = unreadable.or_else(|| join_token::read(file, &user.reader).err()) {
+            .map(|reason| format!("{} cannot be read {reason}", file.display()));
+        if let Some(reason) = unreadable.or_else(|| join_token::read(file, &user.reader).err()) {
             diagnostics.warn(
                 "cluster.join-token-file",
-                format!("{why}; the node cannot join with it"),
+                format!("{reason}; the node cannot join with it"),
             );
         }
     }
+
     let sealer = &config.keys.sealer;
     let is_enclave = config
         .keys
@@ -140,15 +147,17 @@ fn warn(config: &Config, user: &User, diagnostics: &mut Diagnostics<'_>) {
         ("keys.sealer.vault-transit", sealer.vault_transit.is_some()),
     ] {
         if is_enclave && is_set {
-            let what = "root on this host can open its data keys without the enclave; remove it once no key is sealed under them";
-            diagnostics.warn(key, what.to_owned());
+            let warning = "root on this host can open its data keys without the enclave; remove it once no key is sealed under them";
+            diagnostics.warn(key, warning.to_owned());
         }
     }
-    // No refusal: the cluster may hold the keys already, and a check may run without the node's
-    // variables.
-    for (key, what) in crate::source::unusable_logins(&config.keys.source) {
-        diagnostics.warn(key, what);
+
+    // Only a warning: the cluster may already hold the keys, and a check may run without the node's
+    // environment variables.
+    for (key, warning) in crate::source::unusable_logins(&config.keys.source) {
+        diagnostics.warn(key, warning);
     }
+
     let Some(file) = &config.keys.import.raw_keys_file else {
         return;
     };
@@ -168,6 +177,7 @@ async fn secrets(
     diagnostics: &mut Diagnostics<'_>,
 ) -> Option<Secrets> {
     let certificates = Certificates::load(config, diagnostics);
+
     let token = config
         .keymanager
         .as_ref()
@@ -176,10 +186,12 @@ async fn secrets(
         .map(|file| TokenFile::open(file, &user.reader))
         .transpose();
     let token = token.inspect_err(|error| diagnostics.failed("keymanager.token-file", error));
+
     let oauth = oauth(config, diagnostics);
     let collector = config.traces.as_ref().map_or(Some(None), |traces| {
         Collector::load(traces, &user.reader, diagnostics).map(Some)
     });
+
     let keyholder = config
         .keys
         .keyholder
@@ -190,6 +202,7 @@ async fn secrets(
         .inspect_err(|error| diagnostics.refuse("keys.keyholder.root-ca", error.to_string()))
         .ok()?;
     let holder = keyholder.as_ref().map(|configured| &configured.keyholder);
+
     let sealers = sealers::build(&config.keys.sealer, config.cluster_id, holder);
     let sealers = logged::awaited_as_warnings(diagnostics, "keys.sealer", sealers).await;
     let sealers = sealers.inspect_err(|error| match error {
@@ -208,6 +221,7 @@ async fn secrets(
         }
         SealersError::NotSetUp(_) => diagnostics.failed("keys.sealer", error),
     });
+
     Some(Secrets {
         certificates: certificates?,
         sealers: sealers.ok()?,
@@ -223,22 +237,25 @@ fn oauth(config: &Config, diagnostics: &mut Diagnostics<'_>) -> Option<Option<Ar
     let Some(oauth) = &config.oauth else {
         return Some(None);
     };
+
     let (key, file) = match &oauth.keys {
         KeySet::File(file) => ("oauth.jwks-file", Some(file)),
         KeySet::Url { ca, .. } => ("oauth.ca", ca.as_ref()),
     };
     let verifier = logged::as_warnings(diagnostics, key, || TokenVerifier::new(oauth.clone()));
+
     let refuse = |error: &OAuthError| {
         let file = file.map_or_else(
             || "the system's CAs".to_owned(),
             |file| file.display().to_string(),
         );
-        let what = format!("{file}: {}", one_line(error));
-        if matches!(error, OAuthError::Tls(why) if why.is_outside_validity()) {
-            diagnostics.refuse_transient(key, what);
+        let problem = format!("{file}: {}", one_line(error));
+        if matches!(error, OAuthError::Tls(tls_error) if tls_error.is_outside_validity()) {
+            diagnostics.refuse_transient(key, problem);
         } else {
-            diagnostics.refuse(key, what);
+            diagnostics.refuse(key, problem);
         }
     };
+
     verifier.inspect_err(refuse).ok().map(Some)
 }

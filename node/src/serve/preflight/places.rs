@@ -12,7 +12,7 @@ use std::path::Path;
 /// it.
 const MADE_BY_SYSTEMD: [&str; 3] = ["/run", "/var/run", "/var/lib"];
 
-/// What a start opens for writing below the data directory.
+/// The paths below the data directory that startup opens for writing.
 const WRITTEN: [&str; 5] = ["lock", "log", "snapshots", "state", "state/db"];
 
 pub(super) fn check(config: &Config, user: &User, diagnostics: &mut Diagnostics<'_>) {
@@ -21,6 +21,7 @@ pub(super) fn check(config: &Config, user: &User, diagnostics: &mut Diagnostics<
         node_id: config.node.id,
         cluster_id: config.cluster_id.0,
     };
+
     let inside = || {
         WRITTEN
             .iter()
@@ -32,31 +33,35 @@ pub(super) fn check(config: &Config, user: &User, diagnostics: &mut Diagnostics<
             .err()
             .map(|error| error.to_string())
     };
-    if let Some(why) = unusable(data_dir, user).or_else(inside).or_else(foreign) {
-        refuse("node.data-dir", data_dir, why, diagnostics);
+
+    if let Some(problem) = unusable(data_dir, user).or_else(inside).or_else(foreign) {
+        refuse("node.data-dir", data_dir, problem, diagnostics);
         if !diagnostics.problems.is_empty() {
             return;
         }
     }
+
     if is_in_memory(data_dir) {
-        let what = format!(
+        let warning = format!(
             "{} lies in memory (tmpfs or ramfs): after a restart of the machine the node has forgotten what it voted and \
              signed. Name a directory on a disk",
             data_dir.display()
         );
-        diagnostics.warn("node.data-dir", what);
+        diagnostics.warn("node.data-dir", warning);
     }
+
     if let Some(dir) = config.audit.as_ref().map(|audit| &audit.dir) {
         let options = AuditOptions::new(dir.clone(), identity.node_id, identity.cluster_id);
         if let Err(error) = audit::check_owner(&RealDisk, &options) {
             diagnostics.refuse_transient("audit.dir", one_line(&error));
-        } else if let Some(why) = unusable(dir, user) {
+        } else if let Some(problem) = unusable(dir, user) {
             diagnostics.warn(
                 "audit.dir",
-                format!("{why}; the node signs, but refuses changes of keys and policy"),
+                format!("{problem}; the node signs, but refuses changes of keys and policy"),
             );
         }
     }
+
     let Some(file) = &config.node.pid_file else {
         return;
     };
@@ -64,12 +69,14 @@ pub(super) fn check(config: &Config, user: &User, diagnostics: &mut Diagnostics<
         .parent()
         .filter(|dir| *dir != Path::new(""))
         .unwrap_or_else(|| Path::new("."));
+
     let is_made = data_dir.starts_with(dir)
         || config
             .audit
             .as_ref()
             .is_some_and(|audit| audit.dir.starts_with(dir));
-    let why = if file.is_dir() {
+
+    let problem = if file.is_dir() {
         Some(format!(
             "{} is a directory: name a file in it",
             file.display()
@@ -79,25 +86,26 @@ pub(super) fn check(config: &Config, user: &User, diagnostics: &mut Diagnostics<
     } else {
         (!is_made).then(|| format!("the directory of {} is not there: make it", file.display()))
     };
-    if let Some(why) = why {
-        refuse("node.pid-file", dir, why, diagnostics);
+
+    if let Some(problem) = problem {
+        refuse("node.pid-file", dir, problem, diagnostics);
     }
 }
 
 /// Only a warning where the directory is missing merely because the service is not running.
-fn refuse(key: &str, dir: &Path, why: String, diagnostics: &mut Diagnostics<'_>) {
-    let above = nearest(dir);
-    if above != dir
+fn refuse(key: &str, dir: &Path, problem: String, diagnostics: &mut Diagnostics<'_>) {
+    let ancestor = nearest(dir);
+    if ancestor != dir
         && MADE_BY_SYSTEMD
             .iter()
-            .any(|place| above == Path::new(place))
+            .any(|place| ancestor == Path::new(place))
     {
         diagnostics.warn(
             key,
-            format!("{why}, unless systemd makes it (RuntimeDirectory=, StateDirectory=)"),
+            format!("{problem}, unless systemd makes it (RuntimeDirectory=, StateDirectory=)"),
         );
     } else {
-        diagnostics.refuse_transient(key, why);
+        diagnostics.refuse_transient(key, problem);
     }
 }
 
@@ -109,7 +117,7 @@ pub fn is_in_memory(path: &Path) -> bool {
         .is_ok_and(|found| matches!(i128::from(found.f_type), 0x0102_1994 | 0x8584_58f6))
 }
 
-/// The path, or the first above it that is there.
+/// The path itself or its nearest ancestor that exists.
 fn nearest(path: &Path) -> &Path {
     path.ancestors()
         .find(|path| path.symlink_metadata().is_ok())
@@ -118,16 +126,17 @@ fn nearest(path: &Path) -> &Path {
 
 /// Why files cannot be made in a directory, which is itself made if it is missing.
 fn unusable(dir: &Path, user: &User) -> Option<String> {
-    let there = nearest(dir);
-    let why = if there.is_dir() {
-        unwritable(there, user)?
+    let existing = nearest(dir);
+    let problem = if existing.is_dir() {
+        unwritable(existing, user)?
     } else {
-        format!("{} is no directory", there.display())
+        format!("{} is no directory", existing.display())
     };
-    Some(if there == dir {
-        why
+
+    Some(if existing == dir {
+        problem
     } else {
-        format!("{} cannot be made: {why}", dir.display())
+        format!("{} cannot be made: {problem}", dir.display())
     })
 }
 
@@ -139,18 +148,21 @@ fn unwritable(path: &Path, user: &User) -> Option<String> {
         user::CHANGE
     };
     let shown = path.display();
-    // Their modes let root write, and yet nobody makes files there.
+
+    // The modes of these directories let root write, but nobody can create files there.
     if path.starts_with("/proc") || path.starts_with("/sys") {
         return Some(format!(
             "{shown} cannot be written: it belongs to the kernel"
         ));
     }
+
     if let Err(error) = rustix::fs::access(path, Access::READ_OK | Access::WRITE_OK) {
         return Some(format!(
             "{shown} cannot be written by user {}: {error}",
             user.name()
         ));
     }
+
     user.obstacle(path, needed)
-        .map(|why| format!("{shown} cannot be written {why}"))
+        .map(|reason| format!("{shown} cannot be written {reason}"))
 }

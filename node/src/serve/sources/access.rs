@@ -25,10 +25,11 @@ pub(super) fn of_source(audit: &Auditor, read: &SourceRead) {
     let record = |outcome, reason: &str| {
         audit.record(&Event::new(&actor, Operation::KeyFile, outcome, reason))
     };
+
     match error {
-        Some(why) => record(
+        Some(cause) => record(
             Outcome::Failed,
-            &format!("key source {source}: {}", one_line(why)),
+            &format!("key source {source}: {}", one_line(cause)),
         ),
         None => {
             let refused = loose.len();
@@ -38,6 +39,7 @@ pub(super) fn of_source(audit: &Auditor, read: &SourceRead) {
             record(Outcome::Done, &reason);
         }
     }
+
     loose
         .iter()
         .take(NAMED_MAX)
@@ -115,7 +117,8 @@ mod tests {
                 .collect(),
             error: error.map(|why| consigner_keys::SourceError::Invalid(why.to_owned())),
         };
-        for (read, outcomes, said) in [
+
+        for (read, outcomes, expected) in [
             (
                 read(0, None),
                 vec![("done", 1), ("refused", 0)],
@@ -139,15 +142,16 @@ mod tests {
         ] {
             let sink = Arc::new(Lines::default());
             of_source(&Auditor::new(sink.clone()), &read);
+
             let lines = sink.0.lock().unwrap();
             for (outcome, count) in outcomes {
-                let found = lines
-                    .iter()
-                    .filter(|(operation, told, _)| operation == "key_file" && *told == outcome);
+                let found = lines.iter().filter(|(operation, recorded, _)| {
+                    operation == "key_file" && *recorded == outcome
+                });
                 assert_eq!(found.count(), count, "{outcome}: {lines:?}");
             }
             assert!(
-                lines.iter().any(|(_, _, reason)| reason.contains(said)),
+                lines.iter().any(|(_, _, reason)| reason.contains(expected)),
                 "{lines:?}"
             );
         }

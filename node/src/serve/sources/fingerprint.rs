@@ -19,21 +19,23 @@ const ENTRIES_MAX: usize = 400_000;
 #[must_use]
 pub fn of(paths: &[PathBuf]) -> [u8; 32] {
     let mut hash = Sha256::new();
-    let mut left = ENTRIES_MAX;
+    let mut remaining = ENTRIES_MAX;
     for path in paths {
-        add(path, 0, &mut left, &mut hash);
+        add(path, 0, &mut remaining, &mut hash);
     }
     hash.finalize().into()
 }
 
 /// An unreadable path adds only its name, so becoming readable is a change.
-fn add(path: &Path, depth: usize, left: &mut usize, hash: &mut Sha256) {
-    if *left == 0 {
+fn add(path: &Path, depth: usize, remaining: &mut usize, hash: &mut Sha256) {
+    if *remaining == 0 {
         return;
     }
-    *left -= 1;
+    *remaining -= 1;
+
     hash.update(path.as_os_str().as_bytes());
     hash.update([0]);
+
     // Follows links: Kubernetes swaps a link when it changes a mounted volume.
     let Ok(metadata) = std::fs::metadata(path) else {
         return;
@@ -41,6 +43,7 @@ fn add(path: &Path, depth: usize, left: &mut usize, hash: &mut Sha256) {
     for number in [metadata.mode(), metadata.uid(), metadata.gid()] {
         hash.update(number.to_le_bytes());
     }
+
     if metadata.is_dir() {
         let mut entries: Vec<PathBuf> = std::fs::read_dir(path)
             .into_iter()
@@ -52,7 +55,7 @@ fn add(path: &Path, depth: usize, left: &mut usize, hash: &mut Sha256) {
         if depth < DEPTH_MAX {
             entries
                 .iter()
-                .for_each(|entry| add(entry, depth + 1, left, hash));
+                .for_each(|entry| add(entry, depth + 1, remaining, hash));
         }
     } else {
         add_file(&metadata, hash);
@@ -78,18 +81,22 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let paths = [dir.path().to_owned(), dir.path().join("gone")];
         let empty = of(&paths);
+
         std::fs::create_dir(dir.path().join("below")).unwrap();
         let file = dir.path().join("below/keystore.json");
         std::fs::write(&file, "1").unwrap();
-        let came = of(&paths);
-        assert_ne!(came, empty);
-        assert_eq!(of(&paths), came);
+        let added = of(&paths);
+        assert_ne!(added, empty);
+        assert_eq!(of(&paths), added);
+
         std::fs::write(&file, "12").unwrap();
         let changed = of(&paths);
-        assert_ne!(changed, came);
+        assert_ne!(changed, added);
+
         std::fs::set_permissions(&file, std::os::unix::fs::PermissionsExt::from_mode(0o400))
             .unwrap();
         assert_ne!(of(&paths), changed);
+
         std::fs::remove_file(&file).unwrap();
         assert_ne!(of(&paths), changed);
     }
@@ -103,15 +110,17 @@ mod tests {
             keystores: path.clone(),
             passwords: Passwords::Beside,
         };
-        let look = || of(&[vec![path.clone()], config.password_paths()].concat());
+        let fingerprint = || of(&[vec![path.clone()], config.password_paths()].concat());
+
         for folder in ["secrets", "passwords"] {
-            let before = look();
+            let before = fingerprint();
             std::fs::create_dir(dir.path().join(folder)).unwrap();
             std::fs::write(dir.path().join(folder).join("0x93"), "password").unwrap();
-            assert_ne!(look(), before, "{folder}");
+            assert_ne!(fingerprint(), before, "{folder}");
         }
-        let before = look();
+
+        let before = fingerprint();
         std::fs::write(dir.path().join("other"), "").unwrap();
-        assert_eq!(look(), before);
+        assert_eq!(fingerprint(), before);
     }
 }

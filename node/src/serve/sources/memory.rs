@@ -17,17 +17,19 @@ pub fn shortages(config: &Config) -> Vec<(&'static str, String)> {
     let Some(memory_limit) = MemoryLimit::now() else {
         return Vec::new();
     };
-    let mut found = of_sources(&config.keys.source, &memory_limit);
+
+    let mut shortages = of_sources(&config.keys.source, &memory_limit);
     if config.keymanager.is_some()
-        && let Err(why) =
+        && let Err(shortage) =
             beside(&memory_limit, BUSY_NODE_BYTES).admits(Kdf::SCRYPT.memory_bytes(), SPARE_BYTES)
     {
-        found.push((
+        shortages.push((
             "keymanager.enabled",
-            format!("a busy node would refuse scrypt keystores: {why}"),
+            format!("a busy node would refuse scrypt keystores: {shortage}"),
         ));
     }
-    found
+
+    shortages
 }
 
 fn of_sources(sources: &SourceConfig, memory_limit: &MemoryLimit) -> Vec<(&'static str, String)> {
@@ -39,24 +41,30 @@ fn of_sources(sources: &SourceConfig, memory_limit: &MemoryLimit) -> Vec<(&'stat
     {
         return Vec::new();
     }
+
     let keystores = sources.keystores.as_ref().map(DirectorySource::read);
     let configured = sources
         .key_config
         .clone()
         .map(|directory| KeyConfigSource { directory }.read());
+
     let shortage = |candidates: Vec<Candidate>| {
         let refused = || {
-            candidates
-                .iter()
-                .filter_map(|one| memory_limit.clone().admits(needed(one), SPARE_BYTES).err())
+            candidates.iter().filter_map(|candidate| {
+                memory_limit
+                    .clone()
+                    .admits(needed(candidate), SPARE_BYTES)
+                    .err()
+            })
         };
-        let refused = || refused().filter(|why| why.needed > 0);
-        let largest = refused().max_by_key(|why| why.needed)?;
+        let refused = || refused().filter(|error| error.needed > 0);
+        let largest = refused().max_by_key(|error| error.needed)?;
         Some(format!(
             "{} keystore(s) would not be imported: {largest}",
             refused().count()
         ))
     };
+
     [
         ("keys.source.keystores-path", keystores),
         ("keys.source.key-config-path", configured),
@@ -108,6 +116,7 @@ mod tests {
             .unwrap();
             std::fs::write(dir.path().join(format!("{number}.txt")), "p").unwrap();
         }
+
         let sources = SourceConfig {
             key_config: None,
             keystores: Some(DirectorySource {
@@ -122,7 +131,8 @@ mod tests {
             allow_loose_permissions: false,
             awaits_history: false,
         };
-        let said = |limit: u64| {
+
+        let shortages_at = |limit: u64| {
             of_sources(
                 &sources,
                 &MemoryLimit {
@@ -132,9 +142,13 @@ mod tests {
                 },
             )
         };
-        assert_eq!(said(82), []);
-        let why = "2 keystore(s) would not be imported: decrypting needs 2 MiB of memory, but the limit is 81 MiB (max) \
+
+        assert_eq!(shortages_at(82), []);
+        let expected = "2 keystore(s) would not be imported: decrypting needs 2 MiB of memory, but the limit is 81 MiB (max) \
                    and 48 MiB are in use: raise the limit to at least 128 MiB";
-        assert_eq!(said(81), [("keys.source.keystores-path", why.to_owned())]);
+        assert_eq!(
+            shortages_at(81),
+            [("keys.source.keystores-path", expected.to_owned())]
+        );
     }
 }

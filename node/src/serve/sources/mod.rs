@@ -72,6 +72,7 @@ impl Sources {
         if self.is_empty() {
             return std::future::pending().await;
         }
+
         while !self.cluster.read(|state| state.identity().is_some())
             || self.key_loader.keyholder_trouble().is_some()
         {
@@ -97,12 +98,13 @@ impl Sources {
         }
     }
 
-    /// Has [`Self::run`] read the sources at once.
+    /// Makes [`Self::run`] read the sources at once.
     pub(super) fn request_run(&self) -> Result<(), AlreadyRunning> {
         let mut last_run = self.last_run();
         if last_run.state == ReloadState::Running {
             return Err(AlreadyRunning);
         }
+
         set_running(&mut last_run);
         self.reload_requested.notify_one();
         Ok(())
@@ -118,6 +120,7 @@ impl Sources {
         let mut poll = tokio::time::interval(self.config.poll_interval);
         poll.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         poll.tick().await;
+
         loop {
             tokio::select! {
                 () = self.reload_requested.notified() => {
@@ -147,11 +150,13 @@ impl Sources {
             paths.push(keystores.keystores.clone());
             paths.extend(keystores.password_paths());
         }
+
         if let Some(directory) = self.config.key_config.clone() {
             let named =
                 tokio::task::spawn_blocking(move || KeyConfigSource { directory }.named_files());
             paths.extend(named.await.unwrap_or_default());
         }
+
         paths.into()
     }
 

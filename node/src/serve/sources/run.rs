@@ -32,7 +32,7 @@ struct Summary {
     left_alone: usize,
     sources_failed: usize,
     keys_failed: usize,
-    /// Of the source that is being read.
+    /// The results for the source that is being read.
     reading: Reading,
 }
 
@@ -48,6 +48,7 @@ impl Sources {
                 source.record(std::mem::take(&mut summary.reading));
             }
         }
+
         summary.log();
     }
 
@@ -55,6 +56,7 @@ impl Sources {
         let gathered =
             source::gather_except(&state.config, state.config.loose_files(), &state.settled())
                 .await;
+
         for read in &gathered.reads {
             access::of_source(&self.audit, read);
             summary.reading.check_id = read.check_id;
@@ -68,7 +70,7 @@ impl Sources {
             .failures()
             .filter(|(_, error)| !matches!(error, SourceError::NoKeystores { .. }))
         {
-            // Nothing shows when a secret store or its credentials have been mended.
+            // Nothing signals that a secret store or its credentials were fixed, so keep retrying.
             let is_transient = !state.is_watched() || matches!(error, SourceError::Read(..));
             summary.source_failed(source, &one_line(error), is_transient);
         }
@@ -87,6 +89,7 @@ impl Sources {
             Some(fetcher()),
             known,
         );
+
         let mut batch: Vec<Ready> = Vec::new();
         while let Some(loaded) = loading.next().await {
             batch.extend(self.select(loaded, summary));
@@ -101,6 +104,7 @@ impl Sources {
                 );
             }
         }
+
         self.import(batch, summary).await;
     }
 
@@ -112,9 +116,11 @@ impl Sources {
             warnings,
             outcome,
         } = loaded;
+
         for warning in warnings {
             tracing::warn!(origin, "{warning}");
         }
+
         match (outcome, public_key) {
             // A keystore without a public key is identified only after decryption.
             (Outcome::Secret(_) | Outcome::Known, Some(known)) if self.is_held(&known) => {
@@ -170,6 +176,7 @@ impl Sources {
         if batch.is_empty() {
             return;
         }
+
         let (origins, keys): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
         let actor = audit::Actor::node();
         let origin = ImportOrigin {
@@ -186,12 +193,13 @@ impl Sources {
             Some(&origin),
             keys,
         );
+
         let results = match imported.await {
             Ok(results) => results,
-            Err(why) => {
+            Err(error) => {
                 return origins
                     .iter()
-                    .for_each(|origin| summary.key_failed(origin, &one_line(&why), true));
+                    .for_each(|origin| summary.key_failed(origin, &one_line(&error), true));
             }
         };
         let _logged_already = self.audit_results(&actor, &origins, &results).await;
@@ -200,8 +208,8 @@ impl Sources {
             match result.status {
                 ImportStatus::Imported => summary.imported += 1,
                 ImportStatus::Duplicate => summary.held += 1,
-                ImportStatus::Failed(why) => {
-                    summary.key_failed(&origin, &why, true);
+                ImportStatus::Failed(error) => {
+                    summary.key_failed(&origin, &error, true);
                     continue;
                 }
             }
@@ -220,6 +228,7 @@ impl Sources {
             .iter()
             .map(|origin| format!("from the source {origin}"))
             .collect();
+
         let events = reasons.iter().zip(results).map(|(reason, result)| {
             let outcome = match result.status {
                 ImportStatus::Imported => audit::Outcome::Done,
@@ -232,6 +241,7 @@ impl Sources {
                 ..event.about(Some(&result.public_key))
             }
         });
+
         self.audit.record_outcomes(events).await
     }
 
@@ -276,6 +286,7 @@ impl Summary {
                 "a key source, or a key of one, cannot be imported"
             );
         }
+
         Entry {
             origin: origin.to_owned(),
             failure: Some(Failure {
@@ -290,6 +301,7 @@ impl Summary {
             metrics::counter!("consigner_source_keys_total", "outcome" => outcome)
                 .increment(count as u64);
         }
+
         let Self {
             imported,
             held,

@@ -1,4 +1,4 @@
-//! What became of each key of a source, and when its failures are tried again.
+//! The result for each key of a source, and when failures are retried.
 //!
 //! A retry reads only what failed: a secret store bills every read, and each brings a plain key
 //! into the node.
@@ -11,7 +11,7 @@ use std::time::SystemTime;
 /// The longest pause between two retries, in poll intervals.
 const PAUSE_MAX: u32 = 16;
 
-/// What became of a key, or of a source that could not be read.
+/// The result for a key, or for a source that could not be read.
 #[derive(Debug)]
 pub(super) struct Entry {
     pub(super) origin: String,
@@ -94,35 +94,37 @@ impl SourceState {
             allow_loose_permissions,
             awaits_history,
         } = all.clone();
-        let none = || SourceConfig {
+        let base = || SourceConfig {
             poll_interval,
             allow_loose_permissions,
             awaits_history,
             ..SourceConfig::default()
         };
+
         let each = [
             SourceConfig {
                 key_config,
-                ..none()
+                ..base()
             },
             SourceConfig {
                 keystores,
-                ..none()
+                ..base()
             },
             SourceConfig {
                 aws_secrets,
-                ..none()
+                ..base()
             },
             SourceConfig {
                 azure_vault,
-                ..none()
+                ..base()
             },
             SourceConfig {
                 gcp_secrets,
-                ..none()
+                ..base()
             },
-            SourceConfig { vault_kv, ..none() },
+            SourceConfig { vault_kv, ..base() },
         ];
+
         each.into_iter()
             .filter(|config| !config.is_empty())
             .map(Self::new)
@@ -143,7 +145,7 @@ impl SourceState {
         self.config.key_config.is_some() || self.config.keystores.is_some()
     }
 
-    /// Has the next run read all of it.
+    /// Makes the next run read the whole source.
     pub(super) fn reset(&mut self) {
         *self = Self::new(self.config.clone());
     }
@@ -159,19 +161,21 @@ impl SourceState {
     /// The keys, files and secrets that a retry leaves out.
     pub(super) fn settled(&self) -> HashSet<String> {
         let keys = &self.reading.keys;
-        let open: HashSet<&str> = keys
+        let unsettled: HashSet<&str> = keys
             .iter()
             .filter(|key| key.needs_retry())
             .flat_map(Entry::origins)
             .collect();
+
         keys.iter()
             .flat_map(Entry::origins)
-            .filter(|origin| !open.contains(origin))
+            .filter(|origin| !unsettled.contains(origin))
             .map(str::to_owned)
             .collect()
     }
 
-    /// Takes in a reading of all that was not [settled](Self::settled), and schedules the next.
+    /// Records a reading of everything that was not [settled](Self::settled), and schedules the
+    /// next one.
     pub(super) fn record(&mut self, reading: Reading) {
         let mut keys = std::mem::take(&mut self.reading.keys);
         if reading.unreadable.is_none() {

@@ -41,7 +41,7 @@ pub(in crate::serve) struct Collector {
 }
 
 impl Collector {
-    /// Reads the files and calls nobody. `None` after a refusal.
+    /// Reads the files without contacting the collector. `None` after a refusal.
     pub(in crate::serve) fn load(
         config: &TracesConfig,
         reader: &FileUser,
@@ -59,10 +59,12 @@ impl Collector {
                 "its headers travel unencrypted; use an https:// endpoint",
             );
         }
+
         let client =
             client(config).inspect_err(|error| diagnostics.refuse("traces.ca", error.to_string()));
         let headers = headers(config, reader)
             .inspect_err(|error| diagnostics.refuse("traces.headers-file", error.to_string()));
+
         Some(Self {
             config: config.clone(),
             client: client.ok()?,
@@ -70,8 +72,8 @@ impl Collector {
         })
     }
 
-    /// Reads the files again, which may hold a new token or CA. What cannot be used stays as it
-    /// was.
+    /// Reloads the files, which may hold a new token or CA. If one cannot be used, its old content
+    /// stays in effect.
     pub(super) fn reload(&mut self) -> Result<()> {
         self.headers =
             headers(&self.config, &FileUser::this_process()).context("traces.headers-file")?;
@@ -110,6 +112,7 @@ fn headers(config: &TracesConfig, reader: &FileUser) -> Result<Headers> {
         .map(|file| read(file, reader))
         .transpose()?
         .unwrap_or_default();
+
     if !headers.iter().any(|(name, _)| name == USER_AGENT) {
         headers.push((USER_AGENT, AGENT));
     }
@@ -117,6 +120,7 @@ fn headers(config: &TracesConfig, reader: &FileUser) -> Result<Headers> {
         CONTENT_TYPE,
         HeaderValue::from_static("application/x-protobuf"),
     ));
+
     Ok(headers)
 }
 
@@ -134,17 +138,20 @@ fn parse(text: &str) -> Result<Headers> {
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
-        let misfit = || {
+
+        let not_a_header = || {
             format!(
                 "line {number} is no header; write `Name: value`, e.g. `Authorization: Bearer TOKEN`"
             )
         };
-        let (name, value) = header(line).with_context(misfit)?;
+        let (name, value) = header(line).with_context(not_a_header)?;
         if RESERVED.contains(&name) {
             bail!("line {number} sets {name}, which the node sets itself; remove it");
         }
+
         headers.push((name, value));
     }
+
     if headers.is_empty() {
         bail!("holds no header; write one `Name: value` to a line");
     }
@@ -155,6 +162,7 @@ fn header(line: &str) -> Option<(HeaderName, HeaderValue)> {
     let (name, value) = line
         .split_once(':')
         .filter(|(_, value)| !value.is_empty())?;
+
     let wiped_when_dropped = Bytes::from_owner(Zeroizing::new(value.trim().as_bytes().to_vec()));
     let mut value = HeaderValue::from_maybe_shared(wiped_when_dropped).ok()?;
     value.set_sensitive(true);
@@ -173,6 +181,7 @@ mod tests {
             .iter()
             .map(|(name, value)| (name.as_str(), value.to_str().unwrap()))
             .collect();
+
         assert_eq!(
             read,
             [("x-scope-orgid", "7"), ("authorization", "Basic YTpi==")]
@@ -182,7 +191,7 @@ mod tests {
 
     #[test]
     fn a_wrong_line_is_named_but_not_shown() {
-        for (text, said) in [
+        for (text, expected) in [
             ("hunter2", "line 1 is no header"),
             ("a: b\napi-key=hunter2", "line 2 is no header"),
             ("a b: hunter2", "line 1 is no header"),
@@ -193,7 +202,7 @@ mod tests {
         ] {
             let error = parse(text).unwrap_err().to_string();
             assert!(
-                error.contains(said) && !error.contains("hunter2"),
+                error.contains(expected) && !error.contains("hunter2"),
                 "{text}: {error}"
             );
         }

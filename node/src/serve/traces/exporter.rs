@@ -62,16 +62,16 @@ impl Failure {
     }
 
     /// The body is not quoted: it may repeat a token.
-    fn refused(answer: &Response) -> Self {
-        let seconds = answer
+    fn refused(response: &Response) -> Self {
+        let seconds = response
             .headers
             .get(RETRY_AFTER)
             .and_then(|value| value.to_str().ok()?.parse().ok());
         Self {
             reason: REFUSED,
-            what: format!("the collector answered {}", answer.status),
+            what: format!("the collector answered {}", response.status),
             // The statuses that OTLP calls retryable.
-            may_retry: matches!(answer.status.as_u16(), 429 | 502..=504),
+            may_retry: matches!(response.status.as_u16(), 429 | 502..=504),
             retry_after: Duration::from_secs(seconds.unwrap_or(0)).min(PAUSE_MAX),
         }
     }
@@ -81,7 +81,7 @@ pub(super) struct Exporter {
     collector: Collector,
     resource: Resource,
     queue: Receiver<Box<Record>>,
-    /// Spans that found the queue full, and that the log does not know of yet.
+    /// Spans that were dropped because the queue was full and are not logged yet.
     overflow: Arc<AtomicU64>,
     backoff: Backoff,
     logged_at: Option<Instant>,
@@ -102,6 +102,7 @@ impl Exporter {
         for reason in [QUEUE_FULL, UNREACHABLE, REFUSED] {
             counter!(DROPPED, "reason" => reason).increment(0);
         }
+
         let (sender, queue) = sync_channel(QUEUE_MAX);
         let overflow = Arc::new(AtomicU64::new(0));
         let overflowed = Arc::clone(&overflow);
@@ -112,6 +113,7 @@ impl Exporter {
                 overflowed.fetch_add(1, Ordering::Relaxed);
             }
         };
+
         let backoff = Backoff::new(INTERVAL, PAUSE_MAX);
         (
             Self {
@@ -139,6 +141,7 @@ impl Exporter {
                 .map(|record| *record)
                 .collect();
             let is_last = batch.len() < BATCH_MAX;
+
             if !batch.is_empty() {
                 self.export(batch).await;
             }
@@ -146,6 +149,7 @@ impl Exporter {
                 self.overflow.swap(0, Ordering::Relaxed),
                 "the queue is full; lower traces.sample-ratio",
             );
+
             if is_last && is_stopping {
                 return;
             }
@@ -159,6 +163,7 @@ impl Exporter {
     async fn export(&mut self, batch: Vec<Record>) {
         let spans = batch.len() as u64;
         let body = otlp::encode(&self.resource, batch);
+
         let mut sent = self.send(body.clone(), spans).await;
         if let Err(failure) = &sent
             && failure.may_retry
@@ -166,6 +171,7 @@ impl Exporter {
             self.recover(failure).await;
             sent = self.send(body, spans).await;
         }
+
         if let Err(failure) = sent {
             counter!(DROPPED, "reason" => failure.reason).increment(spans);
             self.log(spans, &failure.what);
@@ -174,19 +180,21 @@ impl Exporter {
     }
 
     async fn send(&mut self, body: Bytes, spans: u64) -> Result<(), Failure> {
-        let answer = self
+        let response = self
             .collector
             .post(body)
             .await
             .map_err(|error| Failure::unreachable(&error))?;
-        if !answer.status.is_success() {
-            return Err(Failure::refused(&answer));
+        if !response.status.is_success() {
+            return Err(Failure::refused(&response));
         }
+
         self.backoff.reset();
-        let partial = otlp::rejected(answer.body);
+        let partial = otlp::rejected(response.body);
         let rejected = u64::try_from(partial.rejected_spans)
             .unwrap_or(0)
             .min(spans);
+
         counter!(EXPORTED).increment(spans - rejected);
         counter!(DROPPED, "reason" => REFUSED).increment(rejected);
         self.log(
@@ -203,6 +211,7 @@ impl Exporter {
     async fn recover(&mut self, failure: &Failure) {
         let pause = jitter(self.backoff.next_pause()).max(failure.retry_after);
         self.pause(pause).await;
+
         if let Err(error) = self.collector.reload()
             && self.may_log()
         {
@@ -221,7 +230,7 @@ impl Exporter {
             .await;
     }
 
-    /// One line tells of all spans that were dropped since the last one.
+    /// Logs one line for all spans dropped since the previous line.
     fn log(&mut self, dropped: u64, reason: &str) {
         self.not_logged += dropped;
         if dropped > 0 && self.may_log() {
@@ -273,6 +282,7 @@ mod tests {
             Resource::default(),
             CancellationToken::new(),
         );
+
         let record = Record {
             name: "sign",
             kind: Kind::Internal,
@@ -288,6 +298,7 @@ mod tests {
             attributes: Vec::new(),
             error: None,
         };
+
         (0..QUEUE_MAX + 3).for_each(|_| sink(Box::new(record.clone())));
         assert_eq!(
             (

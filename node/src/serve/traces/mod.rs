@@ -33,6 +33,7 @@ impl Traces {
             sample_ratio,
             "traces are on"
         );
+
         let stop = CancellationToken::new();
         let (exporter, sink) = Exporter::new(collector, otlp::resource(config), stop.clone());
         let (end, ended) = oneshot::channel();
@@ -49,6 +50,7 @@ impl Traces {
                 }
                 let _nobody_waits = end.send(());
             })?;
+
         trace::install(sample_ratio, sink);
         Ok(Self {
             stop: stop.drop_guard(),

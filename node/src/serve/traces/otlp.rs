@@ -32,6 +32,7 @@ pub(super) fn resource(config: &Config) -> Resource {
         ),
         ("consigner.node_id", Value::Number(config.node.id)),
     ];
+
     Resource {
         attributes: attributes.into_iter().map(attribute).collect(),
         ..Resource::default()
@@ -55,6 +56,7 @@ pub(super) fn encode(resource: &Resource, records: Vec<Record>) -> Bytes {
         scope_spans: vec![spans],
         ..Default::default()
     };
+
     ExportTraceServiceRequest {
         resource_spans: vec![spans],
     }
@@ -63,10 +65,10 @@ pub(super) fn encode(resource: &Resource, records: Vec<Record>) -> Bytes {
 }
 
 /// What a collector left out of a request that it accepted.
-pub(super) fn rejected(answer: Bytes) -> ExportTracePartialSuccess {
-    ExportTraceServiceResponse::decode(answer)
+pub(super) fn rejected(response: Bytes) -> ExportTracePartialSuccess {
+    ExportTraceServiceResponse::decode(response)
         .ok()
-        .and_then(|answer| answer.partial_success)
+        .and_then(|response| response.partial_success)
         .unwrap_or_default()
 }
 
@@ -76,10 +78,12 @@ fn span(record: Record) -> Span {
         Kind::Server => SpanKind::Server,
         Kind::Client => SpanKind::Client,
     };
+
     let mut flags = u32::from(record.context.is_sampled) | SpanFlags::ContextHasIsRemoteMask as u32;
     if record.kind == Kind::Server && record.parent.is_some() {
         flags |= SpanFlags::ContextIsRemoteMask as u32;
     }
+
     Span {
         trace_id: record.context.trace_id.to_be_bytes().into(),
         span_id: record.context.span_id.to_be_bytes().into(),
@@ -111,6 +115,7 @@ fn attribute((key, value): (&'static str, Value)) -> KeyValue {
             .try_into()
             .map_or_else(|_| StringValue(number.to_string()), IntValue),
     };
+
     KeyValue {
         key: key.into(),
         value: Some(AnyValue { value: Some(value) }),
