@@ -43,10 +43,12 @@ fn main() {
         arguments.next().unwrap_or(1000),
         arguments.next().unwrap_or(50),
     );
+
     let mut state = 7;
     let keys: Vec<PublicKey> = (0..validators)
         .map(|_| PublicKey(random(&mut state)))
         .collect();
+
     let home = tempfile::tempdir().expect("a directory");
     let (store, _) = StateStore::open(&home.path().join("state")).expect("the store opens");
     store.outbox_begins(0).expect("the store is written");
@@ -54,6 +56,7 @@ fn main() {
     let cluster_id = ClusterId([1; 16]);
     let outbox = Outbox::open(store.clone(), &home.path().join("archive"), cluster_id)
         .expect("the outbox opens");
+
     let mut index = 0;
     for epoch in 0..epochs {
         for keys in keys.chunks(usize::try_from(PER_ENTRY).expect("a small number")) {
@@ -66,6 +69,7 @@ fn main() {
             store.outbox_put(index, &row).expect("committed");
         }
     }
+
     let (attestations, in_store) = ((validators * epochs) as f64, store.outbox_bytes() as f64);
     let started = Instant::now();
     while outbox
@@ -74,9 +78,11 @@ fn main() {
         > 0
     {}
     let spilling = started.elapsed().as_secs_f64();
+
     let started = Instant::now();
     let report = verify_segments(&home.path().join("archive"), &cluster_id, &mut |_, _| {})
         .expect("verified");
+
     println!(
         "{validators} validators, {epochs} epochs: {:.0} bytes per attestation in the store, {:.0} in segments ({:.2}); \
          spilled {:.0}, verified {:.0} per second; complete: {}",

@@ -41,12 +41,12 @@ pub struct DataUse {
 
 /// Measures the file system of `dir` with `statvfs`.
 pub fn disk_space(dir: &Path) -> io::Result<DiskSpace> {
-    let found = rustix::fs::statvfs(dir)?;
-    let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
+    let stats = rustix::fs::statvfs(dir)?;
+    let bytes = |blocks: u64| blocks.saturating_mul(stats.f_frsize);
     Ok(DiskSpace {
-        total: bytes(found.f_blocks),
-        free: bytes(found.f_bavail),
-        used: bytes(found.f_blocks.saturating_sub(found.f_bfree)),
+        total: bytes(stats.f_blocks),
+        free: bytes(stats.f_bavail),
+        used: bytes(stats.f_blocks.saturating_sub(stats.f_bfree)),
     })
 }
 
@@ -76,17 +76,19 @@ pub fn data_use(dir: &Path) -> io::Result<DataUse> {
         };
         *part = part.saturating_add(bytes);
     }
+
     Ok(sums)
 }
 
 fn allocated(path: &Path) -> io::Result<u64> {
-    let found = match fs::symlink_metadata(path) {
-        Ok(found) => found,
+    let metadata = match fs::symlink_metadata(path) {
+        Ok(metadata) => metadata,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
         Err(error) => return Err(error),
     };
-    let mut bytes = found.blocks().saturating_mul(BLOCK);
-    if found.is_dir() {
+
+    let mut bytes = metadata.blocks().saturating_mul(BLOCK);
+    if metadata.is_dir() {
         let entries = match fs::read_dir(path) {
             Ok(entries) => entries,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(bytes),
@@ -96,6 +98,7 @@ fn allocated(path: &Path) -> io::Result<u64> {
             bytes = bytes.saturating_add(allocated(&entry?.path())?);
         }
     }
+
     Ok(bytes)
 }
 
@@ -155,19 +158,21 @@ mod tests {
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, vec![1; bytes]).unwrap();
         }
-        let found = data_use(dir.path()).unwrap();
+
+        let usage = data_use(dir.path()).unwrap();
         assert!(
-            found.log >= 40_000 && found.log > found.state && found.state > found.snapshots,
-            "{found:?}"
+            usage.log >= 40_000 && usage.log > usage.state && usage.state > usage.snapshots,
+            "{usage:?}"
         );
         assert!(
-            found.archive >= 30_000 && found.other < found.archive,
-            "{found:?}"
+            usage.archive >= 30_000 && usage.other < usage.archive,
+            "{usage:?}"
         );
         assert!(
-            found.other >= 5_000 && found.total() >= 105_000,
-            "{found:?}"
+            usage.other >= 5_000 && usage.total() >= 105_000,
+            "{usage:?}"
         );
+
         let space = disk_space(dir.path()).unwrap();
         assert!(
             space.total >= space.used && space.total >= space.free && space.total > 0,

@@ -65,10 +65,12 @@ impl DataDir {
                 dir.display()
             );
         };
+
         let has_log = has_log(&*disk, dir)?;
         let marker = marker(&disk, dir);
         let fresh = !marker.exists()?;
         check_no_unfinished_restore(&*disk, dir)?;
+
         let boot = BootFiles::new(&disk, dir);
         let mut data = DataDir {
             disk,
@@ -78,6 +80,7 @@ impl DataDir {
             incarnation: [0; 16],
             _lock: lock,
         };
+
         if fresh {
             data.incarnation = data.initialize(has_log)?;
             marker
@@ -88,6 +91,7 @@ impl DataDir {
             data.make_dirs()?;
             data.incarnation = data.boot.incarnation()?;
         }
+
         Ok(data)
     }
 
@@ -96,11 +100,13 @@ impl DataDir {
     pub fn inspect(dir: &Path, identity: NodeIdentity) -> Result<(), Error> {
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
         check_no_unfinished_restore(&*disk, dir)?;
+
         // Checked before the marker, because a node that starts meanwhile writes the marker first.
         let has_started = BootFiles::new(&disk, dir).has_started().unwrap_or(false);
         if marker(&disk, dir).exists()? {
             return check_initialized(&disk, dir, identity);
         }
+
         if has_started {
             Err(marker_missing(dir))
         } else {
@@ -119,6 +125,7 @@ impl DataDir {
             return Err(marker_missing(&self.dir));
         }
         drop(wal);
+
         for name in [SNAPSHOTS, STATE] {
             if !self
                 .disk
@@ -129,17 +136,19 @@ impl DataDir {
                 return Err(marker_missing(&self.dir));
             }
         }
+
         if self.boot.has_started()? {
             return Err(marker_missing(&self.dir));
         }
+
         // Always a new one: leftovers of an earlier incarnation must not pass for this one.
         self.boot.initialize()
     }
 
     fn make_dirs(&self) -> Result<(), Error> {
         for name in [LOG, SNAPSHOTS, STATE] {
-            let made = disk::create_dir_durably(&*self.disk, &self.dir.join(name));
-            made.with_context(failed(&self.dir, "creating a directory"))?;
+            let result = disk::create_dir_durably(&*self.disk, &self.dir.join(name));
+            result.with_context(failed(&self.dir, "creating a directory"))?;
         }
         Ok(())
     }
@@ -202,6 +211,7 @@ impl DataDir {
             .exists(&path)
             .with_context(failed(&self.dir, "looking for the file `past`"))?
             .into();
+
         Ok(PastMarker {
             disk: Arc::clone(&self.disk),
             path,
@@ -250,6 +260,7 @@ pub fn check_no_unfinished_restore(disk: &dyn Disk, dir: &Path) -> Result<(), Er
         disk.exists(path)
             .with_context(failed(dir, "looking for an unfinished restore"))
     };
+
     let restoring = dir.join(RESTORING);
     if exists(&restoring)?
         && !exists(&dir.join(INITIALIZED))?
@@ -261,6 +272,7 @@ pub fn check_no_unfinished_restore(disk: &dyn Disk, dir: &Path) -> Result<(), Er
             dir.display()
         );
     }
+
     Ok(())
 }
 
@@ -275,26 +287,33 @@ pub fn failed(dir: &Path, action: &str) -> impl FnOnce() -> String {
     move || format!("data directory {}: {action} failed", dir.display())
 }
 
-/// Checks that an initialized directory belongs to `wanted` and still has its log.
-fn check_initialized(disk: &Arc<dyn Disk>, dir: &Path, wanted: NodeIdentity) -> Result<(), Error> {
+/// Checks that an initialized directory belongs to `expected` and still has its log.
+fn check_initialized(
+    disk: &Arc<dyn Disk>,
+    dir: &Path,
+    expected: NodeIdentity,
+) -> Result<(), Error> {
     let found = read_marker(disk, dir)?;
     let shown = dir.display();
-    if found.cluster_id != wanted.cluster_id {
-        let [found, wanted] = [found, wanted].map(|identity| hex::encode(identity.cluster_id));
-        bail!("{shown} holds another cluster's data: cluster {found}, configured {wanted}");
+
+    if found.cluster_id != expected.cluster_id {
+        let [found, expected] = [found, expected].map(|identity| hex::encode(identity.cluster_id));
+        bail!("{shown} holds another cluster's data: cluster {found}, configured {expected}");
     }
-    if found.node_id != wanted.node_id {
+    if found.node_id != expected.node_id {
         bail!(
             "{shown} holds another node's data: node {}, configured {}",
             found.node_id,
-            wanted.node_id
+            expected.node_id
         );
     }
+
     if !has_log(&**disk, dir)? {
         bail!(
             "{shown} is initialized but its log is missing: the disk lost data; replace this node"
         );
     }
+
     Ok(())
 }
 
@@ -326,18 +345,21 @@ fn read_marker(disk: &Arc<dyn Disk>, dir: &Path) -> Result<NodeIdentity, Error> 
         };
         (body == marker_body(identity)).then_some(identity)
     };
+
     let unusable = || {
         format!(
             "the `initialized` marker of {} cannot be used",
             dir.display()
         )
     };
+
     let Some(body) = marker(disk, dir).read().with_context(unusable)? else {
         bail!(
             "{} is not the data directory of a node: it has no `initialized` marker",
             dir.display()
         );
     };
+
     parse(body)
         .context("its content is malformed")
         .with_context(unusable)

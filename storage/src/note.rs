@@ -52,23 +52,26 @@ impl Note {
         if !self.disk.exists(&self.path)? {
             return Ok(None);
         }
+
         let bytes = disk::read_file(&*self.disk, &self.path)?;
         let text = String::from_utf8(bytes).map_err(|_| damaged("it is not text"))?;
         let rest = text.strip_prefix(&format!("consigner-{}\nformat ", self.kind));
         let (format, rest) = rest
             .and_then(|rest| rest.split_once('\n'))
             .ok_or(damaged("its header is damaged"))?;
+
         // The version is read before the checksum: another version may have another layout.
         let format: u32 = format.parse().map_err(|_| damaged("it names no format"))?;
         if format != FORMAT {
-            let why = format!(
+            let reason = format!(
                 "it has format {format}; this program reads format {FORMAT}: use the version that wrote it"
             );
-            return Err(io::Error::new(ErrorKind::Unsupported, why));
+            return Err(io::Error::new(ErrorKind::Unsupported, reason));
         }
+
         let body = rest
             .rfind("crc ")
-            .and_then(|at| rest.get(..at))
+            .and_then(|end| rest.get(..end))
             .ok_or(damaged("it is cut short"))?;
         if text == self.render(body) {
             Ok(Some(body.to_owned()))
@@ -121,16 +124,18 @@ impl Note {
         self.unusable(&damaged("it is missing"))
     }
 
-    /// Only lost data calls for a new node; a failed system call or another version does not.
+    /// Advises replacing the node only if data was lost, not after a failed system call or for
+    /// another format version.
     pub(crate) fn unusable(&self, error: &io::Error) -> Error {
         let is_lost = error.kind() == ErrorKind::InvalidData;
-        let cure = if is_lost {
+        let remedy = if is_lost {
             "; replace this node (`consigner cluster replace`)"
         } else {
             ""
         };
+
         Error::new(format!(
-            "`{}` cannot be used: {error}{cure}",
+            "`{}` cannot be used: {error}{remedy}",
             self.path.display()
         ))
     }
@@ -141,8 +146,8 @@ impl Note {
     }
 }
 
-fn damaged(why: &str) -> io::Error {
-    io::Error::new(ErrorKind::InvalidData, why)
+fn damaged(reason: &str) -> io::Error {
+    io::Error::new(ErrorKind::InvalidData, reason)
 }
 
 /// Parses exactly 32 lower-case hexadecimal digits.

@@ -1,7 +1,7 @@
-//! How far this process has come in its start, for its log, its probes and its watchdog.
+//! The startup progress of this process, for its log, its probes and its watchdog.
 //!
-//! Like the log and the metrics it is one for the process, so that the code that reads files needs
-//! no handle.
+//! Like the log and the metrics it is process-wide, so that the code that reads files needs no
+//! handle.
 
 use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -38,11 +38,10 @@ pub enum Phase {
 /// A phase, and how much of it is done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Progress {
-    /// The phase.
     pub phase: Phase,
-    /// Its steps so far.
+    /// Steps completed.
     pub done: u64,
-    /// All its steps, if they are known.
+    /// Total steps, if known.
     pub total: Option<u64>,
 }
 
@@ -66,7 +65,7 @@ impl Phase {
 }
 
 impl Progress {
-    /// Where the start is.
+    /// The current progress.
     #[must_use]
     pub fn now() -> Self {
         *lock()
@@ -86,6 +85,7 @@ impl fmt::Display for Progress {
             Phase::Replay => ("replaying the log", "entries"),
             Phase::Listeners => ("opening the listeners", "steps"),
         };
+
         match (self.done, self.total) {
             (0, None | Some(0)) => f.write_str(phase),
             (done, None) => write!(f, "{phase} ({steps}: {done})"),

@@ -74,6 +74,7 @@ impl SnapshotStore {
     /// damaged file is logged and ignored.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path) -> Result<SnapshotStore, Error> {
         let names = disk.list(dir).with_context(failed("listing", dir))?;
+
         let mut good = Vec::new();
         let mut next = 1;
         for name in names {
@@ -82,6 +83,7 @@ impl SnapshotStore {
                 disk.remove(&path).with_context(failed("removing", &path))?;
                 continue;
             }
+
             let Some(number) = name
                 .strip_suffix(SUFFIX)
                 .and_then(|number| number.parse::<u64>().ok())
@@ -89,6 +91,7 @@ impl SnapshotStore {
                 continue;
             };
             next = next.max(number.saturating_add(1));
+
             let bytes = disk::read_file(&*disk, &path).with_context(failed("reading", &path))?;
             Phase::Snapshots.step();
             match decode(&bytes, number) {
@@ -101,6 +104,7 @@ impl SnapshotStore {
                 }
             }
         }
+
         disk.sync_dir(dir).with_context(failed("syncing", dir))?;
         Ok(SnapshotStore {
             disk,
@@ -125,10 +129,12 @@ impl SnapshotStore {
             meta_len: meta.len() as u64,
             body_len: body.len() as u64,
         };
+
         let path = self.path(number);
         let bytes = encode(&info, meta, body);
         disk::write_file_durably(&*self.disk, &path, &bytes)
             .with_context(failed("writing", &path))?;
+
         inner.next = number.saturating_add(1);
         inner.good.push(info);
         self.remove_old(&mut inner)?;
@@ -143,6 +149,7 @@ impl SnapshotStore {
                 .remove(&path)
                 .with_context(failed("removing", &path))?;
         }
+
         // An old snapshot that reappears after a crash is harmless, but keep the directory in sync
         // anyway.
         self.disk
@@ -170,6 +177,7 @@ impl SnapshotStore {
                     .with_context(failed("removing", &path))?;
             }
         }
+
         self.disk
             .sync_dir(&self.dir)
             .with_context(failed("syncing", &self.dir))
@@ -199,14 +207,15 @@ impl SnapshotStore {
         match decode(&bytes, info.number) {
             Ok(found) if found == info => {}
             Ok(_) => bail!("{} was replaced by another snapshot", path.display()),
-            Err(why) => bail!("{} is damaged: {why}", path.display()),
+            Err(reason) => bail!("{} is damaged: {reason}", path.display()),
         }
+
         // In place: the body may have tens of megabytes.
-        let body_at = usize::try_from(info.meta_len)
+        let body_offset = usize::try_from(info.meta_len)
             .unwrap_or(usize::MAX)
             .saturating_add(HEADER)
             .min(bytes.len());
-        let meta = bytes.drain(..body_at).skip(HEADER).collect();
+        let meta = bytes.drain(..body_offset).skip(HEADER).collect();
         Ok(Snapshot {
             info,
             meta,
@@ -233,6 +242,7 @@ fn encode(info: &SnapshotInfo, meta: &[u8], body: &[u8]) -> Vec<u8> {
         node: 0,
         index: 0,
     });
+
     let mut bytes = MAGIC.to_vec();
     for word in [
         VERSION.into(),
@@ -246,19 +256,21 @@ fn encode(info: &SnapshotInfo, meta: &[u8], body: &[u8]) -> Vec<u8> {
     }
     bytes.put_u64_le(info.meta_len);
     bytes.put_u64_le(info.body_len);
+
     let mut content_crc = crc32fast::Hasher::new();
     content_crc.update(meta);
     content_crc.update(body);
     bytes.put_u32_le(content_crc.finalize());
     let header_crc = crc32fast::hash(&bytes);
     bytes.put_u32_le(header_crc);
+
     [&bytes, meta, body].concat()
 }
 
 /// Checks a whole file.
 fn decode(bytes: &[u8], number: u64) -> Result<SnapshotInfo, &'static str> {
     let header: &[u8; HEADER] = bytes.first_chunk().ok_or("shorter than its header")?;
-    let word = |at| u64_at(header, at);
+    let word = |offset| u64_at(header, offset);
     if header[..8] != MAGIC {
         return Err("not a snapshot");
     }
@@ -271,6 +283,7 @@ fn decode(bytes: &[u8], number: u64) -> Result<SnapshotInfo, &'static str> {
     if word(16) != number {
         return Err("its number is not its name");
     }
+
     let position = (header[24] == 1).then(|| LogPosition {
         term: word(32),
         node: word(40),
@@ -282,6 +295,7 @@ fn decode(bytes: &[u8], number: u64) -> Result<SnapshotInfo, &'static str> {
         meta_len: word(56),
         body_len: word(64),
     };
+
     let content = bytes.get(HEADER..).unwrap_or_default();
     if info.meta_len.checked_add(info.body_len) != Some(content.len() as u64) {
         return Err("length");
@@ -289,6 +303,7 @@ fn decode(bytes: &[u8], number: u64) -> Result<SnapshotInfo, &'static str> {
     if u32_at(header, 72) != crc32fast::hash(content) {
         return Err("checksum");
     }
+
     Ok(info)
 }
 

@@ -37,6 +37,7 @@ pub fn decode(body: &[u8]) -> Result<Vec<KeyValue>, Error> {
         records.push((key.to_vec(), value.to_vec()));
         rest = after;
     }
+
     Ok(records)
 }
 

@@ -32,30 +32,36 @@ pub fn check_start(facts: &StartFacts) -> Result<(), Error> {
     let snapshot = index(facts.snapshot);
     let state = index(facts.state);
     let log = index(facts.log_last);
-    let shown =
+
+    let show =
         |index: Option<u64>| index.map_or_else(|| "none".to_owned(), |index| index.to_string());
-    let ends = format!(
+    let summary = format!(
         "last indexes: purged {}, log {}, snapshot {}, state {}",
-        shown(purged),
-        shown(log),
-        shown(snapshot),
-        shown(state)
+        show(purged),
+        show(log),
+        show(snapshot),
+        show(state)
     );
+
     if let Some(first) = index(facts.log_first)
         && purged.map_or(Some(0), |purged| purged.checked_add(1)) != Some(first)
     {
-        bail!("the log begins at index {first}, not right after the purged entries ({ends})");
+        bail!("the log begins at index {first}, not right after the purged entries ({summary})");
     }
     if purged > snapshot.max(state) {
-        bail!("neither snapshot nor state covers the purged entries ({ends})");
+        bail!("neither snapshot nor state covers the purged entries ({summary})");
     }
-    let held = log.max(snapshot);
-    if state > held {
-        bail!("the log lost its end: the state is ahead of it ({ends})");
+
+    let durable_end = log.max(snapshot);
+    if state > durable_end {
+        bail!("the log lost its end: the state is ahead of it ({summary})");
     }
-    if let Some(committed) = index(facts.committed).filter(|committed| Some(*committed) > held) {
-        bail!("the log lost its end: index {committed} was committed ({ends})");
+    if let Some(committed) =
+        index(facts.committed).filter(|committed| Some(*committed) > durable_end)
+    {
+        bail!("the log lost its end: index {committed} was committed ({summary})");
     }
+
     agree("the state", facts.state, facts)?;
     agree("the snapshot", facts.snapshot, facts)?;
     agree("the committed position", facts.committed, facts)
@@ -65,6 +71,7 @@ pub fn check_start(facts: &StartFacts) -> Result<(), Error> {
 /// snapshot is installed, the log may hold a superseded entry until the purge.
 fn agree(what: &'static str, part: Option<LogPosition>, facts: &StartFacts) -> Result<(), Error> {
     let Some(part) = part else { return Ok(()) };
+
     let known = [facts.purged, facts.snapshot, facts.state, facts.committed];
     if known
         .iter()

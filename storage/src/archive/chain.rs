@@ -76,12 +76,14 @@ impl<'a> Append<'a> {
     ) -> Result<Self, ArchiveError> {
         let after_index = signed_index(before.index)?;
         let last_index = signed_index(after.index)?;
+
         transaction
             .query(LOCK, &[(&cluster.id, Type::INT4)])
             .await?;
         // A statement of its own, so that it sees what was committed while this one waited for the
         // lock.
         check_head(&transaction, cluster, &before).await?;
+
         Ok(Self {
             transaction,
             cluster: cluster.id,
@@ -94,7 +96,7 @@ impl<'a> Append<'a> {
 
     /// Inserts the link, written by `node`, and commits.
     pub(super) async fn commit(self, is_gap: bool, node: u64) -> Result<(), ArchiveError> {
-        let counted = |count: u64| {
+        let to_bigint = |count: u64| {
             i64::try_from(count).map_err(|_| ArchiveError::bad_batch("too many rows to count"))
         };
         let values: [Parameter<'_>; 9] = [
@@ -102,15 +104,16 @@ impl<'a> Append<'a> {
             (&self.after_index, Type::INT8),
             (&self.last_index, Type::INT8),
             (
-                &counted(self.after.rows.saturating_sub(self.before.rows))?,
+                &to_bigint(self.after.rows.saturating_sub(self.before.rows))?,
                 Type::INT8,
             ),
-            (&counted(self.after.rows)?, Type::INT8),
+            (&to_bigint(self.after.rows)?, Type::INT8),
             (&self.before.chain.0.as_slice(), Type::BYTEA),
             (&self.after.chain.0.as_slice(), Type::BYTEA),
             (&is_gap, Type::BOOL),
             (&node.cast_signed(), Type::INT8),
         ];
+
         self.transaction.query(LINK, &values).await?;
         self.transaction.commit().await
     }
@@ -125,6 +128,7 @@ pub(super) async fn check_head(
     if head.unwrap_or_else(|| ArchiveCursor::begin(&cluster.cluster_id)) == *expected {
         return Ok(());
     }
+
     let found = match head {
         Some(ArchiveCursor { index, rows, chain }) => {
             format!("at log index {index} with {rows} rows and chain {chain}")
@@ -146,6 +150,7 @@ async fn head(
     let Some(row) = rows.first() else {
         return Ok(None);
     };
+
     let index = unsigned(column(row, 0)?)?;
     Ok(Some(ArchiveCursor {
         index,

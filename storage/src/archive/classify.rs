@@ -22,7 +22,7 @@ const UNKNOWN: [SqlState; 4] = [
     SqlState::UNDEFINED_COLUMN,
 ];
 
-/// The server, or the pooler, cannot serve anybody now.
+/// The server or the pooler is unavailable.
 const AWAY: [SqlState; 9] = [
     SqlState::ADMIN_SHUTDOWN,
     SqlState::CRASH_SHUTDOWN,
@@ -46,8 +46,8 @@ const LATE: [SqlState; 3] = [
 const READ_ONLY: &str =
     "the archive's database is read-only: a standby, or default_transaction_read_only is on";
 
-/// Classifies a statement that failed while the database was to do `what`.
-pub(super) fn query_error(what: &str, limit: Duration, error: &Error) -> ArchiveError {
+/// Classifies the error of a statement that was part of `action`.
+pub(super) fn query_error(action: &str, limit: Duration, error: &Error) -> ArchiveError {
     match error.code() {
         Some(&SqlState::READ_ONLY_SQL_TRANSACTION) => caused(ErrorKind::ReadOnly, READ_ONLY, error),
         Some(&SqlState::DISK_FULL) => caused(
@@ -57,7 +57,7 @@ pub(super) fn query_error(what: &str, limit: Duration, error: &Error) -> Archive
         ),
         Some(&SqlState::INSUFFICIENT_PRIVILEGE) => {
             let message = format!(
-                "the role lacks the right to {what}: the owner of the archive gives rights with `consigner archive \
+                "the role lacks the right to {action}: the owner of the archive gives rights with `consigner archive \
                  migrate --writer ROLE --reader ROLE`"
             );
             caused(ErrorKind::Auth, &message, error)
@@ -65,7 +65,7 @@ pub(super) fn query_error(what: &str, limit: Duration, error: &Error) -> Archive
         Some(code) if UNKNOWN.contains(code) => {
             ArchiveError::damaged(error.as_db_error().map_or("", |error| error.message()))
         }
-        Some(code) if LATE.contains(code) => ArchiveError::deadline(what, limit),
+        Some(code) if LATE.contains(code) => ArchiveError::deadline(action, limit),
         code if code.map_or_else(|| is_connection_lost(error), |code| AWAY.contains(code)) => {
             caused(
                 ErrorKind::Address,
@@ -75,7 +75,7 @@ pub(super) fn query_error(what: &str, limit: Duration, error: &Error) -> Archive
         }
         _ => caused(
             ErrorKind::Other,
-            &format!("the archive's database failed to {what}"),
+            &format!("the archive's database failed to {action}"),
             error,
         ),
     }
@@ -83,25 +83,25 @@ pub(super) fn query_error(what: &str, limit: Duration, error: &Error) -> Archive
 
 pub(super) fn connect_error(fault: ConnectFault, limit: Duration) -> ArchiveError {
     match fault {
-        ConnectFault::Url(why) => ErrorKind::Address.error(format!(
-            "the URL of the archive's database is not usable: {why}"
+        ConnectFault::Url(reason) => ErrorKind::Address.error(format!(
+            "the URL of the archive's database is not usable: {reason}"
         )),
         ConnectFault::File { path, problem } => {
             ErrorKind::Tls.error(format!("{}: {problem}", path.display()))
         }
-        ConnectFault::Password(why) => password_error(&why),
-        ConnectFault::Lookup(why) => {
-            ErrorKind::Address.error(format!("the archive's database cannot be reached: {why}"))
-        }
+        ConnectFault::Password(reason) => password_error(&reason),
+        ConnectFault::Lookup(reason) => ErrorKind::Address.error(format!(
+            "the archive's database cannot be reached: {reason}"
+        )),
         ConnectFault::Connect(error) => login_error(&error, limit),
         ConnectFault::ReadOnly(error) => caused(ErrorKind::ReadOnly, READ_ONLY, &error),
         ConnectFault::Silent(limit) => ArchiveError::deadline("accept a connection", limit),
     }
 }
 
-fn password_error(why: &str) -> ArchiveError {
+fn password_error(reason: &str) -> ArchiveError {
     ErrorKind::Auth.error(format!(
-        "the password of the archive's database cannot be used: {why}"
+        "the password of the archive's database cannot be used: {reason}"
     ))
 }
 
@@ -110,18 +110,19 @@ fn caused(kind: ErrorKind, message: &str, cause: &Error) -> ArchiveError {
 }
 
 fn login_error(error: &Error, limit: Duration) -> ArchiveError {
-    let untrusted = |why| {
+    let untrusted = |reason| {
         caused(
             ErrorKind::Tls,
-            &format!("the archive's database is not trusted: {why}"),
+            &format!("the archive's database is not trusted: {reason}"),
             error,
         )
     };
-    let rejected = |why| {
+    let rejected = |reason| {
         let message =
-            format!("the archive's database does not accept this node's certificate: {why}");
+            format!("the archive's database does not accept this node's certificate: {reason}");
         caused(ErrorKind::Tls, &message, error)
     };
+
     let io = error
         .source()
         .and_then(|source| source.downcast_ref::<std::io::Error>());
@@ -129,16 +130,17 @@ fn login_error(error: &Error, limit: Duration) -> ArchiveError {
         .and_then(std::io::Error::get_ref)
         .and_then(|inner| inner.downcast_ref::<rustls::Error>())
     {
-        if let Some(why) = certificate_problem(error) {
-            return untrusted(why);
+        if let Some(reason) = certificate_problem(error) {
+            return untrusted(reason);
         }
         if let rustls::Error::AlertReceived(alert) = tls
-            && let Some(why) = alert_reason(*alert)
+            && let Some(reason) = alert_reason(*alert)
         {
-            return rejected(why);
+            return rejected(reason);
         }
         return untrusted("the TLS handshake failed");
     }
+
     let cause = error.source().map(ToString::to_string).unwrap_or_default();
     match error
         .as_db_error()

@@ -54,10 +54,12 @@ impl Archive {
         if let Some(cluster) = admitted(&all(&transaction).await?, identity)? {
             return Ok(cluster);
         }
+
         transaction.query(LOCK, &[]).await?;
         if let Some(cluster) = admitted(&all(&transaction).await?, identity)? {
             return Ok(cluster);
         }
+
         insert(transaction, identity, false).await
     }
 
@@ -77,6 +79,7 @@ impl Archive {
             (&cluster.id, Type::INT4),
             (&within.as_secs_f64(), Type::FLOAT8),
         ];
+
         let rows = transaction.query(SUCCESSOR, &values).await?;
         rows.first()
             .map(|row| fixed(row, 0).map(ClusterId))
@@ -85,26 +88,27 @@ impl Archive {
 }
 
 /// Fails unless all clusters belong to the chain with this genesis validators root.
-pub fn check_network(clusters: &[ArchivedCluster], own: Root) -> Result<(), ArchiveError> {
-    match clusters.iter().map(|cluster| cluster.genesis_validators_root).find(|root| *root != own) {
+pub fn check_network(clusters: &[ArchivedCluster], expected: Root) -> Result<(), ArchiveError> {
+    match clusters.iter().map(|cluster| cluster.genesis_validators_root).find(|root| *root != expected) {
         None => Ok(()),
         Some(found) => Err(ErrorKind::OtherNetwork.error(format!(
-            "the archive belongs to the chain with genesis validators root {found}, this cluster to {own}"
+            "the archive belongs to the chain with genesis validators root {found}, this cluster to {expected}"
         ))),
     }
 }
 
 /// The cluster's registration; `None` in an empty archive, and an error if it may not write here.
 fn admitted(
-    known: &[ArchivedCluster],
+    registered: &[ArchivedCluster],
     identity: &ClusterIdentity,
 ) -> Result<Option<ArchivedCluster>, ArchiveError> {
-    check_network(known, identity.genesis_validators_root)?;
-    let own = known
+    check_network(registered, identity.genesis_validators_root)?;
+
+    let registration = registered
         .iter()
         .find(|cluster| cluster.cluster_id == identity.cluster_id);
-    if own.is_none() && !known.is_empty() {
-        let others: Vec<String> = known
+    if registration.is_none() && !registered.is_empty() {
+        let others: Vec<String> = registered
             .iter()
             .map(|cluster| cluster.cluster_id.to_string())
             .collect();
@@ -115,7 +119,8 @@ fn admitted(
             identity.cluster_id
         )));
     }
-    Ok(own.cloned())
+
+    Ok(registration.cloned())
 }
 
 pub(super) async fn all(
@@ -152,8 +157,10 @@ pub(super) async fn insert(
         (&genesis_validators_root.0.as_slice(), Type::BYTEA),
         (&adopted, Type::BOOL),
     ];
+
     let id = transaction.value(ENTER, &values).await?;
     transaction.commit().await?;
+
     Ok(ArchivedCluster {
         id,
         cluster_id,

@@ -49,16 +49,17 @@ impl ToSql for Value<'_> {
 }
 
 impl<'a> TableRows<'a> {
-    /// Those of `rows` that belong to this table; `None` if there are none.
+    /// The `rows` that belong to this table; `None` if there are none.
     pub(super) fn of(
         table: Table,
         rows: &'a [(&ArchiveRow, Projection)],
         ids: &HashMap<PublicKey, i32>,
     ) -> Result<Option<Self>, ArchiveError> {
-        let mut own = Self {
+        let mut table_rows = Self {
             table,
             columns: Vec::new(),
         };
+
         for (row, projection) in rows
             .iter()
             .filter(|(_, projection)| projection.table() == table)
@@ -66,23 +67,25 @@ impl<'a> TableRows<'a> {
             let ordinal = i32::try_from(row.ordinal).map_err(|_| {
                 ArchiveError::bad_batch("an entry has more than 31 bits of changes")
             })?;
-            own.push("log_index", Type::INT8_ARRAY, signed_index(row.index)?);
-            own.push("ordinal", Type::INT4_ARRAY, ordinal);
-            own.push(
+
+            table_rows.push("log_index", Type::INT8_ARRAY, signed_index(row.index)?);
+            table_rows.push("ordinal", Type::INT4_ARRAY, ordinal);
+            table_rows.push(
                 "proposed_at_ms",
                 Type::INT8_ARRAY,
                 row.proposed_at_ms.cast_signed(),
             );
-            own.push(
+            table_rows.push(
                 "validator",
                 Type::INT4_ARRAY,
                 projection
                     .public_key()
                     .and_then(|key| ids.get(key).copied()),
             );
-            own.push_projection(projection);
+            table_rows.push_projection(projection);
         }
-        Ok(Some(own).filter(|own| !own.columns.is_empty()))
+
+        Ok(Some(table_rows).filter(|table_rows| !table_rows.columns.is_empty()))
     }
 
     fn push_projection(&mut self, projection: &'a Projection) {
@@ -176,6 +179,7 @@ impl<'a> TableRows<'a> {
         } else {
             ""
         };
+
         format!(
             "INSERT INTO consigner.{} (cluster, {}) SELECT $1, * FROM unnest({}){conflict}",
             self.table.name(),
@@ -184,7 +188,7 @@ impl<'a> TableRows<'a> {
         )
     }
 
-    /// The query for the first of these rows that is stored with another content, or not at all.
+    /// The query for the first of these rows that is missing or stored with different content.
     pub(super) fn differing(&self) -> String {
         format!(
             "SELECT o.log_index, o.ordinal FROM unnest({}) AS o ({})

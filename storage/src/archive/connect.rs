@@ -20,15 +20,15 @@ impl ArchiveDb {
 
     /// Connects to the primary if there is one, because a standby may lag; otherwise to a standby.
     pub async fn connect(&self) -> Result<Archive, ArchiveError> {
-        let has_several = postgres::has_several_hosts(&self.url, &self.server);
-        match self.open(has_several).await {
+        let has_several_hosts = postgres::has_several_hosts(&self.url, &self.server);
+        match self.open(has_several_hosts).await {
             Err(error) if error.kind == ErrorKind::ReadOnly => self.open(false).await,
             // The error of a primary that is starting or stopping would hide a standby that
             // answers.
-            Err(error) if has_several && error.kind != ErrorKind::Deadline => {
+            Err(error) if has_several_hosts && error.kind != ErrorKind::Deadline => {
                 self.open(false).await.map_err(|_| error)
             }
-            opened => opened,
+            result => result,
         }
     }
 
@@ -48,14 +48,16 @@ impl ArchiveDb {
             deadline,
             writable,
         };
-        let opened = dial::timeout_without_lookups(
+
+        let result = dial::timeout_without_lookups(
             deadline + FILES_DEADLINE,
             Box::pin(postgres::connect(&target)),
         )
         .await;
-        let session = opened
+        let session = result
             .unwrap_or(Err(ConnectFault::Silent(deadline)))
             .map_err(|fault| self.error(fault))?;
+
         Ok(Archive { session, deadline })
     }
 

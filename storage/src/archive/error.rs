@@ -84,28 +84,28 @@ impl ArchiveError {
         }
     }
 
-    pub(super) fn content(what: impl AsRef<str>) -> Self {
+    pub(super) fn content(detail: impl AsRef<str>) -> Self {
         ErrorKind::Content.error(format!(
             "the archive holds something that is not understood: {}",
-            what.as_ref()
+            detail.as_ref()
         ))
     }
 
     /// A bug in the caller.
-    pub(super) fn bad_batch(why: &str) -> Self {
-        ErrorKind::Other.error(format!("the batch is not consistent: {why}"))
+    pub(super) fn bad_batch(reason: &str) -> Self {
+        ErrorKind::Other.error(format!("the batch is not consistent: {reason}"))
     }
 
-    pub(super) fn deadline(what: &str, limit: Duration) -> Self {
+    pub(super) fn deadline(action: &str, limit: Duration) -> Self {
         ErrorKind::Deadline.error(format!(
-            "the archive's database did not {what} within {} ms",
+            "the archive's database did not {action} within {} ms",
             limit.as_millis()
         ))
     }
 
-    pub(super) fn damaged(what: &str) -> Self {
+    pub(super) fn damaged(detail: &str) -> Self {
         ErrorKind::Schema.error(format!(
-            "the archive's schema is damaged: {what}; restore the database from a backup, or make an empty one and \
+            "the archive's schema is damaged: {detail}; restore the database from a backup, or make an empty one and \
              migrate that: the nodes then write again what they still have"
         ))
     }

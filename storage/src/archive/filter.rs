@@ -11,7 +11,7 @@ use super::project::{Marks, Projection, SignedColumns, Table, escape};
 /// The most rows of one answer.
 pub const SHOWN_MAX: usize = 10_000;
 
-/// Which rows are wanted. `None` restricts nothing.
+/// Selects rows. A field that is `None` matches every row.
 #[derive(Debug, Clone, Default)]
 pub struct RowFilter {
     /// Of this validator.
@@ -47,6 +47,7 @@ impl RowFilter {
             slot, target_epoch, ..
         } = columns.shown_marks();
         let any_time = self.epochs.is_none() && self.slots.is_none();
+
         self.public_key
             .is_none_or(|key| columns.public_key() == Some(&key))
             && self
@@ -91,6 +92,7 @@ impl Projection {
             Self::Refused(refused) => refused.asked.duty,
             Self::Event(_, event) => return event.marks,
         };
+
         match duty {
             AgreedDuty::Block { slot } => Marks {
                 slot: Some(slot),

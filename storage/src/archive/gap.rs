@@ -40,6 +40,7 @@ impl Archive {
                 "the cursor behind the gap does not follow from the cursor before it",
             ));
         }
+
         let append =
             Append::begin(self.begin("write a gap").await?, cluster, *before, *after).await?;
         // Stored rows are not lost, and a gap over them could never be verified.
@@ -49,6 +50,7 @@ impl Archive {
             &[],
         )
         .await?;
+
         let values: [Parameter<'_>; 5] = [
             (&cluster.id, Type::INT4),
             (&append.after_index, Type::INT8),
@@ -57,6 +59,7 @@ impl Archive {
             (&node.cast_signed(), Type::INT8),
         ];
         append.transaction.query(GAP, &values).await?;
+
         write_baseline(&append, baseline).await?;
         append.commit(true, node).await
     }
@@ -71,6 +74,7 @@ async fn write_baseline(
         baseline.iter().map(|history| &history.public_key).collect(),
     )
     .await?;
+
     let validators: Vec<Option<&i32>> = baseline
         .iter()
         .map(|history| ids.get(&history.public_key))
@@ -82,6 +86,7 @@ async fn write_baseline(
             .collect()
     };
     let content: Vec<Vec<u8>> = baseline.iter().map(codec::encode).collect();
+
     let values: [Parameter<'_>; 7] = [
         (&append.cluster, Type::INT4),
         (&append.last_index, Type::INT8),

@@ -98,6 +98,7 @@ impl Archive {
         let Some(writer) = writers.first() else {
             return Ok(None);
         };
+
         Ok(Some(OtherWriter {
             cluster_id: ClusterId(fixed(writer, 1)?),
             written_ms: unsigned(column(writer, 2)?)?,
@@ -114,6 +115,7 @@ async fn held(
     let among: Option<Vec<&[u8]>> =
         among.map(|keys| keys.iter().map(|key| key.0.as_slice()).collect());
     let values: [Parameter<'_>; 2] = [(&cluster, Type::INT4), (&among, Type::BYTEA_ARRAY)];
+
     transaction
         .query(HELD, &values)
         .await?

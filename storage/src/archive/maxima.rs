@@ -102,59 +102,67 @@ impl Archive {
     async fn greatest(
         &mut self,
         queries: &Queries,
-        about: Parameter<'_>,
+        selector: Parameter<'_>,
     ) -> Result<Vec<HistoryImport>, ArchiveError> {
         let transaction = self
             .begin_read("say what each validator signed at most")
             .await?;
-        let values = [about];
+        let values = [selector];
+
         // The chain does not matter here: the caller knows it.
-        let mut file = Interchange::new(Root([0; 32]));
+        let mut interchange = Interchange::new(Root([0; 32]));
         for row in transaction.query(queries.blocks, &values).await? {
             let block = SignedBlock {
                 slot: number(&row, 1)?,
                 signing_root: Some(Root(fixed(&row, 2)?)),
             };
-            file.records_mut(key(&row)?).blocks.push(block);
+            interchange.records_mut(key(&row)?).blocks.push(block);
         }
+
         for row in transaction.query(queries.attestations, &values).await? {
-            add_attestation(&mut file, &row)?;
+            add_attestation(&mut interchange, &row)?;
         }
+
         let mut keys = BTreeSet::new();
         let mut floors: Vec<Floor> = Vec::new();
         for row in transaction.query(queries.events, &values).await? {
             let change: Change = decoded(&row)?;
             if let Change::HistoryMerged(history) = &change {
-                add_history(&mut file, history);
+                add_history(&mut interchange, history);
             } else if let Change::KeyAdded(key) = change {
                 keys.insert(key);
             } else if let Change::Resumed(floor) = change {
                 floors.push(floor);
             }
         }
+
         for row in transaction.query(queries.baselines, &values).await? {
-            add_history(&mut file, &decoded(&row)?);
+            add_history(&mut interchange, &decoded(&row)?);
         }
-        keys.extend(file.validators().keys());
+
+        keys.extend(interchange.validators().keys());
         for floor in &floors {
             for key in &keys {
-                add_history(&mut file, &floor.as_import(*key));
+                add_history(&mut interchange, &floor.as_import(*key));
             }
         }
-        Ok(file.reduce())
+
+        Ok(interchange.reduce())
     }
 }
 
-fn add_attestation(file: &mut Interchange, row: &Row) -> Result<(), ArchiveError> {
+fn add_attestation(interchange: &mut Interchange, row: &Row) -> Result<(), ArchiveError> {
     let greatest_source = number(row, 1)?;
     let target_epoch = number(row, 2)?;
     let source_epoch = number(row, 3)?;
-    let attestations = &mut file.records_mut(key(row)?).attestations;
+
+    let attestations = &mut interchange.records_mut(key(row)?).attestations;
     attestations.push(SignedAttestation {
         source_epoch,
         target_epoch,
         signing_root: Some(Root(fixed(row, 4)?)),
     });
+
     if greatest_source > source_epoch {
         // The greatest source belongs to another attestation, whose target does not matter.
         attestations.push(SignedAttestation {
@@ -174,11 +182,12 @@ pub(super) fn key(row: &Row) -> Result<PublicKey, ArchiveError> {
             "a row is of a validator that is not in the table validators",
         ));
     }
+
     Ok(PublicKey(fixed(row, 0)?))
 }
 
-fn number(row: &Row, place: usize) -> Result<u64, ArchiveError> {
-    column::<Uint>(row, place).map(|number| number.0)
+fn number(row: &Row, index: usize) -> Result<u64, ArchiveError> {
+    column::<Uint>(row, index).map(|number| number.0)
 }
 
 fn decoded<T: serde::de::DeserializeOwned>(row: &Row) -> Result<T, ArchiveError> {

@@ -98,6 +98,7 @@ impl Archive {
         if found(&self.begin("say the version of its tables").await?).await? > 0 {
             return self.check_schema().await;
         }
+
         let may_create: bool = self
             .begin("say the rights of this role")
             .await?
@@ -109,6 +110,7 @@ impl Archive {
                  archive migrate` as the owner, or GRANT CREATE ON DATABASE to this role",
             ));
         }
+
         apply(self, &Roles::default()).await?;
         tracing::warn!(
             "the database had no archive schema; it was created, and belongs to the role of the nodes"
@@ -127,9 +129,11 @@ pub async fn apply(archive: &mut Archive, roles: &Roles) -> Result<Plan, Archive
     let transaction = archive.begin("migrate").await?;
     transaction.query(LOCK, &[]).await?;
     let plan = planned(&transaction, roles).await?;
+
     if plan.found == 0 {
         transaction.script(DROP_REMAINS).await?;
     }
+
     for step in &plan.steps {
         transaction.script(step.sql).await?;
         let checksum = step.checksum();
@@ -140,6 +144,7 @@ pub async fn apply(archive: &mut Archive, roles: &Roles) -> Result<Plan, Archive
         ];
         transaction.query(RECORD, &record).await?;
     }
+
     for grant in &plan.grants {
         transaction.script(grant).await?;
     }
@@ -148,6 +153,7 @@ pub async fn apply(archive: &mut Archive, roles: &Roles) -> Result<Plan, Archive
             .query(GRANT, &[(role as _, Type::TEXT), (writes as _, Type::BOOL)])
             .await?;
     }
+
     transaction.commit().await?;
     Ok(plan)
 }
@@ -159,14 +165,17 @@ pub async fn adopt(
 ) -> Result<ArchivedCluster, ArchiveError> {
     let transaction = archive.begin("adopt a cluster").await?;
     transaction.query(clusters::LOCK, &[]).await?;
+
     let known = clusters::all(&transaction).await?;
-    if let Some(there) = known.iter().find(|known| known.cluster_id == *cluster) {
-        return Ok(there.clone());
+    if let Some(existing) = known.iter().find(|known| known.cluster_id == *cluster) {
+        return Ok(existing.clone());
     }
+
     let Some(first) = known.first() else {
         let message = "nothing to adopt: the archive holds no cluster yet, so the first cluster enters by itself";
         return Err(ErrorKind::Foreign.error(message));
     };
+
     let identity = ClusterIdentity {
         cluster_id: *cluster,
         network: first.network.clone(),
@@ -182,23 +191,27 @@ async fn planned(transaction: &Transaction<'_>, roles: &Roles) -> Result<Plan, A
         .filter(|migration| migration.version > found)
         .copied()
         .collect();
+
     let mut named: Vec<(String, bool)> = Vec::new();
     if found > 0 {
         for row in transaction.query(GRANTED, &[]).await? {
             named.push((column(&row, 0)?, column(&row, 1)?));
         }
     }
+
     for (role, writes) in [(&roles.reader, false), (&roles.writer, true)] {
         if let Some(role) = role {
             named.retain(|(known, _)| known != role);
             named.push((role.clone(), writes));
         }
     }
+
     check_roles(transaction, &named).await?;
     let grants = named
         .iter()
         .flat_map(|(role, writes)| grants(role, *writes))
         .collect();
+
     Ok(Plan {
         found,
         needed: VERSION,
@@ -214,6 +227,7 @@ async fn found(transaction: &Transaction<'_>) -> Result<i32, ArchiveError> {
     if !transaction.value::<bool>(THERE, &[]).await? {
         return Ok(0);
     }
+
     let mut newest = 0;
     for row in transaction.query(APPLIED, &[]).await? {
         newest = column(&row, 0)?;
@@ -228,15 +242,18 @@ async fn found(transaction: &Transaction<'_>) -> Result<i32, ArchiveError> {
             return Err(ErrorKind::Schema.error(message));
         }
     }
+
     if newest > VERSION {
         let message = format!(
             "the archive has schema version {newest}, this binary knows up to {VERSION}; run a newer binary"
         );
         return Err(ErrorKind::Schema.error(message));
     }
+
     if newest == VERSION {
         check_tables(transaction).await?;
     }
+
     Ok(newest)
 }
 
@@ -246,6 +263,7 @@ async fn check_tables(transaction: &Transaction<'_>) -> Result<(), ArchiveError>
     let absent = transaction
         .query(ABSENT, &[(&tables, Type::TEXT_ARRAY)])
         .await?;
+
     let name = |row| {
         Ok(format!(
             "table consigner.{} is missing",
@@ -256,6 +274,7 @@ async fn check_tables(transaction: &Transaction<'_>) -> Result<(), ArchiveError>
         .iter()
         .map(name)
         .collect::<Result<Vec<_>, ArchiveError>>()?;
+
     if absent.is_empty() {
         Ok(())
     } else {
@@ -275,6 +294,7 @@ async fn check_roles(
         let role: String = column(&row, 0)?;
         let exists: bool = column(&row, 1)?;
         let is_too_powerful: bool = column(&row, 2)?;
+
         if !exists {
             return Err(ErrorKind::Schema.error(format!(
                 "the database has no role \"{role}\"; create it first, as superuser: CREATE ROLE {} LOGIN PASSWORD '...'",
@@ -288,6 +308,7 @@ async fn check_roles(
             )));
         }
     }
+
     Ok(())
 }
 
@@ -303,6 +324,7 @@ fn grants(role: &str, writes: bool) -> Vec<String> {
     };
     let rows = Table::ALL.map(Table::name);
     let tables = [rows.as_slice(), &OTHER_TABLES].concat();
+
     let mut statements: Vec<String> = Vec::new();
     for schema in ["consigner"].iter().chain(VIEW_SCHEMAS) {
         statements.push(format!("REVOKE ALL ON SCHEMA {schema} FROM {role}"));
@@ -310,6 +332,7 @@ fn grants(role: &str, writes: bool) -> Vec<String> {
             "REVOKE ALL ON ALL TABLES IN SCHEMA {schema} FROM {role}"
         ));
     }
+
     statements.extend([
         format!("REVOKE ALL ON FUNCTION consigner.ensure_partitions(bigint) FROM {role}"),
         format!("GRANT USAGE ON SCHEMA consigner TO {role}"),
@@ -319,18 +342,21 @@ fn grants(role: &str, writes: bool) -> Vec<String> {
             listed(&ABOUT)
         ),
     ]);
+
     if writes {
         statements.push(format!("GRANT INSERT ON {} TO {role}", listed(&tables)));
         statements.push(format!(
             "GRANT EXECUTE ON FUNCTION consigner.ensure_partitions(bigint) TO {role}"
         ));
     }
+
     for schema in VIEW_SCHEMAS {
         statements.push(format!("GRANT USAGE ON SCHEMA {schema} TO {role}"));
         statements.push(format!(
             "GRANT SELECT ON ALL TABLES IN SCHEMA {schema} TO {role}"
         ));
     }
+
     statements
 }
 

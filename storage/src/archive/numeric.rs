@@ -29,6 +29,7 @@ impl ToSql for Uint {
             rest /= BASE;
             count += 1;
         }
+
         out.put_u16(count);
         // The weight of the first digit: 0 for units.
         out.put_i16(i16::try_from(count)? - i16::from(count > 0));
@@ -37,6 +38,7 @@ impl ToSql for Uint {
         for digit in digits.iter().skip(digits.len() - usize::from(count)) {
             out.put_u16(*digit);
         }
+
         Ok(IsNull::No)
     }
 
@@ -60,6 +62,7 @@ impl<'a> FromSql<'a> for Uint {
         if sign != POSITIVE || scale != 0 || raw.len() != 8 + 2 * usize::from(count) {
             return Err("numeric: not an unsigned whole number".into());
         }
+
         let places = if count == 0 {
             0
         } else {
@@ -68,6 +71,7 @@ impl<'a> FromSql<'a> for Uint {
         if places < usize::from(count) || places > 5 {
             return Err("numeric: more than 64 bits, or not whole".into());
         }
+
         let mut value = 0_u64;
         // Trailing zeros are not sent.
         for digit in words.chain(std::iter::repeat(0)).take(places) {
@@ -76,6 +80,7 @@ impl<'a> FromSql<'a> for Uint {
                 .and_then(|value| value.checked_add(u64::from(digit)));
             value = next.ok_or("numeric: more than 64 bits")?;
         }
+
         Ok(Self(value))
     }
 

@@ -228,8 +228,8 @@ impl Projection {
                 event("data_key_removed").about(hex::encode(id)),
             ),
             Change::KeysResealed { data_key, keys } => {
-                let about = format!("{keys} keys under {}", hex::encode(data_key));
-                (Events::Key, event("keys_resealed").about(about))
+                let subject = format!("{keys} keys under {}", hex::encode(data_key));
+                (Events::Key, event("keys_resealed").about(subject))
             }
             Change::KeyAdded(key) => (Events::Key, event("key_added").key(*key)),
             Change::KeyRemoved(key) => (Events::Key, event("key_removed").key(*key)),
@@ -247,18 +247,18 @@ impl Projection {
             Change::TokenAdded { id, name } => (Events::Policy, token("token_added", id, name)),
             Change::TokenRevoked { id, name } => (Events::Policy, token("token_revoked", id, name)),
             Change::ClusterInitialised(identity) => {
-                let about = format!("{} on {}", identity.cluster_id, identity.network);
-                (Events::Cluster, event("cluster_initialised").about(about))
+                let subject = format!("{} on {}", identity.cluster_id, identity.network);
+                (Events::Cluster, event("cluster_initialised").about(subject))
             }
             Change::AuditAnchored(anchor) => {
-                let about = format!(
+                let subject = format!(
                     "line {}, hash {}",
                     anchor.sequence,
                     hex::encode(anchor.hash)
                 );
                 (
                     Events::Cluster,
-                    event("audit_anchored").node(anchor.node).about(about),
+                    event("audit_anchored").node(anchor.node).about(subject),
                 )
             }
             Change::RulesRaised(version) => (
@@ -284,8 +284,8 @@ impl Projection {
                 Events::Cluster,
                 event("resumed").marks(Marks::of_floor(floor)),
             ),
-            // Floors have always had these two kinds, and the view `low_watermarks` finds them by
-            // those.
+            // Floors have always had these two kinds, and the view `low_watermarks` selects on
+            // them.
             Change::FloorSet { public_key, floor } => {
                 let (events, event) = match public_key {
                     Some(key) => (Events::Key, event("history_merged").key(*key)),
@@ -306,6 +306,7 @@ impl Projection {
                 (Events::Cluster, event("key_floors_corrected").marks(marks))
             }
         };
+
         Self::Event(
             events,
             EventColumns {
@@ -355,6 +356,7 @@ impl Projection {
             Self::Refused(refused) => &refused.content,
             Self::Event(_, event) => &event.content,
         };
+
         let change: Change =
             codec::decode(content).map_err(|error| ProjectionError::Content(error.to_string()))?;
         if Self::of(&change) == *self {
@@ -374,6 +376,7 @@ fn signed_change(signed: &SignedColumns) -> Result<Change, ProjectionError> {
         ..
     } = *signed;
     let peer = unescape(&signed.peer).ok_or(ProjectionError::Text)?;
+
     Ok(match node {
         Some(node) => Change::SignedVia {
             public_key,
@@ -431,6 +434,7 @@ fn refused(change: &Change, asked: SignedColumns, violation: &Violation) -> Proj
         ),
         AgreedDuty::VoluntaryExit { .. } => ("exit", none),
     };
+
     let content = codec::encode(change);
     Projection::Refused(RefusedColumns {
         asked,
@@ -446,6 +450,7 @@ fn high_watermark(limit: Option<&HighWatermark>) -> EventColumns {
     let Some(HighWatermark { epoch, slot }) = limit.copied() else {
         return event.about("none");
     };
+
     event.marks(Marks {
         slot: Some(slot),
         source_epoch: Some(epoch),

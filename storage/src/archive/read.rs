@@ -90,18 +90,19 @@ async fn entries(
     range: Range,
     max: usize,
 ) -> Result<Vec<ArchiveRow>, ArchiveError> {
-    let mut found = first(transaction, range, Some(max.saturating_add(1))).await?;
-    if let Some(cut) = found.get(max).map(|row| row.index) {
+    let mut rows = first(transaction, range, Some(max.saturating_add(1))).await?;
+    if let Some(cut) = rows.get(max).map(|row| row.index) {
         // The last entry may have more rows than were read.
-        let whole = found.partition_point(|row| row.index < cut);
-        if whole == 0 {
+        let complete_len = rows.partition_point(|row| row.index < cut);
+        if complete_len == 0 {
             let (cluster, _, _) = range;
-            found = first(transaction, (cluster, cut - 1, cut), None).await?;
+            rows = first(transaction, (cluster, cut - 1, cut), None).await?;
         } else {
-            found.truncate(whole);
+            rows.truncate(complete_len);
         }
     }
-    found.into_iter().map(Stored::checked).collect()
+
+    rows.into_iter().map(Stored::checked).collect()
 }
 
 /// The first rows across all tables, merged from the first rows of each.
@@ -110,24 +111,26 @@ async fn first(
     (cluster, after, upto): Range,
     max: Option<usize>,
 ) -> Result<Vec<Stored>, ArchiveError> {
-    let most = max.map(|max| i64::try_from(max).unwrap_or(i64::MAX));
+    let limit = max.map(|max| i64::try_from(max).unwrap_or(i64::MAX));
     let values: [Parameter<'_>; 4] = [
         (&cluster, Type::INT4),
         (&after, Type::INT8),
         (&upto, Type::INT8),
-        (&most, Type::INT8),
+        (&limit, Type::INT8),
     ];
-    let mut found = Vec::new();
+
+    let mut rows = Vec::new();
     for table in Table::ALL {
-        let question = format!(
+        let sql = format!(
             "{} WHERE t.cluster = $1 AND t.log_index > $2 AND t.log_index <= $3 ORDER BY t.log_index, t.ordinal LIMIT $4",
             select(table)
         );
-        for row in transaction.query(&question, &values).await? {
-            found.push(Stored::of(table, &row)?);
+        for row in transaction.query(&sql, &values).await? {
+            rows.push(Stored::of(table, &row)?);
         }
     }
-    found.sort_by_key(Stored::place);
-    found.truncate(max.unwrap_or(usize::MAX));
-    Ok(found)
+
+    rows.sort_by_key(Stored::place);
+    rows.truncate(max.unwrap_or(usize::MAX));
+    Ok(rows)
 }

@@ -71,9 +71,10 @@ impl Stored {
 
     /// The row as it was archived.
     pub(super) fn archived(self) -> Result<ArchiveRow, RowFault> {
-        let below = |_| RowFault::Unreadable("its place is below zero".to_owned());
-        let index = u64::try_from(self.index).map_err(below)?;
-        let ordinal = u32::try_from(self.ordinal).map_err(below)?;
+        let negative = |_| RowFault::Unreadable("its place is below zero".to_owned());
+        let index = u64::try_from(self.index).map_err(negative)?;
+        let ordinal = u32::try_from(self.ordinal).map_err(negative)?;
+
         Ok(ArchiveRow {
             index,
             ordinal,
@@ -85,14 +86,16 @@ impl Stored {
     /// The row as it was archived, for callers that do not verify: a defect is an error that names
     /// its position.
     pub(super) fn checked(self) -> Result<ArchiveRow, ArchiveError> {
-        let place = format!(
+        let location = format!(
             "{}, log index {}, place {}",
             self.table.name(),
             self.index,
             self.ordinal
         );
         self.archived().map_err(|fault| {
-            ArchiveError::content(format!("{place}: {fault}; run `consigner archive verify`"))
+            ArchiveError::content(format!(
+                "{location}: {fault}; run `consigner archive verify`"
+            ))
         })
     }
 }
@@ -124,14 +127,15 @@ const fn columns(table: Table) -> &'static str {
 }
 
 /// A column of the table itself.
-fn own<'a, T: FromSql<'a>>(row: &'a Row, place: usize) -> Result<T, ArchiveError> {
-    column(row, FIRST + place)
+fn own<'a, T: FromSql<'a>>(row: &'a Row, index: usize) -> Result<T, ArchiveError> {
+    column(row, FIRST + index)
 }
 
 fn change(table: Table, row: &Row) -> Result<Change, RowFault> {
     let public_key = public_key(row)?;
-    let number = |place| own::<Uint>(row, place).map(|number| number.0);
+    let number = |index| own::<Uint>(row, index).map(|number| number.0);
     let signed = |duty| -> Result<SignedColumns, RowFault> { asked(row, public_key, duty) };
+
     let projection = match table {
         Table::Blocks => Projection::Signed(signed(AgreedDuty::Block { slot: number(3)? })?),
         Table::Attestations => {
@@ -190,7 +194,7 @@ fn node(row: &Row) -> Result<Option<u64>, RowFault> {
 }
 
 fn marks(row: &Row) -> Result<Marks, RowFault> {
-    let mark = |place| own::<Option<Uint>>(row, place).map(|number| number.map(|number| number.0));
+    let mark = |index| own::<Option<Uint>>(row, index).map(|number| number.map(|number| number.0));
     Ok(Marks {
         slot: mark(3)?,
         source_epoch: mark(4)?,
@@ -208,6 +212,7 @@ fn refused(row: &Row, public_key: Option<PublicKey>) -> Result<Projection, RowFa
         .refused()
         .map(|refused| refused.duty)
         .ok_or(ProjectionError::Columns)?;
+
     let asked = asked(row, public_key, duty)?;
     let kind = own(row, 7)?;
     let reason = own(row, 8)?;

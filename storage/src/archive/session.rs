@@ -38,18 +38,18 @@ struct Deadline {
 }
 
 impl Deadline {
-    /// Closes the connection when the time is up: nobody knows what the server is still doing on
-    /// it.
+    /// Closes the connection on a timeout, because the server may still be working on the
+    /// statement.
     async fn run<T>(
         &self,
         statement: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, ArchiveError> {
         let end = self.end.unwrap_or_else(|| Instant::now() + self.limit);
-        let Ok(answer) = timeout_at(end, statement).await else {
+        let Ok(result) = timeout_at(end, statement).await else {
             self.connection.abort();
             return Err(ArchiveError::deadline(self.what, self.limit));
         };
-        answer.map_err(|error| query_error(self.what, self.limit, &error))
+        result.map_err(|error| query_error(self.what, self.limit, &error))
     }
 }
 
@@ -57,32 +57,33 @@ impl Archive {
     /// Does not ask for write access, so that an operator's `default_transaction_read_only` holds.
     pub(super) async fn begin(
         &mut self,
-        what: &'static str,
+        action: &'static str,
     ) -> Result<Transaction<'_>, ArchiveError> {
-        self.start(what, false).await
+        self.start(action, false).await
     }
 
     /// Begins a read-only transaction on one snapshot.
     pub(super) async fn begin_read(
         &mut self,
-        what: &'static str,
+        action: &'static str,
     ) -> Result<Transaction<'_>, ArchiveError> {
-        self.start(what, true).await
+        self.start(action, true).await
     }
 
     async fn start(
         &mut self,
-        what: &'static str,
+        action: &'static str,
         read_only: bool,
     ) -> Result<Transaction<'_>, ArchiveError> {
         let limit = self.deadline;
         let connection = self.session.abort_handle();
         let deadline = Deadline {
-            what,
+            what: action,
             limit,
             end: Some(Instant::now() + limit),
             connection,
         };
+
         let builder = self.session.client.build_transaction();
         let builder = if read_only {
             builder
@@ -95,6 +96,7 @@ impl Archive {
             inner: deadline.run(builder.start()).await?,
             deadline,
         };
+
         // To the server 0 means no limit, and it takes 31 bits at most.
         let milliseconds = limit
             .as_millis()
@@ -103,6 +105,7 @@ impl Archive {
         transaction
             .query(LIMITS, &[(&milliseconds, Type::TEXT)])
             .await?;
+
         Ok(transaction)
     }
 }
@@ -160,21 +163,21 @@ impl Transaction<'_> {
     }
 }
 
-pub(super) fn column<'a, T: FromSql<'a>>(row: &'a Row, place: usize) -> Result<T, ArchiveError> {
-    row.try_get(place).map_err(|error| {
-        let why = error
+pub(super) fn column<'a, T: FromSql<'a>>(row: &'a Row, index: usize) -> Result<T, ArchiveError> {
+    row.try_get(index).map_err(|error| {
+        let reason = error
             .source()
             .map_or_else(|| error.to_string(), ToString::to_string);
         ArchiveError::content(format!(
-            "{}: {why}",
-            row.columns().get(place).map_or("?", |column| column.name())
+            "{}: {reason}",
+            row.columns().get(index).map_or("?", |column| column.name())
         ))
     })
 }
 
 /// A `bytea` column of a fixed length.
-pub(super) fn fixed<const N: usize>(row: &Row, place: usize) -> Result<[u8; N], ArchiveError> {
-    let bytes: &[u8] = column(row, place)?;
+pub(super) fn fixed<const N: usize>(row: &Row, index: usize) -> Result<[u8; N], ArchiveError> {
+    let bytes: &[u8] = column(row, index)?;
     bytes
         .try_into()
         .map_err(|_| ArchiveError::content(format!("{} bytes where {N} should be", bytes.len())))

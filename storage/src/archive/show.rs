@@ -16,31 +16,31 @@ impl Archive {
     pub async fn show(
         &mut self,
         cluster: &ArchivedCluster,
-        question: &RowFilter,
+        filter: &RowFilter,
     ) -> Result<Vec<ArchiveRow>, ArchiveError> {
-        newest(&self.begin_read("show rows").await?, cluster.id, question).await
+        newest(&self.begin_read("show rows").await?, cluster.id, filter).await
     }
 }
 
 async fn newest(
     transaction: &Transaction<'_>,
     cluster: i32,
-    question: &RowFilter,
+    filter: &RowFilter,
 ) -> Result<Vec<ArchiveRow>, ArchiveError> {
-    let mut found = Vec::new();
+    let mut rows = Vec::new();
     for table in Table::ALL {
-        let Some(conditions) = Conditions::of(table, cluster, question) else {
+        let Some(conditions) = Conditions::of(table, cluster, filter) else {
             continue;
         };
-        let text = conditions.text(table);
-        for row in transaction.query(&text, &conditions.parameters()).await? {
-            found.push(Stored::of(table, &row)?);
+        let sql = conditions.text(table);
+        for row in transaction.query(&sql, &conditions.parameters()).await? {
+            rows.push(Stored::of(table, &row)?);
         }
     }
-    found.sort_by_key(Stored::place);
-    let surplus = found.len().saturating_sub(question.max.min(SHOWN_MAX));
-    found
-        .into_iter()
+
+    rows.sort_by_key(Stored::place);
+    let surplus = rows.len().saturating_sub(filter.max.min(SHOWN_MAX));
+    rows.into_iter()
         .skip(surplus)
         .map(Stored::checked)
         .collect()
@@ -55,48 +55,55 @@ struct Conditions {
 
 impl Conditions {
     /// `None` if no row of this table can match.
-    fn of(table: Table, cluster: i32, question: &RowFilter) -> Option<Self> {
-        if question
+    fn of(table: Table, cluster: i32, filter: &RowFilter) -> Option<Self> {
+        if filter
             .tables
             .as_ref()
             .is_some_and(|tables| !tables.contains(&table))
         {
             return None;
         }
-        let mut own = Self {
+
+        let mut conditions = Self {
             texts: Vec::new(),
             values: Vec::new(),
-            max: question.max.min(SHOWN_MAX),
+            max: filter.max.min(SHOWN_MAX),
         };
-        own.add("t.cluster = ?", cluster, Type::INT4);
-        if let Some(key) = &question.public_key {
+        conditions.add("t.cluster = ?", cluster, Type::INT4);
+
+        if let Some(key) = &filter.public_key {
             let text =
                 "t.validator = (SELECT k.id FROM consigner.validators k WHERE k.public_key = ?)";
-            own.add(text, key.0.to_vec(), Type::BYTEA);
+            conditions.add(text, key.0.to_vec(), Type::BYTEA);
         }
-        if let Some(since) = question.since_ms {
-            own.add("t.proposed_at_ms >= ?", index_of(since), Type::INT8);
+
+        if let Some(since) = filter.since_ms {
+            conditions.add("t.proposed_at_ms >= ?", index_of(since), Type::INT8);
         }
-        if let Some(client) = &question.client {
+
+        if let Some(client) = &filter.client {
             if matches!(
                 table,
                 Table::KeyEvents | Table::PolicyEvents | Table::ClusterEvents
             ) {
                 return None;
             }
-            own.add("t.peer = ?", escape(client).into_owned(), Type::TEXT);
+            conditions.add("t.peer = ?", escape(client).into_owned(), Type::TEXT);
         }
-        if let Some(node) = question.node {
-            own.add("t.node = ?", node.cast_signed(), Type::INT8);
+
+        if let Some(node) = filter.node {
+            conditions.add("t.node = ?", node.cast_signed(), Type::INT8);
         }
-        if question.epochs.is_some() || question.slots.is_some() {
-            own.within(table, question)?;
+
+        if filter.epochs.is_some() || filter.slots.is_some() {
+            conditions.within(table, filter)?;
         }
-        Some(own)
+
+        Some(conditions)
     }
 
-    fn within(&mut self, table: Table, question: &RowFilter) -> Option<()> {
-        let mut either = Vec::new();
+    fn within(&mut self, table: Table, filter: &RowFilter) -> Option<()> {
+        let mut alternatives = Vec::new();
         let (slot, epoch) = match table {
             Table::Blocks => (Some("t.slot"), None),
             Table::Attestations => (None, Some("t.target_epoch")),
@@ -104,18 +111,20 @@ impl Conditions {
             Table::Refusals => (Some("t.slot"), Some("t.target_epoch")),
             Table::KeyEvents | Table::PolicyEvents | Table::ClusterEvents => return None,
         };
-        for (name, range) in [(slot, &question.slots), (epoch, &question.epochs)] {
+
+        for (name, range) in [(slot, &filter.slots), (epoch, &filter.epochs)] {
             let (Some(name), Some(range)) = (name, range) else {
                 continue;
             };
             let first = self.value(Uint(*range.start()));
             let last = self.value(Uint(*range.end()));
-            either.push(format!("{name} BETWEEN {first} AND {last}"));
+            alternatives.push(format!("{name} BETWEEN {first} AND {last}"));
         }
-        if either.is_empty() {
+
+        if alternatives.is_empty() {
             return None;
         }
-        self.texts.push(format!("({})", either.join(" OR ")));
+        self.texts.push(format!("({})", alternatives.join(" OR ")));
         Some(())
     }
 

@@ -15,12 +15,12 @@ pub fn escape(text: &str) -> Cow<'_, str> {
 /// Reverses [`escape`]; `None` for a text that it never produces.
 #[must_use]
 pub fn unescape(text: &str) -> Option<String> {
-    let mut found = String::with_capacity(text.len());
-    let mut letters = text.chars();
-    while let Some(letter) = letters.next() {
-        found.push(match letter {
+    let mut unescaped = String::with_capacity(text.len());
+    let mut chars = text.chars();
+    while let Some(c) = chars.next() {
+        unescaped.push(match c {
             '\0' => return None,
-            '\\' => match letters.next()? {
+            '\\' => match chars.next()? {
                 '0' => '\0',
                 '\\' => '\\',
                 _ => return None,
@@ -28,5 +28,6 @@ pub fn unescape(text: &str) -> Option<String> {
             other => other,
         });
     }
-    Some(found)
+
+    Some(unescaped)
 }

@@ -31,16 +31,19 @@ pub(super) async fn validator_ids(
                 .query(ADD, &[(&keys, Type::BYTEA_ARRAY)])
                 .await?;
         }
+
         for row in transaction
             .query(KNOWN, &[(&keys, Type::BYTEA_ARRAY)])
             .await?
         {
             ids.insert(PublicKey(fixed(&row, 0)?), column(&row, 1)?);
         }
+
         missing.retain(|key| !ids.contains_key(*key));
         if missing.is_empty() {
             return Ok(ids);
         }
     }
+
     Err(ArchiveError::content("a validator has no number"))
 }

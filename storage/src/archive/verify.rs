@@ -60,6 +60,7 @@ pub async fn verify(
             .value(TOTAL, &[(&cluster.id, Type::INT4)])
             .await?,
     )?;
+
     let mut batches = Cursor::open(
         &transaction,
         cluster.id,
@@ -69,6 +70,7 @@ pub async fn verify(
     )
     .await?;
     let mut rows = Rows::open(&transaction, cluster.id).await?;
+
     let mut walk = Walk::new(cluster, confirmed);
     while let Some(batch) = batches.next(batch).await? {
         walk.begin_batch(&batch);
@@ -81,9 +83,11 @@ pub async fn verify(
         walk.end_batch(&batch);
         progress(walk.report.rows, total);
     }
+
     while let Some(row) = rows.next(i64::MAX).await? {
         walk.add_row(None, row);
     }
+
     walk.end_chain(gaps(&transaction, cluster.id).await?);
     baselines(&transaction, cluster.id, &mut walk).await?;
     strays(&transaction, &mut walk).await?;
@@ -91,7 +95,7 @@ pub async fn verify(
 }
 
 fn batch(row: &Row) -> Result<Batch, ArchiveError> {
-    let number = |place| unsigned(column(row, place)?);
+    let number = |index| unsigned(column(row, index)?);
     let end = ArchiveCursor {
         index: number(1)?,
         rows: number(3)?,
@@ -130,6 +134,7 @@ impl<'t> Cursor<'t> {
                 "DECLARE consigner_{name} NO SCROLL CURSOR FOR {query}"
             ))
             .await?;
+
         let fetch = format!("FETCH FORWARD {FETCHED} FROM consigner_{name}");
         Ok(Self {
             transaction,
@@ -179,6 +184,7 @@ impl<'t> Rows<'t> {
                 *next = cursor.next(|row| Stored::of(*table, row)).await?;
             }
         }
+
         let candidates = self
             .0
             .iter_mut()
@@ -197,19 +203,21 @@ async fn strays(transaction: &Transaction<'_>, walk: &mut Walk<'_>) -> Result<()
         .map(Table::name)
         .into_iter()
         .chain(["batches", "gaps", "baselines"]);
+
     for table in tables {
         // Skips from number to number through the index, without reading the rows in between.
-        let next = format!("SELECT min(cluster) FROM consigner.{table} WHERE cluster >= $1");
+        let sql = format!("SELECT min(cluster) FROM consigner.{table} WHERE cluster >= $1");
         let mut from = Some(i32::MIN);
-        while let Some(least) = from {
+        while let Some(lower_bound) = from {
             let Some(number) = transaction
-                .value::<Option<i32>>(&next, &[(&least, Type::INT4)])
+                .value::<Option<i32>>(&sql, &[(&lower_bound, Type::INT4)])
                 .await?
             else {
                 break;
             };
+
             if !clusters.iter().any(|cluster| cluster.id == number) {
-                let what = format!(
+                let message = format!(
                     "rows lie there under the cluster number {number}, which the table clusters does not have"
                 );
                 walk.fault(
@@ -217,15 +225,17 @@ async fn strays(transaction: &Transaction<'_>, walk: &mut Walk<'_>) -> Result<()
                         table: Some(table),
                         ..RowLocation::default()
                     },
-                    what,
+                    message,
                 );
             }
+
             if walk.verifier.more_findings > 0 {
                 return Ok(());
             }
             from = number.checked_add(1);
         }
     }
+
     Ok(())
 }
 
@@ -243,34 +253,38 @@ async fn baselines(
         "t.last_index, t.validator",
     )
     .await?;
-    let known: BTreeMap<u64, u64> = walk
+
+    let gap_starts: BTreeMap<u64, u64> = walk
         .report
         .gaps
         .iter()
         .map(|gap: &Gap| (gap.upto, gap.after))
         .collect();
+
     while let Some((upto, validator, fault)) = cursor.next(baseline).await? {
         let after = u64::try_from(upto)
             .ok()
-            .and_then(|upto| Some((*known.get(&upto)?, upto)));
+            .and_then(|upto| Some((*gap_starts.get(&upto)?, upto)));
         let fault = if after.is_none() {
             Some("there is no such gap".to_owned())
         } else {
             fault
         };
-        if let Some(why) = fault {
-            let at = RowLocation {
+
+        if let Some(reason) = fault {
+            let location = RowLocation {
                 table: Some("baselines"),
                 index: Some(upto),
                 ordinal: None,
                 batch: after,
             };
             walk.fault(
-                at,
-                format!("the baseline of validator number {validator} was altered: {why}"),
+                location,
+                format!("the baseline of validator number {validator} was altered: {reason}"),
             );
         }
     }
+
     Ok(())
 }
 
@@ -278,10 +292,11 @@ async fn baselines(
 fn baseline(row: &Row) -> Result<(i64, i32, Option<String>), ArchiveError> {
     let upto = column(row, 0)?;
     let validator = column(row, 1)?;
-    let compared = || -> Result<bool, ArchiveError> {
+
+    let compare = || -> Result<bool, ArchiveError> {
         let key: Option<&[u8]> = column(row, 2)?;
         let mark =
-            |place| column::<Option<Uint>>(row, place).map(|number| number.map(|number| number.0));
+            |index| column::<Option<Uint>>(row, index).map(|number| number.map(|number| number.0));
         let marks = Marks {
             slot: mark(3)?,
             source_epoch: mark(4)?,
@@ -292,10 +307,11 @@ fn baseline(row: &Row) -> Result<(i64, i32, Option<String>), ArchiveError> {
         let history = decoded.map_err(|error| ArchiveError::content(error.to_string()))?;
         Ok(key == Some(history.public_key.0.as_slice()) && marks == Marks::of_history(&history))
     };
-    let why = match compared() {
+
+    let fault = match compare() {
         Ok(true) => None,
         Ok(false) => Some("its columns do not agree with its content".to_owned()),
         Err(error) => Some(error.to_string()),
     };
-    Ok((upto, validator, why))
+    Ok((upto, validator, fault))
 }

@@ -65,6 +65,7 @@ impl fmt::Display for RowLocation {
             self.batch
                 .map(|(after, upto)| format!("batch ({after}, {upto}]")),
         );
+
         if parts.is_empty() {
             out.write_str("archive")
         } else {

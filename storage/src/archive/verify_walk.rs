@@ -63,6 +63,7 @@ impl<'a> Walk<'a> {
             name: "the cluster",
             head: cursor.into(),
         });
+
         let mut walk = Self {
             report,
             cluster,
@@ -77,44 +78,47 @@ impl<'a> Walk<'a> {
     }
 
     pub(super) fn begin_batch(&mut self, batch: &Batch) {
-        let at = batch.location();
+        let location = batch.location();
         let after = batch.after;
         let ChainHead {
             seq,
             hash: (rows, _),
         } = self.verifier.head.unwrap_or(self.computed.into());
-        // The count of rows is checked separately, to say what it should be.
+        // The row count is checked separately, so that the fault can name the expected value.
         let before = ArchiveCursor {
             index: after,
             rows,
             chain: batch.chain_before,
         };
+
         match self.verifier.follow(&Link::between(before, batch.end)) {
             None => {}
             Some(Break::Skips) => {
                 self.fault(
-                    at,
+                    location,
                     format!("no batch has the entries ({seq}, {after}]: a batch was deleted"),
                 );
             }
             Some(Break::Overlaps) => {
-                self.fault(at, format!("it begins at log index {after}, before the end of the batch before it, {seq}"));
+                self.fault(location, format!("it begins at log index {after}, before the end of the batch before it, {seq}"));
             }
             Some(Break::Forks) => self.fault(
-                at,
+                location,
                 "its chain does not begin where that of the batch before it ends",
             ),
         }
+
         let found = rows.saturating_add(batch.rows);
         if after == seq && found != batch.end.rows {
             self.fault(
-                at,
+                location,
                 format!(
                     "its rows and those before it are {found}, the batch says {}",
                     batch.end.rows
                 ),
             );
         }
+
         self.report.batches += 1;
         self.rows_in_batch = 0;
         self.computed = ArchiveCursor {
@@ -134,108 +138,127 @@ impl<'a> Walk<'a> {
         {
             *count += 1;
         }
+
         let batch = batch.filter(|batch| row.index > batch.after.cast_signed());
         let within = batch.map(Batch::location).unwrap_or_default();
-        let at = RowLocation {
+        let location = RowLocation {
             table: Some(row.table.name()),
             index: Some(row.index),
             ordinal: Some(row.ordinal),
             ..within
         };
+
         match batch {
-            None => return self.fault(at, "it lies in no batch"),
-            Some(batch) if batch.is_gap => return self.fault(at, "it lies in a gap"),
+            None => return self.fault(location, "it lies in no batch"),
+            Some(batch) if batch.is_gap => return self.fault(location, "it lies in a gap"),
             Some(_) => self.rows_in_batch += 1,
         }
+
         let previous = self
             .previous
             .replace((row.index, row.ordinal, row.proposed_at_ms));
         let of_same_entry = previous.filter(|(index, _, _)| *index == row.index);
         if of_same_entry.is_some_and(|(_, ordinal, _)| ordinal == row.ordinal) {
-            return self.fault(at, "there is another row in the same place");
+            return self.fault(location, "there is another row in the same place");
         }
+
         let from = of_same_entry.map_or(0, |(_, ordinal, _)| i64::from(ordinal) + 1);
         if from != i64::from(row.ordinal) {
             self.fault(
-                at,
+                location,
                 format!(
                     "the rows of this entry from place {from} on, before this one, are missing"
                 ),
             );
         }
+
         if of_same_entry.is_some_and(|(_, _, time)| time != row.proposed_at_ms) {
             self.fault(
-                at,
+                location,
                 "its time is another than that of the row before it, which is of the same entry",
             );
         }
+
         let row = match row.archived() {
             Ok(row) => row,
-            Err(fault) => return self.fault(at, fault),
+            Err(fault) => return self.fault(location, fault),
         };
+
         self.compare_expected(row.index.saturating_sub(1));
         self.computed.add(&row);
         if let Change::ClusterInitialised(identity) = &row.change {
-            self.compare_identity(at, identity);
+            self.compare_identity(location, identity);
         }
     }
 
     pub(super) fn end_batch(&mut self, batch: &Batch) {
-        let at = batch.location();
+        let location = batch.location();
         if batch.is_gap {
-            self.gaps.extend(at.batch);
+            self.gaps.extend(location.batch);
             self.computed.skip(batch.end.index);
         }
         self.computed.pass(batch.end.index);
+
         if self.rows_in_batch != batch.rows {
             self.fault(
-                at,
+                location,
                 format!(
                     "it was written with {} rows and has {}",
                     batch.rows, self.rows_in_batch
                 ),
             );
         }
+
         let found = self.computed.chain;
         let written = batch.end.chain;
         if found != written {
-            let what = format!("its rows give the chain {found}, it was written with {written}");
-            self.fault(at, format!("{what}: a row or the batch itself was altered"));
+            let message = format!("its rows give the chain {found}, it was written with {written}");
+            self.fault(
+                location,
+                format!("{message}: a row or the batch itself was altered"),
+            );
         }
+
         self.compare_expected(batch.end.index);
         self.report.head = Some(batch.end);
     }
 
-    /// After the last row: checks that the end is there, and compares the batches that are gaps
-    /// with the table `gaps`.
+    /// After the last row: checks that the archive reaches the confirmed cursor, and compares the
+    /// gap batches with the table `gaps`.
     pub(super) fn end_chain(&mut self, listed: Vec<Gap>) {
         if let Some(Witness { head, .. }) = self.verifier.witnesses.pop() {
             let end = self.report.head.map_or(0, |end| end.index);
-            let what = format!(
+            let message = format!(
                 "the archive ends at log index {end}, but it was confirmed up to {}",
                 head.seq
             );
-            self.fault(RowLocation::default(), format!("{what}: its end was lost"));
+            self.fault(
+                RowLocation::default(),
+                format!("{message}: its end was lost"),
+            );
         }
+
         let batches = std::mem::take(&mut self.gaps);
         let ranges: Vec<(u64, u64)> = listed.iter().map(|gap| (gap.after, gap.upto)).collect();
-        let at = |table, gap: &(u64, u64)| RowLocation {
+        let location = |table, gap: &(u64, u64)| RowLocation {
             table,
             batch: Some(*gap),
             ..RowLocation::default()
         };
+
         for gap in batches.iter().filter(|gap| !ranges.contains(gap)) {
             self.fault(
-                at(None, gap),
+                location(None, gap),
                 "the batch is a gap, and the table gaps does not have it",
             );
         }
         for gap in ranges.iter().filter(|gap| !batches.contains(gap)) {
             self.fault(
-                at(Some("gaps"), gap),
+                location(Some("gaps"), gap),
                 "the table gaps has it, and no batch is a gap there",
             );
         }
+
         self.report.gaps = listed;
     }
 
@@ -256,10 +279,11 @@ impl<'a> Walk<'a> {
 
     /// Checks the table `clusters` against the cluster's first row. An adopted cluster inherits the
     /// network's name from the first one, so its name is not compared.
-    fn compare_identity(&mut self, at: RowLocation, identity: &ClusterIdentity) {
+    fn compare_identity(&mut self, location: RowLocation, identity: &ClusterIdentity) {
         let describe = |cluster: &ClusterId, network: &str, genesis: &Root| {
             format!("cluster {cluster} on {network} with the genesis validators root {genesis}")
         };
+
         let ArchivedCluster {
             cluster_id,
             network,
@@ -269,15 +293,16 @@ impl<'a> Walk<'a> {
         } = self.cluster;
         let listed = describe(cluster_id, network, genesis_validators_root);
         let network = if *adopted { network } else { &identity.network };
-        let began = describe(
+        let recorded = describe(
             &identity.cluster_id,
             network,
             &identity.genesis_validators_root,
         );
-        if listed != began {
+
+        if listed != recorded {
             self.fault(
-                at,
-                format!("the table clusters says {listed}, the row by which the cluster began says {began}"),
+                location,
+                format!("the table clusters says {listed}, the row by which the cluster began says {recorded}"),
             );
         }
     }

@@ -45,16 +45,18 @@ impl Archive {
         node: u64,
     ) -> Result<u64, ArchiveError> {
         check(before, rows, after)?;
+
         let append =
             Append::begin(self.begin("write a batch").await?, cluster, *before, *after).await?;
-        let new = insert_missing(
+        let inserted = insert_missing(
             &append.transaction,
             (cluster.id, append.after_index, append.last_index),
             rows,
         )
         .await?;
+
         append.commit(false, node).await?;
-        Ok(new)
+        Ok(inserted)
     }
 
     /// Compares the stored rows of `(after, upto]` with `rows`, inserts the missing ones, and
@@ -71,14 +73,16 @@ impl Archive {
     ) -> Result<u64, ArchiveError> {
         let transaction = self.begin("compare rows").await?;
         check_head(&transaction, cluster, head).await?;
-        let new = insert_missing(
+
+        let inserted = insert_missing(
             &transaction,
             (cluster.id, signed_index(after)?, signed_index(upto)?),
             rows,
         )
         .await?;
+
         transaction.commit().await?;
-        Ok(new)
+        Ok(inserted)
     }
 }
 
@@ -93,6 +97,7 @@ async fn insert_missing(
         .iter()
         .map(|row| (row, Projection::of(&row.change)))
         .collect();
+
     let partitions: BTreeSet<u64> = rows
         .iter()
         .map(|row| row.index / PARTITION * PARTITION)
@@ -104,6 +109,7 @@ async fn insert_missing(
     transaction
         .query(PARTITIONS, &[(&partitions, Type::INT8_ARRAY)])
         .await?;
+
     let ids = validator_ids(
         transaction,
         projected
@@ -112,14 +118,16 @@ async fn insert_missing(
             .collect(),
     )
     .await?;
+
     let has_rows = !stored_places(transaction, range, 1).await?.is_empty();
-    let mut new = 0;
+    let mut inserted = 0;
     for table in Table::ALL {
         let Some(rows) = TableRows::of(table, &projected, &ids)? else {
             continue;
         };
+
         let parameters = rows.parameters(&cluster);
-        new += transaction
+        inserted += transaction
             .execute(&rows.insert(has_rows), &parameters)
             .await?;
         if has_rows
@@ -131,10 +139,12 @@ async fn insert_missing(
             return Err(conflict(place(row)?));
         }
     }
+
     if has_rows {
         check_only(transaction, range, rows).await?;
     }
-    Ok(new)
+
+    Ok(inserted)
 }
 
 /// The rows must lead from `before` to `after`: a wrong link would stay in the chain for ever.
@@ -151,6 +161,7 @@ fn check(
             "it does not go beyond the cursor before it",
         ));
     }
+
     let mut cursor = *before;
     let mut last = (before.index, u32::MAX);
     for row in rows {
@@ -162,6 +173,7 @@ fn check(
         last = (row.index, row.ordinal);
         cursor.add(row);
     }
+
     cursor.pass(after.index);
     if cursor == *after {
         Ok(())
@@ -178,11 +190,12 @@ pub(super) async fn check_only(
     range: Range,
     rows: &[ArchiveRow],
 ) -> Result<(), ArchiveError> {
-    let mut own: BTreeSet<(u64, u32)> = rows.iter().map(|row| (row.index, row.ordinal)).collect();
-    let stored = stored_places(transaction, range, own.len() + 1).await?;
+    let mut expected: BTreeSet<(u64, u32)> =
+        rows.iter().map(|row| (row.index, row.ordinal)).collect();
+    let stored = stored_places(transaction, range, expected.len() + 1).await?;
     stored
         .into_iter()
-        .find(|place| !own.remove(place))
+        .find(|place| !expected.remove(place))
         .map_or(Ok(()), |other| Err(conflict(other)))
 }
 
@@ -199,6 +212,7 @@ async fn stored_places(
         )
     };
     let sql = format!("{} LIMIT {max}", Table::ALL.map(select).join(" UNION ALL "));
+
     let range: [Parameter<'_>; 3] = [
         (&cluster, Type::INT4),
         (&after, Type::INT8),

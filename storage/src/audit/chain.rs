@@ -50,16 +50,17 @@ impl LineChain {
     pub(super) fn parse<'a>(
         &self,
         raw: &'a RawLine,
-        at: &LineLocation,
+        location: &LineLocation,
     ) -> Result<Record<'a>, AuditError> {
         let parsed = if raw.is_cut {
             Err("cut off: this line has no end".to_owned())
         } else {
             raw.parse()
         };
-        parsed.or_else(|what| {
-            at.with_seq(self.next_seq().or(raw.claimed_seq()))
-                .fault(what)
+        parsed.or_else(|reason| {
+            location
+                .with_seq(self.next_seq().or(raw.claimed_seq()))
+                .fault(reason)
         })
     }
 
@@ -67,37 +68,40 @@ impl LineChain {
     pub(super) fn add(
         &mut self,
         record: &Record<'_>,
-        at: LineLocation,
+        location: LineLocation,
         following: Option<u64>,
     ) -> Result<(), AuditError> {
-        let starts_file = at.line == 1 || self.last.seq.is_none();
-        self.follow(record, &at, following)?;
+        let starts_file = location.line == 1 || self.last.seq.is_none();
+        self.follow(record, &location, following)?;
+
         if record.is_checkpoint() {
             let Some(signer) = record.signer() else {
                 let since = self
                     .checkpoint
                     .map_or("the beginning".to_owned(), |seq| format!("line {seq}"));
-                return at.fault(format!(
+                return location.fault(format!(
                     "forged: the signature of this checkpoint does not fit; it, or a line since {since}, was rewritten"
                 ));
             };
             self.signer = Some(signer);
-            self.checkpoint = at.seq;
+            self.checkpoint = location.seq;
             self.unsigned = 0;
         } else if starts_file {
-            return at.fault(NO_CHECKPOINT);
+            return location.fault(NO_CHECKPOINT);
         } else {
             self.unsigned += 1;
         }
-        if record.is_checkpoint() && self.next_seq() == at.seq {
+
+        if record.is_checkpoint() && self.next_seq() == location.seq {
             self.deleted
                 .extend(self.deletion.take().and_then(|(_, upto)| upto));
         }
         self.check_deletion_signed()?;
+
         self.deletion = record
             .is_deletion()
-            .then(|| (at.clone(), record.fields.upto));
-        self.last = at;
+            .then(|| (location.clone(), record.fields.upto));
+        self.last = location;
         Ok(())
     }
 
@@ -111,7 +115,7 @@ impl LineChain {
     fn follow(
         &mut self,
         record: &Record<'_>,
-        at: &LineLocation,
+        location: &LineLocation,
         following: Option<u64>,
     ) -> Result<(), AuditError> {
         let Fields {
@@ -121,42 +125,45 @@ impl LineChain {
             ref reason,
             ..
         } = record.fields;
+
         let expected = self.verifier.head.map_or(seq, |head| head.seq + 1);
-        let skips_to_file = at.line == 1 && seq > expected;
+        let skips_to_file = location.line == 1 && seq > expected;
         if why == Some(CheckpointCause::Break)
             && self.verifier.head.is_some()
             && (seq == expected || skips_to_file)
         {
-            return at.fault(format!(
+            return location.fault(format!(
                 "the node found its chain broken when it wrote this line: {reason}; line {expected} was expected here"
             ));
         }
+
         let mut link = record.link();
         if why == Some(CheckpointCause::Gap) && skips_to_file && after == Some(expected - 1) {
             // The failed write used the numbers in between.
             link.first = expected;
         }
+
         let has_lines = self.last.seq.is_some();
         match self.verifier.follow(&link) {
             None => Ok(()),
-            Some(Break::Skips) if following == Some(expected) => at.fault(format!(
+            Some(Break::Skips) if following == Some(expected) => location.fault(format!(
                 "moved: line {expected} belongs here, and stands behind it"
             )),
-            Some(Break::Skips) => at.fault(format!(
+            Some(Break::Skips) => location.fault(format!(
                 "removed: lines {expected} to {} are missing before this line",
                 seq - 1
             )),
             Some(Break::Overlaps) => {
-                at.fault(format!("repeated or moved: line {expected} belongs here"))
+                location.fault(format!("repeated or moved: line {expected} belongs here"))
             }
-            Some(Break::Forks) if at.line == 1 && has_lines => at
+            Some(Break::Forks) if location.line == 1 && has_lines => location
                 .with_seq(Some(expected))
                 .fault("this line does not follow the last line of the file before it"),
             Some(Break::Forks) => {
                 let before = if has_lines {
                     &self.last
                 } else {
-                    &at.with_seq(Some(0))
+                    &location.with_seq(Some(0))
                 };
                 before.fault("replaced: the next line follows another line than this one")
             }

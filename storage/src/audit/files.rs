@@ -65,11 +65,13 @@ impl LineReader {
             .by_ref()
             .take(LINE_BYTES_MAX as u64 + 1)
             .read_until(b'\n', &mut bytes)? as u64;
+
         let has_newline = bytes.pop_if(|last| *last == b'\n').is_some();
         let is_too_long = bytes.len() > LINE_BYTES_MAX;
         if is_too_long {
             self.offset += self.reader.skip_until(b'\n')? as u64;
         }
+
         self.lines += 1;
         Ok(RawLine {
             bytes,

@@ -58,10 +58,12 @@ pub(super) fn write(
         hash: hex::encode(head.hash),
         public_key: hex::encode(signer.key.public),
     };
+
     let mut text = dir.run("composing", HEAD, |_| Ok(serde_json::to_string(&fields)?))?;
     text.pop(); // the closing brace
     signer.key.sign(PURPOSE, &mut text);
     text.push_str("}\n");
+
     dir.replace(HEAD, text.as_bytes(), GROUP_READABLE)
 }
 
@@ -80,17 +82,20 @@ fn parse(bytes: &[u8]) -> Result<HeadFile, &'static str> {
         .and_then(|text| text.rsplit_once(SIGNATURE_FIELD))
         .ok_or("it is not a head file")?;
     let signature = unhex(signature).ok_or("its signature is not one")?;
+
     let fields: HeadJson =
         serde_json::from_str(&format!("{signed}}}")).map_err(|_| "it is not a head file")?;
     let hash = unhex(&fields.hash).ok_or("its hash is not one")?;
     let public_key = unhex(&fields.public_key).ok_or("its public key is not one")?;
     let cluster = unhex(&fields.cluster).ok_or("its cluster is not one")?;
+
     if !is_signed(&public_key, PURPOSE, signed, &signature) {
         return Err("its signature does not fit: it was altered");
     }
     if fields.seq > SEQ_MAX {
         return Err("its number is none that a line can have");
     }
+
     Ok(HeadFile {
         cluster,
         node: fields.node,

@@ -1,5 +1,5 @@
 //! The Ed25519 key that signs a node's checkpoints. It is durable before the first line, and the
-//! seed never leaves.
+//! seed never leaves this module.
 
 use std::io;
 
@@ -29,7 +29,7 @@ impl AuditKey {
     /// Reads the key, or generates one and returns the reason. A damaged file is set aside: a bad
     /// byte must not stop a node.
     pub(super) fn open(dir: Directory<'_>) -> Result<(Self, Option<String>), FileError> {
-        let (key, why_new) = match Self::read(dir) {
+        let (key, new_key_reason) = match Self::read(dir) {
             Ok(Some(key)) => (key, None),
             Ok(None) => {
                 let kept = dir
@@ -52,11 +52,13 @@ impl AuditKey {
             ),
             Err(error) => return Err(error),
         };
+
         let public = public_text(&key.public);
         if dir.read_optional(PUBLIC_KEY)?.as_ref() != Some(&public) {
             dir.replace(PUBLIC_KEY, &public, GROUP_READABLE)?;
         }
-        Ok((key, why_new))
+
+        Ok((key, new_key_reason))
     }
 
     /// Reads the key file; `None` if it is damaged.
@@ -78,6 +80,7 @@ impl AuditKey {
             hex::encode_to_slice(seed.as_slice(), &mut text[..64]).map_err(io::Error::other)?;
             Self::from_seed(&seed).ok_or_else(|| io::Error::other("not an Ed25519 seed"))
         })?;
+
         dir.replace(KEY, &*text, OWNER_ONLY)?;
         Ok(key)
     }

@@ -109,21 +109,24 @@ pub(super) struct RawLine {
 impl RawLine {
     /// Checks the line by itself.
     pub(super) fn parse(&self) -> Result<Record<'_>, String> {
-        let damaged = |why: &str| format!("damaged: this is no line of an audit log ({why})");
+        let damaged = |reason: &str| format!("damaged: this is no line of an audit log ({reason})");
         if self.bytes.len() > LINE_BYTES_MAX {
             return Err(damaged("longer than any line"));
         }
+
         let text = std::str::from_utf8(&self.bytes).unwrap_or_default();
         let (hashed, hash) =
             split_hash(text).ok_or_else(|| damaged("it does not end with a hash"))?;
         if hash_of(hashed.as_bytes()) != hash {
             return Err("altered: the bytes of this line do not give its hash".to_owned());
         }
+
         let fields: Fields =
             serde_json::from_str(text).map_err(|error| damaged(&error.to_string()))?;
         if fields.seq > SEQ_MAX {
             return Err(damaged(&format!("its number is above {SEQ_MAX}")));
         }
+
         Ok(Record { text, hash, fields })
     }
 
@@ -230,10 +233,12 @@ impl Record<'_> {
     pub(super) fn signer(&self) -> Option<[u8; 32]> {
         let public = unhex(self.fields.public_key.as_deref()?)?;
         let signature: [u8; 64] = unhex(self.fields.signature.as_deref()?)?;
+
         let tail = SIGNATURE_FIELD.len() + 2 * signature.len() + 1 + TAIL_BYTES;
         let (signed, rest) = self
             .text
             .split_at_checked(self.text.len().checked_sub(tail)?)?;
+
         let is_last_field = rest.starts_with(SIGNATURE_FIELD);
         (is_last_field && is_signed(&public, CHECKPOINT_PURPOSE, signed, &signature))
             .then_some(public)

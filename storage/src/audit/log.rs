@@ -33,12 +33,15 @@ impl AuditLog {
     /// segment records it.
     pub fn open(disk: Arc<dyn Disk>, options: AuditOptions) -> Result<Self, AuditError> {
         options.check()?;
+
         let dir = Directory::new(&*disk, &options.dir);
         dir.create()?;
         let lock = dir.run("locking", "lock", |path| disk.lock(path))?;
         let lock = lock.ok_or_else(|| AuditError::InUse(options.dir.clone()))?;
+
         let recovered = open::recover(dir, &options)?;
         let public_key = recovered.key.public;
+
         let queue = Arc::new(Queue::default());
         let writer = Writer::start(disk.clone(), options.clone(), queue.clone(), recovered)?;
         let thread = thread::Builder::new()
@@ -47,6 +50,7 @@ impl AuditLog {
         let writer = Mutex::new(Some(
             thread.map_err(failed("starting the writer of", &options.dir))?,
         ));
+
         Ok(Self {
             disk,
             options,
@@ -57,8 +61,8 @@ impl AuditLog {
         })
     }
 
-    /// Writes a line soon. Never waits: if the queue is full the line is counted, and the count
-    /// becomes a line.
+    /// Queues a line without waiting. If the queue is full the line is dropped, and a later line
+    /// records how many were.
     pub fn append(&self, entry: AuditEntry) {
         self.queue.append(bounded(entry));
     }

@@ -39,7 +39,7 @@ pub(super) enum Start {
     Segment { after: u64, reason: String },
 }
 
-/// The intact start of a file.
+/// The intact prefix of a file.
 #[derive(Default)]
 struct Scan {
     number: u64,
@@ -62,6 +62,7 @@ impl Scan {
             number,
             ..Self::default()
         };
+
         for raw in LineReader::open(dir, number)? {
             let raw = raw?;
             Phase::Audit.step();
@@ -70,26 +71,29 @@ impl Scan {
                 scan.damage = scan.add(&mut chain, &raw).err();
             }
         }
+
         scan.damage = scan.damage.or(chain.check_deletion_signed().err());
         Ok(scan)
     }
 
     fn add(&mut self, chain: &mut LineChain, raw: &RawLine) -> Result<(), AuditError> {
-        let at = LineLocation {
+        let location = LineLocation {
             file: name(self.number).into(),
             line: raw.number,
             seq: None,
         };
-        let record = chain.parse(raw, &at)?;
+        let record = chain.parse(raw, &location)?;
         let seq = record.fields.seq;
+
         chain.add(
             &record,
             LineLocation {
                 seq: Some(seq),
-                ..at
+                ..location
             },
             None,
         )?;
+
         // The head file may name the last line of the file before this one.
         let before = chain.verifier.compare(
             seq.saturating_sub(1)..seq,
@@ -98,6 +102,7 @@ impl Scan {
         self.contradicts_head_file |= before
             .or(chain.verifier.compare(seq..=seq, record.hash))
             .is_some();
+
         // A deletion is intact only together with its checkpoint.
         if !record.is_deletion() {
             self.head = chain.verifier.head;
@@ -106,6 +111,7 @@ impl Scan {
             self.unsigned = chain.unsigned;
             self.lost = 0;
         }
+
         Ok(())
     }
 }
@@ -113,7 +119,7 @@ impl Scan {
 /// Reads the directory, and cuts torn tails.
 pub(super) fn recover(dir: Directory<'_>, options: &AuditOptions) -> Result<Recovered, AuditError> {
     dir.remove_temporary()?;
-    let (key, why_new_key) = AuditKey::open(dir)?;
+    let (key, new_key_reason) = AuditKey::open(dir)?;
     let mut numbers = list(dir)?;
     let read = head::read(dir)?;
     let head_file = read.unwrap_or_default();
@@ -130,12 +136,13 @@ pub(super) fn recover(dir: Directory<'_>, options: &AuditOptions) -> Result<Reco
         }
         empty.push(scan);
     }
+
     let last = newest.head.map_or(0, |head| head.seq);
-    let broken = match read {
-        Ok(_) => why_broken(&key, why_new_key, head_file, &newest),
+    let break_reason = match read {
+        Ok(_) => why_broken(&key, new_key_reason, head_file, &newest),
         Err(why) => Some(format!("the head file cannot be used: {why}")),
     };
-    if let Some(reason) = broken {
+    if let Some(reason) = break_reason {
         let lost = newest.lost + empty.iter().map(|scan| scan.lost).sum::<u64>();
         let after = last
             .max(head_file.map_or(0, |head| head.seq))
@@ -155,6 +162,7 @@ pub(super) fn recover(dir: Directory<'_>, options: &AuditOptions) -> Result<Reco
         torn.push(note);
         numbers.pop();
     }
+
     let Some(head) = newest.head else {
         return Ok(Recovered {
             key,
@@ -162,6 +170,7 @@ pub(super) fn recover(dir: Directory<'_>, options: &AuditOptions) -> Result<Reco
             start: Start::First,
         });
     };
+
     let file = FileWriter::resume(
         dir,
         &name(newest.number),
@@ -173,6 +182,7 @@ pub(super) fn recover(dir: Directory<'_>, options: &AuditOptions) -> Result<Reco
             dir.replace(&kept, tail, GROUP_READABLE)
         },
     )?;
+
     Ok(Recovered {
         key,
         numbers,
@@ -204,27 +214,30 @@ fn check_head_owner(
     let Some(head) = head.filter(|head| head.public_key == key.public) else {
         return Ok(());
     };
+
     let found = head::owner(head.node, &hex::encode(head.cluster));
-    let wanted = head::owner(options.node_id, &hex::encode(options.cluster_id));
-    if found == wanted {
+    let expected = head::owner(options.node_id, &hex::encode(options.cluster_id));
+    if found == expected {
         return Ok(());
     }
+
     Err(AuditError::Foreign(format!(
-        "{} holds the lines of {found}, not of {wanted}",
+        "{} holds the lines of {found}, not of {expected}",
         options.dir.display()
     )))
 }
 
 fn why_broken(
     key: &AuditKey,
-    why_new_key: Option<String>,
+    new_key_reason: Option<String>,
     head: Option<HeadFile>,
     newest: &Scan,
 ) -> Option<String> {
     let last = newest.head.map(|head| head.seq);
-    if why_new_key.is_some() && (head.is_some() || last.is_some()) {
-        return why_new_key;
+    if new_key_reason.is_some() && (head.is_some() || last.is_some()) {
+        return new_key_reason;
     }
+
     let signers = [head.map(|head| head.public_key), newest.signer];
     if signers
         .into_iter()
@@ -233,6 +246,7 @@ fn why_broken(
     {
         return Some("the key file holds another key than the one that signed before".to_owned());
     }
+
     let Some(HeadFile { seq, .. }) = head else {
         return (last > Some(1)).then(|| "the head file is gone".to_owned());
     };
@@ -241,16 +255,18 @@ fn why_broken(
             "the lines are gone: the last checkpoint was line {seq}"
         ));
     };
+
     if seq > last {
         let damage = newest
             .damage
             .as_ref()
-            .map(|why| format!(" ({why})"))
+            .map(|error| format!(" ({error})"))
             .unwrap_or_default();
         return Some(format!(
             "the lines end at {last}, but the last checkpoint was line {seq}{damage}"
         ));
     }
+
     newest
         .contradicts_head_file
         .then(|| format!("line {seq} is not the one that the head file names"))
@@ -266,6 +282,7 @@ fn torn_note(
     let file = name(number);
     let kept = dir.free_name(numbered(&format!("{file}.torn-{before}"), ""))?;
     let bytes = torn.len() as u64;
+
     tracing::warn!(
         file,
         before,
@@ -273,6 +290,7 @@ fn torn_note(
         kept,
         "cutting a torn tail from the audit log"
     );
+
     Ok((
         kept.clone(),
         Body::Torn {

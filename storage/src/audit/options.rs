@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::error::AuditError;
 
-/// A batch ends at this size, so that no fsync waits for an endless write.
+/// A batch ends at this size, which bounds the write that one fsync waits for.
 pub(super) const BATCH_BYTES: usize = 1024 * 1024;
 
 /// Room for a file's own checkpoints and some lines.
@@ -49,19 +49,20 @@ impl AuditOptions {
     }
 
     pub(super) fn check(&self) -> Result<(), AuditError> {
-        let wrong = |why: String| Err(AuditError::Options(why));
+        let invalid = |reason: String| Err(AuditError::Options(reason));
         if self.rotate_bytes < MIN_ROTATE_BYTES {
-            return wrong(format!(
+            return invalid(format!(
                 "files of {} bytes are too small, at least {MIN_ROTATE_BYTES}",
                 self.rotate_bytes
             ));
         }
         if self.files_max == 1 {
-            return wrong("at least two files must be kept, or all (0)".to_owned());
+            return invalid("at least two files must be kept, or all (0)".to_owned());
         }
         if self.checkpoint_lines == 0 {
-            return wrong("a checkpoint needs at least one line".to_owned());
+            return invalid("a checkpoint needs at least one line".to_owned());
         }
+
         Ok(())
     }
 }

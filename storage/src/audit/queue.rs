@@ -79,7 +79,7 @@ pub(super) enum Work {
 #[derive(Default)]
 pub(super) struct QueueState {
     requests: VecDeque<Request>,
-    /// Lines dropped because the queue was full, which the log does not report yet.
+    /// Lines dropped because the queue was full, and not yet reported in the log.
     pub(super) dropped: u64,
     /// The same for lines lost to a failed disk.
     pub(super) lost: u64,
@@ -114,13 +114,14 @@ impl Queue {
                 .push_back(Request::Line(Box::new(entry), None));
         }
         drop(state);
+
         self.changed.notify_one();
     }
 
     /// Queues a request that somebody waits for, or refuses it at once.
     pub(super) fn submit(&self, request: Request) {
         let mut state = self.lock();
-        let refusal = match &state.failure {
+        let error = match &state.failure {
             _ if state.is_closed => AuditError::Closed,
             Some(reason) => AuditError::Failing(reason.clone()),
             None if state.requests.len() >= QUEUE_LINES + QUEUE_RESERVE => AuditError::Full,
@@ -130,8 +131,9 @@ impl Queue {
                 return self.changed.notify_one();
             }
         };
+
         drop(state);
-        request.refuse(&refusal);
+        request.refuse(&error);
     }
 
     /// Waits for work, at most until `due`. Requests stay queued while the disk is failing.
@@ -146,15 +148,16 @@ impl Queue {
             if state.is_closed {
                 return Work::Close;
             }
+
             state = match due.map(|due| due.saturating_duration_since(Instant::now())) {
                 None => self
                     .changed
                     .wait(state)
                     .unwrap_or_else(PoisonError::into_inner),
-                Some(left) if left.is_zero() => return Work::Due,
-                Some(left) => {
+                Some(remaining) if remaining.is_zero() => return Work::Due,
+                Some(remaining) => {
                     self.changed
-                        .wait_timeout(state, left)
+                        .wait_timeout(state, remaining)
                         .unwrap_or_else(PoisonError::into_inner)
                         .0
                 }
@@ -171,12 +174,14 @@ impl Queue {
             .drain(..)
             .partition(|request| matches!(request, Request::Line(_, None)));
         state.requests = kept;
+
         let lost = lost + refused.len() as u64;
         state.lost += lost;
         state.stats.left_out += lost;
         state.stats.write_errors += 1;
         state.failure = Some(error.to_string());
         drop(state);
+
         refused
             .into_iter()
             .for_each(|request| request.refuse(&AuditError::Failing(error.to_string())));
@@ -212,6 +217,7 @@ fn take_batch(requests: &mut VecDeque<Request>) -> Work {
     let mut entries = Vec::new();
     let mut waiters = Vec::new();
     let mut bytes = 0;
+
     while let Some(request) = requests.pop_front() {
         if let Request::Line(entry, _) = &request {
             bytes += LINE_OVERHEAD_BYTES + entry.identity.len() + entry.reason.len();
@@ -238,5 +244,6 @@ fn take_batch(requests: &mut VecDeque<Request>) -> Work {
             }
         }
     }
+
     Work::Lines(entries, waiters)
 }

@@ -25,14 +25,14 @@ pub enum Lookup {
     Missing,
 }
 
-/// Passes each line to `take`, parsed and as text, oldest first, until it breaks. Files that end
+/// Passes each line to `visit`, parsed and as text, oldest first, until it breaks. Files that end
 /// before `since_ms` are skipped.
 ///
 /// Returns how many lines were withheld because they are unreadable or do not match their own hash.
 pub fn read_lines<T: DeserializeOwned>(
     dir: &Path,
     since_ms: Option<u64>,
-    mut take: impl FnMut(T, &str) -> ControlFlow<()>,
+    mut visit: impl FnMut(T, &str) -> ControlFlow<()>,
 ) -> Result<u64, AuditError> {
     let dir = Directory::new(&RealDisk, dir);
     let numbers = if dir.path.is_dir() {
@@ -43,15 +43,17 @@ pub fn read_lines<T: DeserializeOwned>(
     if numbers.is_empty() {
         return Err(AuditError::Nothing(dir.path.to_owned()));
     }
+
     let mut numbers = numbers.as_slice();
     while let (Some(since), [_, second, ..]) = (since_ms, numbers) {
         let first = files::first_line(dir, *second)?;
-        let starts = first.and_then(|raw| Some(raw.parse().ok()?.fields.time_ms));
-        if starts.is_none_or(|starts| starts.saturating_add(CLOCK_SLACK_MS) > since) {
+        let start_ms = first.and_then(|raw| Some(raw.parse().ok()?.fields.time_ms));
+        if start_ms.is_none_or(|start_ms| start_ms.saturating_add(CLOCK_SLACK_MS) > since) {
             break;
         }
         numbers = &numbers[1..];
     }
+
     let mut withheld = 0;
     for number in numbers {
         for raw in LineReader::open(dir, *number)? {
@@ -60,7 +62,7 @@ pub fn read_lines<T: DeserializeOwned>(
                 .map(|record| (serde_json::from_str(record.text), record.text))
             {
                 Ok((Ok(line), text)) => {
-                    if take(line, text).is_break() {
+                    if visit(line, text).is_break() {
                         return Ok(withheld);
                     }
                 }
@@ -68,6 +70,7 @@ pub fn read_lines<T: DeserializeOwned>(
             }
         }
     }
+
     Ok(withheld)
 }
 
@@ -75,6 +78,7 @@ pub fn read_lines<T: DeserializeOwned>(
 pub(super) fn find(dir: Directory<'_>, sequence: u64) -> Result<Lookup, AuditError> {
     let numbers = files::list(dir)?;
     let mut is_deleted = numbers.first().is_some_and(|oldest| *oldest > 1);
+
     for number in numbers.into_iter().rev() {
         for raw in LineReader::open(dir, number)? {
             let raw = raw?;
@@ -83,6 +87,7 @@ pub(super) fn find(dir: Directory<'_>, sequence: u64) -> Result<Lookup, AuditErr
                     .parse()
                     .map_or(Lookup::Missing, |record| Lookup::Here(record.hash)));
             }
+
             if raw.number > 1 {
                 continue;
             }
@@ -98,6 +103,7 @@ pub(super) fn find(dir: Directory<'_>, sequence: u64) -> Result<Lookup, AuditErr
             is_deleted = false;
         }
     }
+
     Ok(if is_deleted {
         Lookup::Behind
     } else {

@@ -41,6 +41,7 @@ impl RecordSigner {
             if head.seq >= SEQ_MAX {
                 return Err(io::Error::other("the line numbers are used up"));
             }
+
             let time_ms = if let Body::Event(entry) = body {
                 entry.time_ms
             } else {
@@ -56,17 +57,20 @@ impl RecordSigner {
                 node: self.node,
                 body,
             };
+
             let mut line = serde_json::to_string(&envelope)?;
             line.pop(); // the closing brace
             if matches!(body, Body::Checkpoint { .. }) {
                 self.key.sign(CHECKPOINT_PURPOSE, &mut line);
             }
+
             head = ChainHead {
                 seq,
                 hash: hash_of(line.as_bytes()),
             };
             text.extend([line.as_str(), HASH_FIELD, &hex::encode(head.hash), "\"}\n"]);
         }
+
         Ok((text, head))
     }
 

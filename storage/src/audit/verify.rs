@@ -49,13 +49,16 @@ pub(super) fn verify_on(
     progress: Progress<'_>,
 ) -> Result<VerifyReport, AuditError> {
     // The head file is read first, because the lines may grow meanwhile.
-    let damaged =
-        |why| LineLocation::of_file(dir.path.join(HEAD), None).fault(format!("damaged: {why}"));
+    let damaged = |reason| {
+        LineLocation::of_file(dir.path.join(HEAD), None).fault(format!("damaged: {reason}"))
+    };
     let head_file = head::read(dir)?.or_else(damaged)?;
+
     let numbers = files::list(dir)?;
     let Some(&oldest) = numbers.first() else {
         return no_lines(dir.path, expect, head_file);
     };
+
     let mut log = AuditFiles {
         dir,
         numbers: &numbers,
@@ -68,6 +71,7 @@ pub(super) fn verify_on(
     if oldest == 1 && expect.from.is_none() {
         log.chain.verifier.head = Some(ChainHead::default());
     }
+
     log.read(oldest, progress)?;
     if log.report.lines == 0 {
         let Some(from) = expect.from else {
@@ -77,6 +81,7 @@ pub(super) fn verify_on(
             "there is no checkpoint at or after line {from}"
         )));
     }
+
     log.finish_lines(oldest)?;
     log.check_head_file(head_file)?;
     log.check_key_files()?;
@@ -100,6 +105,7 @@ fn no_lines(
         .max_by_key(|anchor| anchor.sequence)
         .map(witness)
         .or(head.map(HeadFile::witness));
+
     let newest = newest.ok_or_else(|| AuditError::Nothing(dir.to_owned()))?;
     LineLocation::of_file(dir.to_owned(), Some(1)).fault(cut_off(1, newest))
 }
@@ -125,6 +131,7 @@ impl AuditFiles<'_> {
             .iter()
             .map(|number| self.len(*number))
             .sum::<Result<_, _>>()?;
+
         let mut done = 0;
         for (&number, expected) in self.numbers.iter().zip(oldest..) {
             if number != expected {
@@ -135,6 +142,7 @@ impl AuditFiles<'_> {
             self.read_file(number, &mut |bytes| progress(done + bytes, total))?;
             done += self.len(number)?;
         }
+
         Ok(())
     }
 
@@ -144,26 +152,32 @@ impl AuditFiles<'_> {
         let is_last = self.numbers.last() == Some(&number);
         let reader = LineReader::open(self.dir, number)?;
         let len = reader.len;
-        let mut at = self.file(&name(number), None);
+        let mut location = self.file(&name(number), None);
         self.report.files += 1;
+
         if len == 0 {
             if !is_last || self.report.lines == 0 {
-                return at.fault("this file is empty, and files follow it");
+                return location.fault("this file is empty, and files follow it");
             }
-            self.notice(&at, "empty: the node stopped, or is, just beginning it");
+            self.notice(
+                &location,
+                "empty: the node stopped, or is, just beginning it",
+            );
             return Ok(());
         }
+
         let mut lines = reader.peekable();
         while let Some(raw) = lines.next().transpose()? {
-            at.line = raw.number;
+            location.line = raw.number;
             if last_confirmed.is_some() && self.chain.last.seq == last_confirmed {
                 let count = lines.try_fold(1_u64, |count, line| line.map(|_| count + 1))?;
-                let what = format!(
+                let message = format!(
                     "{count} lines were never confirmed: the disk failed while they were written"
                 );
-                self.notice(&at, what);
+                self.notice(&location, message);
                 return Ok(());
             }
+
             if self.report.lines == 0
                 && self
                     .expect
@@ -172,52 +186,65 @@ impl AuditFiles<'_> {
             {
                 continue;
             }
+
             if raw.is_cut && is_last && self.grows(number, len)? {
-                self.notice(&at, BEING_WRITTEN);
+                self.notice(&location, BEING_WRITTEN);
                 return Ok(());
             }
-            let record = self.chain.parse(&raw, &at)?;
+
+            let record = self.chain.parse(&raw, &location)?;
             let following = lines
                 .peek()
                 .and_then(|line| line.as_ref().ok()?.claimed_seq());
-            self.add(&record, &at.with_seq(Some(record.fields.seq)), following)?;
+            self.add(
+                &record,
+                &location.with_seq(Some(record.fields.seq)),
+                following,
+            )?;
             progress(raw.end);
         }
+
         if is_last && self.chain.deletion.is_some() && self.grows(number, len)? {
             self.chain.deletion = None;
-            self.notice(&at, BEING_WRITTEN);
+            self.notice(&location, BEING_WRITTEN);
         }
+
         Ok(())
     }
 
     fn add(
         &mut self,
         record: &Record<'_>,
-        at: &LineLocation,
+        location: &LineLocation,
         following: Option<u64>,
     ) -> Result<(), AuditError> {
         let seq = record.fields.seq;
         if self.report.lines == 0 {
-            self.start(record, at);
+            self.start(record, location);
         }
-        self.check_writer(record).or_else(|what| at.fault(what))?;
+
+        self.check_writer(record)
+            .or_else(|message| location.fault(message))?;
         let key = self.expect.public_key.or(self.chain.signer);
-        self.chain.add(record, at.clone(), following)?;
+        self.chain.add(record, location.clone(), following)?;
+
         if record.is_checkpoint() {
             self.check_checkpoint(record, key)
-                .or_else(|what| at.fault(what))?;
+                .or_else(|message| location.fault(message))?;
         }
         if record.is_deletion() && self.expect.files_max == Some(0) {
-            return at.fault(
+            return location.fault(
                 "forged: this line says that a file was deleted, and audit.files-max is 0: this node deletes none",
             );
         }
+
         if let Some(witness) = self.chain.verifier.compare(seq..=seq, record.hash) {
-            return at.fault(rewritten(witness));
+            return location.fault(rewritten(witness));
         }
-        if let Some(what) = record.notice() {
-            self.notice(at, what);
+        if let Some(message) = record.notice() {
+            self.notice(location, message);
         }
+
         self.report.last_seq = seq;
         self.report.last_time_ms = record.fields.time_ms;
         self.report.lines += 1;
@@ -225,11 +252,12 @@ impl AuditFiles<'_> {
     }
 
     /// The first line says whose log this is, and so which anchors apply.
-    fn start(&mut self, record: &Record<'_>, at: &LineLocation) {
+    fn start(&mut self, record: &Record<'_>, location: &LineLocation) {
         self.report.node = record.fields.node;
         self.report.first_seq = record.fields.seq;
         self.report.first_time_ms = record.fields.time_ms;
-        self.first = at.clone();
+        self.first = location.clone();
+
         let anchors = self
             .expect
             .anchors
@@ -241,9 +269,10 @@ impl AuditFiles<'_> {
             .verifier
             .witnesses
             .extend(self.anchors.values().copied().map(witness));
+
         if self.expect.from.is_some() {
             self.notice(
-                at,
+                location,
                 format!(
                     "verified from here on, as asked: from line {}",
                     record.fields.seq
@@ -259,6 +288,7 @@ impl AuditFiles<'_> {
             self.expect.node.as_ref(),
             &self.report.node,
         )?;
+
         match record
             .fields
             .format
@@ -269,8 +299,8 @@ impl AuditFiles<'_> {
         }
     }
 
-    /// Checks whose the last checkpoint is. `key` is the one that must have signed it, if that is
-    /// known.
+    /// Checks who signed the last checkpoint, and for which cluster. `key` is the key that must
+    /// have signed it, if known.
     fn check_checkpoint(
         &mut self,
         record: &Record<'_>,
@@ -295,6 +325,7 @@ impl AuditFiles<'_> {
                 ));
             }
         }
+
         let cluster = record.fields.cluster.clone().unwrap_or_default();
         if self.report.cluster.is_empty() {
             self.report.cluster.clone_from(&cluster);
@@ -318,11 +349,12 @@ impl AuditFiles<'_> {
                     .file(&name(oldest.saturating_sub(1)), Some(upto))
                     .fault(FILE_GONE);
             }
-            let what = format!(
+            let message = format!(
                 "the chain begins here: earlier files were deleted (files-max), up to line {upto}"
             );
-            self.chain.verifier.report(self.first.finding(what));
+            self.chain.verifier.report(self.first.finding(message));
         }
+
         self.report.notices = std::mem::take(&mut self.chain.verifier.findings);
         self.report.unsigned = self.chain.unsigned;
         self.report.last_hash = hex::encode(self.chain.verifier.head.unwrap_or_default().hash);
@@ -336,17 +368,20 @@ impl AuditFiles<'_> {
                 .file(HEAD, Some(self.report.last_seq))
                 .fault("this file is missing");
         };
-        let at = self.file(HEAD, Some(head.seq));
+
+        let location = self.file(HEAD, Some(head.seq));
         if Some(head.public_key) != self.chain.signer {
-            return at.fault(self.key_replaced(&hex::encode(head.public_key)));
+            return location.fault(self.key_replaced(&hex::encode(head.public_key)));
         }
+
         let found = head::owner(head.node, &hex::encode(head.cluster));
         let expected = head::owner(self.report.node, &self.report.cluster);
         if found != expected {
-            return at.fault(format!(
+            return location.fault(format!(
                 "foreign: this is the log of {found}, not of {expected}"
             ));
         }
+
         self.check_reaches(head.witness())
     }
 
@@ -368,11 +403,12 @@ impl AuditFiles<'_> {
                     ErrorKind::NotFound | ErrorKind::PermissionDenied
                 ) =>
             {
-                let what = format!("the key file was not compared: {}", error.source);
-                self.report.notices.push(self.first.finding(what));
+                let message = format!("the key file was not compared: {}", error.source);
+                self.report.notices.push(self.first.finding(message));
             }
             Err(error) => return Err(error.into()),
         }
+
         match self.dir.read_optional(PUBLIC_KEY)? {
             Some(found) if found == public_text(&signer) => {}
             Some(found) => {
@@ -388,19 +424,22 @@ impl AuditFiles<'_> {
                     .finding("key.pub was not compared: it is not here"),
             ),
         }
+
         Ok(())
     }
 
     /// Checks the anchors that no line was compared with.
     fn check_anchors(&mut self) -> Result<(), AuditError> {
-        let Some(all) = &self.expect.anchors else {
+        let Some(anchors) = &self.expect.anchors else {
             return Ok(());
         };
+
         let VerifyReport {
             node, first_seq, ..
         } = self.report;
-        let nodes: BTreeSet<u64> = all.iter().map(|anchor| anchor.node).collect();
+        let nodes: BTreeSet<u64> = anchors.iter().map(|anchor| anchor.node).collect();
         let whole_log = LineLocation::of_file(self.dir.path.to_owned(), None);
+
         if nodes.is_empty() {
             self.report
                 .notices
@@ -416,6 +455,7 @@ impl AuditFiles<'_> {
                  is remembered after its audit.anchor-interval)"
             ));
         }
+
         for &anchor in self
             .chain
             .verifier
@@ -429,11 +469,12 @@ impl AuditFiles<'_> {
                 // No line has this number: it falls between a failed write and the fresh file.
                 return self.chain.last.with_seq(Some(seq)).fault(rewritten(anchor));
             }
-            let what = format!(
+            let message = format!(
                 "the cluster knows line {seq}, which is before the first line that is here"
             );
-            self.report.notices.push(whole_log.finding(what));
+            self.report.notices.push(whole_log.finding(message));
         }
+
         self.report.anchor = self
             .anchors
             .keys()
@@ -448,6 +489,7 @@ impl AuditFiles<'_> {
         if witness.head.seq < next {
             return Ok(());
         }
+
         let last = &self.chain.last;
         LineLocation {
             line: last.line + 1,
@@ -467,8 +509,8 @@ impl AuditFiles<'_> {
         LineLocation::of_file(self.dir.path.join(name), seq)
     }
 
-    fn notice(&mut self, at: &LineLocation, what: impl Into<String>) {
-        self.chain.verifier.report(at.finding(what));
+    fn notice(&mut self, location: &LineLocation, message: impl Into<String>) {
+        self.chain.verifier.report(location.finding(message));
     }
 
     fn len(&self, number: u64) -> Result<u64, FileError> {
@@ -484,6 +526,7 @@ impl AuditFiles<'_> {
         else {
             return Ok(None);
         };
+
         let first = first_line(self.dir, next)?;
         let record = first.as_ref().and_then(|raw| raw.parse().ok());
         let gap = record.filter(|record| {
@@ -501,6 +544,7 @@ impl AuditFiles<'_> {
                 return Ok(true);
             }
         }
+
         Ok(false)
     }
 }
@@ -520,6 +564,7 @@ where
             "foreign: this line is of {what} {found}, the lines before it are of {what} {first}"
         ));
     }
+
     Ok(())
 }
 

@@ -89,6 +89,7 @@ impl Writer {
             head_error: None,
             options,
         };
+
         match start {
             Start::First => {
                 writer.start_file(writer.head, writer.checkpoint(CheckpointCause::First))?
@@ -111,6 +112,7 @@ impl Writer {
                 writer.append(&torn)?;
             }
         }
+
         // Later this failure is tolerated, but a start needs a head file.
         writer
             .head_error
@@ -154,8 +156,8 @@ impl Writer {
         (self.unsigned > 0).then(|| self.unsigned_since + self.options.checkpoint_every)
     }
 
-    fn checkpoint(&self, why: CheckpointCause) -> Body {
-        self.signer.checkpoint(why, String::new(), None)
+    fn checkpoint(&self, cause: CheckpointCause) -> Body {
+        self.signer.checkpoint(cause, String::new(), None)
     }
 
     /// The number of the newest file; 0 if there is none.
@@ -168,6 +170,7 @@ impl Writer {
         let dropped = state.dropped;
         let lost = state.lost;
         drop(state);
+
         let mut lines: Vec<Body> = entries.into_iter().map(Body::Event).collect();
         for (count, reason) in [(dropped, "the queue was full"), (lost, "the disk failed")] {
             if count > 0 {
@@ -180,6 +183,7 @@ impl Writer {
         if self.unsigned + lines.len() as u64 >= self.options.checkpoint_lines {
             lines.push(self.checkpoint(CheckpointCause::Periodic));
         }
+
         let first = self.head.seq + 1;
         if let Err(error) = self.append(&lines) {
             self.fail(&error, lines.len() as u64, waiters.len() as u64);
@@ -188,15 +192,18 @@ impl Writer {
                 .flatten()
                 .for_each(|done| done(Err(error.clone())));
         }
+
         let mut state = self.queue.lock();
         state.dropped -= dropped;
         state.lost -= lost;
         drop(state);
+
         for (seq, done) in (first..).zip(waiters) {
             if let Some(done) = done {
                 done(Ok(seq));
             }
         }
+
         if self
             .file
             .as_ref()
@@ -205,6 +212,7 @@ impl Writer {
         {
             self.fail(&error, ROTATION_WRITE_LINES, 0);
         }
+
         if self
             .checkpoint_due()
             .is_some_and(|due| due <= Instant::now())
@@ -213,8 +221,8 @@ impl Writer {
         }
     }
 
-    fn sign(&mut self, why: CheckpointCause) {
-        if let Err(error) = self.append(&[self.checkpoint(why)]) {
+    fn sign(&mut self, cause: CheckpointCause) {
+        if let Err(error) = self.append(&[self.checkpoint(cause)]) {
             self.fail(&error, 1, 0);
         }
     }
@@ -222,6 +230,7 @@ impl Writer {
     fn rotate(&mut self) -> Result<(), AuditError> {
         self.append(&[self.checkpoint(CheckpointCause::Full)])?;
         self.start_file(self.head, self.checkpoint(CheckpointCause::File))?;
+
         while (1..self.numbers.len()).contains(&self.options.files_max) {
             self.delete_oldest()?;
         }
@@ -234,12 +243,14 @@ impl Writer {
         let [oldest, second, ..] = *self.numbers.as_slice() else {
             return Ok(());
         };
+
         let next = first_line(self.dir(), second)?.and_then(|raw| raw.claimed_seq());
         let deletion = Body::Deleted {
             file: name(oldest),
             upto: next.unwrap_or_default().saturating_sub(1),
         };
         self.append(&[deletion, self.checkpoint(CheckpointCause::Deleted)])?;
+
         self.dir().remove(&name(oldest))?;
         self.dir().sync()?;
         self.numbers.remove(0);
@@ -253,6 +264,7 @@ impl Writer {
             "the chain of the audit log is broken; starting a new segment"
         );
         self.queue.lock().stats.breaks += 1;
+
         let before = ChainHead {
             seq: after.max(self.head.seq + self.skipped),
             ..ChainHead::default()
@@ -271,6 +283,7 @@ impl Writer {
             seq: after + self.skipped,
             ..self.head
         };
+
         if let Err(error) = self.start_file(
             before,
             self.signer
@@ -278,11 +291,13 @@ impl Writer {
         ) {
             return self.fail(&error, 0, 0);
         }
+
         tracing::warn!(
             file = name(self.number()),
             after,
             "the audit log continues in a fresh file"
         );
+
         self.retry_at = None;
         self.backoff.reset();
         self.skipped = 0;
@@ -302,10 +317,12 @@ impl Writer {
     fn start_file(&mut self, before: ChainHead, checkpoint: Body) -> Result<(), AuditError> {
         let lines = [checkpoint];
         let (text, head) = self.compose(before, &lines)?;
+
         let number = self.number().saturating_add(1);
         let mut file = FileWriter::create(self.dir(), &name(number), GROUP_READABLE)?;
         file.append_durably(text.as_bytes())?;
         self.dir().sync()?;
+
         self.file = Some(file);
         self.numbers.push(number);
         self.commit(&lines, head);
@@ -333,6 +350,7 @@ impl Writer {
     fn commit(&mut self, lines: &[Body], head: ChainHead) {
         // A write has a checkpoint only as its last line.
         let is_signed = matches!(lines.last(), Some(Body::Checkpoint { .. }));
+
         self.head = head;
         if self.unsigned == 0 {
             self.unsigned_since = Instant::now();
@@ -342,11 +360,13 @@ impl Writer {
         } else {
             self.unsigned + lines.len() as u64
         };
+
         let mut state = self.queue.lock();
         state.stats.lines += lines.len() as u64;
         state.stats.batches += 1;
         state.head = self.head;
         drop(state);
+
         if is_signed && let Err(error) = head::write(self.dir(), &self.signer, self.head) {
             // The lines are durable; only the proof that none was cut from the end is out of date.
             self.queue.lock().stats.write_errors += 1;
@@ -362,6 +382,7 @@ fn adoption_note(last: u64, unsigned: u64) -> String {
     if unsigned == 0 {
         return String::new();
     }
+
     let first = last.saturating_sub(unsigned - 1);
     format!(
         "{unsigned} lines that no checkpoint had signed were adopted, from line {first} to line {last}"

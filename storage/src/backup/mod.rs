@@ -42,11 +42,13 @@ const DAMAGED: &str = "the backup's checksum is wrong: it is damaged or cut shor
 pub fn encode(meta: &[u8], records: impl IntoIterator<Item = Record>) -> Vec<u8> {
     let mut count = 0_u64;
     let body = snapshot_body::encode(records.into_iter().inspect(|_| count += 1));
+
     let mut bytes = MAGIC.to_vec();
     bytes.extend_from_slice(&VERSION.to_le_bytes());
     snapshot_body::put_field(&mut bytes, meta);
     bytes.extend_from_slice(&count.to_le_bytes());
     bytes.extend_from_slice(&body);
+
     let sum = digest(&SHA256, &bytes);
     bytes.extend_from_slice(sum.as_ref());
     bytes
@@ -58,17 +60,20 @@ pub fn decode(bytes: &[u8]) -> Result<Content, Error> {
     let rest = bytes
         .strip_prefix(MAGIC)
         .context("the content is not a backup")?;
+
     let (version, rest) = rest.split_first_chunk().context(DAMAGED)?;
     let version = u32::from_le_bytes(*version);
     if version != VERSION {
         bail!("the backup has format {version}; this version reads {VERSION}: use a newer version");
     }
+
     let (rest, sum) = rest
         .split_last_chunk::<SHA256_OUTPUT_LEN>()
         .context(DAMAGED)?;
     if digest(&SHA256, &bytes[..bytes.len() - sum.len()]).as_ref() != sum {
         bail!("{DAMAGED}");
     }
+
     content(rest)
         .context("the backup is malformed although its checksum is right: another program wrote it")
 }

@@ -38,6 +38,7 @@ impl Inner {
         if self.removed.contains(path) {
             return Err(io::ErrorKind::NotFound.into());
         }
+
         let file = Arc::new(Mutex::new(disk::read_file(&RealDisk, path)?));
         self.files.insert(path.to_path_buf(), Arc::clone(&file));
         Ok(file)
@@ -65,27 +66,29 @@ impl Disk for OverlayDisk {
         if self.exists(path)? {
             return Err(io::ErrorKind::AlreadyExists.into());
         }
+
         self.lock().dirs.insert(path.to_path_buf());
         Ok(())
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
         let inner = self.lock();
-        let below = if inner.dirs.contains(dir) {
+        let on_disk = if inner.dirs.contains(dir) {
             Vec::new()
         } else {
             RealDisk.list(dir)?
         };
-        let mut names: BTreeSet<String> = below
+        let mut names: BTreeSet<String> = on_disk
             .into_iter()
             .filter(|name| !inner.removed.contains(&dir.join(name)))
             .collect();
-        let above = inner
+
+        let in_memory = inner
             .files
             .keys()
             .chain(&inner.dirs)
             .filter(|path| path.parent() == Some(dir));
-        names.extend(above.filter_map(|path| path.file_name()?.to_str().map(str::to_owned)));
+        names.extend(in_memory.filter_map(|path| path.file_name()?.to_str().map(str::to_owned)));
         Ok(names.into_iter().collect())
     }
 
@@ -94,6 +97,7 @@ impl Disk for OverlayDisk {
         if inner.files.contains_key(path) || inner.dirs.contains(path) {
             return Ok(true);
         }
+
         if inner.removed.contains(path) {
             Ok(false)
         } else {
@@ -104,6 +108,7 @@ impl Disk for OverlayDisk {
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let mut inner = self.lock();
         let file = inner.copied(from)?;
+
         inner.files.remove(from);
         inner.removed.insert(from.to_path_buf());
         inner.removed.remove(to);
@@ -115,6 +120,7 @@ impl Disk for OverlayDisk {
         if !self.exists(path)? {
             return Err(io::ErrorKind::NotFound.into());
         }
+
         let mut inner = self.lock();
         inner.files.remove(path);
         inner.removed.insert(path.to_path_buf());
@@ -141,23 +147,26 @@ impl MemoryFile {
 impl DiskFile for MemoryFile {
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
         let content = self.content();
-        let at = usize::try_from(offset).map_err(io::Error::other)?;
-        let bytes = content.get(at..).and_then(|rest| rest.get(..buffer.len()));
+        let start = usize::try_from(offset).map_err(io::Error::other)?;
+        let bytes = content
+            .get(start..)
+            .and_then(|rest| rest.get(..buffer.len()));
         buffer.copy_from_slice(bytes.ok_or(io::ErrorKind::UnexpectedEof)?);
         Ok(())
     }
 
     fn write_all_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         let mut content = self.content();
-        let at = usize::try_from(offset).map_err(io::Error::other)?;
-        let end = at
+        let start = usize::try_from(offset).map_err(io::Error::other)?;
+        let end = start
             .checked_add(bytes.len())
             .ok_or(io::ErrorKind::InvalidInput)?;
+
         if content.len() < end {
             content.resize(end, 0);
         }
         content
-            .get_mut(at..end)
+            .get_mut(start..end)
             .ok_or(io::ErrorKind::InvalidInput)?
             .copy_from_slice(bytes);
         Ok(())

@@ -51,6 +51,7 @@ impl Survivor {
                 dir.display()
             );
         };
+
         let disk: Arc<dyn Disk> = Arc::new(OverlayDisk::default());
         let options = WalOptions {
             create: false,
@@ -59,6 +60,7 @@ impl Survivor {
         let wal = Wal::open(Arc::clone(&disk), &dir.join(LOG), options)
             .with_context(failed(dir, "reading the log"))?;
         let snapshots = SnapshotStore::open(disk, &dir.join(SNAPSHOTS))?;
+
         Ok(Survivor {
             identity,
             wal,
@@ -81,6 +83,7 @@ impl Survivor {
                 );
             }
         }
+
         let since = newest.duration_since(UNIX_EPOCH).unwrap_or_default();
         Ok(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
     }

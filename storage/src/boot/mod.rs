@@ -59,6 +59,7 @@ impl Boot {
             .parse()
             .ok()
             .filter(|parsed: &u64| parsed.to_string() == counter)?;
+
         Some(Boot {
             incarnation: unhex(incarnation)?,
             counter,
@@ -95,6 +96,7 @@ impl BootFiles {
     pub(crate) fn initialize(&self) -> Result<[u8; 16], Error> {
         write(&self.peers, "")?;
         self.write_boot(0, [0; 16])?;
+
         let incarnation = random()?;
         write(
             &self.incarnation,
@@ -113,11 +115,13 @@ impl BootFiles {
                 self.initialize()
             };
         }
+
         for note in [&self.boot, &self.peers] {
             if !note.exists()? {
                 return Err(note.missing());
             }
         }
+
         self.incarnation
             .require(|body| unhex(body.strip_prefix("incarnation ")?.strip_suffix('\n')?))
     }
@@ -135,6 +139,7 @@ impl BootFiles {
             .context("the start counter is exhausted: replace this node")?;
         let nonce = random()?;
         self.write_boot(counter, nonce)?;
+
         Ok(Boot {
             incarnation,
             counter,

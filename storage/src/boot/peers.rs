@@ -35,6 +35,7 @@ impl PeerBook {
         if next == self.boots {
             return Ok(());
         }
+
         let line = |(node, boot): (&u64, &Boot)| {
             format!("node {node} {} {}\n", boot.incarnation_hex(), boot.tag())
         };
@@ -50,6 +51,7 @@ fn parse(line: &str) -> Option<(u64, Boot)> {
     if words.next() != Some("node") {
         return None;
     }
+
     let node = words.next()?.parse().ok()?;
     let incarnation = words.next()?;
     let tag = words.next()?;

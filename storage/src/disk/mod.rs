@@ -88,6 +88,7 @@ pub fn write_file_durably(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Res
     file.write_all_at(bytes, 0)?;
     file.sync_data()?;
     drop(file);
+
     disk.rename(&temporary, path)?;
     disk.sync_dir(parent(path)?)
 }
@@ -102,6 +103,7 @@ pub fn create_dir_durably(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     if path.as_os_str().is_empty() || disk.exists(path)? {
         return Ok(());
     }
+
     let parent = parent(path)?;
     create_dir_durably(disk, parent)?;
     match disk.create_dir(path) {

@@ -33,6 +33,7 @@ impl Disk for RealDisk {
                 .truncate(true)
                 .mode(bits),
         };
+
         let file = options.open(path)?;
         if let OpenMode::ReplaceWith(bits) = mode {
             // Overrides both the umask and the mode of an existing file.
@@ -54,6 +55,7 @@ impl Disk for RealDisk {
                 names.push(name);
             }
         }
+
         names.sort();
         Ok(names)
     }
@@ -81,6 +83,7 @@ impl Disk for RealDisk {
             .create(true)
             .truncate(false)
             .open(path)?;
+
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => Ok(Some(Box::new(RealLock(file)))),
             Err(Errno::WOULDBLOCK) => Ok(None),

@@ -68,12 +68,14 @@ pub(crate) const fn extent(body_len: usize) -> usize {
 pub(crate) fn encode(expected: Expected, records: &[Record]) -> (Vec<u8>, u32) {
     let body_len: usize = records.iter().map(Record::encoded_len).sum();
     let extent = extent(body_len);
+
     let mut bytes = Vec::with_capacity(extent);
     bytes.resize(FRAME_HEADER, 0);
     for record in records {
         record.encode(&mut bytes);
     }
     bytes.resize(extent - FRAME_TRAILER, 0);
+
     let mut trailer = [0; FRAME_TRAILER];
     trailer[..8].copy_from_slice(&expected.nonce.to_le_bytes());
     trailer[8..16].copy_from_slice(&expected.sequence.to_le_bytes());
@@ -91,19 +93,23 @@ pub(crate) fn encode(expected: Expected, records: &[Record]) -> (Vec<u8>, u32) {
             .unwrap_or(u32::MAX)
             .to_le_bytes(),
     );
+
     // The sectors of the header and the trailer are never zero, whatever is written to them below.
     let zeros = zero_sectors(bytes.get(SECTOR..).unwrap_or_default());
     header[36..40].copy_from_slice(&u32::try_from(zeros).unwrap_or(u32::MAX).to_le_bytes());
     header[40..44].copy_from_slice(&FORMAT_VERSION.to_le_bytes());
+
     let crc = crc32fast::hash(&header[..60]);
     header[60..].copy_from_slice(&crc.to_le_bytes());
-    if let Some(place) = bytes.get_mut(..FRAME_HEADER) {
-        place.copy_from_slice(&header);
+    if let Some(target) = bytes.get_mut(..FRAME_HEADER) {
+        target.copy_from_slice(&header);
     }
+
     let crc = crc32fast::hash(bytes.get(..extent - 8).unwrap_or_default());
-    if let Some(place) = bytes.get_mut(extent - 8..extent - 4) {
-        place.copy_from_slice(&crc.to_le_bytes());
+    if let Some(target) = bytes.get_mut(extent - 8..extent - 4) {
+        target.copy_from_slice(&crc.to_le_bytes());
     }
+
     (bytes, crc)
 }
 
@@ -116,6 +122,7 @@ pub(crate) fn decode_header(bytes: &[u8]) -> Option<Header> {
     {
         return None;
     }
+
     Some(Header {
         expected: Expected {
             nonce: u64_at(header, 8),
@@ -134,6 +141,7 @@ pub(crate) fn check_body(header: &Header, bytes: &[u8]) -> Option<u32> {
     let frame = bytes.get(..header.extent())?;
     let (covered, _) = frame.split_at_checked(frame.len() - 8)?;
     let trailer = frame.get(frame.len() - FRAME_TRAILER..)?;
+
     let crc = u32_at(trailer, 16);
     (is_trailer(trailer, header.expected) && crc == crc32fast::hash(covered)).then_some(crc)
 }
@@ -151,17 +159,20 @@ pub(crate) fn decode_records(
     frame: &Bytes,
 ) -> Result<Vec<(usize, Record)>, BadRecord> {
     let end = FRAME_HEADER + header.body_len;
+
     let mut records = Vec::new();
-    let mut at = FRAME_HEADER;
-    while at < end {
-        let rest = frame.slice(at..end.min(frame.len()));
-        let (record, taken) = Record::decode(&rest)?;
-        records.push((at, record));
-        at += taken;
+    let mut offset = FRAME_HEADER;
+    while offset < end {
+        let rest = frame.slice(offset..end.min(frame.len()));
+        let (record, len) = Record::decode(&rest)?;
+        records.push((offset, record));
+        offset += len;
     }
+
     if u32::try_from(records.len()) != Ok(header.records) {
         return Err(BadRecord("number of records in the frame"));
     }
+
     Ok(records)
 }
 
@@ -182,8 +193,9 @@ pub(crate) fn header_distance(bytes: &[u8], expected: Expected) -> u32 {
         (u64_at(bytes, 16), expected.sequence),
         (u64::from(u32_at(bytes, 24)), u64::from(expected.chain)),
     ];
+
     known
         .iter()
-        .map(|(found, wanted)| (found ^ wanted).count_ones())
+        .map(|(found, expected_bits)| (found ^ expected_bits).count_ones())
         .sum()
 }

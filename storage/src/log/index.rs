@@ -90,9 +90,11 @@ impl Index {
     ) -> u64 {
         let ticket = self.next_ticket;
         self.next_ticket += 1;
+
         self.cached += payload.len();
         self.evict_from = self.evict_from.min(position.index);
         self.end = self.end.saturating_add(footprint(payload.len()));
+
         let slot = Slot {
             position,
             ticket,
@@ -102,6 +104,7 @@ impl Index {
             end: self.end,
         };
         self.slots.insert(position.index, slot);
+
         self.evict();
         ticket
     }
@@ -119,12 +122,12 @@ impl Index {
 
     /// Drops entries from `from` on.
     pub(crate) fn truncate(&mut self, from: u64) {
-        let gone = self.slots.split_off(&from);
+        let removed = self.slots.split_off(&from);
         self.end = self
             .slots
             .last_key_value()
             .map_or(self.start, |(_, slot)| slot.end);
-        self.forget(&gone);
+        self.forget(&removed);
     }
 
     /// Drops entries up to and including `upto`; a position at or below the purged one changes
@@ -134,18 +137,20 @@ impl Index {
             Some(next) => self.slots.split_off(&next),
             None => BTreeMap::new(),
         };
-        let gone = std::mem::replace(&mut self.slots, kept);
-        self.start = gone
+        let removed = std::mem::replace(&mut self.slots, kept);
+
+        self.start = removed
             .last_key_value()
             .map_or(self.start, |(_, slot)| slot.end);
-        self.forget(&gone);
+        self.forget(&removed);
+
         if self.purged.is_none_or(|purged| purged.index < upto.index) {
             self.purged = Some(upto);
         }
     }
 
-    fn forget(&mut self, gone: &BTreeMap<u64, Slot>) {
-        let bytes: usize = gone
+    fn forget(&mut self, removed: &BTreeMap<u64, Slot>) {
+        let bytes: usize = removed
             .values()
             .filter_map(|slot| slot.payload.as_ref())
             .map(Bytes::len)
@@ -161,6 +166,7 @@ impl Index {
             | (Bound::Excluded(from), Bound::Included(to)) => from >= to,
             _ => false,
         };
+
         // `BTreeMap::range` panics on a reversed range; treat it as empty.
         let range = if empty {
             (Bound::Included(0), Bound::Excluded(0))
@@ -196,6 +202,7 @@ impl Index {
         if self.cached <= self.cache_limit {
             return;
         }
+
         for (index, slot) in self.slots.range_mut(self.evict_from..) {
             if self.cached <= self.cache_limit || slot.location.is_none() {
                 self.evict_from = *index;
@@ -248,8 +255,10 @@ mod tests {
         assert_eq!(index.bytes_after(Some(1)), 2 * SMALL + LARGE);
         assert_eq!(index.bytes_after(Some(2)), 2 * SMALL);
         assert_eq!(index.bytes_after(Some(9)), 0);
+
         index.truncate(4);
         assert_eq!(index.bytes_after(None), 2 * SMALL + LARGE);
+
         index.purge(position(2));
         assert_eq!(index.bytes_after(None), SMALL);
         assert_eq!(
@@ -257,8 +266,10 @@ mod tests {
             SMALL,
             "what is purged lies behind nothing"
         );
+
         index.purge(position(7));
         assert_eq!(index.bytes_after(None), 0);
+
         index.push(position(8), vec![0; 10].into(), None);
         index.truncate(8);
         assert_eq!(index.bytes_after(None), 0);

@@ -53,8 +53,8 @@ impl Default for WalOptions {
     }
 }
 
-/// 8 MiB: about 16,000 single-entry frames, and a file that is zero-filled and synced in some ten
-/// milliseconds.
+/// 8 MiB holds about 16,000 single-entry frames, and takes around ten milliseconds to zero-fill and
+/// sync.
 pub const DEFAULT_SEGMENT_BYTES: u64 = 8 * 1024 * 1024;
 
 /// Minimum size of a segment: header, seal, checkpoint and some frames.
@@ -79,6 +79,6 @@ pub const QUEUE_CALLS: usize = 1024;
 /// alone).
 pub const QUEUE_BYTES: usize = 64 * 1024 * 1024;
 
-/// The writer stops adding calls to a frame at this size, so that one fsync never waits for an
-/// endless write.
+/// The writer stops adding calls to a frame at this size, which bounds the write that one fsync
+/// waits for.
 pub const FRAME_TARGET_BYTES: usize = 4 * 1024 * 1024;

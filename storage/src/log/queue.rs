@@ -149,10 +149,12 @@ impl Shared {
                 .wait(state)
                 .unwrap_or_else(PoisonError::into_inner);
         }
+
         let prepared = match state.refusal() {
             Some(refusal) => Err(refusal),
             None => prepare(&mut state),
         };
+
         match prepared {
             Ok(records) => {
                 let call = Call {
@@ -181,9 +183,11 @@ impl Shared {
                 .wait(state)
                 .unwrap_or_else(PoisonError::into_inner);
         }
+
         if state.poisoned.is_some() || state.queue.is_empty() {
             return None;
         }
+
         let mut calls = Vec::new();
         let mut bytes = 0;
         while let Some(call) = state.queue.pop_front() {
@@ -198,9 +202,11 @@ impl Shared {
                 break;
             }
         }
+
         state.queued_bytes = state.queued_bytes.saturating_sub(bytes);
         let committed = std::mem::take(&mut state.committed_unwritten).then_some(state.committed);
         drop(state);
+
         self.not_full.notify_all();
         Some(Batch { calls, committed })
     }
@@ -224,9 +230,11 @@ impl Shared {
             state.queued_bytes = 0;
             std::mem::take(&mut state.queue)
         };
+
         self.not_empty.notify_all();
         self.not_full.notify_all();
         recover::mark_suspect(&*self.disk, &self.dir, &reason);
+
         for call in waiting {
             (call.done)(Err(WalError::Poisoned(reason.clone())));
         }

@@ -59,14 +59,14 @@ impl Record {
 
     /// Kind, index, term, node.
     fn head(&self) -> (u8, u64, u64, u64) {
-        let at =
+        let with_position =
             |kind, position: &LogPosition| (kind, position.index, position.term, position.node);
         match self {
-            Record::Entry(position, _) => at(KIND_ENTRY, position),
+            Record::Entry(position, _) => with_position(KIND_ENTRY, position),
             Record::Vote(_) => (KIND_VOTE, 0, 0, 0),
             Record::Truncate(from) => (KIND_TRUNCATE, *from, 0, 0),
-            Record::Purge(position) => at(KIND_PURGE, position),
-            Record::Committed(Some(position)) => at(KIND_COMMITTED, position),
+            Record::Purge(position) => with_position(KIND_PURGE, position),
+            Record::Committed(Some(position)) => with_position(KIND_COMMITTED, position),
             Record::Committed(None) => (KIND_COMMITTED_NONE, 0, 0, 0),
             Record::Last(Some(index)) => (KIND_LAST, *index, 0, 0),
             Record::Last(None) => (KIND_LAST_NONE, 0, 0, 0),
@@ -79,6 +79,7 @@ impl Record {
         let start = out.len();
         let (kind, index, term, node) = self.head();
         let payload = self.payload();
+
         out.extend_from_slice(&[kind, 0, 0, 0]);
         out.extend_from_slice(
             &u32::try_from(payload.len())
@@ -90,6 +91,7 @@ impl Record {
         out.extend_from_slice(&node.to_le_bytes());
         let crc = crc32fast::hash(out.get(start..).unwrap_or_default());
         out.extend_from_slice(&crc.to_le_bytes());
+
         out.extend_from_slice(payload);
         let crc = crc32fast::hash(out.get(start..).unwrap_or_default());
         out.extend_from_slice(&crc.to_le_bytes());
@@ -103,6 +105,7 @@ impl Record {
         if u32_at(header, 32) != crc32fast::hash(header.get(..32).unwrap_or_default()) {
             return Err(BadRecord("record header checksum"));
         }
+
         let len = usize::try_from(u32_at(header, 4)).map_err(|_| BadRecord("record length"))?;
         let end = RECORD_HEADER
             .checked_add(len)
@@ -116,6 +119,7 @@ impl Record {
         if u32_at(crc, 0) != crc32fast::hash(body) {
             return Err(BadRecord("record checksum"));
         }
+
         let record = Record::from_parts(header, bytes.slice(RECORD_HEADER..end))?;
         Ok((record, end + RECORD_TRAILER))
     }
@@ -127,12 +131,14 @@ impl Record {
             node: u64_at(header, 24),
         };
         let kind = header.first().copied().unwrap_or_default();
+
         if header.get(1..4) != Some(&[0, 0, 0]) {
             return Err(BadRecord("reserved record bytes are set"));
         }
         if !payload.is_empty() && kind != KIND_ENTRY && kind != KIND_VOTE {
             return Err(BadRecord("payload on a record without one"));
         }
+
         match kind {
             KIND_ENTRY => Ok(Record::Entry(position, payload)),
             KIND_VOTE => Ok(Record::Vote(payload)),

@@ -67,20 +67,22 @@ pub(crate) fn recover(
 ) -> Result<Recovered, WalError> {
     let numbers = prepare(disk, dir, options)?;
     Phase::Log.begin(Some(numbers.len() as u64));
+
     let suspect = disk
         .exists(&dir.join(SUSPECT_MARK))
         .map_err(WalError::io("looking for the suspect mark"))?;
+
     let mut scan = Scan {
         replay: Replay::new(options),
         next: None,
         segments: VecDeque::new(),
     };
     let mut end = None;
-    for (place, number) in numbers.iter().enumerate() {
-        if place > 0
+    for (i, number) in numbers.iter().enumerate() {
+        if i > 0
             && numbers
-                .get(place - 1)
-                .and_then(|before| before.checked_add(1))
+                .get(i - 1)
+                .and_then(|previous| previous.checked_add(1))
                 != Some(*number)
         {
             return Err(WalError::Incomplete(format!(
@@ -88,15 +90,18 @@ pub(crate) fn recover(
                 number.saturating_sub(1)
             )));
         }
-        end = Some(scan.segment(disk, dir, *number, place + 1 == numbers.len())?);
+
+        end = Some(scan.segment(disk, dir, *number, i + 1 == numbers.len())?);
         Phase::Log.step();
     }
+
     let (Some(end), Some(next)) = (end, scan.next) else {
         return Err(WalError::Incomplete(format!(
             "no segment in {}",
             dir.display()
         )));
     };
+
     let (index, checkpoint) = scan.replay.finish()?;
     let Scan { segments, .. } = scan;
     Ok(Recovered {
@@ -113,23 +118,26 @@ pub(crate) fn recover(
 
 /// Removes temporary files and lists the segments; creates the first one in a new log.
 fn prepare(disk: &dyn Disk, dir: &Path, options: &WalOptions) -> Result<Vec<u64>, WalError> {
-    let fail = |what: &'static str| WalError::io(format!("{what} {}", dir.display()));
+    let fail = |action: &'static str| WalError::io(format!("{action} {}", dir.display()));
     for name in disk.list(dir).map_err(fail("listing"))? {
         if name.ends_with(&format!(".{TEMPORARY_EXTENSION}")) {
             disk.remove(&dir.join(name))
                 .map_err(fail("removing a temporary file in"))?;
         }
     }
+
     let numbers = segment::list(disk, dir).map_err(fail("listing"))?;
     if !numbers.is_empty() {
         return Ok(numbers);
     }
+
     if !options.create {
         return Err(WalError::Incomplete(format!(
             "no segment in {}, yet this node was initialized: its log is lost; replace the node",
             dir.display()
         )));
     }
+
     create_first(disk, dir, options.segment_bytes)?;
     Ok(vec![FIRST_SEGMENT])
 }
@@ -181,12 +189,13 @@ impl Scan {
         disk: &dyn Disk,
         dir: &Path,
         number: u64,
-        last: bool,
+        is_last: bool,
     ) -> Result<End, WalError> {
         let (file, bytes) =
             load(disk, dir, number).map_err(WalError::io(format!("reading segment {number}")))?;
         let head = SegmentHead::decode(&bytes, number)?;
-        self.check_head(&head, &bytes, last)?;
+        self.check_head(&head, &bytes, is_last)?;
+
         let mut next = head.first;
         self.segments.push_back(Segment {
             number,
@@ -194,10 +203,11 @@ impl Scan {
             max_index: None,
             file,
         });
-        let mut at = usize::try_from(FRAMES_START).unwrap_or(usize::MAX);
+
+        let mut offset = usize::try_from(FRAMES_START).unwrap_or(usize::MAX);
         let size = usize::try_from(head.size).unwrap_or(usize::MAX);
-        while let Some((extent, chain)) = self.frame(&bytes, size, at, next, number)? {
-            at += extent;
+        while let Some((extent, chain)) = self.frame(&bytes, size, offset, next, number)? {
+            offset += extent;
             next = Expected {
                 nonce: next.nonce,
                 sequence: next.sequence.saturating_add(1),
@@ -205,54 +215,60 @@ impl Scan {
             };
         }
         self.next = Some(next);
-        if at == usize::try_from(FRAMES_START).unwrap_or(usize::MAX) {
+
+        if offset == usize::try_from(FRAMES_START).unwrap_or(usize::MAX) {
             return Err(WalError::Corrupt(format!(
                 "segment {number} has no checkpoint"
             )));
         }
-        let torn = match tail::classify(bytes.get(at..).unwrap_or_default(), next) {
+
+        let torn = match tail::classify(bytes.get(offset..).unwrap_or_default(), next) {
             Tail::Clean => None,
-            Tail::Torn { used, why } if last => Some(Torn {
-                bytes: bytes.slice(at..at + used),
-                why,
+            Tail::Torn { used, why: reason } if is_last => Some(Torn {
+                bytes: bytes.slice(offset..offset + used),
+                why: reason,
             }),
-            Tail::Torn { why, .. } => {
+            Tail::Torn { why: reason, .. } => {
                 return Err(WalError::Corrupt(format!(
-                    "segment {number} at {at}: {why}, and later segments exist"
+                    "segment {number} at {offset}: {reason}, and later segments exist"
                 )));
             }
-            Tail::Corrupt(why) => {
+            Tail::Corrupt(reason) => {
                 return Err(WalError::Corrupt(format!(
-                    "segment {number} at {at}: {why}"
+                    "segment {number} at {offset}: {reason}"
                 )));
             }
         };
+
         Ok(End {
-            at: at as u64,
-            valid: bytes.slice(..at),
+            at: offset as u64,
+            valid: bytes.slice(..offset),
             torn,
         })
     }
 
-    fn check_head(&self, head: &SegmentHead, bytes: &[u8], last: bool) -> Result<(), WalError> {
+    fn check_head(&self, head: &SegmentHead, bytes: &[u8], is_last: bool) -> Result<(), WalError> {
         let number = head.number;
         if self.next.is_some_and(|next| next != head.first) {
             return Err(WalError::Corrupt(format!(
                 "segment {number} does not continue the one before: frames between them are lost"
             )));
         }
+
         let len = bytes.len() as u64;
-        if len < head.size || (len > head.size && !last) {
+        if len < head.size || (len > head.size && !is_last) {
             let size = head.size;
             return Err(WalError::Incomplete(format!(
                 "segment {number} has {len} bytes instead of {size}"
             )));
         }
-        if segment::is_sealed(bytes, head)? && last {
+
+        if segment::is_sealed(bytes, head)? && is_last {
             return Err(WalError::Incomplete(format!(
                 "segment {number} has a successor, which is missing"
             )));
         }
+
         Ok(())
     }
 
@@ -269,29 +285,36 @@ impl Scan {
         let Some(header) = frame::decode_header(rest) else {
             return Ok(None);
         };
+
         if header.version != FORMAT_VERSION {
             return Err(WalError::Format {
                 found: header.version,
                 supported: FORMAT_VERSION,
             });
         }
+
         if header.expected != next {
             return Ok(None);
         }
         let Some(chain) = frame::check_body(&header, rest) else {
             return Ok(None);
         };
-        let bad = |why: String| {
-            WalError::Corrupt(format!("segment {number}, frame {}: {why}", next.sequence))
+
+        let corrupt = |reason: String| {
+            WalError::Corrupt(format!(
+                "segment {number}, frame {}: {reason}",
+                next.sequence
+            ))
         };
         let frame = bytes.slice(at..at + header.extent());
-        let records =
-            frame::decode_records(&header, &frame).map_err(|record| bad(record.0.to_owned()))?;
+        let records = frame::decode_records(&header, &frame)
+            .map_err(|record| corrupt(record.0.to_owned()))?;
+
         if at as u64 == FRAMES_START {
             let records = records.into_iter().map(|(_, record)| record);
             self.replay
                 .checkpoint(records, self.segments.len() == 1)
-                .map_err(bad)?;
+                .map_err(corrupt)?;
         } else {
             for (offset, record) in records {
                 let location = Location {
@@ -299,9 +322,10 @@ impl Scan {
                     offset: (at + offset) as u64,
                 };
                 note_indexes(&mut self.segments, &record);
-                self.replay.record(record, location).map_err(bad)?;
+                self.replay.record(record, location).map_err(corrupt)?;
             }
         }
+
         Ok(Some((header.extent(), chain)))
     }
 }

@@ -22,6 +22,7 @@ pub(crate) fn make_durable(disk: &dyn Disk, dir: &Path, log: &Recovered) -> Resu
         report_cut(last, log.valid_end, torn);
         keep_copy(disk, dir, last.number, log.valid_end, torn);
     }
+
     let fail = |number: u64| WalError::io(format!("making segment {number} durable"));
     let count = log.segments.len();
     if let Some(last) = log.segments.back() {
@@ -29,6 +30,7 @@ pub(crate) fn make_durable(disk: &dyn Disk, dir: &Path, log: &Recovered) -> Resu
     }
     disk.sync_dir(dir)
         .map_err(WalError::io("syncing the log directory"))?;
+
     // A seal implies a successor, so seal only now that the successor and its name are durable.
     for segment in log.segments.iter().take(count.saturating_sub(1)) {
         let rewritten = if log.suspect {
@@ -36,12 +38,14 @@ pub(crate) fn make_durable(disk: &dyn Disk, dir: &Path, log: &Recovered) -> Resu
         } else {
             Ok(())
         };
+
         // The crash may have come between creating a segment and sealing its predecessor.
         let sealed =
             rewritten.and_then(|()| segment::seal(&*segment.file, segment.number, log.next.nonce));
         sealed.map_err(fail(segment.number))?;
         Phase::Log.step();
     }
+
     if log.suspect {
         tracing::warn!(
             segments = count,
@@ -52,6 +56,7 @@ pub(crate) fn make_durable(disk: &dyn Disk, dir: &Path, log: &Recovered) -> Resu
         disk.sync_dir(dir)
             .map_err(WalError::io("syncing the log directory"))?;
     }
+
     Ok(())
 }
 
@@ -70,6 +75,7 @@ fn rewrite_last(segment: &Segment, log: &Recovered) -> io::Result<()> {
         segment.file.sync_data()?;
         segment.file.write_all_at(&vec![0; first], log.valid_end)?;
     }
+
     if segment.file.len()? != segment.size {
         segment.file.set_len(segment.size)?;
     }
@@ -82,10 +88,10 @@ fn rewrite(disk: &dyn Disk, dir: &Path, segment: &Segment) -> io::Result<()> {
     segment.file.sync_data()
 }
 
-fn report_cut(segment: &Segment, at: u64, torn: &Torn) {
+fn report_cut(segment: &Segment, offset: u64, torn: &Torn) {
     tracing::warn!(
         segment = segment.number,
-        offset = at,
+        offset,
         bytes = torn.bytes.len(),
         why = torn.why,
         "the log ends in an interrupted write, which was never acknowledged: it is cut"
@@ -94,11 +100,11 @@ fn report_cut(segment: &Segment, at: u64, torn: &Torn) {
 
 /// Keeps the cut bytes for inspection. Best effort: they were never acknowledged, and a full disk
 /// must not keep the node down.
-fn keep_copy(disk: &dyn Disk, dir: &Path, number: u64, at: u64, torn: &Torn) {
-    let path = dir.join(format!("{number:020}-{at:012}.{TORN_EXTENSION}"));
-    let kept = write_copy(disk, &path, &torn.bytes)
+fn keep_copy(disk: &dyn Disk, dir: &Path, number: u64, offset: u64, torn: &Torn) {
+    let path = dir.join(format!("{number:020}-{offset:012}.{TORN_EXTENSION}"));
+    let result = write_copy(disk, &path, &torn.bytes)
         .and_then(|()| keep_newest_copies(disk, dir, TORN_COPIES));
-    if let Err(error) = kept {
+    if let Err(error) = result {
         tracing::warn!(%error, path = %path.display(), "could not keep a copy of the cut bytes");
     }
 }
@@ -115,13 +121,14 @@ pub(crate) fn remove_torn_copies(disk: &dyn Disk, dir: &Path) -> io::Result<()> 
     disk.sync_dir(dir)
 }
 
-fn keep_newest_copies(disk: &dyn Disk, dir: &Path, kept: usize) -> io::Result<()> {
+fn keep_newest_copies(disk: &dyn Disk, dir: &Path, keep: usize) -> io::Result<()> {
     let names = disk.list(dir)?;
     let copies: Vec<_> = names
         .iter()
         .filter(|name| name.ends_with(&format!(".{TORN_EXTENSION}")))
         .collect();
-    let excess = copies.len().saturating_sub(kept);
+
+    let excess = copies.len().saturating_sub(keep);
     copies
         .iter()
         .take(excess)

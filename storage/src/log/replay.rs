@@ -76,6 +76,7 @@ impl Replay {
                 }
             }
         }
+
         if first {
             self.index.set_purged(found.purged);
             self.checkpoint = found;
@@ -85,6 +86,7 @@ impl Replay {
                 self.checkpoint
             ));
         }
+
         Ok(())
     }
 
@@ -121,6 +123,7 @@ impl Replay {
             Record::Last(_) => return Err("a checkpoint record among the others".into()),
             Record::Vote(_) | Record::Committed(_) => {}
         }
+
         self.checkpoint.note(&record);
         Ok(())
     }
@@ -136,6 +139,7 @@ impl Replay {
                 .last()
                 .is_none_or(|last| last.index < position.index),
         };
+
         if follows {
             Ok(())
         } else {
@@ -150,19 +154,20 @@ impl Replay {
             checkpoint,
             rule,
         } = self;
-        let missing = |what: String| Err(WalError::Incomplete(what));
+        let incomplete = |reason: String| Err(WalError::Incomplete(reason));
+
         if rule == IndexRule::Consecutive {
             let purged = checkpoint.purged.map(|purged| purged.index);
-            let wanted = purged.map_or(Some(0), |purged| purged.checked_add(1));
+            let expected_first = purged.map_or(Some(0), |purged| purged.checked_add(1));
             match index.first() {
-                Some(first) if Some(first.index) != wanted => {
-                    return missing(format!(
+                Some(first) if Some(first.index) != expected_first => {
+                    return incomplete(format!(
                         "the first entry is {}, purged up to {purged:?}",
                         first.index
                     ));
                 }
                 None if checkpoint.last != purged => {
-                    return missing(format!(
+                    return incomplete(format!(
                         "entries up to {:?} are missing, purged up to {purged:?}",
                         checkpoint.last
                     ));
@@ -170,6 +175,7 @@ impl Replay {
                 _ => {}
             }
         }
+
         Ok((index, checkpoint))
     }
 }

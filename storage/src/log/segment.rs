@@ -73,7 +73,8 @@ pub(crate) fn create(
 ) -> Result<Arc<dyn DiskFile>, WalError> {
     let name = path(dir, head.number);
     let temporary = name.with_extension(TEMPORARY_EXTENSION);
-    let fail = |what: &str| WalError::io(format!("{what} segment {}", name.display()));
+    let fail = |action: &str| WalError::io(format!("{action} segment {}", name.display()));
+
     let file = disk
         .open(&temporary, OpenMode::Replace)
         .map_err(fail("creating"))?;
@@ -83,21 +84,23 @@ pub(crate) fn create(
     file.write_all_at(checkpoint, FRAMES_START)
         .map_err(fail("writing the checkpoint of"))?;
     file.sync_data().map_err(fail("syncing"))?;
+
     disk.rename(&temporary, &name).map_err(fail("renaming"))?;
     disk.sync_dir(dir)
         .map_err(fail("syncing the directory of"))?;
+
     Ok(Arc::from(file))
 }
 
 fn fill(file: &dyn DiskFile, size: u64) -> io::Result<()> {
     let zeros = vec![0; FILL_BYTES.min(usize::try_from(size).unwrap_or(FILL_BYTES))];
-    let mut at = 0;
-    while at < size {
-        let left = usize::try_from(size - at)
+    let mut offset = 0;
+    while offset < size {
+        let chunk_len = usize::try_from(size - offset)
             .unwrap_or(usize::MAX)
             .min(zeros.len());
-        file.write_all_at(zeros.get(..left).unwrap_or(&zeros), at)?;
-        at += left as u64;
+        file.write_all_at(zeros.get(..chunk_len).unwrap_or(&zeros), offset)?;
+        offset += chunk_len as u64;
     }
     Ok(())
 }
@@ -123,9 +126,11 @@ pub(crate) fn is_sealed(bytes: &[u8], head: &SegmentHead) -> Result<bool, WalErr
     let Some(last) = sector.iter().rposition(|byte| *byte != 0) else {
         return Ok(false);
     };
+
     if sector.get(..=last) == seal_bytes(head.number, head.first.nonce).get(..=last) {
         return Ok(true);
     }
+
     Err(WalError::Corrupt(format!(
         "the seal of segment {} is damaged",
         head.number
@@ -153,19 +158,21 @@ impl SegmentHead {
 
     /// Decodes and checks the header of segment `number`.
     pub(crate) fn decode(bytes: &[u8], number: u64) -> Result<SegmentHead, WalError> {
-        let bad = |why: &str| WalError::Corrupt(format!("segment {number}: {why}"));
+        let corrupt = |reason: &str| WalError::Corrupt(format!("segment {number}: {reason}"));
         let sector = bytes.get(..SECTOR).ok_or_else(|| {
             WalError::Incomplete(format!(
                 "segment {number} has {} bytes, less than its header",
                 bytes.len()
             ))
         })?;
+
         if sector.get(..8) != Some(&HEADER_MAGIC[..]) {
-            return Err(bad("not a log segment, or its header is damaged"));
+            return Err(corrupt("not a log segment, or its header is damaged"));
         }
         if u32_at(sector, CRC_AT) != crc32fast::hash(sector.get(..CRC_AT).unwrap_or_default()) {
-            return Err(bad("header checksum"));
+            return Err(corrupt("header checksum"));
         }
+
         let version = u32_at(sector, 8);
         if version != FORMAT_VERSION {
             return Err(WalError::Format {
@@ -173,6 +180,7 @@ impl SegmentHead {
                 supported: FORMAT_VERSION,
             });
         }
+
         let first = Expected {
             nonce: u64_at(sector, 32),
             sequence: u64_at(sector, 40),
@@ -183,9 +191,11 @@ impl SegmentHead {
             size: u64_at(sector, 24),
             first,
         };
+
         if head.number != number {
-            return Err(bad(&format!("the file is segment {}", head.number)));
+            return Err(corrupt(&format!("the file is segment {}", head.number)));
         }
+
         Ok(head)
     }
 }

@@ -19,7 +19,6 @@
 
 use super::frame::{self, Expected, FRAME_HEADER, FRAME_TRAILER, SECTOR};
 
-/// The verdict.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Tail {
     /// Nothing was written here.
@@ -30,8 +29,8 @@ pub(crate) enum Tail {
     Corrupt(String),
 }
 
-/// Damaged headers differ in a few bits, junk in about 112 of 224 (standard deviation 7.5): far
-/// from both.
+/// A damaged header differs in a few bits, junk in about 112 of 224 (standard deviation 7.5). This
+/// threshold is far from both.
 const DAMAGED_HEADER_BITS: u32 = 64;
 
 /// Classifies `tail`, which is sector-aligned and does not start with a valid frame.
@@ -40,12 +39,14 @@ pub(crate) fn classify(tail: &[u8], expected: Expected) -> Tail {
         return Tail::Clean;
     };
     let used = last_used + 1;
+
     if let Some((offset, sequence)) = later_frame(tail, expected) {
         return Tail::Corrupt(format!(
             "frame {sequence} stands {offset} bytes behind the broken frame {}",
             expected.sequence
         ));
     }
+
     let torn = |why| Tail::Torn { used, why };
     if frame::zero_sectors(tail.get(..SECTOR).unwrap_or(tail)) == 1 {
         return torn("the frame's first sector was never written");
@@ -53,6 +54,7 @@ pub(crate) fn classify(tail: &[u8], expected: Expected) -> Tail {
     if used < FRAME_HEADER {
         return torn("the write ended inside the frame header");
     }
+
     match frame::decode_header(tail) {
         Some(header) => with_header(tail, used, &header, expected),
         // A leading zero means an interrupted cut: the correct first byte has three bits set, too
@@ -81,6 +83,7 @@ fn with_header(tail: &[u8], used: usize, header: &frame::Header, expected: Expec
             header.expected
         ));
     }
+
     let extent = header.extent();
     let Some(bytes) = tail.get(..extent) else {
         return Tail::Corrupt(format!(
@@ -90,6 +93,7 @@ fn with_header(tail: &[u8], used: usize, header: &frame::Header, expected: Expec
     if used > extent {
         return Tail::Corrupt(format!("bytes behind the broken frame {sequence}"));
     }
+
     if bytes.last() == Some(&0) {
         return Tail::Torn {
             used,
@@ -102,6 +106,7 @@ fn with_header(tail: &[u8], used: usize, header: &frame::Header, expected: Expec
             why: "sectors of the frame were never written",
         };
     }
+
     Tail::Corrupt(format!(
         "frame {sequence} was wholly written and its checksum is wrong"
     ))
@@ -132,6 +137,7 @@ fn last_nonzero(bytes: &[u8]) -> Option<usize> {
     while let Some(shorter) = used.strip_suffix(&ZEROS) {
         used = shorter;
     }
+
     used.iter().rposition(|byte| *byte != 0)
 }
 

@@ -44,11 +44,13 @@ impl Wal {
             .segment_bytes
             .max(MIN_SEGMENT_BYTES)
             .next_multiple_of(MIN_SEGMENT_BYTES);
+
         let recovered = recover::recover(&*disk, dir, &options)?;
         // After a crash, recovery may have read data that is only in the page cache. It must be on
         // the disk before it is served, or the next power cut would undo what this process has
         // acknowledged.
         repair::make_durable(&*disk, dir, &recovered)?;
+
         let files: BTreeMap<u64, Arc<dyn DiskFile>> = recovered
             .segments
             .iter()
@@ -64,11 +66,13 @@ impl Wal {
         } = recovered;
         let state = State::new(index, checkpoint.vote.clone(), checkpoint.committed, files);
         let shared = Arc::new(Shared::new(disk, dir.to_path_buf(), options, state));
+
         let writer = Writer::new(Arc::clone(&shared), segments, valid_end, next, checkpoint);
         let thread = thread::Builder::new()
             .name("log-writer".into())
             .spawn(move || writer.run())
             .map_err(WalError::io("starting the writer thread"))?;
+
         Ok(Wal {
             shared,
             writer: Some(thread),
@@ -87,6 +91,7 @@ impl Wal {
                 .filter(|(position, _)| purged.is_none_or(|purged| position.index > purged))
                 .collect();
             check_append(&entries, state.index.last(), rule)?;
+
             let push = |(position, payload): (LogPosition, Bytes)| {
                 let ticket = state.index.push(position, payload.clone(), None);
                 (Record::Entry(position, payload), ticket)
@@ -105,8 +110,8 @@ impl Wal {
         });
     }
 
-    /// Drops entries from `index` on; durable once `done` is called with `Ok`. Nothing to drop is
-    /// no error.
+    /// Drops entries from `index` on; durable once `done` is called with `Ok`. Succeeds if there is
+    /// nothing to drop.
     pub fn truncate_from(&self, index: u64, done: Done) {
         self.shared.submit(done, |state| {
             if state
@@ -121,6 +126,7 @@ impl Wal {
             if state.index.last().is_none_or(|last| last.index < index) {
                 return Ok(Vec::new());
             }
+
             state.index.truncate(index);
             Ok(vec![(Record::Truncate(index), 0)])
         });
@@ -138,13 +144,14 @@ impl Wal {
             {
                 return Ok(Vec::new());
             }
+
             state.index.purge(upto);
             Ok(vec![(Record::Purge(upto), 0)])
         });
     }
 
     /// Continues in a new segment and removes the copies of torn tails. A purge only unlinks whole
-    /// segments, so this is what lets it take every earlier entry off the disk.
+    /// segments, so it can remove every earlier entry from the disk only after this call.
     pub fn end_segment(&self, done: Done) {
         self.shared.submit_segment_end(done);
     }
@@ -237,6 +244,7 @@ impl Wal {
             (range.start_bound().cloned(), range.end_bound().cloned()),
             max_bytes,
         )?;
+
         let load = |(position, payload): (LogPosition, Payload)| match payload {
             Payload::Cached(bytes) => Ok((position, bytes)),
             Payload::Stored {
@@ -255,9 +263,10 @@ impl Wal {
         max_bytes: usize,
     ) -> Result<Vec<(LogPosition, Payload)>, WalError> {
         let state = self.shared.lock();
-        if let Some(refusal) = state.refusal() {
-            return Err(refusal);
+        if let Some(error) = state.refusal() {
+            return Err(error);
         }
+
         let mut found = Vec::new();
         let mut bytes = 0_usize;
         for slot in state.index.range(range) {
@@ -265,6 +274,7 @@ impl Wal {
             if bytes > max_bytes && !found.is_empty() {
                 break;
             }
+
             let file = slot
                 .location
                 .and_then(|location| state.files.get(&location.segment).cloned());
@@ -284,6 +294,7 @@ impl Wal {
             };
             found.push((slot.position, payload));
         }
+
         Ok(found)
     }
 }
@@ -315,21 +326,27 @@ enum Payload {
 
 fn read_entry(
     file: &dyn DiskFile,
-    at: Location,
+    location: Location,
     len: usize,
-    wanted: LogPosition,
+    expected: LogPosition,
 ) -> Result<Bytes, WalError> {
     let mut bytes = vec![0; RECORD_HEADER + len + RECORD_TRAILER];
-    let what = || format!("reading entry {} from segment {}", wanted.index, at.segment);
-    file.read_exact_at(&mut bytes, at.offset)
-        .map_err(|error| WalError::io(what())(error))?;
+    let action = || {
+        format!(
+            "reading entry {} from segment {}",
+            expected.index, location.segment
+        )
+    };
+    file.read_exact_at(&mut bytes, location.offset)
+        .map_err(|error| WalError::io(action())(error))?;
+
     match Record::decode(&Bytes::from(bytes)) {
-        Ok((Record::Entry(position, payload), _)) if position == wanted => Ok(payload),
+        Ok((Record::Entry(position, payload), _)) if position == expected => Ok(payload),
         Ok(_) => Err(WalError::Corrupt(format!(
             "{}: another record stands there",
-            what()
+            action()
         ))),
-        Err(bad) => Err(WalError::Corrupt(format!("{}: {}", what(), bad.0))),
+        Err(bad_record) => Err(WalError::Corrupt(format!("{}: {}", action(), bad_record.0))),
     }
 }
 
@@ -350,11 +367,13 @@ fn check_append(
         }
         last = Some(*position);
     }
+
     if bytes > MAX_CALL_BYTES {
         return Err(WalError::Misuse(format!(
             "{bytes} bytes in one append, more than {MAX_CALL_BYTES}"
         )));
     }
+
     Ok(())
 }
 

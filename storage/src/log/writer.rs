@@ -63,11 +63,12 @@ impl Writer {
         while let Some(batch) = self.shared.next_batch() {
             let Batch { calls, committed } = batch;
             let ends_segment = calls.iter().any(|call| call.ends_segment);
-            let (records, answers): (Vec<_>, Vec<_>) = calls
+            let (records, callbacks): (Vec<_>, Vec<_>) = calls
                 .into_iter()
                 .map(|call| (call.records, call.done))
                 .unzip();
             let records: Vec<_> = records.into_iter().flatten().collect();
+
             let mut result = self.write(records, committed.map(Record::Committed));
             if ends_segment {
                 result = result.and_then(|()| self.end_segment());
@@ -75,7 +76,8 @@ impl Writer {
             if let Err(error) = &result {
                 self.shared.poison(error);
             }
-            for done in answers {
+
+            for done in callbacks {
                 done(result.clone());
             }
             if result.is_err() {
@@ -86,30 +88,35 @@ impl Writer {
 
     fn write(
         &mut self,
-        numbered: Vec<(Record, u64)>,
+        ticketed: Vec<(Record, u64)>,
         committed: Option<Record>,
     ) -> Result<(), WalError> {
-        if numbered.is_empty() {
+        if ticketed.is_empty() {
             // Nothing to make durable, so the committed position waits for the next frame too.
             self.shared.lock().committed_unwritten |= committed.is_some();
             return Ok(());
         }
-        let (mut records, tickets): (Vec<_>, Vec<_>) = numbered.into_iter().unzip();
+
+        let (mut records, tickets): (Vec<_>, Vec<_>) = ticketed.into_iter().unzip();
         records.extend(committed);
-        let body: usize = records.iter().map(Record::encoded_len).sum();
-        let start = self.make_room(frame::extent(body) as u64)?;
+        let body_len: usize = records.iter().map(Record::encoded_len).sum();
+
+        let start = self.make_room(frame::extent(body_len) as u64)?;
         self.write_frame(&records)?;
+
         self.locate(&records, &tickets, start);
         for record in &records {
             note_indexes(&mut self.segments, record);
             self.durable.note(record);
         }
+
         if records
             .iter()
             .any(|record| matches!(record, Record::Purge(_)))
         {
             self.unlink_purged()?;
         }
+
         Ok(())
     }
 
@@ -117,19 +124,22 @@ impl Writer {
     fn write_frame(&mut self, records: &[Record]) -> Result<(), WalError> {
         let (bytes, chain) = frame::encode(self.next, records);
         let active = self.active()?;
-        let what = |action: &str| {
+        let fail = |action: &str| {
             WalError::io(format!(
                 "{action} frame {} in segment {}",
                 self.next.sequence, active.number
             ))
         };
+
         active
             .file
             .write_all_at(&bytes, self.at)
-            .map_err(what("writing"))?;
-        let begun = Instant::now();
-        active.file.sync_data().map_err(what("syncing"))?;
-        let took = begun.elapsed();
+            .map_err(fail("writing"))?;
+
+        let started = Instant::now();
+        active.file.sync_data().map_err(fail("syncing"))?;
+        let elapsed = started.elapsed();
+
         let entries = records
             .iter()
             .filter(|record| matches!(record, Record::Entry(..)))
@@ -137,7 +147,8 @@ impl Writer {
         self.shared
             .lock()
             .stats
-            .add_frame(entries as u64, bytes.len() as u64, took);
+            .add_frame(entries as u64, bytes.len() as u64, elapsed);
+
         self.at += bytes.len() as u64;
         self.next = Expected {
             sequence: self.next.sequence + 1,
@@ -174,24 +185,27 @@ impl Writer {
     /// Continues in a new segment that has room for a frame of `extent` bytes.
     fn start_segment(&mut self, extent: u64) -> Result<(), WalError> {
         let active = self.active()?;
-        let old = Arc::clone(&active.file);
+        let old_file = Arc::clone(&active.file);
         let old_number = active.number;
         let number = old_number + 1;
+
         let (checkpoint, chain) = frame::encode(self.next, &self.durable.records());
-        let frames = FRAMES_START + checkpoint.len() as u64;
+        let frames_start = FRAMES_START + checkpoint.len() as u64;
         let size = self
             .shared
             .options
             .segment_bytes
-            .max(frames.saturating_add(extent));
+            .max(frames_start.saturating_add(extent));
         let head = SegmentHead {
             number,
             size,
             first: self.next,
         };
+
         let file = segment::create(&*self.shared.disk, &self.shared.dir, head, &checkpoint)?;
-        segment::seal(&*old, old_number, self.next.nonce)
+        segment::seal(&*old_file, old_number, self.next.nonce)
             .map_err(WalError::io(format!("sealing segment {old_number}")))?;
+
         self.shared.lock().files.insert(number, Arc::clone(&file));
         self.segments.push_back(Segment {
             number,
@@ -199,7 +213,7 @@ impl Writer {
             max_index: None,
             file,
         });
-        self.at = frames;
+        self.at = frames_start;
         self.next = Expected {
             sequence: self.next.sequence + 1,
             chain,
@@ -213,16 +227,18 @@ impl Writer {
         let Some(segment) = self.segments.back().map(|segment| segment.number) else {
             return;
         };
+
         let mut offset = start + FRAME_HEADER as u64;
         let mut state = self.shared.lock();
-        for (place, record) in records.iter().enumerate() {
-            if let (Record::Entry(position, _), Some(ticket)) = (record, tickets.get(place)) {
+        for (i, record) in records.iter().enumerate() {
+            if let (Record::Entry(position, _), Some(ticket)) = (record, tickets.get(i)) {
                 state
                     .index
                     .locate(position.index, *ticket, Location { segment, offset });
             }
             offset += record.encoded_len() as u64;
         }
+
         state.index.evict();
     }
 
@@ -242,6 +258,7 @@ impl Writer {
                 .disk
                 .sync_dir(&self.shared.dir)
                 .map_err(fail())?;
+
             self.segments.pop_front();
             self.shared.lock().files.remove(&number);
         }

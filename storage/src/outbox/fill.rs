@@ -18,8 +18,10 @@ impl Outbox {
     /// has; or a disk failure. Some holes may have been filled by then, each of them completely.
     pub fn fill(&self, after: u64, upto: u64, rows: Vec<Row>) -> Result<(), OutboxError> {
         check_order(&rows, after, upto)?;
+
         let _moving = self.start_moving();
         self.compare(after, upto, &rows)?;
+
         let rows: BTreeMap<u64, Vec<u8>> = rows.into_iter().collect();
         let gaps = {
             let catalog = self.catalog();
@@ -27,9 +29,11 @@ impl Outbox {
             let coverage = self.coverage(&catalog)?;
             coverage.gaps(from, upto.min(since(&coverage)))
         };
+
         for &(after, upto) in gaps.as_slice() {
             self.fill_gap(after, upto, &rows)?;
         }
+
         // The store may have held some rows of the hole, without knowing whether they were all.
         self.remove_duplicates()
     }
@@ -47,6 +51,7 @@ impl Outbox {
                 return Err(error.into());
             }
         }
+
         let segment = self.finish_segment(writer, upto)?;
         self.adopt(Arc::new(segment));
         Ok(())
@@ -56,30 +61,35 @@ impl Outbox {
     /// even within a hole.
     ///
     /// # Errors
-    /// [`SegmentError::Conflict`] unless each of our rows is among theirs, and they have no more
-    /// where we are complete.
-    pub fn compare(&self, after: u64, upto: u64, theirs: &[Row]) -> Result<(), OutboxError> {
-        let theirs: BTreeMap<u64, &Vec<u8>> =
-            theirs.iter().map(|(index, row)| (*index, row)).collect();
+    /// [`SegmentError::Conflict`] unless the peer has every local row, and no extra rows in ranges
+    /// that are complete here.
+    pub fn compare(&self, after: u64, upto: u64, peer_rows: &[Row]) -> Result<(), OutboxError> {
+        let peer_rows: BTreeMap<u64, &Vec<u8>> =
+            peer_rows.iter().map(|(index, row)| (*index, row)).collect();
+
         let catalog = self.catalog();
         let mut after = after.max(catalog.floor());
         while after < upto {
             let mut page = Page::new(after, upto, COMPARED);
             self.gather(&catalog, &mut page)?;
             let end = page.bound();
-            let ours: BTreeMap<u64, Vec<u8>> = page.finish()?.into_iter().collect();
-            let other = ours
+            let local_rows: BTreeMap<u64, Vec<u8>> = page.finish()?.into_iter().collect();
+
+            let mismatched = local_rows
                 .iter()
-                .find(|(index, row)| theirs.get(index) != Some(row))
+                .find(|(index, row)| peer_rows.get(index) != Some(row))
                 .map(|(index, _)| *index);
             let coverage = self.coverage(&catalog)?;
-            let mut unknown = theirs.range(after + 1..=end).map(|(index, _)| *index);
-            let more = unknown.find(|index| !ours.contains_key(index) && coverage.covers(*index));
-            if let Some(index) = other.or(more) {
+            let mut peer_indexes = peer_rows.range(after + 1..=end).map(|(index, _)| *index);
+            let missing = peer_indexes
+                .find(|index| !local_rows.contains_key(index) && coverage.covers(*index));
+
+            if let Some(index) = mismatched.or(missing) {
                 return Err(SegmentError::Conflict(index).into());
             }
             after = end;
         }
+
         Ok(())
     }
 }

@@ -98,6 +98,7 @@ impl Outbox {
             .and_then(|()| files.remove_temporary())
             .and_then(|()| files.sync())
             .map_err(SegmentError::Io)?;
+
         let catalog = RwLock::new(Catalog::read(&*disk, dir, &cluster_id)?);
         let damaged = Mutex::default();
         let conflicts = Mutex::default();
@@ -124,7 +125,7 @@ impl Outbox {
     }
 
     /// The log index after which no row is missing here; `u64::MAX` while that is not known.
-    /// Spilling does not raise it; snapshots, purges, retention and damage do.
+    /// Snapshots, purges, retention and damage raise it; spilling does not.
     pub fn since(&self) -> Result<u64, OutboxError> {
         Ok(since(&self.coverage(&self.catalog())?))
     }
@@ -163,22 +164,24 @@ impl Outbox {
         let catalog = self.catalog();
         let floor = catalog.floor();
         let mut faults = catalog.all_faults();
-        let row = |index: &u64, why: &str| SegmentFault {
+
+        let row_fault = |index: &u64, reason: &str| SegmentFault {
             name: "state".to_owned(),
             after: index - 1,
             upto: *index,
-            why: why.to_owned(),
+            why: reason.to_owned(),
         };
         faults.extend(
             lock(&self.damaged)
                 .iter()
-                .map(|index| row(index, "its row is damaged")),
+                .map(|index| row_fault(index, "its row is damaged")),
         );
         faults.extend(
             lock(&self.conflicts)
                 .iter()
-                .map(|index| row(index, "its row is not that of a segment")),
+                .map(|index| row_fault(index, "its row is not that of a segment")),
         );
+
         // Rows that the archive has confirmed, or that retention removed, are no loss any more.
         faults.retain(|fault| fault.upto == 0 || fault.upto > floor);
         faults
@@ -223,6 +226,7 @@ impl Outbox {
                 from = *last;
             }
         }
+
         for segment in self
             .catalog()
             .segments
@@ -233,6 +237,7 @@ impl Outbox {
             size.bytes += segment.info.bytes;
             size.segments += 1;
         }
+
         Ok(size)
     }
 
@@ -266,6 +271,7 @@ impl Outbox {
         {
             return Ok(Some((first.block_first(0), first.info.oldest_ms)));
         }
+
         let mut page = Page::new(floor, u64::MAX, 1);
         self.gather(&catalog, &mut page)?;
         let row = page.finish()?.pop();
@@ -300,12 +306,14 @@ impl Outbox {
                 );
             }
         }
+
         Ok(rows)
     }
 
     /// Fills a page from segments and store.
     fn gather(&self, catalog: &Catalog, page: &mut Page) -> Result<(), OutboxError> {
         page.read(&*self.disk, &catalog.segments)?;
+
         let mut after = page.after();
         loop {
             // One row more than fits closes the page. A scan that stops early is continued, or
@@ -314,6 +322,7 @@ impl Outbox {
             let Some((last, _)) = rows.last() else {
                 return Ok(());
             };
+
             after = *last;
             for (index, row) in rows {
                 if let Some(row) = row {
@@ -347,16 +356,16 @@ fn since(coverage: &Ranges) -> u64 {
 
 /// Checks that the indexes rise strictly within `(after, upto]`.
 fn check_order(rows: &[Row], after: u64, upto: u64) -> Result<(), SegmentError> {
-    let mut before = after;
+    let mut previous = after;
     for &(index, _) in rows {
-        if index <= before || index > upto {
+        if index <= previous || index > upto {
             return Err(SegmentError::Misplaced {
                 index,
-                after: before,
+                after: previous,
                 upto,
             });
         }
-        before = index;
+        previous = index;
     }
     Ok(())
 }

@@ -28,7 +28,7 @@ impl Outbox {
     /// removed.
     pub fn purge(&self, cursor: &ArchiveCursor) -> Result<usize, OutboxError> {
         let _moving = self.start_moving();
-        let old: Vec<_> = {
+        let confirmed: Vec<_> = {
             let mut catalog = self.catalog_mut();
             if catalog.base.is_none_or(|base| base.index < cursor.index) {
                 // Without segments the base file adds nothing to the cursor in the state, so it is
@@ -42,10 +42,12 @@ impl Outbox {
                 .cloned()
                 .collect()
         };
+
         // Both run even if one fails: on a full disk each makes room.
         let purged = self.store.outbox_purge(cursor.index);
-        let removed = self.remove_segments(&old, *cursor, true);
+        let removed = self.remove_segments(&confirmed, *cursor, true);
         purged?;
+
         lock(&self.damaged).retain(|index| *index > cursor.index);
         lock(&self.conflicts).retain(|index| *index > cursor.index);
         removed
@@ -71,6 +73,7 @@ impl Outbox {
         // No purge follows at the next start, so what an earlier one removed would look like a
         // hole.
         self.save_base()?;
+
         let mut segments = self.catalog().segments.clone();
         if self.store.outbox_len() == 0 {
             segments.pop();
@@ -81,15 +84,17 @@ impl Outbox {
                 .take_while(|segment| segment.info.upto <= upto)
                 .count(),
         );
-        let old = self.too_much(&segments, retention.bytes).max(self.too_old(
+
+        let expired = self.too_much(&segments, retention.bytes).max(self.too_old(
             &segments,
             retention.age,
             now_ms,
         )?);
-        segments.truncate(old);
+        segments.truncate(expired);
         let Some(last) = segments.last() else {
             return Ok(0);
         };
+
         let mut end = last.info.end;
         // If the segment's end is damaged, its chain stops short.
         end.skip(last.info.upto);
@@ -102,6 +107,7 @@ impl Outbox {
             let catalog = self.catalog();
             catalog.base.filter(|_| !catalog.is_base_durable)
         };
+
         if let Some(base) = unwritten {
             write_base(&*self.disk, &self.dir, &self.cluster_id, &base)?;
             self.catalog_mut().is_base_durable = true;
@@ -112,6 +118,7 @@ impl Outbox {
     /// How many of the oldest segments exceed `limit`.
     fn too_much(&self, segments: &[Arc<Segment>], limit: Option<u64>) -> usize {
         let Some(limit) = limit else { return 0 };
+
         let mut bytes = self.bytes();
         let mut count = 0;
         for segment in segments {
@@ -121,6 +128,7 @@ impl Outbox {
             bytes = bytes.saturating_sub(segment.info.bytes);
             count += 1;
         }
+
         count
     }
 
@@ -137,16 +145,18 @@ impl Outbox {
         let Some(oldest_kept) = now_ms.checked_sub(age) else {
             return Ok(0);
         };
+
         // A row counts as no newer than the rows after it, so one wrong clock cannot keep a segment
         // for ever.
         let mut newest = u64::MAX;
         let mut count = 0;
-        for (place, segment) in segments.iter().enumerate().rev() {
+        for (i, segment) in segments.iter().enumerate().rev() {
             newest = newest.min(segment.info.newest_ms);
             if newest < oldest_kept && count == 0 {
-                count = place + 1;
+                count = i + 1;
             }
         }
+
         Ok(count)
     }
 
@@ -155,6 +165,7 @@ impl Outbox {
         if let Some((index, row)) = self.store.outbox_last()? {
             return Ok(decode_row(index, &row).map(|(ms, _)| Some(ms))?);
         }
+
         Ok(self
             .catalog()
             .segments
@@ -174,58 +185,63 @@ impl Outbox {
         if old.is_empty() {
             return Ok(0);
         }
-        let is_news = self
+
+        let advances_base = self
             .catalog()
             .base
             .is_none_or(|base| base.index <= cursor.index);
         let mut is_durable = true;
-        if is_news {
+        if advances_base {
             match write_base(&*self.disk, &self.dir, &self.cluster_id, &cursor) {
                 Err(error) if is_in_state && is_full(&error) => is_durable = false,
-                written => written?,
+                result => result?,
             }
         }
+
         {
             let mut catalog = self.catalog_mut();
-            if is_news {
+            if advances_base {
                 (catalog.base, catalog.is_base_durable) = (Some(cursor), is_durable);
             }
             catalog
                 .segments
                 .retain(|kept| !old.iter().any(|gone| Arc::ptr_eq(kept, gone)));
         }
+
         // Readers do not wait for the disk.
         let removed = self.unlink(old);
         if !is_durable {
             match write_base(&*self.disk, &self.dir, &self.cluster_id, &cursor) {
                 // The next segment writes it, or the purge at the next start.
                 Err(error) if is_full(&error) => {}
-                written => {
-                    written?;
+                result => {
+                    result?;
                     self.catalog_mut().is_base_durable = true;
                 }
             }
         }
+
         removed
     }
 
     /// Deletes the files of segments that left the catalog. A segment whose file stays returns to
     /// the catalog.
     fn unlink(&self, old: &[Arc<Segment>]) -> Result<usize, OutboxError> {
-        let mut failed = None;
+        let mut first_error = None;
         for segment in old {
             if let Err(source) = self.disk.remove(segment.path())
                 && source.kind() != ErrorKind::NotFound
             {
                 self.adopt(Arc::clone(segment));
-                failed.get_or_insert(SegmentError::Io(records::failed(
+                first_error.get_or_insert(SegmentError::Io(records::failed(
                     "removing",
                     segment.path(),
                 )(source)));
             }
         }
+
         // A file that reappears after a crash is harmless: it is removed again.
-        failed.map_or(Ok(old.len()), |error| Err(error.into()))
+        first_error.map_or(Ok(old.len()), |error| Err(error.into()))
     }
 }
 

@@ -25,22 +25,25 @@ impl Outbox {
     pub fn spill(&self, limits: SpillLimits, upto: u64) -> Result<u64, OutboxError> {
         let _moving = self.start_moving();
         self.remove_duplicates()?;
+
         let rows = self.store.outbox_len();
         let bytes = self.store.outbox_bytes();
         if rows <= limits.rows && bytes <= limits.bytes {
             return Ok(0);
         }
+
         let goal = SpillLimits {
             rows: rows.saturating_sub(limits.rows / 2).min(SEGMENT_ROWS),
             bytes: bytes.saturating_sub(limits.bytes / 2).min(SEGMENT_BYTES),
         };
-        let mut only_here = self.store_coverage()?;
-        only_here.remove_all(&self.catalog().coverage());
-        let open_from = since(&only_here);
-        for &(after, end) in only_here.within(0, upto).as_slice() {
+
+        let mut store_only = self.store_coverage()?;
+        store_only.remove_all(&self.catalog().coverage());
+        let open_from = since(&store_only);
+        for &(after, end) in store_only.within(0, upto).as_slice() {
             // A range before a hole is covered to its end, even if its last entries have no rows.
-            let is_island = after < open_from;
-            if let Some(segment) = self.write_run(after, end, is_island, goal)? {
+            let precedes_hole = after < open_from;
+            if let Some(segment) = self.write_run(after, end, precedes_hole, goal)? {
                 let info = segment.info.clone();
                 self.adopt(Arc::new(segment));
                 self.store
@@ -48,6 +51,7 @@ impl Outbox {
                 return Ok(info.entries);
             }
         }
+
         Ok(0)
     }
 
@@ -57,18 +61,20 @@ impl Outbox {
         &self,
         after: u64,
         end: u64,
-        is_island: bool,
+        precedes_hole: bool,
         goal: SpillLimits,
     ) -> Result<Option<Segment>, OutboxError> {
         let mut rows = self.scan(after, end, SCANNED)?;
         if rows.first().is_none_or(|(_, row)| row.is_none()) {
             return Ok(None);
         }
+
         let mut writer = self.begin_segment(after)?;
         let mut upto = after;
         let mut count = 0;
         let mut bytes = 0;
         let mut is_drained = false;
+
         'run: while !is_drained {
             for (index, row) in rows {
                 // A damaged row ends the segment: its entry is a hole, and the rest goes into
@@ -78,6 +84,7 @@ impl Outbox {
                     writer.give_up();
                     return Err(error.into());
                 }
+
                 upto = index;
                 count += 1;
                 bytes += row.len() as u64;
@@ -88,10 +95,16 @@ impl Outbox {
                     break 'run;
                 }
             }
+
             rows = self.scan(upto, end, SCANNED)?;
             is_drained = rows.is_empty();
         }
-        let upto = if is_drained && is_island { end } else { upto };
+
+        let upto = if is_drained && precedes_hole {
+            end
+        } else {
+            upto
+        };
         Ok(Some(self.finish_segment(writer, upto)?))
     }
 
@@ -117,12 +130,12 @@ impl Outbox {
         upto: u64,
     ) -> Result<Segment, SegmentError> {
         let name = writer.finish(upto)?;
-        let checked = self.read_back(&name);
-        if checked.is_err() {
+        let result = self.read_back(&name);
+        if result.is_err() {
             // The rows are still in the store, so the bad file is of no value.
             let _removed = self.disk.remove(&self.dir.join(&name));
         }
-        checked
+        result
     }
 
     fn read_back(&self, name: &str) -> Result<Segment, SegmentError> {
@@ -131,6 +144,7 @@ impl Outbox {
         for block in segment.blocks_after(0) {
             segment.read_block(&*file, block)?;
         }
+
         let fault = segment.faults().first().cloned();
         fault.map_or(Ok(segment), |fault| Err(SegmentError::Fault(fault)))
     }
@@ -160,39 +174,43 @@ impl Outbox {
         let Some(last) = rows.last().map(|(index, _)| *index) else {
             return Ok(None);
         };
+
         let mut page = Page::new(after, last, usize::MAX);
         page.read(&*self.disk, &self.catalog().segments)?;
         let end = page.bound();
-        let held = match page.finish() {
+        let segment_rows = match page.finish() {
             Err(SegmentError::Conflict(index)) => {
                 // Two segments differ; spilling continues anyway.
                 self.note_conflict(index);
                 return Ok(None);
             }
-            held => held?,
+            result => result?,
         };
+
         if self.catalog().coverage() != *covered {
             // A block turned out to be damaged, so the store may have the only copy.
             return Ok(None);
         }
-        let mut kept = BTreeSet::new();
+
+        let mut conflicting = BTreeSet::new();
         for (index, row) in rows.into_iter().take_while(|(index, _)| *index <= end) {
-            let in_segment = held
-                .binary_search_by_key(&index, |(held, _)| *held)
+            let in_segment = segment_rows
+                .binary_search_by_key(&index, |(segment_index, _)| *segment_index)
                 .ok()
-                .and_then(|at| held.get(at));
+                .and_then(|i| segment_rows.get(i));
             let is_same = match (&row, in_segment) {
-                (Some(row), Some((_, held))) => row == held,
+                (Some(row), Some((_, segment_row))) => row == segment_row,
                 // Damaged in the store, and intact in the segment.
                 (None, Some(_)) => true,
                 (_, None) => false,
             };
             if !is_same {
-                kept.insert(index);
+                conflicting.insert(index);
                 self.note_conflict(index);
             }
         }
-        self.store.outbox_take_spilled(after, end, &kept)?;
+
+        self.store.outbox_take_spilled(after, end, &conflicting)?;
         lock(&self.damaged).retain(|index| *index <= after || *index > end);
         Ok(Some(end))
     }

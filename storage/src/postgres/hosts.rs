@@ -34,19 +34,20 @@ pub(super) async fn first_that_answers<F: Future<Output = Result<Session, Connec
     let mut time_left = deadline;
     let mut faults = Vec::new();
 
-    for (place, host) in hosts.iter().enumerate() {
+    for (i, host) in hosts.iter().enumerate() {
         let port = ports
-            .get(place)
+            .get(i)
             .or(ports.first())
             .copied()
             .unwrap_or(DEFAULT_PORT);
-        let given = config.get_hostaddrs().get(place).copied();
-        let name = match (host, given) {
+        let hostaddr = config.get_hostaddrs().get(i).copied();
+        let name = match (host, hostaddr) {
             (Host::Tcp(name), None) if name.parse::<IpAddr>().is_err() => {
                 Some(format!("{name}:{port}"))
             }
             (Host::Tcp(_) | Host::Unix(_), _) => None,
         };
+
         if let Some(name) = &name
             && let Err(error) = dial::prepare(name).await
         {
@@ -56,26 +57,28 @@ pub(super) async fn first_that_answers<F: Future<Output = Result<Session, Connec
             continue;
         }
 
-        let began = Instant::now();
-        let end = began + time_left / u32::try_from(hosts.len() - place).unwrap_or(u32::MAX);
+        let started = Instant::now();
+        let end = started + time_left / u32::try_from(hosts.len() - i).unwrap_or(u32::MAX);
         let attempt = |address| {
-            let opened = timeout_at(
+            let result = timeout_at(
                 end.min(Instant::now() + limit),
                 open(narrowed(config, host, port, address)),
             );
-            async move { opened.await.unwrap_or(Err(ConnectFault::Silent(limit))) }
-        };
-        let opened = match name {
-            Some(name) => race(&name, |address| attempt(Some(address))).await,
-            None => attempt(given).await.map_err(|fault| vec![fault]),
+            async move { result.await.unwrap_or(Err(ConnectFault::Silent(limit))) }
         };
 
-        match opened {
+        let result = match name {
+            Some(name) => race(&name, |address| attempt(Some(address))).await,
+            None => attempt(hostaddr).await.map_err(|fault| vec![fault]),
+        };
+
+        match result {
             Ok(session) => return Ok(session),
-            Err(of_host) => faults.extend(of_host),
+            Err(host_faults) => faults.extend(host_faults),
         }
-        time_left = time_left.saturating_sub(began.elapsed());
+        time_left = time_left.saturating_sub(started.elapsed());
     }
+
     Err(faults
         .into_iter()
         .max_by_key(weight)
@@ -88,7 +91,7 @@ async fn race<F: Future<Output = Result<Session, ConnectFault>>>(
     open: impl Fn(IpAddr) -> F,
 ) -> Result<Session, Vec<ConnectFault>> {
     let faults = Mutex::new(Vec::new());
-    let note = |fault| {
+    let record_fault = |fault| {
         faults
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
@@ -96,33 +99,39 @@ async fn race<F: Future<Output = Result<Session, ConnectFault>>>(
         io::Error::from(ErrorKind::Other)
     };
 
-    let opened = dial::connect_with(host_port, |address| open(address.ip()).map_err(&note)).await;
-    opened.map_err(|_| faults.into_inner().unwrap_or_else(PoisonError::into_inner))
+    let result = dial::connect_with(host_port, |address| {
+        open(address.ip()).map_err(&record_fault)
+    })
+    .await;
+    result.map_err(|_| faults.into_inner().unwrap_or_else(PoisonError::into_inner))
 }
 
 /// The URL's settings for one address. Built from scratch, because the driver cannot remove hosts
 /// from a configuration.
-fn narrowed(all: &Config, host: &Host, port: u16, address: Option<IpAddr>) -> Config {
-    let mut one = Config::new();
+fn narrowed(config: &Config, host: &Host, port: u16, address: Option<IpAddr>) -> Config {
+    let mut single = Config::new();
     match host {
-        Host::Tcp(name) => one.host(name),
-        Host::Unix(path) => one.host_path(path),
+        Host::Tcp(name) => single.host(name),
+        Host::Unix(path) => single.host_path(path),
     };
-    one.port(port)
-        .user(all.get_user().unwrap_or_default())
-        .dbname(all.get_dbname().unwrap_or_default());
-    one.target_session_attrs(all.get_target_session_attrs());
-    one.keepalives(all.get_keepalives());
+    single
+        .port(port)
+        .user(config.get_user().unwrap_or_default())
+        .dbname(config.get_dbname().unwrap_or_default());
+    single.target_session_attrs(config.get_target_session_attrs());
+    single.keepalives(config.get_keepalives());
+
     if let Some(address) = address {
-        one.hostaddr(address);
+        single.hostaddr(address);
     }
-    if let Some(options) = all.get_options() {
-        one.options(options);
+    if let Some(options) = config.get_options() {
+        single.options(options);
     }
-    if let Some(limit) = all.get_tcp_user_timeout() {
-        one.tcp_user_timeout(*limit);
+    if let Some(limit) = config.get_tcp_user_timeout() {
+        single.tcp_user_timeout(*limit);
     }
-    one
+
+    single
 }
 
 /// How informative a fault is: a refusal beats a standby, which beats silence or absence.

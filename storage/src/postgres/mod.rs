@@ -99,13 +99,15 @@ pub(crate) async fn connect(target: &Target<'_>) -> Result<Session, ConnectFault
     if target.writable {
         config.target_session_attrs(TargetSessionAttrs::ReadWrite);
     }
+
     let source = target.password.clone();
     let server = target.server.clone();
     // The file system may hang, and the async threads must stay free for signing.
-    let read = tokio::task::spawn_blocking(move || credentials(&source, &server, mode));
-    let (password, tls) = read
+    let task = tokio::task::spawn_blocking(move || credentials(&source, &server, mode));
+    let (password, tls) = task
         .await
         .map_err(|_| ConnectFault::Password("reading it failed".to_owned()))??;
+
     let open = |address| open(address, target, password.as_ref(), tls.clone());
     hosts::first_that_answers(&config, target.deadline, open).await
 }
@@ -125,6 +127,7 @@ async fn open(
     if let Some(password) = password {
         config.password(password.as_bytes());
     }
+
     match tls {
         Some(tls) => {
             config
@@ -178,12 +181,14 @@ fn credentials(
     let ServerProof::Tls { ca, identity } = server else {
         return Ok((password, None));
     };
+
     if let Some((_, key)) = identity {
         secrets::open_private(key).map_err(|problem| ConnectFault::File {
             path: key.clone(),
             problem,
         })?;
     }
+
     let identity = identity
         .as_ref()
         .map(|(cert, key)| (cert.as_path(), key.as_path()));

@@ -21,20 +21,23 @@ pub(super) fn password(source: &PasswordSource) -> Result<Option<Zeroizing<Strin
     let text = match source {
         PasswordSource::None => return Ok(None),
         PasswordSource::File(path) => {
-            let read =
-                |file| text::read_open(&file, PASSWORD_BYTES_MAX).map_err(|why| why.to_string());
+            let read = |file| {
+                text::read_open(&file, PASSWORD_BYTES_MAX).map_err(|error| error.to_string())
+            };
             open_private(path)
                 .and_then(read)
-                .map_err(|why| format!("{}: {why}", path.display()))?
+                .map_err(|error| format!("{}: {error}", path.display()))?
         }
         PasswordSource::Env(name) => Zeroizing::new(
             std::env::var(name).map_err(|_| format!("no variable {name} with a text"))?,
         ),
     };
+
     let password = text.lines().next().unwrap_or_default();
     if password.is_empty() {
         return Err("it is empty".to_owned());
     }
+
     Ok(Some(Zeroizing::new(password.to_owned())))
 }
 
@@ -48,16 +51,19 @@ pub(super) fn open_private(path: &Path) -> Result<File, String> {
         .custom_flags(no_wait)
         .open(path);
     let file = opened.map_err(|error| error.to_string())?;
+
     let metadata = file.metadata().map_err(|error| error.to_string())?;
     if !metadata.is_file() {
         return Err("it is no file".to_owned());
     }
+
     let mode = metadata.permissions().mode() & 0o777;
     if mode & LOOSE != 0 {
         return Err(format!(
             "it has mode {mode:03o}; only its owner (and readers of its group) may have access"
         ));
     }
+
     Ok(file)
 }
 

@@ -17,17 +17,19 @@ pub(super) fn config(
     identity: Option<(&Path, &Path)>,
     mode: Verify,
 ) -> Result<ClientConfig, ConnectFault> {
-    let bad = |path: &Path, problem: String| ConnectFault::File {
+    let file_fault = |path: &Path, problem: String| ConnectFault::File {
         path: path.to_owned(),
         problem,
     };
+
     let verifier = Verifier::new(read(ca, pem::certificates_in)?, mode)
-        .map_err(|error| bad(ca, error.to_string()))?;
+        .map_err(|error| file_fault(ca, error.to_string()))?;
     let builder = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_protocol_versions(&[&rustls::version::TLS13, &rustls::version::TLS12])
-        .map_err(|error| bad(ca, error.to_string()))?
+        .map_err(|error| file_fault(ca, error.to_string()))?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier));
+
     let Some((cert, key)) = identity else {
         return Ok(builder.with_no_client_auth());
     };
@@ -38,7 +40,7 @@ pub(super) fn config(
         .key_provider
         .load_private_key(read(key, pem::private_key_in)?);
     let private = private.map_err(|_| {
-        bad(
+        file_fault(
             key,
             "this kind of key cannot be used; make one with RSA 2048 or P-256".into(),
         )
@@ -52,7 +54,7 @@ pub(super) fn config(
         .map(|public| public.info)
         != private.public_key()
     {
-        return Err(bad(
+        return Err(file_fault(
             cert,
             format!(
                 "its first certificate is not for the key {}; name a pair",
@@ -60,6 +62,7 @@ pub(super) fn config(
             ),
         ));
     }
+
     Ok(
         builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(CertifiedKey::new(
             chain, private,
@@ -68,13 +71,14 @@ pub(super) fn config(
 }
 
 fn read<T>(path: &Path, parse: fn(&Path, &[u8]) -> Result<T, PemError>) -> Result<T, ConnectFault> {
-    let bad = |problem: String| ConnectFault::File {
+    let file_fault = |problem: String| ConnectFault::File {
         path: path.to_owned(),
         problem,
     };
-    let bytes = file::read(path, pem::FILE_BYTES_MAX).map_err(|error| bad(error.to_string()))?;
+    let bytes =
+        file::read(path, pem::FILE_BYTES_MAX).map_err(|error| file_fault(error.to_string()))?;
     // The fault has the path already.
-    parse(Path::new("the file"), &bytes).map_err(|error| bad(error.to_string()))
+    parse(Path::new("the file"), &bytes).map_err(|error| file_fault(error.to_string()))
 }
 
 #[cfg(test)]
@@ -83,12 +87,12 @@ mod tests {
 
     #[test]
     fn one_file_of_joined_parts_is_ca_certificate_and_key() {
-        let made = rcgen::generate_simple_self_signed(["db".to_owned()]).unwrap();
+        let certified = rcgen::generate_simple_self_signed(["db".to_owned()]).unwrap();
         let file = tempfile::NamedTempFile::new().unwrap();
         let text = format!(
             "\u{feff}{}\u{feff}{}",
-            made.cert.pem().trim_end(),
-            made.signing_key.serialize_pem()
+            certified.cert.pem().trim_end(),
+            certified.signing_key.serialize_pem()
         );
         std::fs::write(&file, text).unwrap();
         assert!(config(file.path(), Some((file.path(), file.path())), Verify::Full).is_ok());

@@ -9,8 +9,8 @@ use super::ConnectFault;
 use super::verifier::Verify;
 use crate::database::ServerProof;
 
-/// Parameters of libpq that the driver refuses or gets wrong, and without which the same server is
-/// reached as safely.
+/// libpq parameters that the driver rejects or mishandles. Dropping them changes neither the server
+/// that is reached nor the security of the connection.
 const IGNORED: [&str; 6] = [
     "client_encoding",
     "fallback_application_name",
@@ -21,7 +21,7 @@ const IGNORED: [&str; 6] = [
 ];
 
 pub(super) fn config(url: &str, server: &ServerProof) -> Result<(Config, Verify), ConnectFault> {
-    let refuse = |why: &str| Err(ConnectFault::Url(why.to_owned()));
+    let refuse = |reason: &str| Err(ConnectFault::Url(reason.to_owned()));
     if !(url.starts_with("postgres://") || url.starts_with("postgresql://")) {
         return refuse(
             "it must be postgres://USER@HOST:PORT/DATABASE (a JDBC URL without its \"jdbc:\", with the user)",
@@ -44,6 +44,7 @@ pub(super) fn config(url: &str, server: &ServerProof) -> Result<(Config, Verify)
              certificates and passwords have settings of their own",
         );
     };
+
     if config.get_password().is_some() {
         return refuse(
             "it holds a password, which everybody on this machine can read in the list of processes: put it \
@@ -54,6 +55,7 @@ pub(super) fn config(url: &str, server: &ServerProof) -> Result<(Config, Verify)
     {
         return refuse("it must name user, host and database");
     }
+
     let hosts = config.get_hosts().len();
     let ports = config.get_ports().len();
     let addresses = config.get_hostaddrs().len();
@@ -62,13 +64,15 @@ pub(super) fn config(url: &str, server: &ServerProof) -> Result<(Config, Verify)
             "it must name as many ports, and as many of hostaddr, as hosts: HOST:PORT,HOST:PORT",
         );
     }
-    let local = config
+
+    let is_local = config
         .get_hosts()
         .iter()
         .any(|host| matches!(host, Host::Unix(_)));
-    if local && *server != ServerProof::None {
+    if is_local && *server != ServerProof::None {
         return refuse("TLS cannot be spoken over a local socket; name a host");
     }
+
     Ok((config, mode))
 }
 
@@ -94,6 +98,7 @@ fn for_driver(url: &str) -> (String, Option<&str>) {
             _ => kept.push(pair),
         }
     }
+
     (format!("{base}?{}", kept.join("&")), sslmode)
 }
 
@@ -128,6 +133,7 @@ mod tests {
                 "{url}"
             );
         }
+
         for (url, named) in [
             ("jdbc:postgresql://db/web3signer", "JDBC"),
             ("postgres://signer:hunter2@db/web3signer", "password"),
@@ -155,6 +161,7 @@ mod tests {
                 "{url}: {text}"
             );
         }
+
         assert!(
             config(
                 "postgres://signer@%2Frun%2Fpostgresql/web3signer",

@@ -1,8 +1,8 @@
-//! Judges a server's certificate as libpq does.
+//! Verifies a server's certificate as libpq does.
 //!
-//! The recipes in Postgres's manual make certificates that the rules of the web refuse: self-signed
-//! ones that are marked as a CA, ones of version 1, and ones that have the host only as their
-//! common name.
+//! The recipes in Postgres's manual produce certificates that WebPKI rejects: self-signed ones that
+//! are marked as a CA, version 1 certificates, and ones that have the host only as their common
+//! name.
 
 use std::net::IpAddr;
 
@@ -15,7 +15,7 @@ use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use x509_parser::prelude::{FromDer as _, GeneralName, ParsedExtension, X509Certificate};
 
-/// The most certificates of a server that are looked at, besides its own.
+/// The maximum number of intermediate certificates that are considered.
 const INTERMEDIATES_MAX: usize = 6;
 
 /// What a server's certificate must prove: libpq's `verify-ca` and `verify-full`.
@@ -80,6 +80,7 @@ impl Verifier {
                 break;
             }
         }
+
         Err(CertificateError::UnknownIssuer)
     }
 
@@ -105,7 +106,7 @@ impl Verifier {
     }
 }
 
-/// A refusal of the [`Verifier`], for the operator.
+/// Explains to the operator why the [`Verifier`] rejected a certificate.
 pub(super) fn explain(fault: &CertificateError) -> &'static str {
     let texts = [
         (
@@ -127,6 +128,7 @@ pub(super) fn explain(fault: &CertificateError) -> &'static str {
             "its certificate is not for servers; issue it with the usage serverAuth",
         ),
     ];
+
     texts
         .into_iter()
         .find(|(known, _)| known == fault)
@@ -139,7 +141,7 @@ fn parse(der: &[u8]) -> Result<X509Certificate<'_>, CertificateError> {
         .map_err(|_| CertificateError::BadEncoding)
 }
 
-/// Checks the dates, the purpose, and that no critical extension goes unheeded.
+/// Checks the dates and the purpose, and that every critical extension is understood.
 fn check_usable(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), CertificateError> {
     use ParsedExtension::{BasicConstraints, ExtendedKeyUsage, KeyUsage, SubjectAlternativeName};
 
@@ -150,6 +152,7 @@ fn check_usable(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), 
     if now > certificate.validity().not_after.timestamp() {
         return Err(CertificateError::Expired);
     }
+
     if !certificate
         .extended_key_usage()
         .is_ok_and(|usage| usage.is_none_or(|usage| usage.value.server_auth))
@@ -167,6 +170,7 @@ fn check_usable(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), 
                 BasicConstraints(_) | ExtendedKeyUsage(_) | KeyUsage(_) | SubjectAlternativeName(_)
             )
         });
+
     if is_understood {
         Ok(())
     } else {
@@ -194,6 +198,7 @@ fn is_for(certificate: &X509Certificate<'_>, host: &str) -> bool {
     let Ok(alternatives) = certificate.subject_alternative_name() else {
         return false;
     };
+
     let mut names = Vec::new();
     let mut addresses = Vec::new();
     for alternative in alternatives
@@ -234,6 +239,7 @@ fn is_for(certificate: &X509Certificate<'_>, host: &str) -> bool {
         Some(wildcard) => domain.is_some_and(|domain| domain.eq_ignore_ascii_case(wildcard)),
         None => name.eq_ignore_ascii_case(host),
     };
+
     names.into_iter().any(matches) || address.is_some_and(|address| addresses.contains(&address))
 }
 
@@ -246,7 +252,7 @@ impl ServerCertVerifier for Verifier {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let by_web_rules = ParsedCertificate::try_from(leaf).and_then(|leaf| {
+        let webpki_result = ParsedCertificate::try_from(leaf).and_then(|leaf| {
             verify_server_cert_signed_by_trust_anchor(
                 &leaf,
                 &self.roots,
@@ -261,12 +267,13 @@ impl ServerCertVerifier for Verifier {
             }
         });
 
-        if by_web_rules.is_err() {
+        if webpki_result.is_err() {
             self.check_plain_chain(leaf, intermediates, now)?;
             if self.mode == Verify::Full && !is_for(&parse(leaf)?, &host.to_str()) {
                 return Err(CertificateError::NotValidForName.into());
             }
         }
+
         Ok(ServerCertVerified::assertion())
     }
 
@@ -284,6 +291,7 @@ impl ServerCertVerifier for Verifier {
             .find(|(scheme, _)| *scheme == signed.scheme);
         let is_valid = scheme
             .is_some_and(|(_, algorithms)| key.has_signed(message, signed.signature(), algorithms));
+
         if is_valid {
             Ok(HandshakeSignatureValid::assertion())
         } else {

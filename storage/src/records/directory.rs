@@ -63,7 +63,7 @@ impl<'a> Directory<'a> {
             .map_err(failed("creating the directory", self.path))
     }
 
-    /// What `parse` makes of the names that it accepts, ascending.
+    /// Lists the names that `parse` accepts, parsed and in ascending order.
     pub(crate) fn list<T: Ord>(
         self,
         parse: impl Fn(String) -> Option<T>,
@@ -197,6 +197,7 @@ impl FileWriter {
             path: dir.path.join(name),
             len: len.saturating_sub(unsure),
         };
+
         if len < end {
             keep(&writer.read(len, end)?)?;
             writer
@@ -204,6 +205,7 @@ impl FileWriter {
                 .set_len(len)
                 .map_err(failed("cutting", &writer.path))?;
         }
+
         let tail = writer.read(writer.len, len)?;
         writer.append_durably(&tail)?;
         Ok(writer)

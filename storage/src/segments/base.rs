@@ -50,16 +50,19 @@ pub(super) fn read_base(
         upto: 0,
         why,
     };
+
     let read = dir.read_optional(NAME);
     let Some(bytes) =
         read.map_err(|error| fault(format!("it cannot be read: {}", error.source)))?
     else {
         return Ok(None);
     };
+
     check_seal(&bytes, LEN, MAGIC, "content").map_err(fault)?;
     let found = ClusterId(array_at(&bytes, 16));
     if found != *cluster_id {
         return Err(fault(format!("it is of another cluster, {found}")));
     }
+
     Ok(Some(cursor_at(&bytes, 32, 40)))
 }

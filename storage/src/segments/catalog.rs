@@ -48,15 +48,18 @@ impl Catalog {
                     .push(whole_file_fault(name, one_line(&error))),
             }
         }
+
         match read_base(Directory::new(disk, dir), cluster_id) {
             Ok(base) => catalog.base = base,
             Err(fault) => catalog.faults.push(fault),
         }
         catalog.is_base_durable = catalog.base.is_some();
         catalog.sort();
+
         for fault in &catalog.all_faults() {
             tracing::error!(%fault, dir = %dir.display(), "a file of the archive is unusable; it is kept");
         }
+
         Ok(catalog)
     }
 

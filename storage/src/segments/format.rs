@@ -101,6 +101,7 @@ impl Footer {
             body.put_u64_le(word);
         }
         body.put_slice(info.end.chain.as_bytes());
+
         for word in [
             info.oldest_ms,
             info.newest_ms,
@@ -111,6 +112,7 @@ impl Footer {
         ] {
             body.put_u64_le(word);
         }
+
         body.put_slice(&self.sha256);
         body.put_u32_le(self.directory_crc);
         seal(FOOTER_MAGIC, &body, FOOTER)
@@ -122,6 +124,7 @@ impl Footer {
         if blocks > BLOCKS_MAX {
             return Err(format!("its footer speaks of {blocks} blocks"));
         }
+
         let info = SegmentInfo {
             after: u64_at(bytes, 24),
             upto: u64_at(bytes, 32),
@@ -210,11 +213,13 @@ impl BlockHeader {
         if bytes.len() < BLOCK_HEADER || !bytes.starts_with(BLOCK_MAGIC) {
             return Err("no block begins there".into());
         }
+
         let compressed = u32_at(bytes, 4) as usize;
         let plain = u32_at(bytes, 8) as usize;
         if plain > BLOCK_PLAIN_MAX || compressed > BLOCK_COMPRESSED_MAX {
             return Err(format!("it says it holds {plain} bytes in {compressed}"));
         }
+
         let extent = Extent {
             first: u64_at(bytes, 16),
             last: u64_at(bytes, 24),
@@ -238,6 +243,7 @@ impl BlockHeader {
         if u32_at(bytes, 36) != block_crc(header, bytes, content) {
             return Err("its checksum does not match".into());
         }
+
         let plain = zstd::bulk::decompress(content, self.plain)
             .map_err(|error| format!("zstd: {error}"))?;
         if plain.len() != self.plain {
@@ -247,6 +253,7 @@ impl BlockHeader {
                 self.plain
             ));
         }
+
         let rows = split_rows(&plain)?;
         let ends = rows.first().zip(rows.last());
         if ends.map(|(first, last)| Extent {
@@ -257,6 +264,7 @@ impl BlockHeader {
         {
             return Err("its entries are not those of its header".into());
         }
+
         Ok(rows)
     }
 }
@@ -276,13 +284,16 @@ fn split_rows(mut plain: &[u8]) -> Result<Vec<Row>, String> {
         let (row, rest) = rest
             .split_at_checked(u32_at(head, 8) as usize)
             .ok_or("a row is cut off")?;
+
         let index = u64_at(head, 0);
         if rows.last().is_some_and(|(before, _)| *before >= index) {
             return Err("its entries are not in log order".into());
         }
+
         rows.push((index, row.to_vec()));
         plain = rest;
     }
+
     Ok(rows)
 }
 
@@ -309,17 +320,18 @@ pub(super) fn check_seal(
     bytes: &[u8],
     len: usize,
     magic: &[u8; 8],
-    what: &str,
+    part: &str,
 ) -> Result<(), String> {
     if bytes.len() != len {
-        return Err(format!("its {what} is cut off"));
+        return Err(format!("its {part} is cut off"));
     }
     if !bytes.starts_with(magic) {
-        return Err(format!("it has no {what}"));
+        return Err(format!("it has no {part}"));
     }
     if u32_at(bytes, len - 4) != crc32fast::hash(&bytes[..len - 4]) {
-        return Err(format!("the checksum of its {what} does not match"));
+        return Err(format!("the checksum of its {part} does not match"));
     }
+
     match u32_at(bytes, 8) {
         VERSION => Ok(()),
         found => Err(format!(
@@ -341,18 +353,18 @@ pub(super) fn cursor_at(bytes: &[u8], index: usize, rows: usize) -> ArchiveCurso
     }
 }
 
-pub(super) fn array_at<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
+pub(super) fn array_at<const N: usize>(bytes: &[u8], offset: usize) -> [u8; N] {
     bytes
-        .get(at..)
+        .get(offset..)
         .and_then(|rest| rest.first_chunk())
         .copied()
         .unwrap_or([0; N])
 }
 
-fn u64_at(bytes: &[u8], at: usize) -> u64 {
-    u64::from_le_bytes(array_at(bytes, at))
+fn u64_at(bytes: &[u8], offset: usize) -> u64 {
+    u64::from_le_bytes(array_at(bytes, offset))
 }
 
-fn u32_at(bytes: &[u8], at: usize) -> u32 {
-    u32::from_le_bytes(array_at(bytes, at))
+fn u32_at(bytes: &[u8], offset: usize) -> u32 {
+    u32::from_le_bytes(array_at(bytes, offset))
 }

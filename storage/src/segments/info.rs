@@ -52,6 +52,7 @@ impl SegmentInfo {
         let (proposed_at_ms, changes) = decode_row(index, row)?;
         archive_rows(index, proposed_at_ms, changes).for_each(|row| self.end.add(&row));
         self.end.pass(index);
+
         self.oldest_ms = if self.entries == 0 {
             proposed_at_ms
         } else {

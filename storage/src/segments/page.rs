@@ -53,14 +53,16 @@ impl Page {
         if index <= self.after || index > self.bound {
             return;
         }
-        if let Some(known) = self.rows.get(&index) {
-            if *known != row {
+
+        if let Some(existing) = self.rows.get(&index) {
+            if *existing != row {
                 self.conflict = Some(index);
                 self.bound = index - 1;
                 self.truncate_to_bound();
             }
             return;
         }
+
         self.bytes += row.len();
         self.rows.insert(index, row);
         while self.rows.len() > self.max || (self.bytes > PAGE_BYTES_MAX && self.rows.len() > 1) {
@@ -89,6 +91,7 @@ impl Page {
             if segment.info.after >= self.bound {
                 break;
             }
+
             let file = segment.file(disk)?;
             for block in segment.blocks_after(after) {
                 if segment.block_first(block) > self.bound {
@@ -99,6 +102,7 @@ impl Page {
                 }
             }
         }
+
         Ok(())
     }
 

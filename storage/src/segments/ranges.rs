@@ -23,6 +23,7 @@ impl Ranges {
         if upto <= after {
             return;
         }
+
         let mut from = after;
         let mut to = upto;
         self.0.retain(|&(start, end)| {
@@ -33,8 +34,9 @@ impl Ranges {
             }
             !touches
         });
-        let place = self.0.partition_point(|&(start, _)| start < from);
-        self.0.insert(place, (from, to));
+
+        let position = self.0.partition_point(|&(start, _)| start < from);
+        self.0.insert(position, (from, to));
     }
 
     /// Adds all ranges of `other`.
@@ -49,6 +51,7 @@ impl Ranges {
         if upto <= after {
             return;
         }
+
         let parts = self
             .0
             .iter()

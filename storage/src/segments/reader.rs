@@ -103,6 +103,7 @@ impl SegmentReader {
                 read => return read.and_then(|()| page.finish()),
             }
         }
+
         Ok(Vec::new())
     }
 }
@@ -119,6 +120,7 @@ impl Iterator for SegmentReader {
             }
             self.after = self.page.as_slice().last().map(|(index, _)| *index);
         }
+
         self.page.next().map(Ok)
     }
 }

@@ -43,8 +43,9 @@ impl Segment {
             Ok(header) => header,
             Err(error) => return Err(whole_file_fault(name, error.into_damage(&path)?).into()),
         };
+
         if header.cluster_id != *cluster_id {
-            let why = format!(
+            let reason = format!(
                 "it is of another cluster, {}: it does not belong into this directory",
                 header.cluster_id
             );
@@ -52,10 +53,11 @@ impl Segment {
                 name: name.to_owned(),
                 after: 0,
                 upto: 0,
-                why,
+                why: reason,
             }
             .into());
         }
+
         let info = SegmentInfo {
             bytes,
             ..SegmentInfo::empty(name, header.before)
@@ -68,13 +70,15 @@ impl Segment {
             directory: Vec::new(),
             faults: Mutex::default(),
         };
+
         let (Footer { info, sha256, .. }, directory) = match segment.read_footer(&*file) {
             Ok(found) => found,
             Err(error) => {
-                let why = error.into_damage(&segment.path)?;
-                return segment.recover(&*file, why);
+                let reason = error.into_damage(&segment.path)?;
+                return segment.recover(&*file, reason);
             }
         };
+
         if info.after != header.before.index || !name.starts_with(&name_stem(info.after, info.upto))
         {
             return Err(whole_file_fault(
@@ -83,6 +87,7 @@ impl Segment {
             )
             .into());
         }
+
         Ok(Self {
             info,
             sha256: Some(sha256),
@@ -92,26 +97,32 @@ impl Segment {
     }
 
     fn read_footer(&self, file: &dyn DiskFile) -> Result<(Footer, Vec<DirectoryEntry>), ReadError> {
-        let at = self
+        let footer_offset = self
             .info
             .bytes
             .checked_sub(FOOTER as u64)
             .ok_or_else(|| "it is too short".to_owned())?;
-        let footer = Footer::decode(&read(file, at, FOOTER)?, &self.info.name, &self.header)?;
+        let footer = Footer::decode(
+            &read(file, footer_offset, FOOTER)?,
+            &self.info.name,
+            &self.header,
+        )?;
         let len = footer.blocks as usize * DIRECTORY_ENTRY;
-        if footer.directory_offset.checked_add(len as u64) != Some(at)
+        if footer.directory_offset.checked_add(len as u64) != Some(footer_offset)
             || footer.info.bytes != self.info.bytes
         {
             return Err(ReadError::Damaged(
                 "its length is not that of its footer".into(),
             ));
         }
+
         let directory = read(file, footer.directory_offset, len)?;
         if crc32fast::hash(&directory) != footer.directory_crc {
             return Err(ReadError::Damaged(
                 "the checksum of its directory does not match".into(),
             ));
         }
+
         Ok((
             footer,
             directory
@@ -123,12 +134,13 @@ impl Segment {
 
     /// The end of the file is damaged: rebuilds the directory from the blocks, as far as they are
     /// good.
-    fn recover(mut self, file: &dyn DiskFile, why: String) -> Result<Self, SegmentError> {
-        let fault = whole_file_fault(&self.info.name, why);
+    fn recover(mut self, file: &dyn DiskFile, reason: String) -> Result<Self, SegmentError> {
+        let fault = whole_file_fault(&self.info.name, reason);
         let Some((_, upto)) = range_of(&fault.name).filter(|(after, _)| *after == self.info.after)
         else {
             return Err(fault.into());
         };
+
         self.info.upto = upto;
         let mut offset = HEADER as u64;
         while let Ok((
@@ -147,11 +159,13 @@ impl Segment {
             {
                 break;
             }
+
             rows.iter()
                 .try_for_each(|(index, row)| self.info.add(*index, row))?;
             self.directory.push(DirectoryEntry { offset, extent });
             offset += (BLOCK_HEADER + compressed) as u64;
         }
+
         self.faults().push(SegmentFault {
             after: self.info.end.index,
             ..fault
@@ -207,13 +221,15 @@ impl Segment {
         let Some(entry) = self.directory.get(block) else {
             return Ok(Some(Vec::new()));
         };
-        let why = match self.block_at(file, entry.offset) {
+
+        let reason = match self.block_at(file, entry.offset) {
             Ok((found, rows)) if found.extent == entry.extent && found.number == block => {
                 return Ok(Some(rows));
             }
             Ok(_) => "it is not the block of the directory".to_owned(),
             Err(error) => error.into_damage(&self.path)?,
         };
+
         // A damaged block loses the entries from the end of the previous block to its own end.
         let after = self.directory[..block]
             .last()
@@ -223,6 +239,7 @@ impl Segment {
         } else {
             entry.extent.last
         };
+
         let mut faults = self.faults();
         if !faults
             .iter()
@@ -232,11 +249,12 @@ impl Segment {
                 name: self.info.name.clone(),
                 after,
                 upto,
-                why: format!("block {block}: {why}"),
+                why: format!("block {block}: {reason}"),
             };
             tracing::error!(%fault, "a segment of the archive is damaged; it is kept, and its rows count as missing");
             faults.push(fault);
         }
+
         Ok(None)
     }
 
@@ -290,11 +308,12 @@ impl From<String> for ReadError {
 }
 
 /// A file that is too short and an unreadable sector count as damage.
-pub(super) fn read(file: &dyn DiskFile, at: u64, len: usize) -> Result<Vec<u8>, ReadError> {
+pub(super) fn read(file: &dyn DiskFile, offset: u64, len: usize) -> Result<Vec<u8>, ReadError> {
     let mut bytes = vec![0; len];
-    let Err(error) = file.read_exact_at(&mut bytes, at) else {
+    let Err(error) = file.read_exact_at(&mut bytes, offset) else {
         return Ok(bytes);
     };
+
     let is_bad_sector = error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error());
     if is_bad_sector || error.kind() == io::ErrorKind::UnexpectedEof {
         return Err(ReadError::Damaged(format!("it cannot be read: {error}")));

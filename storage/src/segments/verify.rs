@@ -88,11 +88,13 @@ pub(crate) fn verify_on(
 ) -> Result<SegmentsReport, SegmentError> {
     let catalog = Catalog::read(disk, dir, cluster_id)?;
     let infos = || catalog.segments.iter().map(|segment| &segment.info);
+
     // If the base lies inside the first segment, the chain starts with that segment.
     let first = infos().next().map(|info| info.before);
     let base = catalog
         .base
         .filter(|base| first.is_none_or(|first| base.index <= first.index));
+
     let report = SegmentsReport {
         segments: catalog.segments.len() as u64,
         bytes: infos().map(|info| info.bytes).sum(),
@@ -110,6 +112,7 @@ pub(crate) fn verify_on(
         damaged: Vec::new(),
         more_faults: 0,
     };
+
     let mut walk = Walk {
         disk,
         progress,
@@ -117,13 +120,15 @@ pub(crate) fn verify_on(
         verifier: Verifier::new(None, []),
         report,
     };
+
     let mut previous = None;
     for segment in &catalog.segments {
         match walk.check_segment(segment, previous.replace(segment)) {
             Err(error) if error.is_not_found() => walk.report.mark = segment.info.end,
-            checked => checked?,
+            result => result?,
         }
     }
+
     let mut report = walk.report;
     report.damaged = [catalog.all_faults(), walk.verifier.findings].concat();
     report.more_faults = walk.verifier.more_findings;
@@ -132,6 +137,7 @@ pub(crate) fn verify_on(
         .chain(report.damaged.iter().map(|fault| fault.upto))
         .max();
     report.holes = catalog.coverage().gaps(report.floor, end.unwrap_or(0));
+
     Ok(report)
 }
 
@@ -150,20 +156,23 @@ impl Walk<'_> {
         previous: Option<&Arc<Segment>>,
     ) -> Result<(), SegmentError> {
         let info = &segment.info;
-        let link = self.verifier.follow(&Link::between(info.before, info.end));
+        let chain_break = self.verifier.follow(&Link::between(info.before, info.end));
+
         let file = segment.file(self.disk)?;
-        let found = self.hash(&*file, segment)?;
-        if segment.sha256.is_some_and(|sha256| sha256 != found) {
+        let actual_hash = self.hash(&*file, segment)?;
+        if segment.sha256.is_some_and(|sha256| sha256 != actual_hash) {
             self.fault(segment, "its SHA-256 is not that of its footer");
         }
+
         // Holes and overlaps are judged by coverage. A gap before this segment may have been filled
         // since, by a file that ends with another chain.
-        if link == Some(Break::Forks) && segment.header.gap_from == info.after {
+        if chain_break == Some(Break::Forks) && segment.header.gap_from == info.after {
             self.fault(segment, "it does not continue the chain of the one before");
         }
         if let Some(previous) = previous {
             self.compare_overlap(previous, segment)?;
         }
+
         self.report.mark.skip(info.after);
         let mut own_chain = info.before;
         for block in segment.blocks_after(0) {
@@ -171,10 +180,12 @@ impl Walk<'_> {
                 self.add_row(segment, index, &row, &mut own_chain);
             }
         }
+
         own_chain.pass(info.upto);
         if own_chain != info.end && segment.faults().is_empty() {
             self.fault(segment, "its rows do not give the chain of its footer");
         }
+
         self.skip_damaged(segment, info.upto);
         self.report.mark.pass(info.upto);
         Ok(())
@@ -191,10 +202,12 @@ impl Walk<'_> {
             Ok((proposed_at_ms, changes)) => archive_rows(index, proposed_at_ms, changes).collect(),
             Err(error) => return self.fault(segment, &error.to_string()),
         };
+
         rows.iter().for_each(|row| own_chain.add(row));
         if index <= self.report.mark.index {
             return;
         }
+
         // The base also covers gaps that were filled before it.
         if let Some(base) = self
             .report
@@ -203,6 +216,7 @@ impl Walk<'_> {
         {
             self.report.mark = base;
         }
+
         self.skip_damaged(segment, index - 1);
         let report = &mut self.report;
         rows.iter().for_each(|row| report.mark.add(row));
@@ -248,17 +262,18 @@ impl Walk<'_> {
                 break;
             }
         }
+
         Ok(())
     }
 
     fn hash(&mut self, file: &dyn DiskFile, segment: &Segment) -> Result<[u8; 32], SegmentError> {
         let mut hash = Context::new(&SHA256);
         let end = segment.info.bytes.saturating_sub(FOOTER as u64);
-        for at in (0..end).step_by(HASHED_BYTES) {
-            let len = usize::try_from(end - at)
+        for offset in (0..end).step_by(HASHED_BYTES) {
+            let len = usize::try_from(end - offset)
                 .unwrap_or(usize::MAX)
                 .min(HASHED_BYTES);
-            match read(file, at, len) {
+            match read(file, offset, len) {
                 Ok(bytes) => hash.update(&bytes),
                 Err(error) => {
                     // The block with the unreadable sector will report it.
@@ -266,13 +281,15 @@ impl Walk<'_> {
                     break;
                 }
             }
+
             self.hashed += len as u64;
             (self.progress)(self.hashed, self.report.bytes);
         }
+
         Ok(hash.finish().as_ref().try_into().unwrap_or_default())
     }
 
-    fn fault(&mut self, segment: &Segment, why: &str) {
+    fn fault(&mut self, segment: &Segment, reason: &str) {
         let info = &segment.info;
         if self
             .verifier
@@ -286,7 +303,7 @@ impl Walk<'_> {
                 name: info.name.clone(),
                 after: info.after,
                 upto: info.upto,
-                why: why.into(),
+                why: reason.into(),
             };
             self.verifier.report(fault);
         }

@@ -49,6 +49,7 @@ impl<'a> SegmentWriter<'a> {
             gap_from: cursor.index,
         };
         header.before.skip(after);
+
         let temporary = format!("{after:020}.{TEMPORARY_EXTENSION}");
         let dir = Directory::new(disk, dir);
         let mut writer = Self {
@@ -62,6 +63,7 @@ impl<'a> SegmentWriter<'a> {
             directory: Vec::new(),
             hash: Context::new(&SHA256),
         };
+
         writer.write(&header.encode())?;
         Ok(writer)
     }
@@ -78,6 +80,7 @@ impl<'a> SegmentWriter<'a> {
         if row.len() > ROW_BYTES_MAX {
             return Err(SegmentError::TooLong(index));
         }
+
         self.info.add(index, row)?;
         if self.plain.is_empty() {
             self.extent.first = index;
@@ -85,6 +88,7 @@ impl<'a> SegmentWriter<'a> {
         self.extent.last = index;
         self.extent.entries += 1;
         append_row(&mut self.plain, index, row);
+
         if self.plain.len() >= BLOCK_PLAIN {
             self.end_block()
         } else {
@@ -107,6 +111,7 @@ impl<'a> SegmentWriter<'a> {
     fn write_footer(&mut self, upto: u64) -> Result<(), SegmentError> {
         self.end_block()?;
         self.info.end.pass(upto);
+
         let directory_offset = self.file.len;
         let directory: Vec<u8> = self
             .directory
@@ -114,6 +119,7 @@ impl<'a> SegmentWriter<'a> {
             .flat_map(DirectoryEntry::encode)
             .collect();
         self.write(&directory)?;
+
         let footer = Footer {
             info: SegmentInfo {
                 upto: self.info.end.index,
@@ -131,6 +137,7 @@ impl<'a> SegmentWriter<'a> {
                 .try_into()
                 .unwrap_or_default(),
         };
+
         let first = self.directory.first().map_or(0, |entry| entry.extent.first);
         let last = self.directory.last().map_or(0, |entry| entry.extent.last);
         Ok(self.file.append_durably(&footer.encode(first, last))?)
@@ -145,6 +152,7 @@ impl<'a> SegmentWriter<'a> {
             let _removed = self.dir.remove(&name);
             return Err(error.into());
         }
+
         Ok(name)
     }
 
@@ -153,6 +161,7 @@ impl<'a> SegmentWriter<'a> {
         if plain.is_empty() {
             return Ok(());
         }
+
         let extent = std::mem::take(&mut self.extent);
         let content = zstd::bulk::compress(&plain, COMPRESSION_LEVEL);
         let content = content.map_err(failed("compressing for", &self.file.path))?;
@@ -162,6 +171,7 @@ impl<'a> SegmentWriter<'a> {
             extent,
             number: self.directory.len(),
         };
+
         self.directory.push(DirectoryEntry {
             offset: self.file.len,
             extent,

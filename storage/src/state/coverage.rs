@@ -1,8 +1,8 @@
 //! The log ranges for which this store has every outbox row.
 //!
-//! They are stored beside the rows, because an entry that changed nothing has no row, so a hole
-//! cannot be seen. The newest range is open-ended; a snapshot leaves the older ones behind as
-//! islands. In doubt a range shrinks.
+//! They are stored beside the rows: an entry that changed nothing has no row, so the rows alone do
+//! not reveal a hole. The newest range is open-ended; a snapshot leaves the older ones behind as
+//! islands. When in doubt, a range is shrunk.
 
 use super::{StateError, StateStore, failed, keys};
 use crate::segments::Ranges;
@@ -29,6 +29,7 @@ impl StateStore {
             coverage.add(applied, u64::MAX);
             write(&db, &coverage)?;
         }
+
         Ok(())
     }
 
@@ -36,13 +37,16 @@ impl StateStore {
     /// replaces them.
     pub fn outbox_misses(&self, applied: u64, upto: u64) -> Result<(), StateError> {
         let db = self.lock_rows()?;
+
         let mut coverage = self.outbox_coverage()?;
         coverage.remove(applied, u64::MAX);
         coverage.remove(0, dropped_islands(&coverage));
         // Even if the coverage was unknown: the snapshot determines where this node continues.
         coverage.add(upto.max(applied), u64::MAX);
+
         write(&db, &coverage)?;
         drop(db);
+
         // Durable before the snapshot: a crash in between must not leave the snapshot with the
         // older coverage.
         self.flush_durable()
@@ -74,6 +78,7 @@ pub(super) fn joined(stores: &[Ranges]) -> Ranges {
         .filter(|(_, upto)| *upto == u64::MAX)
         .map(|(after, _)| *after)
         .max();
+
     let mut joined = Ranges::default();
     for &(after, upto) in all().filter(|(_, upto)| *upto < u64::MAX) {
         joined.add(after, upto);
@@ -81,6 +86,7 @@ pub(super) fn joined(stores: &[Ranges]) -> Ranges {
     if let Some(since) = since {
         joined.add(since, u64::MAX);
     }
+
     joined
 }
 
@@ -93,17 +99,19 @@ pub(super) fn coverage(db: &sled::Db) -> Result<Ranges, StateError> {
         let word = |bytes: &[u8]| bytes.try_into().map_or(0, u64::from_be_bytes);
         ranges.add(word(after), word(upto));
     }
+
     if let Some(since) = since(db)? {
         ranges.add(since, u64::MAX);
     }
+
     Ok(ranges)
 }
 
 /// Reads the start of the open-ended range.
 pub(super) fn since(db: &sled::Db) -> Result<Option<u64>, StateError> {
-    let noted = db.get(keys::SINCE).map_err(failed("reading"))?;
-    Ok(noted
-        .and_then(|noted| noted.as_ref().try_into().ok())
+    let stored = db.get(keys::SINCE).map_err(failed("reading"))?;
+    Ok(stored
+        .and_then(|stored| stored.as_ref().try_into().ok())
         .map(u64::from_be_bytes))
 }
 
@@ -113,10 +121,12 @@ pub(super) fn put(batch: &mut sled::Batch, coverage: &Ranges) {
         .as_slice()
         .iter()
         .partition(|&&(_, upto)| upto == u64::MAX);
+
     match open.first() {
         Some((since, _)) => batch.insert(keys::SINCE, &since.to_be_bytes()),
         None => batch.remove(keys::SINCE),
     }
+
     let islands: Vec<u8> = islands
         .iter()
         .flat_map(|(after, upto)| [after.to_be_bytes(), upto.to_be_bytes()])
@@ -139,6 +149,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (store, _) = StateStore::open(dir.path()).unwrap();
         assert_eq!(store.outbox_since().unwrap(), None);
+
         store.outbox_begins(0).unwrap();
         store.outbox_begins(9).unwrap();
         assert_eq!(
@@ -146,10 +157,12 @@ mod tests {
             Some(0),
             "known better already"
         );
+
         store.outbox_put(1, b"row").unwrap();
         store.outbox_put(2, b"row").unwrap();
         store.outbox_purge(1).unwrap();
         assert_eq!(store.outbox_since().unwrap(), Some(1));
+
         store.outbox_misses(2, 40).unwrap();
         assert_eq!(store.outbox_since().unwrap(), Some(40));
         assert_eq!(
@@ -157,12 +170,14 @@ mod tests {
             [(1, 2), (40, u64::MAX)],
             "row 2 is an island"
         );
+
         store.outbox_misses(40, 30).unwrap();
         assert_eq!(
             store.outbox_since().unwrap(),
             Some(40),
             "it is never lowered"
         );
+
         store.close().unwrap();
         let (store, opened) = StateStore::open(dir.path()).unwrap();
         assert!(matches!(opened, Opened::Clean(_)));
@@ -177,6 +192,7 @@ mod tests {
         store.outbox_put(4, b"row").unwrap();
         store.flush_durable().unwrap();
         drop(store);
+
         let (store, opened) = StateStore::open(dir.path()).unwrap();
         assert!(
             matches!(opened, Opened::Rebuild { outbox_rows: 1, .. }),
@@ -187,10 +203,12 @@ mod tests {
             Some(3),
             "every row was carried over"
         );
+
         (5..=6).for_each(|index| store.outbox_put(index, b"row").unwrap());
         store.damage_row(5);
         store.flush_durable().unwrap();
         drop(store);
+
         let (store, opened) = StateStore::open(dir.path()).unwrap();
         assert!(
             matches!(opened, Opened::Rebuild { outbox_rows: 2, .. }),

@@ -1,4 +1,4 @@
-//! Takes the records of earlier stops off the disk while the node runs.
+//! Erases the records of earlier stops from the disk while the node runs.
 //!
 //! sled leaves removed values in its files for an unknown time, so the outbox moves into a new
 //! database. The old one is set aside for rescue first: after a crash at any step, the next start
@@ -28,13 +28,15 @@ impl StateStore {
         let outbox = read_outbox(&old)?;
         old.flush().map_err(failed("flushing"))?;
         drop(old);
-        // sled finds its files by path, so a thread that is still at work would write into the new
-        // database.
+
+        // sled finds its files by path, so a background thread that is still running would write
+        // into the new database.
         if !open::wait_until_released(&path) {
             return Err(StateError(
                 "the database stayed locked after it was closed".to_owned(),
             ));
         }
+
         sync_tree(&path).map_err(failed("syncing"))?;
         open::set_aside(&self.dir, RESCUE).map_err(failed("setting the database aside"))?;
 
@@ -42,6 +44,7 @@ impl StateStore {
         for (key, value) in outbox {
             new.insert(key, value).map_err(failed("writing"))?;
         }
+
         new.flush().map_err(failed("flushing"))?;
         sync_tree(&path).map_err(failed("syncing"))?;
         RealDisk

@@ -16,6 +16,7 @@ pub(super) fn write(dir: &Path, digest: &[u8; 32]) -> io::Result<()> {
     bytes.extend_from_slice(digest);
     let crc = crc32fast::hash(&bytes);
     bytes.extend_from_slice(&crc.to_le_bytes());
+
     disk::write_file_durably(&RealDisk, &path(dir), &bytes)
 }
 
@@ -24,10 +25,12 @@ pub(super) fn read(dir: &Path) -> io::Result<Option<[u8; 32]>> {
     if !RealDisk.exists(&path(dir))? {
         return Ok(None);
     }
+
     let bytes = disk::read_file(&RealDisk, &path(dir))?;
     let Some((content, crc)) = bytes.split_last_chunk::<4>() else {
         return Ok(None);
     };
+
     let digest = content
         .strip_prefix(&MAGIC)
         .filter(|_| u32::from_le_bytes(*crc) == crc32fast::hash(content));

@@ -141,15 +141,17 @@ impl StateStore {
             .into_iter()
             .map(|(key, value)| (keys::record(&key), Some(value)))
             .collect();
+
         let db = self.lock_rows()?;
-        for found in db.scan_prefix([keys::RECORD]) {
-            let (key, old) = found.map_err(failed("reading"))?;
+        for item in db.scan_prefix([keys::RECORD]) {
+            let (key, old) = item.map_err(failed("reading"))?;
             match changes.get(key.as_ref()) {
                 Some(new) if new.as_deref() == Some(&old) => drop(changes.remove(key.as_ref())),
                 Some(_) => {}
                 None => drop(changes.insert(key.to_vec(), None)),
             }
         }
+
         for (key, value) in changes {
             let bytes = key.len() + value.as_ref().map_or(0, Vec::len);
             match value {
@@ -159,6 +161,7 @@ impl StateStore {
             .map_err(failed("writing"))?;
             self.limit_queue(bytes)?;
         }
+
         // Last and together, so that a database that lost its end does not match the clean-stop
         // marker.
         let mut batch = sled::Batch::default();
@@ -219,9 +222,11 @@ impl StateStore {
     pub fn close(self) -> Result<(), StateError> {
         self.flush_durable()?;
         let digest = self.with_db(open::digest)?;
+
         let StateStore { dir, db, .. } = self;
         // sled writes once more when it is dropped (its id generator); the marker comes after that.
         drop(db);
+
         sync_tree(&open::sled_dir(&dir)).map_err(failed("syncing"))?;
         marker::write(&dir, &digest).map_err(failed("writing the clean-stop marker"))
     }
@@ -240,19 +245,21 @@ fn sync_tree(dir: &Path) -> io::Result<()> {
     for name in RealDisk.list(dir)? {
         let path = dir.join(name);
         let synced = match std::fs::symlink_metadata(&path) {
-            Ok(found) if found.is_dir() => {
+            Ok(metadata) if metadata.is_dir() => {
                 sync_tree(&path)?;
                 continue;
             }
             Ok(_) => disk::sync_file(&RealDisk, &path),
             Err(error) => Err(error),
         };
+
         match synced {
             // sled's own thread removed it meanwhile.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             result => result?,
         }
     }
+
     RealDisk.sync_dir(dir)
 }
 
@@ -261,5 +268,5 @@ fn failed<E: std::error::Error>(action: &'static str) -> impl FnOnce(E) -> State
     move |error| StateError(format!("{action} failed: {}", one_line(&error)))
 }
 
-/// What may wait in sled's queue; sled's own copies make it a few times as much.
+/// The most bytes that may wait in sled's queue. sled's own copies take a few times as much memory.
 const QUEUED_BYTES_MAX: usize = 4 * 1024 * 1024;

@@ -22,14 +22,16 @@ pub(super) fn sled_dir(dir: &Path) -> PathBuf {
 
 pub(super) fn open(dir: &Path) -> Result<(StateStore, Opened), StateError> {
     disk::create_dir_durably(&RealDisk, dir).map_err(failed("creating the directory"))?;
-    let found = RealDisk
+    let db_exists = RealDisk
         .exists(&sled_dir(dir))
         .map_err(failed("looking for the database"))?;
-    let clean = marker::read(dir).map_err(failed("reading the clean-stop marker"))?;
+    let clean_digest = marker::read(dir).map_err(failed("reading the clean-stop marker"))?;
+
     // Removed durably before the first write, so that a crash from here on counts as an unclean
     // stop.
     marker::remove(dir).map_err(failed("removing the clean-stop marker"))?;
-    match (found, clean) {
+
+    match (db_exists, clean_digest) {
         (false, None)
             if numbers(dir, RESCUE)
                 .map_err(failed("listing the directory"))?
@@ -85,7 +87,7 @@ fn panic_text(panic: &(dyn Any + Send)) -> &str {
 }
 
 fn open_sled(path: &Path) -> Result<sled::Db, StateError> {
-    // If the lock stays, opening says so.
+    // If the lock is still held, the open below reports it.
     wait_until_released(path);
     sled::Config::new()
         .path(path)
@@ -95,11 +97,12 @@ fn open_sled(path: &Path) -> Result<sled::Db, StateError> {
 }
 
 /// sled's threads keep its file locked for a moment after the database is dropped. Returns whether
-/// they let go in time.
+/// they released it in time.
 pub(super) fn wait_until_released(path: &Path) -> bool {
     let Ok(file) = File::open(path.join("db")) else {
         return true;
     };
+
     let (released, wait) = mpsc::channel();
     // Locking has no deadline of its own.
     std::thread::spawn(move || released.send(file.lock().and_then(|()| file.unlock())).ok());
@@ -113,16 +116,19 @@ fn read_all(db: &sled::Db) -> Result<Loaded, StateError> {
             "the format version is missing or unknown".to_owned(),
         ));
     }
+
     let meta = get(keys::META)?
         .map(|meta| meta.to_vec())
         .unwrap_or_default();
     let digest = digest(db)?;
+
     let mut records = Vec::new();
     for item in db.scan_prefix([keys::RECORD]) {
         let (key, value) = item.map_err(failed("reading"))?;
         records.push((key.get(1..).unwrap_or_default().to_vec(), value.to_vec()));
         Phase::StateStore.step();
     }
+
     Ok(Loaded {
         records,
         meta,
@@ -143,6 +149,7 @@ fn store(dir: &Path, db: sled::Db) -> Result<StateStore, StateError> {
     let outbox_bytes = AtomicU64::new(bytes);
     let queued = AtomicUsize::new(0);
     let db = RwLock::new(Some(db));
+
     Ok(StateStore {
         dir: dir.to_path_buf(),
         db,
@@ -179,20 +186,21 @@ pub(super) fn start_over(
     tracing::warn!(reason, dir = %dir.display(), "the state store is set aside and rebuilt from snapshot and log");
     set_aside(dir, if salvage { RESCUE } else { ASIDE })
         .map_err(failed("setting the database aside"))?;
+
     let store = fresh(dir)?;
     let mut outbox_rows = 0;
-    let mut whole = true;
-    let mut known = Vec::new();
+    let mut is_complete = true;
+    let mut coverages = Vec::new();
     let to_rescue = numbers(dir, RESCUE).map_err(failed("listing the directory"))?;
     for number in &to_rescue {
         match supervised(|| outbox::copy(&open_sled(&numbered(dir, RESCUE, *number))?, &store)) {
             Ok(copied) => {
                 outbox_rows += copied.rows;
-                whole &= copied.whole;
-                known.push(copied.coverage);
+                is_complete &= copied.whole;
+                coverages.push(copied.coverage);
             }
             Err(StateError(reason)) => {
-                whole = false;
+                is_complete = false;
                 tracing::error!(
                     reason,
                     "the outbox of an old state store could not be read in full"
@@ -200,14 +208,17 @@ pub(super) fn start_over(
             }
         }
     }
-    if whole {
-        store.with_db(|db| coverage::write(db, &coverage::joined(&known)))?;
+
+    if is_complete {
+        store.with_db(|db| coverage::write(db, &coverage::joined(&coverages)))?;
     }
+
     store.flush_durable()?;
     RealDisk
         .sync_dir(dir)
         .map_err(failed("syncing the directory"))?;
     rescued(dir, ASIDES_KEPT).map_err(failed("renaming what was set aside"))?;
+
     Ok((
         store,
         Opened::Rebuild {
@@ -227,11 +238,12 @@ pub(super) fn set_aside(dir: &Path, name: &str) -> io::Result<()> {
         RealDisk.rename(&sled_dir(dir), &numbered(dir, name, number))?;
         RealDisk.sync_dir(dir)?;
     }
+
     Ok(())
 }
 
-/// Renames rescued stores, which are now only evidence, and removes all but the newest `kept`.
-pub(super) fn rescued(dir: &Path, kept: usize) -> io::Result<()> {
+/// Renames rescued stores, which are now only evidence, and removes all but the newest `keep`.
+pub(super) fn rescued(dir: &Path, keep: usize) -> io::Result<()> {
     for number in numbers(dir, RESCUE)? {
         RealDisk.rename(
             &numbered(dir, RESCUE, number),
@@ -242,7 +254,7 @@ pub(super) fn rescued(dir: &Path, kept: usize) -> io::Result<()> {
     RealDisk.sync_dir(dir)?;
 
     let asides = numbers(dir, ASIDE)?;
-    for number in asides.iter().take(asides.len().saturating_sub(kept)) {
+    for number in asides.iter().take(asides.len().saturating_sub(keep)) {
         std::fs::remove_dir_all(numbered(dir, ASIDE, *number))?;
     }
     RealDisk.sync_dir(dir)

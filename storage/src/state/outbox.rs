@@ -19,6 +19,7 @@ impl StateStore {
                 .ok_or_else(|| StateError(format!("outbox row {index} is damaged")))?;
             rows.push((index, row.to_vec()));
         }
+
         Ok(rows)
     }
 
@@ -33,28 +34,35 @@ impl StateStore {
         if after >= upto {
             return Ok(rows);
         }
+
         let mut bytes = 0;
         let mut from = after;
         while from < upto && rows.len() < max && bytes <= SCAN_BYTES_MAX {
             // Locked in parts, so that the state machine never waits for the whole scan.
             let db = self.lock_rows()?;
-            let part = SCAN_ROWS.min(max - rows.len());
-            let mut found = 0;
-            for item in db.range(keys::row(from + 1)..=keys::row(upto)).take(part) {
+            let batch_rows = SCAN_ROWS.min(max - rows.len());
+            let mut count = 0;
+            for item in db
+                .range(keys::row(from + 1)..=keys::row(upto))
+                .take(batch_rows)
+            {
                 let (key, value) = item.map_err(failed("reading the outbox"))?;
                 let index = keys::row_index(&key).unwrap_or_default();
                 rows.push((index, keys::decode_row(index, &value).map(<[u8]>::to_vec)));
-                found += 1;
+
+                count += 1;
                 from = index.max(from + 1);
                 bytes += value.len();
                 if bytes > SCAN_BYTES_MAX {
                     break;
                 }
             }
-            if found < part {
+
+            if count < batch_rows {
                 break;
             }
         }
+
         Ok(rows)
     }
 
@@ -65,6 +73,7 @@ impl StateStore {
         let Some((key, value)) = last.transpose().map_err(failed("reading the outbox"))? else {
             return Ok(None);
         };
+
         let index = keys::row_index(&key).unwrap_or_default();
         Ok(keys::decode_row(index, &value).map(|row| (index, row.to_vec())))
     }
@@ -94,6 +103,7 @@ impl StateStore {
             let mut rows = 0;
             let mut bytes = 0;
             let mut last = None;
+
             for item in db
                 .range(keys::row(from + 1)..=keys::row(upto))
                 .take(PURGE_ROWS)
@@ -103,26 +113,31 @@ impl StateStore {
                 if last.is_some_and(|index| kept.contains(&index)) {
                     continue;
                 }
+
                 rows += 1;
                 bytes += value.len() as u64;
                 batch.remove(key);
             }
+
             if from == after {
                 let mut coverage = coverage::coverage(&db)?;
-                let known = coverage.clone();
+                let previous = coverage.clone();
                 coverage.remove(after, upto);
-                if coverage == known && rows == 0 {
+                if coverage == previous && rows == 0 {
                     return Ok(());
                 }
                 coverage::put(&mut batch, &coverage);
             }
+
             db.apply_batch(batch)
                 .map_err(failed("purging the outbox"))?;
             self.outbox_rows.fetch_sub(rows, Ordering::Relaxed);
             self.outbox_bytes.fetch_sub(bytes, Ordering::Relaxed);
+
             let Some(last) = last else { return Ok(()) };
             from = last;
         }
+
         Ok(())
     }
 
@@ -142,11 +157,13 @@ impl StateStore {
     pub fn outbox_put(&self, index: u64, row: &[u8]) -> Result<(), StateError> {
         let value = keys::encode_row(index, row);
         let bytes = value.len();
+
         // The row must not be spilled between the write and the count.
         let db = self.lock_rows()?;
         let replaced = db
             .insert(keys::row(index), value)
             .map_err(failed("writing"))?;
+
         self.outbox_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         match replaced {
             Some(replaced) => self
@@ -154,6 +171,7 @@ impl StateStore {
                 .fetch_sub(replaced.len() as u64, Ordering::Relaxed),
             None => self.outbox_rows.fetch_add(1, Ordering::Relaxed),
         };
+
         drop(db);
         self.limit_queue(bytes.max(QUEUED_BYTES_MAX / QUEUED_ROWS_MAX))
     }
@@ -172,6 +190,7 @@ pub(super) fn measure(db: &sled::Db) -> Result<(u64, u64), StateError> {
         bytes += value.len() as u64;
         Phase::StateStore.step();
     }
+
     Ok((rows, bytes))
 }
 
@@ -191,9 +210,11 @@ pub(super) fn copy(old: &sled::Db, new: &StateStore) -> Result<Copied, StateErro
     let mut rows = 0;
     let mut whole = true;
     let mut coverage = coverage::coverage(old)?;
+
     for item in old.scan_prefix([keys::OUTBOX]) {
         let (key, value) = item.map_err(failed("reading the outbox"))?;
         Phase::StateStore.step();
+
         let Some(index) = keys::row_index(&key) else {
             whole = false;
             tracing::error!(
@@ -201,6 +222,7 @@ pub(super) fn copy(old: &sled::Db, new: &StateStore) -> Result<Copied, StateErro
             );
             continue;
         };
+
         match keys::decode_row(index, &value) {
             Some(row) => {
                 new.outbox_put(index, row)?;
@@ -215,6 +237,7 @@ pub(super) fn copy(old: &sled::Db, new: &StateStore) -> Result<Copied, StateErro
             }
         }
     }
+
     Ok(Copied {
         rows,
         whole,
@@ -259,6 +282,7 @@ mod tests {
             .open()
             .unwrap();
         store.db = Some(db.clone()).into();
+
         let mut index = 0;
         let mut queued_after = |rows: usize| {
             for _ in 0..rows {
@@ -267,8 +291,10 @@ mod tests {
             }
             db.flush().unwrap()
         };
+
         let after_more = queued_after(QUEUED_ROWS_MAX + 20);
         let after_fewer = queued_after(QUEUED_ROWS_MAX / 2);
+
         assert!(
             after_more < after_fewer,
             "{after_more} bytes, against {after_fewer} of half as many rows"

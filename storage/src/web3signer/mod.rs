@@ -90,26 +90,27 @@ async fn connect(db: &Web3SignerDb) -> Result<Session, Web3SignerError> {
         deadline: db.deadline.min(CONNECT_DEADLINE),
         writable: false,
     };
+
     postgres::connect(&target)
         .await
         .map_err(|fault| match fault {
-            ConnectFault::Url(why) => {
-                Web3SignerError::permanent(format!("the database URL is not usable: {why}"))
+            ConnectFault::Url(reason) => {
+                Web3SignerError::permanent(format!("the database URL is not usable: {reason}"))
             }
             ConnectFault::File { path, problem } => {
                 Web3SignerError::permanent(format!("{}: {problem}", path.display()))
             }
-            ConnectFault::Password(why) => {
-                Web3SignerError::permanent(format!("the password cannot be used: {why}"))
+            ConnectFault::Password(reason) => {
+                Web3SignerError::permanent(format!("the password cannot be used: {reason}"))
             }
             ConnectFault::Connect(cause) | ConnectFault::ReadOnly(cause) => {
-                let why = postgres::certificate_problem(&cause)
-                    .map(|why| format!(": {why}"))
+                let reason = postgres::certificate_problem(&cause)
+                    .map(|reason| format!(": {reason}"))
                     .unwrap_or_default();
-                Web3SignerError::driver(&format!("cannot connect to the database{why}"), &cause)
+                Web3SignerError::driver(&format!("cannot connect to the database{reason}"), &cause)
             }
-            ConnectFault::Lookup(why) => {
-                Web3SignerError::transient(format!("cannot connect to the database: {why}"))
+            ConnectFault::Lookup(reason) => {
+                Web3SignerError::transient(format!("cannot connect to the database: {reason}"))
             }
             ConnectFault::Silent(limit) => Web3SignerError::deadline(limit),
         })

@@ -55,7 +55,7 @@ SELECT quote_ident(current_user), string_agg(statement, '; ' ORDER BY position) 
 ) AS lacking HAVING count(*) > 0";
 
 /// Seconds for which a request to import the validator may still reach the cluster. A node works on
-/// one for ten minutes at most.
+/// such a request for at most ten minutes.
 const ARRIVES: &str = "greatest(0, coalesce(extract(epoch FROM asked_at + interval '10 minutes' - clock_timestamp()), 0))::float8";
 
 /// Seconds since the validator was taken from its signer; null once the cluster has it.
@@ -153,8 +153,8 @@ pub async fn known(
             ));
         }
 
-        let lacking = transaction.query_opt(MISSING_GRANTS, &[&(way == Way::Back), &CREATE]).await;
-        if let Some(row) = lacking.map_err(reading("the rights of the role"))? {
+        let missing_grants = transaction.query_opt(MISSING_GRANTS, &[&(way == Way::Back), &CREATE]).await;
+        if let Some(row) = missing_grants.map_err(reading("the rights of the role"))? {
             let text = |index| row.try_get::<_, &str>(index).map_err(reading("the rights of the role"));
             return Err(Web3SignerError::permanent(format!(
                 "the role {} may not do in the database what a move needs; let the owner of the database run this once: {}",
@@ -162,9 +162,11 @@ pub async fn known(
                 text(1)?
             )));
         }
+
         if !has_table(transaction).await? {
             return Ok(BTreeMap::new());
         }
+
         let sql = format!(
             "SELECT public_key, {OFF_FOR}, {ARRIVES}, cluster
              FROM consigner_moves JOIN validators ON id = validator_id"
@@ -190,6 +192,7 @@ pub async fn switch_off(
             .execute(SWITCH_OFF, &[&ids, &cluster])
             .await
             .map_err(failed("switching validators off"))?;
+
         let sql = format!(
             "SELECT validator_id, {ARRIVES} > 0 FROM consigner_moves
              WHERE validator_id = ANY($1) AND cluster = $2 AND off_since IS NOT NULL"
@@ -200,14 +203,16 @@ pub async fn switch_off(
             .map_err(reading("the moves"))?;
         let moving = column::<i32>(&rows, 0)?;
         let import_arrives = column::<bool>(&rows, 1)?.contains(&true);
+
         // The locks are held: every signature is committed, and no new one is made.
         let (root, _) = read::metadata(transaction).await?;
         let (found, unreadable) = read::validators(transaction, Some(&moving)).await?;
-        if let Some(why) = unreadable.into_iter().next() {
+        if let Some(reason) = unreadable.into_iter().next() {
             return Err(Web3SignerError::permanent(format!(
-                "{why}: nothing was changed"
+                "{reason}: nothing was changed"
             )));
         }
+
         let validators = found.iter().map(|validator| validator.public_key).collect();
         let histories: Vec<HistoryImport> = found
             .into_iter()
@@ -216,6 +221,7 @@ pub async fn switch_off(
         if root.is_none() && !histories.is_empty() {
             return Err(Web3SignerError::permanent(read::NO_ROOT));
         }
+
         Ok(SwitchedOff {
             validators,
             histories,
@@ -260,6 +266,7 @@ pub async fn finish(
             .query(sql.as_str(), &[&ids])
             .await
             .map_err(reading("the moves"))?;
+
         let end = if import_arrives {
             "UPDATE consigner_moves SET off_since = NULL WHERE validator_id = ANY($1)"
         } else {
@@ -269,12 +276,14 @@ pub async fn finish(
             .execute(end, &[&ids])
             .await
             .map_err(failed("ending the moves"))?;
+
         let enabled = "SELECT public_key FROM validators WHERE id = ANY($1) AND enabled";
         let enabled = transaction
             .query(enabled, &[&ids])
             .await
             .map_err(reading("the validators"))?;
         let doubled = enabled.iter().map(public_key).collect::<Result<_, _>>()?;
+
         Ok(Finished {
             without_signer: downtimes(&rows)?,
             doubled,
@@ -297,8 +306,10 @@ pub async fn leave(
             "INSERT INTO validators (public_key, enabled) SELECT given, false FROM unnest($1::bytea[]) AS given
              ON CONFLICT DO NOTHING";
         transaction.execute(register, &[&key_bytes(keys)]).await.map_err(failed("registering validators"))?;
+
         let ids = ids(transaction, keys).await?;
         transaction.execute(LEAVE, &[&ids, &cluster]).await.map_err(failed("noting the moves"))?;
+
         same_chain(transaction, signed.genesis_validators_root()).await?;
         raise(transaction, &signed.reduce()).await
     })
@@ -316,6 +327,7 @@ pub async fn switch_on(
         let ids = lock(transaction, keys).await?;
         same_chain(transaction, signed.genesis_validators_root()).await?;
         raise(transaction, &signed.reduce()).await?;
+
         let end = format!(
             "DELETE FROM consigner_moves USING validators WHERE id = validator_id AND id = ANY($1)
              RETURNING public_key, {OFF_FOR}, {ARRIVES} > 0"
@@ -329,6 +341,7 @@ pub async fn switch_on(
                 "a take-over of these validators is under way: repeat this when it has ended";
             return Err(Web3SignerError::permanent(message));
         }
+
         let switch_on = "UPDATE validators SET enabled = true WHERE id = ANY($1)";
         transaction
             .execute(switch_on, &[&ids])
@@ -359,24 +372,26 @@ async fn step<T>(
     let step = async {
         let mut session = connect(db).await?;
         // Each statement sees what was committed before it, also after waiting for a lock.
-        let begun = session
+        let started = session
             .client
             .build_transaction()
             .isolation_level(IsolationLevel::ReadCommitted)
             .start()
             .await;
-        let transaction = begun.map_err(reading("a transaction"))?;
+        let transaction = started.map_err(reading("a transaction"))?;
+
         transaction
             .batch_execute(LIMITS)
             .await
             .map_err(reading("the limits of a transaction"))?;
         read::check_server(&transaction).await?;
-        let done = work(&transaction).await?;
+
+        let output = work(&transaction).await?;
         transaction
             .commit()
             .await
             .map_err(failed("the commit"))
-            .map(|()| done)
+            .map(|()| output)
     };
     tokio::time::timeout(limit, step)
         .await
@@ -396,6 +411,7 @@ async fn ensure_table(transaction: &Transaction<'_>) -> Result<(), Web3SignerErr
     if has_table(transaction).await? {
         return Ok(());
     }
+
     transaction
         .batch_execute(CREATE)
         .await
@@ -422,6 +438,7 @@ async fn lock(
     keys: &[PublicKey],
 ) -> Result<Vec<i32>, Web3SignerError> {
     let ids = ids(transaction, keys).await?;
+
     let locks = "SELECT pg_advisory_xact_lock(0, id), pg_advisory_xact_lock(1, id) FROM unnest($1::int4[]) AS id";
     transaction
         .execute(locks, &[&ids])
@@ -432,12 +449,13 @@ async fn lock(
 
 /// Fails for another chain. A database that has never signed gets its chain here.
 async fn same_chain(transaction: &Transaction<'_>, root: &Root) -> Result<(), Web3SignerError> {
-    let learn =
+    let insert =
         "INSERT INTO metadata (id, genesis_validators_root) VALUES (1, $1) ON CONFLICT DO NOTHING";
     transaction
-        .execute(learn, &[&root.0.as_slice()])
+        .execute(insert, &[&root.0.as_slice()])
         .await
         .map_err(failed("noting the chain"))?;
+
     match read::metadata(transaction).await? {
         (Some(found), _) if found == *root => Ok(()),
         _ => Err(Web3SignerError::permanent(
@@ -454,6 +472,7 @@ async fn raise(
     let keys: Vec<PublicKey> = histories.iter().map(|history| history.public_key).collect();
     let blocks = || histories.iter().map(|history| history.block);
     let votes = || histories.iter().map(|history| history.attestation);
+
     let slots: Vec<Option<String>> = blocks()
         .map(|block| Some(block?.slot.to_string()))
         .collect();
@@ -469,6 +488,7 @@ async fn raise(
     let vote_roots: Vec<Option<Vec<u8>>> = votes()
         .map(|vote| Some(vote?.at_max_target?.1.0.to_vec()))
         .collect();
+
     let raised = transaction
         .execute(
             RAISE,

@@ -80,6 +80,7 @@ pub async fn create(
              SELECT id, epoch - 1, epoch, sha256(int8send(epoch))
              FROM generate_series({start}::bigint, {end} - 1) epoch, validators ORDER BY epoch, id"
     );
+
     let session = connect(db).await?;
     // A synchronous standby can only be copied from these rows. Autovacuum and the checkpoint that
     // so many rows would cause are done here, outside of the measurement.
@@ -96,6 +97,7 @@ pub async fn create(
             .await
             .map_err(failed("creating the history"))?;
     }
+
     Ok(())
 }
 
@@ -158,12 +160,14 @@ impl Protection {
         let root = &root.as_slice();
         let client = &self.session.client;
         let statements = &self.statements;
+
         let Some(row) = client.query_opt(&statements.enabled, &[validator]).await? else {
             return Ok(Verdict::Disabled);
         };
         if !row.try_get::<_, bool>(0)? {
             return Ok(Verdict::Disabled);
         }
+
         let high: Option<i64> = client
             .query_one(&statements.high_watermark, &[])
             .await?
@@ -175,6 +179,7 @@ impl Protection {
         if source > target || is_low || high.is_some_and(|high| *target >= high) {
             return Ok(Verdict::OutOfRange);
         }
+
         let by_root: [&(dyn ToSql + Sync); 3] = [validator, target, root];
         let by_epochs: [&(dyn ToSql + Sync); 3] = [validator, source, target];
         for (search, parameters, verdict) in [
@@ -187,6 +192,7 @@ impl Protection {
                 return Ok(verdict);
             }
         }
+
         client
             .execute(&statements.insert, &[validator, source, target, root])
             .await?;
@@ -215,6 +221,7 @@ impl Statements {
         let low = "SELECT source_epoch::bigint, target_epoch::bigint FROM low_watermarks WHERE validator_id = $1";
         let insert = "INSERT INTO signed_attestations (validator_id, source_epoch, target_epoch, signing_root)
                       VALUES ($1, $2::bigint, $3::bigint, $4)";
+
         Ok(Self {
             lock: prepare("SELECT pg_advisory_xact_lock(1, $1)").await?,
             enabled: prepare("SELECT enabled FROM validators WHERE id = $1").await?,

@@ -43,24 +43,28 @@ pub(super) async fn all(
     client: &mut Client,
     deadline: Duration,
 ) -> Result<SignerRecords, Web3SignerError> {
-    let begun = client
+    let builder = client
         .build_transaction()
         .isolation_level(IsolationLevel::RepeatableRead)
         .read_only(true);
-    let transaction = begun.start().await.map_err(reading("a transaction"))?;
+    let transaction = builder.start().await.map_err(reading("a transaction"))?;
+
     // The server must not keep running a query that nobody waits for.
     let limit = format!("SET LOCAL statement_timeout = {}", deadline.as_millis());
     transaction
         .batch_execute(&limit)
         .await
         .map_err(reading("a time limit"))?;
+
     check_server(&transaction).await?;
     let (genesis_validators_root, high_watermark) = metadata(&transaction).await?;
+
     let unowned = "SELECT EXISTS (SELECT FROM signed_attestations WHERE validator_id IS NULL)";
     let unowned_attestations = value(&transaction, "attestations", unowned).await?;
     // All columns but these two are hidden from a role without rights.
     let sessions = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()";
     let other_sessions = value(&transaction, "the sessions", sessions).await?;
+
     let (validators, unreadable) = validators(&transaction, None).await?;
     let has_records = validators
         .iter()
@@ -69,6 +73,7 @@ pub(super) async fn all(
     if genesis_validators_root.is_none() && has_records {
         return Err(Web3SignerError::permanent(NO_ROOT));
     }
+
     Ok(SignerRecords {
         genesis_validators_root,
         high_watermark,
@@ -86,6 +91,7 @@ pub(super) async fn validators(
 ) -> Result<(Vec<SignerValidator>, Vec<String>), Web3SignerError> {
     let mut validators = Vec::new();
     let mut unreadable = Vec::new();
+
     let rows = transaction
         .query_raw(VALIDATORS, [ids])
         .await
@@ -94,9 +100,10 @@ pub(super) async fn validators(
     while let Some(row) = rows.try_next().await.map_err(reading("the validators"))? {
         match validator(&row) {
             Ok(validator) => validators.push(validator),
-            Err(why) => unreadable.push(why),
+            Err(reason) => unreadable.push(reason),
         }
     }
+
     Ok((validators, unreadable))
 }
 
@@ -112,6 +119,7 @@ pub(super) async fn check_server(transaction: &Transaction<'_>) -> Result<(), We
             "this server is a standby: it may lack what was signed last; read the primary";
         return Err(Web3SignerError::transient(message));
     }
+
     if value(
         transaction,
         "the tables",
@@ -121,12 +129,14 @@ pub(super) async fn check_server(transaction: &Transaction<'_>) -> Result<(), We
     {
         return Err(Web3SignerError::permanent(NOT_WEB3SIGNER));
     }
+
     let version = transaction
         .query_opt("SELECT version FROM database_version WHERE id = 1", &[])
         .await;
     let version = version
         .map_err(reading("the schema version"))?
         .ok_or_else(|| Web3SignerError::permanent(NOT_WEB3SIGNER))?;
+
     match version.try_get(0).map_err(reading("the schema version"))? {
         SCHEMA_VERSION => Ok(()),
         found => Err(Web3SignerError::permanent(format!(
@@ -146,6 +156,7 @@ pub(super) async fn metadata(
     let Some(row) = row else {
         return Ok((None, None));
     };
+
     let root: Vec<u8> = row.try_get(0).map_err(reading("the metadata"))?;
     let root = <[u8; 32]>::try_from(root).map_err(|root| {
         Web3SignerError::permanent(format!(
@@ -153,8 +164,9 @@ pub(super) async fn metadata(
             root.len()
         ))
     })?;
+
     let unusable =
-        |why| Web3SignerError::permanent(format!("the high watermark is not usable: {why}"));
+        |reason| Web3SignerError::permanent(format!("the high watermark is not usable: {reason}"));
     let epoch = number(&row, 1).map_err(unusable)?;
     let slot = number(&row, 2).map_err(unusable)?;
     let limit = (epoch.is_some() || slot.is_some()).then(|| HighWatermark {
@@ -187,11 +199,12 @@ fn validator(row: &Row) -> Result<SignerValidator, String> {
             key.len()
         )
     })?;
-    let named = |why: String| format!("validator {public_key}: {why}");
-    let history = history(public_key, row).map_err(named)?;
-    let enabled = column(row, 2).map_err(named)?;
-    let blocks = column(row, 3).map_err(named)?;
-    let attestations = column(row, 6).map_err(named)?;
+
+    let with_key = |reason: String| format!("validator {public_key}: {reason}");
+    let history = history(public_key, row).map_err(with_key)?;
+    let enabled = column(row, 2).map_err(with_key)?;
+    let blocks = column(row, 3).map_err(with_key)?;
+    let attestations = column(row, 6).map_err(with_key)?;
     Ok(SignerValidator {
         public_key,
         enabled,
@@ -212,6 +225,7 @@ fn history(public_key: PublicKey, row: &Row) -> Result<Option<HistoryImport>, St
             signing_root: of_newest,
         }
     });
+
     let newest_target = number(row, 8)?;
     let newest_source = number(row, 9)?;
     let source = number(row, 7)?.max(number(row, 12)?);
@@ -228,6 +242,7 @@ fn history(public_key: PublicKey, row: &Row) -> Result<Option<HistoryImport>, St
                 at_max_target,
             }
         });
+
     Ok(
         (block.is_some() || attestation.is_some()).then_some(HistoryImport {
             public_key,

@@ -42,6 +42,7 @@ impl DiskFile for SimFile {
         let offset = usize::try_from(offset).map_err(io::Error::other)?;
         world.step(Some(Fault::Write))?;
         let short = world.trip(Fault::ShortWrite).err();
+
         let room = world
             .capacity
             .map(|capacity| capacity.saturating_sub(world.used()));
@@ -49,6 +50,7 @@ impl DiskFile for SimFile {
         let fits = room.map_or(usize::MAX, |room| {
             (inode.current.len() + room).saturating_sub(offset)
         });
+
         let wanted = if short.is_some() {
             bytes.len() / 2
         } else {
@@ -60,6 +62,7 @@ impl DiskFile for SimFile {
             offset,
             bytes: written.to_vec(),
         });
+
         match short {
             Some(error) => Err(error),
             None if written.len() < bytes.len() => Err(io::Error::from_raw_os_error(ENOSPC)),
@@ -75,6 +78,7 @@ impl DiskFile for SimFile {
         if off {
             return result;
         }
+
         let pending = std::mem::take(&mut inode.pending);
         // Like Linux after an error: the pages are marked clean although they are not on the disk.
         result?;
@@ -84,6 +88,7 @@ impl DiskFile for SimFile {
                 Pending::SetLen(len) => set_len(&mut inode.durable, len),
             }
         }
+
         Ok(())
     }
 
@@ -95,6 +100,7 @@ impl DiskFile for SimFile {
         let mut world = self.world()?;
         world.step(None)?;
         let len = usize::try_from(len).map_err(io::Error::other)?;
+
         let inode = world.inode(self.inode)?;
         set_len(&mut inode.current, len);
         inode.pending.push(Pending::SetLen(len));

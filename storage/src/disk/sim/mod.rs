@@ -105,6 +105,7 @@ impl SimDisk {
         let mut world = self.world();
         let inode = world.file(path)?;
         let inode = world.inode(inode)?;
+
         change(&mut inode.current);
         inode.durable = inode.current.clone();
         inode.pending.clear();
@@ -142,6 +143,7 @@ impl Disk for SimDisk {
             }
             (_, found) => found?,
         };
+
         Ok(Box::new(SimFile {
             disk: self.clone(),
             inode,
@@ -155,6 +157,7 @@ impl Disk for SimDisk {
         if world.names.contains_key(path) {
             return Err(ErrorKind::AlreadyExists.into());
         }
+
         world.change_name(NameOp::Set(path.to_path_buf(), Node::Dir));
         Ok(())
     }
@@ -164,6 +167,7 @@ impl Disk for SimDisk {
         if world.names.get(dir) != Some(&Node::Dir) {
             return Err(ErrorKind::NotFound.into());
         }
+
         let inside = world.names.keys().filter(|path| path.parent() == Some(dir));
         Ok(inside
             .filter_map(|path| Some(path.file_name()?.to_str()?.to_owned()))
@@ -193,6 +197,7 @@ impl Disk for SimDisk {
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         let mut world = self.world();
         world.step(Some(Fault::SyncDir))?;
+
         let pending = std::mem::take(&mut world.pending_names);
         for op in pending {
             if op.is_in(dir) {
@@ -211,10 +216,12 @@ impl Disk for SimDisk {
             }
             found => found?,
         });
+
         let mut world = self.world();
         if !world.locks.insert(path.to_path_buf()) {
             return Ok(None);
         }
+
         Ok(Some(Box::new(SimLock {
             disk: self.clone(),
             path: path.to_path_buf(),

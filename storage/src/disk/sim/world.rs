@@ -130,12 +130,14 @@ impl World {
 
     pub(super) fn power_cut(&mut self) {
         self.restart();
+
         for op in std::mem::take(&mut self.pending_names) {
             if self.random(2) == 0 {
                 apply_name(&mut self.durable_names, &op);
             }
         }
         self.names = self.durable_names.clone();
+
         for number in 0..self.inodes.len() {
             let pending = self
                 .inodes
@@ -165,6 +167,7 @@ impl World {
             }
             Pending::Write { offset, bytes } => (offset, bytes),
         };
+
         let kept: Vec<(usize, usize)> = match mode {
             0 => Vec::new(),
             1 => vec![(0, bytes.len())],
@@ -180,6 +183,7 @@ impl World {
                     .collect()
             }
         };
+
         if let Some(inode) = self.inodes.get_mut(number) {
             for (from, to) in kept {
                 put(
