@@ -9,8 +9,8 @@ use std::ops::Deref;
 use std::time::Duration;
 use zeroize::{Zeroize as _, Zeroizing};
 
-/// Bodies are charged for each full unit. So most duties cost nothing, and only the number of
-/// requests limits them.
+/// Bodies are charged per full unit, so most duties cost nothing and are limited only by the number
+/// of requests.
 const UNIT_BYTES: usize = 4 << 10;
 
 /// Why the body of a request could not be read.
@@ -65,9 +65,9 @@ impl BufferedBody {
 /// How the body of a request is read.
 #[derive(Debug, Clone, Copy)]
 pub struct BodyReader<'a> {
-    /// The most bytes.
+    /// The maximum size, in bytes.
     pub bytes_max: usize,
-    /// From its first byte to its last.
+    /// The time allowed from its first byte to its last.
     pub time_max: Duration,
     /// The bytes that all bodies may hold together, and the caller to charge.
     pub budget: Option<(&'a Budget, &'a str)>,
@@ -101,6 +101,7 @@ impl BodyReader<'_> {
         if declared > self.bytes_max {
             return Err(too_large);
         }
+
         let mut buffer = if self.is_secret {
             Buffer::Secret(Zeroizing::new(Vec::with_capacity(declared)))
         } else {
@@ -114,6 +115,7 @@ impl BodyReader<'_> {
             else {
                 continue;
             };
+
             let total = buffer.len() + data.len();
             if total > self.bytes_max {
                 return Err(too_large);
@@ -127,8 +129,10 @@ impl BodyReader<'_> {
                         .ok_or(BodyError::NoRoom)?,
                 );
             }
+
             buffer.push(data);
         }
+
         Ok(BufferedBody {
             bytes: buffer.into_bytes(),
             _shares: shares,
@@ -145,6 +149,7 @@ pub(crate) async fn read(
     if body.size_hint().lower() > limit as u64 {
         return Ok(None);
     }
+
     let mut buffer = Buffer::Empty;
     while let Some(frame) = body.frame().await {
         let Ok(data) = frame?.into_data() else {
@@ -156,6 +161,7 @@ pub(crate) async fn read(
         }
         buffer.push(data);
     }
+
     Ok(Some(buffer.into_bytes()))
 }
 
@@ -193,9 +199,10 @@ impl Buffer {
                     *bytes = larger;
                 }
                 bytes.extend_from_slice(&data);
+
                 // A frame that is shared is part of a buffer that its connection still uses.
-                if let Ok(mut own) = data.try_into_mut() {
-                    own.zeroize();
+                if let Ok(mut unshared) = data.try_into_mut() {
+                    unshared.zeroize();
                 }
             }
         }

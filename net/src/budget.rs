@@ -32,21 +32,21 @@ impl Budget {
         })))
     }
 
-    /// Returns `None` if the caller may not have so much more.
+    /// Returns `None` if `amount` would take the caller over its share.
     pub fn take(&self, caller: &str, amount: usize) -> Option<Share> {
-        let mut holdings = self.lock();
-        let held = holdings
+        let mut state = self.lock();
+        let total = state
             .by_caller
             .get(caller)
             .unwrap_or(&0)
             .checked_add(amount)?;
-        if held > holdings.free {
+        if total > state.free {
             return None;
         }
 
         let caller = Arc::<str>::from(caller);
-        holdings.free -= amount;
-        holdings.by_caller.insert(Arc::clone(&caller), held);
+        state.free -= amount;
+        state.by_caller.insert(Arc::clone(&caller), total);
         Some(Share {
             budget: self.clone(),
             caller,
@@ -61,11 +61,11 @@ impl Budget {
 
 impl Drop for Share {
     fn drop(&mut self) {
-        let mut holdings = self.budget.lock();
-        holdings.free += self.amount;
-        match holdings.by_caller.get_mut(&self.caller) {
+        let mut state = self.budget.lock();
+        state.free += self.amount;
+        match state.by_caller.get_mut(&self.caller) {
             Some(held) if *held > self.amount => *held -= self.amount,
-            Some(_) | None => drop(holdings.by_caller.remove(&self.caller)),
+            Some(_) | None => drop(state.by_caller.remove(&self.caller)),
         }
     }
 }

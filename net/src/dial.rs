@@ -41,6 +41,7 @@ pub(crate) async fn while_trusted<E: Display>(
             None => std::future::pending().await,
         }
     };
+
     tokio::select! {
         ended = connection => {
             if let Err(error) = ended {
@@ -70,6 +71,7 @@ pub(crate) fn tls_error_in<'e>(
         if let Some(found) = error.downcast_ref::<rustls::Error>() {
             return Some(found);
         }
+
         // `io::Error::source` skips its own payload and gives the payload's source instead.
         let payload = error
             .downcast_ref::<io::Error>()
@@ -79,5 +81,6 @@ pub(crate) fn tls_error_in<'e>(
             None => error.source(),
         };
     }
+
     None
 }

@@ -65,6 +65,7 @@ impl FileWatch {
         let stamps = self.stamps();
         let is_stable = stamps == self.polled;
         self.polled = stamps;
+
         if self.has_changed() {
             is_stable
         } else {

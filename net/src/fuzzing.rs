@@ -27,6 +27,7 @@ pub fn pem_and_crl(text: &[u8]) {
     let provider = Arc::new(aws_lc_rs::default_provider());
     let _key = pem::private_key_in(path, text);
     let chain = pem::certificates_in(path, text).unwrap_or_default();
+
     for certificate in &chain {
         let _names = PeerCertificate::parse(certificate);
         assert!(
@@ -34,11 +35,13 @@ pub fn pem_and_crl(text: &[u8]) {
             "a certificate could forge log lines"
         );
     }
+
     let _expiries = certificates::chain_expiries(path, &chain);
     let authorities = certificates::authorities_in(path, chain);
     let (Ok(authorities), Ok(lists)) = (authorities, pem::revocation_lists_in(path, text)) else {
         return;
     };
+
     for list in &lists {
         for stale in [StaleCrl::Warn, StaleCrl::Refuse] {
             let _verdict = crl::check(path, list, stale, &authorities, &provider);
@@ -57,6 +60,7 @@ pub fn known_clients(bytes: &[u8]) {
     let Ok(known) = KnownClients::parse(Path::new("fuzz.txt"), text) else {
         return;
     };
+
     let leaf = leaf.strip_prefix(&[0]).unwrap_or(leaf).into();
     let _verdict = known.check(&leaf);
 }
@@ -112,6 +116,7 @@ impl Jwt {
                 "a subject could forge log lines"
             );
         }
+
         let _other_keys = Keys::parse(bytes);
         std::str::from_utf8(bytes)
             .is_ok_and(|token| crate::oauth::verify(token, &self.keys, &self.expected, now).is_ok())

@@ -9,7 +9,7 @@ use http::header::HOST;
 use http::request::Parts;
 use std::net::IpAddr;
 
-/// Why a request is turned away for its host.
+/// Why a request's host is rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HostProblem {
     /// Neither `Host` nor `:authority`.
@@ -51,7 +51,7 @@ impl HostAllowlist {
     pub fn parse<S: AsRef<str>>(entries: &[S]) -> Result<Self, Invalid> {
         let mut hosts = Vec::with_capacity(entries.len());
         for entry in entries.iter().map(|entry| entry.as_ref().trim()) {
-            let invalid = |why| Invalid(format!("\"{entry}\" in a host allowlist {why}"));
+            let invalid = |reason| Invalid(format!("\"{entry}\" in a host allowlist {reason}"));
             let not_a_host = || invalid("is not a host name or address (no port, no scheme)");
             let word = entry.to_ascii_lowercase();
             match word.as_str() {
@@ -63,30 +63,33 @@ impl HostAllowlist {
                 _ => hosts.push(Host::parse(entry).ok_or_else(not_a_host)?),
             }
         }
+
         Ok(Self(Some(hosts)))
     }
 
     /// Checks every host that a request names: in `:authority`, in `Host`, or in an absolute
-    /// request target. Each must be allowed, so that no part of the program and no proxy can go by
-    /// another one.
+    /// request target. All must be allowed, because other parts of the program, or a proxy, may use
+    /// any of them.
     pub fn check(&self, parts: &Parts) -> Result<(), HostProblem> {
         let mut headers = parts.headers.get_all(HOST).iter();
         let header = headers.next();
         if headers.next().is_some() {
             return Err(HostProblem::Several);
         }
+
         let authority = parts
             .uri
             .authority()
             .map(|authority| authority.as_str().as_bytes());
-        let mut named = authority
+        let mut hosts = authority
             .into_iter()
             .chain(header.map(http::HeaderValue::as_bytes))
             .peekable();
-        if named.peek().is_none() {
+        if hosts.peek().is_none() {
             return Err(HostProblem::Missing);
         }
-        for host in named {
+
+        for host in hosts {
             if !std::str::from_utf8(host).is_ok_and(|host| self.allows(host)) {
                 let text: String = String::from_utf8_lossy(host)
                     .chars()
@@ -95,6 +98,7 @@ impl HostAllowlist {
                 return Err(HostProblem::NotAllowed(text));
             }
         }
+
         Ok(())
     }
 
@@ -104,6 +108,7 @@ impl HostAllowlist {
         let Some(host) = without_port(host_header_or_authority.trim()) else {
             return false;
         };
+
         match &self.0 {
             None => !host.is_empty(),
             Some(hosts) => Host::parse(host).is_some_and(|host| hosts.contains(&host)),
@@ -121,6 +126,7 @@ impl Host {
                 .ok()
                 .map(|address| Self::Address(IpAddr::V6(address)));
         }
+
         // A final dot only keeps the resolver from trying its search domains.
         let text = text
             .strip_suffix('.')
@@ -129,6 +135,7 @@ impl Host {
         if let Ok(address) = text.parse() {
             return Some(Self::Address(address));
         }
+
         let plausible = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '.' | '_');
         (!text.is_empty() && text.chars().all(plausible))
             .then(|| Self::Name(text.to_ascii_lowercase()))

@@ -72,7 +72,7 @@ impl PeerCertificate {
     /// alone does not prove its issuer. Fails if the names are malformed or ambiguous; such a
     /// caller is refused.
     pub fn parse(leaf: &CertificateDer<'_>) -> Result<Self, Invalid> {
-        let (_, parsed) = X509Certificate::from_der(leaf).map_err(|why| malformed(&why))?;
+        let (_, parsed) = X509Certificate::from_der(leaf).map_err(|error| malformed(&error))?;
         let (dns_names, uris) = alternative_names(&parsed)?;
         let certificate = Self {
             common_name: common_name(&parsed)?,
@@ -82,6 +82,7 @@ impl PeerCertificate {
             not_after_unix: parsed.validity().not_after.timestamp(),
             from_admin_ca: false,
         };
+
         let mut names = certificate
             .common_name
             .iter()
@@ -126,12 +127,12 @@ fn text_of(name: &AttributeTypeAndValue<'_>) -> Result<String, Invalid> {
             let units = pairs.iter().copied().map(u16::from_be_bytes);
             char::decode_utf16(units)
                 .collect::<Result<_, _>>()
-                .map_err(|why| malformed(&why))
+                .map_err(|error| malformed(&error))
         }
         _ => name
             .as_str()
             .map(str::to_owned)
-            .map_err(|why| malformed(&why)),
+            .map_err(|error| malformed(&error)),
     }
 }
 
@@ -140,10 +141,11 @@ fn alternative_names(parsed: &X509Certificate<'_>) -> Result<(Vec<String>, Vec<S
     let mut uris = Vec::new();
     let Some(extension) = parsed
         .subject_alternative_name()
-        .map_err(|why| malformed(&why))?
+        .map_err(|error| malformed(&error))?
     else {
         return Ok((dns_names, uris));
     };
+
     for name in &extension.value.general_names {
         // IP addresses, mail addresses and the like do not identify callers.
         if let GeneralName::DNSName(dns) = name {
@@ -152,9 +154,10 @@ fn alternative_names(parsed: &X509Certificate<'_>) -> Result<(Vec<String>, Vec<S
             uris.push((*uri).to_owned());
         }
     }
+
     Ok((dns_names, uris))
 }
 
-fn malformed(why: &dyn std::fmt::Display) -> Invalid {
-    Invalid(format!("malformed certificate: {why}"))
+fn malformed(error: &dyn std::fmt::Display) -> Invalid {
+    Invalid(format!("malformed certificate: {error}"))
 }

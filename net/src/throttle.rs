@@ -84,10 +84,12 @@ impl Window {
             self.began = Some(now);
             self.written = 0;
         }
+
         if self.written < LINES_PER_WINDOW {
             self.written += 1;
             return true;
         }
+
         self.suppressed += 1;
         false
     }

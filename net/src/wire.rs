@@ -23,14 +23,16 @@ pub fn error_body(status: StatusCode, detail: Value) -> Value {
     } else {
         json!({"error": detail})
     };
-    let sentence = [&body["error"], &body["message"]]
+
+    let text = [&body["error"], &body["message"]]
         .into_iter()
         .find_map(Value::as_str);
-    let sentence = json!(sentence.or(status.canonical_reason()));
+    let text = json!(text.or(status.canonical_reason()));
+
     for (field, value) in [
         ("code", json!(status.as_u16())),
-        ("message", sentence.clone()),
-        ("error", sentence),
+        ("message", text.clone()),
+        ("error", text),
     ] {
         if body[field].is_null() {
             body[field] = value;

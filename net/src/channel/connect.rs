@@ -109,28 +109,31 @@ pub(super) async fn connect(target: &Target, is_retry: bool) -> Result<Connected
     let Some(detour) = &target.detour else {
         return direct.await;
     };
-    let early = match timeout(HEAD_START, &mut direct).await {
+
+    let direct_error = match timeout(HEAD_START, &mut direct).await {
         Ok(Ok(connected)) => return Ok(connected),
         Ok(Err(error)) if !is_retry => return Err(error),
         Ok(Err(error)) => Some(error),
         Err(_) => None,
     };
+
     let tunnel = async { detour().await.map(Either::Right) };
-    let mut through = pin!(connect_over(target, tunnel, GREETING_TIMEOUT));
-    if let Some(error) = early {
-        return through.await.map_err(|_| error);
+    let mut detoured = pin!(connect_over(target, tunnel, GREETING_TIMEOUT));
+    if let Some(error) = direct_error {
+        return detoured.await.map_err(|_| error);
     }
-    let mut is_blocked = false;
+
+    let mut detour_failed = false;
     loop {
         tokio::select! {
             direct = &mut direct => return match direct {
                 Err(error @ ChannelError::ConnectRefused { .. }) if !is_retry => Err(error),
-                Err(error) if !is_blocked => through.await.map_err(|_| error),
+                Err(error) if !detour_failed => detoured.await.map_err(|_| error),
                 connected => connected,
             },
-            connected = &mut through, if !is_blocked => match connected {
+            connected = &mut detoured, if !detour_failed => match connected {
                 Ok(connected) => return Ok(connected),
-                Err(_) => is_blocked = true,
+                Err(_) => detour_failed = true,
             },
         }
     }
@@ -160,14 +163,17 @@ async fn connect_over(
         tls,
         ..
     } = target.clone();
-    let began = Instant::now();
+
+    let started = Instant::now();
     let stream = stream.await.map_err(|error| connect_error(target, error))?;
     let is_detour = matches!(stream, Either::Right(_));
+
     let greeting = async {
         let (stream, proof) = dial::tls(stream, server_name, tls).await?;
         if stream.get_ref().1.alpn_protocol() != Some(b"h2") {
             return Err(io::Error::other("the server does not speak HTTP/2"));
         }
+
         let leaf = stream
             .get_ref()
             .1
@@ -176,15 +182,17 @@ async fn connect_over(
         let server = leaf
             .and_then(|leaf| PeerCertificate::parse(leaf).ok())
             .map(Arc::new);
+
         let (sender, ended) = greet(stream, &addr, proof).await?;
         Ok(Connected {
             sender,
             ended,
             server,
-            took: began.elapsed(),
+            took: started.elapsed(),
             is_detour,
         })
     };
+
     timeout(greeting_timeout, greeting)
         .await
         .unwrap_or_else(|_| Err(timed_out("TLS and HTTP/2 greeting")))
@@ -193,7 +201,7 @@ async fn connect_over(
 
 async fn greet<I: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     io: I,
-    to: &Arc<str>,
+    addr: &Arc<str>,
     proof: Option<ServerProof>,
 ) -> io::Result<(Sender, CancellationToken)> {
     let (first, greeted) = oneshot::channel();
@@ -201,6 +209,7 @@ async fn greet<I: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
         io,
         first: Some(first),
     });
+
     let (sender, connection) = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         .initial_stream_window_size(STREAM_WINDOW)
@@ -216,12 +225,12 @@ async fn greet<I: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
         .map_err(io::Error::other)?;
 
     // Ends when the connection does, or when the last `Sender` is gone.
-    let to = to.clone();
+    let addr = addr.clone();
     let ended = CancellationToken::new();
     let running = ended.clone().drop_guard();
     tokio::spawn(async move {
         let _running = running;
-        dial::while_trusted(&to, proof, connection).await
+        dial::while_trusted(&addr, proof, connection).await
     });
 
     greeted
@@ -230,8 +239,8 @@ async fn greet<I: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     Ok((sender, ended))
 }
 
-fn timed_out(what: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::TimedOut, format!("{what} took too long"))
+fn timed_out(step: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::TimedOut, format!("{step} took too long"))
 }
 
 fn connect_error(target: &Target, error: io::Error) -> ChannelError {
@@ -239,6 +248,7 @@ fn connect_error(target: &Target, error: io::Error) -> ChannelError {
     let is_tls = dial::tls_error_in(&error).is_some();
     let is_refused = error.kind() == io::ErrorKind::ConnectionRefused;
     let source = Arc::new(error);
+
     if is_tls {
         ChannelError::Tls { addr, source }
     } else if is_refused {
@@ -265,7 +275,8 @@ impl<I: AsyncRead + Unpin> AsyncRead for FirstRead<I> {
         let Some(first) = self.first.take() else {
             return Poll::Ready(result);
         };
-        let (told, passed_on) = match result {
+
+        let (report, read_result) = match result {
             Err(error) => {
                 let kind = error.kind();
                 (Err(error), Err(kind.into()))
@@ -275,9 +286,10 @@ impl<I: AsyncRead + Unpin> AsyncRead for FirstRead<I> {
             }
             Ok(()) => (Ok(()), Ok(())),
         };
+
         // The receiver is gone if the attempt was abandoned.
-        let _given_up = first.send(told);
-        Poll::Ready(passed_on)
+        let _given_up = first.send(report);
+        Poll::Ready(read_result)
     }
 }
 

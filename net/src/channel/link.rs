@@ -68,9 +68,9 @@ impl Connection {
         }
     }
 
-    pub(super) fn call_took(&self, took: Duration) {
+    pub(super) fn call_took(&self, elapsed: Duration) {
         let mut latency = lock(&self.latency);
-        latency.round_trip = latency.round_trip.min(took);
+        latency.round_trip = latency.round_trip.min(elapsed);
     }
 
     /// Whether requests have gone unanswered for so long that the connection counts as dead.
@@ -168,11 +168,12 @@ impl Link {
         until: Instant,
         deadline: Duration,
     ) -> Result<Arc<Connection>, ChannelError> {
-        let late = || ChannelError::Deadline {
+        let deadline_error = || ChannelError::Deadline {
             addr: self.addr().clone(),
             deadline,
             sent: false,
         };
+
         loop {
             let step = self.step();
             match step {
@@ -182,7 +183,7 @@ impl Link {
                 Step::Await(mut attempt) => {
                     let finished = timeout_at(until, attempt.wait_for(Option::is_some))
                         .await
-                        .map_err(|_| late())?;
+                        .map_err(|_| deadline_error())?;
                     return match finished.as_deref() {
                         Ok(Some(result)) => result.clone(),
                         Ok(None) | Err(_) => Err(self.abandoned()),
@@ -211,16 +212,19 @@ impl Link {
             Phase::Connecting(attempt) => return Step::Await(attempt.clone()),
             Phase::Up(_) | Phase::Down => {}
         }
+
         if let Some((failure, next)) = &state.failed
             && Instant::now() < *next
         {
             return Step::Pause(failure.clone(), *next);
         }
+
         let (done, attempt) = watch::channel(None);
         state.phase = Phase::Connecting(attempt.clone());
         let link = self.clone();
         let is_retry = state.failures > 0;
         drop(state);
+
         // Spawned, so that a caller that gives up does not cancel the attempt for the others.
         tokio::spawn(async move {
             let result = connect(&link.target, is_retry).await;
@@ -231,6 +235,7 @@ impl Link {
                 link.try_patiently().await;
             }
         });
+
         Step::Await(attempt)
     }
 
@@ -240,6 +245,7 @@ impl Link {
         let Ok(_only_one) = self.patient.try_lock() else {
             return;
         };
+
         if let Ok(connected) = connect_patiently(&self.target).await
             && !self.is_up()
         {
@@ -255,6 +261,7 @@ impl Link {
         if now < *due {
             return;
         }
+
         *due = now + DETOUR_MIN;
         let link = self.clone();
         tokio::spawn(async move {
@@ -288,6 +295,7 @@ impl Link {
                     usual: took,
                     round_trip: took / CONNECT_ROUND_TRIPS,
                 });
+
                 let conn = Arc::new(Connection {
                     sender,
                     ended,
@@ -295,6 +303,7 @@ impl Link {
                     latency,
                     direct_due,
                 });
+
                 *state = LinkState {
                     phase: Phase::Up(conn.clone()),
                     ..LinkState::default()
@@ -302,9 +311,10 @@ impl Link {
                 Ok(conn)
             }
             Err(failure) => {
-                if let Phase::Up(made_meanwhile) = &state.phase {
-                    return Ok(made_meanwhile.clone());
+                if let Phase::Up(existing) = &state.phase {
+                    return Ok(existing.clone());
                 }
+
                 state.failures = state.failures.saturating_add(1);
                 state.failed = Some((
                     failure.clone(),

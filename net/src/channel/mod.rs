@@ -54,14 +54,17 @@ impl PeerChannel {
             addr: addr.clone(),
             reason,
         };
+
         let authority: Authority = addr
             .parse()
-            .map_err(|why: http::uri::InvalidUri| unusable(why.to_string()))?;
+            .map_err(|error: http::uri::InvalidUri| unusable(error.to_string()))?;
         if authority.port_u16().is_none() {
             return Err(unusable("no port".to_owned()));
         }
+
         let server_name =
-            ServerName::try_from(server_name).map_err(|why| unusable(why.to_string()))?;
+            ServerName::try_from(server_name).map_err(|error| unusable(error.to_string()))?;
+
         let target = Target {
             addr,
             server_name,
@@ -96,14 +99,16 @@ impl PeerChannel {
     ) -> Result<Tunnel, ChannelError> {
         let until = Instant::now() + deadline;
         let conn = self.link.obtain(until, deadline).await?;
+
         let mut request = Request::new(Full::default());
         let uri = Uri::builder()
             .authority(self.authority.clone())
             .build()
-            .map_err(|why| self.http(why))?;
+            .map_err(|source| self.http(source))?;
         *request.method_mut() = Method::CONNECT;
         *request.uri_mut() = uri;
         request.headers_mut().extend(headers.iter().cloned());
+
         let opening = async {
             let response = conn
                 .sender
@@ -117,19 +122,23 @@ impl PeerChannel {
                     response.status()
                 ))));
             }
+
             hyper::upgrade::on(response)
                 .await
                 .map(TokioIo::new)
                 .map_err(|error| self.http(error))
         };
-        let late = |_| {
+
+        let deadline_error = |_| {
             Err(ChannelError::Deadline {
                 addr: self.link.addr().clone(),
                 deadline,
                 sent: true,
             })
         };
-        timeout_at(until, opening).await.unwrap_or_else(late)
+        timeout_at(until, opening)
+            .await
+            .unwrap_or_else(deadline_error)
     }
 
     /// The node's `host:port`.
@@ -166,10 +175,10 @@ impl PeerChannel {
         deadline: Duration,
         max_response_bytes: usize,
     ) -> Result<(StatusCode, Bytes), ChannelError> {
-        let (answer, _server) = self
+        let (response, _server) = self
             .call_whole(path, headers, body, deadline, max_response_bytes)
             .await?;
-        Ok((answer.status(), answer.into_body()))
+        Ok((response.status(), response.into_body()))
     }
 
     /// As [`PeerChannel::call`]; returns the headers of the answer too, and the certificate of the
@@ -204,17 +213,18 @@ impl PeerChannel {
         max_response_bytes: usize,
     ) -> Result<(Response<Bytes>, Option<Arc<PeerCertificate>>), ChannelError> {
         let until = Instant::now() + deadline;
-        let late = |sent| ChannelError::Deadline {
+        let deadline_error = |sent| ChannelError::Deadline {
             addr: self.link.addr().clone(),
             deadline,
             sent,
         };
         let mut request = self.request(method, path, headers, body)?;
+
         loop {
             let conn = self.link.obtain(until, deadline).await?;
             conn.asked(Instant::now());
             match timeout_at(until, self.exchange(&conn, request, max_response_bytes)).await {
-                Ok(Ok(answer)) => return Ok((answer, conn.server.clone())),
+                Ok(Ok(response)) => return Ok((response, conn.server.clone())),
                 Ok(Err(Failure::NotTaken(returned))) => {
                     self.link.retire(&conn, End::Closed);
                     request = *returned;
@@ -224,11 +234,12 @@ impl PeerChannel {
                     if conn.is_silent(Instant::now()) {
                         self.link.retire(&conn, End::Silent);
                     }
-                    return Err(late(true));
+                    return Err(deadline_error(true));
                 }
             }
+
             if Instant::now() >= until {
-                return Err(late(false));
+                return Err(deadline_error(false));
             }
         }
     }
@@ -245,7 +256,8 @@ impl PeerChannel {
             .authority(self.authority.clone())
             .path_and_query(path)
             .build();
-        let uri = uri.map_err(|why| self.http(why))?;
+        let uri = uri.map_err(|error| self.http(error))?;
+
         let mut request = Request::new(Full::new(body));
         *request.method_mut() = method;
         *request.uri_mut() = uri;
@@ -259,14 +271,16 @@ impl PeerChannel {
         request: Request<Full<Bytes>>,
         limit: usize,
     ) -> Result<Response<Bytes>, Failure> {
-        let began = Instant::now();
-        let sent = conn.sender.clone().try_send_request(request).await;
-        let response = sent.map_err(|mut error| match error.take_message() {
+        let started = Instant::now();
+        let result = conn.sender.clone().try_send_request(request).await;
+        let response = result.map_err(|mut error| match error.take_message() {
             Some(request) => Failure::NotTaken(Box::new(request)),
             None => Failure::Final(self.broken(conn, error.into_error())),
         })?;
+
         conn.answered();
-        conn.call_took(began.elapsed());
+        conn.call_took(started.elapsed());
+
         let (head, body) = response.into_parts();
         let body = crate::body::read(body, limit, || conn.answered()).await;
         let body = body.map_err(|error| Failure::Final(self.broken(conn, error)))?;
@@ -276,6 +290,7 @@ impl PeerChannel {
                 limit,
             })
         })?;
+
         Ok(Response::from_parts(head, body))
     }
 
@@ -284,6 +299,7 @@ impl PeerChannel {
         if !conn.sender.is_closed() && !is_io(&error) {
             return self.http(error);
         }
+
         self.link.retire(conn, End::Closed);
         ChannelError::Closed {
             addr: self.link.addr().clone(),

@@ -67,8 +67,8 @@ pub enum ClientError {
 }
 
 impl ClientError {
-    /// A server that speaks TLS 1.3 refuses a client certificate only after the client's handshake
-    /// is over, so the refusal arrives in the place of an answer.
+    /// A TLS 1.3 server rejects a client certificate only after the client's handshake is over, so
+    /// the rejection arrives in place of a response.
     pub(super) fn from_hyper(target: &impl ToString, error: hyper::Error) -> Self {
         let url = target.to_string();
         match dial::tls_error_in(&error) {

@@ -116,6 +116,7 @@ impl HttpsClient {
                 let Some(next) = self.redirect(&target, &response)? else {
                     return Ok(response);
                 };
+
                 if next.authority != target.authority {
                     // These headers must not reach another server.
                     for secret in [AUTHORIZATION, COOKIE, HOST] {
@@ -124,16 +125,18 @@ impl HttpsClient {
                 }
                 target = next;
             }
+
             Err(ClientError::Redirect {
                 url: url.to_owned(),
                 reason: format!("more than {REDIRECTS_MAX} hops"),
             })
         };
-        let late = |_elapsed| ClientError::Deadline {
+
+        let deadline_error = |_elapsed| ClientError::Deadline {
             url: url.to_owned(),
             deadline,
         };
-        timeout(deadline, call).await.map_err(late)?
+        timeout(deadline, call).await.map_err(deadline_error)?
     }
 
     fn redirect(&self, from: &Target, response: &Response) -> Result<Option<Target>, ClientError> {
@@ -144,6 +147,7 @@ impl HttpsClient {
         if !self.follow_redirects || !is_redirect {
             return Ok(None);
         }
+
         let refuse = |reason: &str| ClientError::Redirect {
             url: from.to_string(),
             reason: reason.to_owned(),
@@ -157,9 +161,11 @@ impl HttpsClient {
                 .to_str()
                 .map_err(|_| refuse("Location is not text"))?,
         )?;
+
         if from.is_tls && !next.is_tls {
             return Err(refuse("from https to http"));
         }
+
         Ok(Some(next))
     }
 
@@ -172,6 +178,7 @@ impl HttpsClient {
     ) -> Result<Response, ClientError> {
         let failed = |error| ClientError::from_hyper(target, error);
         let mut request = request(method, target, headers, body)?;
+
         let (sender, response) = loop {
             let (mut sender, is_reused) = match self.pool.idle(target).await {
                 Some(idle) => (idle, true),
@@ -186,6 +193,7 @@ impl HttpsClient {
                 },
             }
         };
+
         let (head, body) = response.into_parts();
         let limit = self.answer_bytes_max;
         let body = crate::body::read(body, limit, || {})
@@ -195,6 +203,7 @@ impl HttpsClient {
             url: target.to_string(),
             limit,
         })?;
+
         self.pool.put_back(target, sender);
         Ok(Response {
             status: head.status,
@@ -222,6 +231,7 @@ fn request(
     *request.method_mut() = method.clone();
     *request.uri_mut() = target.path_and_query.clone().into();
     *request.headers_mut() = headers.clone();
+
     if !headers.contains_key(HOST) {
         let host =
             HeaderValue::from_str(target.authority.as_str()).map_err(|_| ClientError::Url {
@@ -230,5 +240,6 @@ fn request(
             })?;
         request.headers_mut().insert(HOST, host);
     }
+
     Ok(request)
 }

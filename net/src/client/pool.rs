@@ -54,6 +54,7 @@ impl Pool {
         if sender.is_closed() {
             return;
         }
+
         let mut idle = self.lock();
         let senders = idle.entry(server(target)).or_default();
         senders.retain(|sender| !sender.is_closed());
@@ -75,11 +76,13 @@ impl Pool {
         let stream = consigner_base::dial::tcp(&target.host_port())
             .await
             .map_err(unreachable)?;
+
         if !target.is_tls {
             return begin(stream, target, None)
                 .await
                 .map_err(|error| ClientError::from_hyper(target, error));
         }
+
         let name =
             ServerName::try_from(target.host().to_owned()).map_err(|why| ClientError::Url {
                 url: target.to_string(),
@@ -110,10 +113,11 @@ async fn begin<I: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     proof: Option<ServerProof>,
 ) -> hyper::Result<Sender> {
     let (sender, connection) = http1::handshake(TokioIo::new(io)).await?;
+
     // Ends with the connection, or when its `Sender` is dropped: cancelling a call closes its
     // connection.
-    let to = target.host_port();
-    tokio::spawn(async move { dial::while_trusted(&to, proof, connection).await });
+    let addr = target.host_port();
+    tokio::spawn(async move { dial::while_trusted(&addr, proof, connection).await });
     Ok(sender)
 }
 

@@ -21,19 +21,22 @@ impl Target {
             url: url.to_owned(),
             reason: reason.to_owned(),
         };
+
         let uri: Uri = url
             .parse()
-            .map_err(|why: http::uri::InvalidUri| refuse(&why.to_string()))?;
+            .map_err(|error: http::uri::InvalidUri| refuse(&error.to_string()))?;
         let parts = uri.into_parts();
         let is_tls = match parts.scheme {
             Some(scheme) if scheme == Scheme::HTTPS => true,
             Some(scheme) if scheme == Scheme::HTTP => false,
             _ => return Err(refuse("it must begin with https:// or http://")),
         };
+
         let authority = parts.authority.ok_or_else(|| refuse("no host"))?;
         if authority.host().is_empty() || authority.as_str().contains('@') {
             return Err(refuse("the host must be a name or an address"));
         }
+
         let path_and_query = parts
             .path_and_query
             .unwrap_or_else(|| PathAndQuery::from_static("/"));
@@ -49,9 +52,10 @@ impl Target {
         if !location.starts_with('/') || location.starts_with("//") {
             return Self::parse(location);
         }
-        let refuse = |why: http::uri::InvalidUri| ClientError::Url {
+
+        let refuse = |error: http::uri::InvalidUri| ClientError::Url {
             url: location.to_owned(),
-            reason: why.to_string(),
+            reason: error.to_string(),
         };
         Ok(Self {
             path_and_query: location.parse().map_err(refuse)?,
@@ -110,6 +114,7 @@ mod tests {
             );
             assert_eq!(read, (host, host_port.to_owned(), path), "{url}");
         }
+
         for url in [
             "",
             "/path",

@@ -41,6 +41,7 @@ impl IpAllowlist {
                 _ => networks.push(network(entry)?),
             }
         }
+
         Ok(Self(Some(networks)))
     }
 
@@ -62,6 +63,7 @@ impl Balancers {
                     .into(),
             )
         };
+
         let networks = IpAllowlist::parse(entries)?.0.ok_or_else(any)?;
         if networks.is_empty() {
             return Err(Invalid("the list of balancers is empty".into()));
@@ -69,6 +71,7 @@ impl Balancers {
         if networks.iter().any(|network| network.prefix_len() == 0) {
             return Err(any());
         }
+
         Ok(Self(networks))
     }
 
@@ -77,19 +80,26 @@ impl Balancers {
         contains(&self.0, addr)
     }
 
-    /// Returns a warning if the allowlist `list` (setting `name`) is probably wrong about these
-    /// balancers (setting `own`).
-    pub fn allowlist_warning(&self, list: &IpAllowlist, name: &str, own: &str) -> Option<String> {
+    /// Returns a warning if the allowlist `list` probably conflicts with these balancers. The two
+    /// setting names are used in the text.
+    pub fn allowlist_warning(
+        &self,
+        list: &IpAllowlist,
+        list_setting: &str,
+        balancers_setting: &str,
+    ) -> Option<String> {
         let allowed = list.0.as_ref()?;
         let covers =
             |networks: &[IpNet], one: &IpNet| networks.iter().any(|network| network.contains(one));
+
         if allowed.iter().all(|network| covers(&self.0, network)) {
             return Some(format!(
-                "{name} holds only balancers ({}), but clients behind a balancer of {own} count by their own \
+                "{list_setting} holds only balancers ({}), but clients behind a balancer of {balancers_setting} count by their own \
                  addresses: all from elsewhere are shut out; add the addresses of the clients",
                 written(allowed)
             ));
         }
+
         let missing: Vec<IpNet> = self
             .0
             .iter()
@@ -98,7 +108,7 @@ impl Balancers {
             .collect();
         (!missing.is_empty()).then(|| {
             format!(
-                "{name} leaves out the balancer {} ({own}): its health checks are answered all the same, and clients \
+                "{list_setting} leaves out the balancer {} ({balancers_setting}): its health checks are answered all the same, and clients \
                  behind it must call from {}; add the balancer to silence this warning",
                 written(&missing),
                 written(allowed)
@@ -163,23 +173,26 @@ fn written(networks: &[IpNet]) -> String {
 }
 
 fn network(entry: &str) -> Result<IpNet, Invalid> {
-    let invalid = |why: &str| Invalid(format!("\"{entry}\" is {why}"));
+    let invalid = |reason: &str| Invalid(format!("\"{entry}\" is {reason}"));
     let bad = || invalid("neither an IP address nor a network like 10.0.0.0/8");
     let network = if entry.contains('/') {
         entry.parse::<IpNet>().map_err(|_| bad())?
     } else {
         IpNet::from(entry.parse::<IpAddr>().map_err(|_| bad())?)
     };
+
     if network.trunc() != network {
         let whole = network.trunc();
         return Err(invalid(&format!(
             "an address inside of a network: write {whole} or the address alone"
         )));
     }
+
     if network.addr().to_canonical() != network.addr() {
         // It would never match.
         return Err(invalid("an IPv4 address written as IPv6: write it as IPv4"));
     }
+
     Ok(network)
 }
 
@@ -205,6 +218,7 @@ mod tests {
         ] {
             assert!(allows(&list, inside), "{inside}");
         }
+
         for outside in [
             "11.0.0.1",
             "192.0.2.8",
@@ -215,6 +229,7 @@ mod tests {
         ] {
             assert!(!allows(&list, outside), "{outside}");
         }
+
         assert!(!allows(&[], "127.0.0.1"), "an empty list allows nothing");
         assert!(
             allows(&["*"], "127.0.0.1")
@@ -280,7 +295,8 @@ mod tests {
             ),
             (None, None)
         );
-        for (entries, said) in [
+
+        for (entries, expected) in [
             (
                 &["10.0.0.0/16"][..],
                 "leaves out the balancer 10.1.0.0/24 (balancers)",
@@ -295,7 +311,7 @@ mod tests {
             ),
         ] {
             let allowlist_warning = allowlist_warning(entries).unwrap();
-            assert!(allowlist_warning.contains(said), "{allowlist_warning}");
+            assert!(allowlist_warning.contains(expected), "{allowlist_warning}");
         }
     }
 
@@ -305,6 +321,7 @@ mod tests {
         let inside = "10.1.0.1".parse().unwrap();
         let outside = "127.0.0.1".parse().unwrap();
         assert_eq!((rules.allows(inside), rules.allows(outside)), (true, false));
+
         rules.set_policy(IpAllowlist::parse(&["127.0.0.1", "10.2.0.0/16"]).unwrap());
         assert_eq!(
             (rules.allows(inside), rules.allows(outside)),

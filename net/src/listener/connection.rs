@@ -47,11 +47,13 @@ pub(super) async fn serve(
         proof,
         is_http2,
     } = established;
+
     let slot = shared.established.enter(&peer);
     let slot = slot.ok_or_else(|| Refused::new(RefusalKind::Full, "too many open connections"))?;
     if is_http2 {
         slot.activity.set_http2();
     }
+
     let peer = Arc::new(ArcSwap::from_pointee(peer));
     let cut = when_woken(async {
         tokio::select! {
@@ -59,14 +61,17 @@ pub(super) async fn serve(
             reason = revoked(shared, &peer, proof) => reason,
         }
     });
+
     let why = tokio::select! {
         why = serve_http(shared, io, &peer, &slot, service) => why,
         Some(reason) = cut => Some(reason),
     };
+
     if let Some(why) = why {
         let peer = peer.load();
         tracing::debug!(door = %shared.name, peer = %peer.addr, name = peer.name(), why, "connection ended");
     }
+
     Ok(())
 }
 
@@ -81,13 +86,15 @@ async fn serve_http(
     let activity = &slot.activity;
     let addr = peer.load().addr;
     let is_balancer = shared.is_balancer(addr);
-    let answer = hyper::service::service_fn(move |mut request: Request<Incoming>| {
+
+    let handler = hyper::service::service_fn(move |mut request: Request<Incoming>| {
         if is_balancer && !shared.addresses.allows(addr.ip()) {
             request.extensions_mut().insert(HealthOnly);
         }
         if request.version() == Version::HTTP_2 {
             activity.set_http2();
         }
+
         request.extensions_mut().insert(Peer::clone(&peer.load()));
         let in_flight = InFlight::begin(activity.clone());
         let response = service.clone().oneshot(request);
@@ -97,19 +104,22 @@ async fn serve_http(
             Ok::<_, Infallible>(response.map(|body| body.inspect_frame(move |_| answering.moved())))
         }
     });
+
     let protocol = protocol(&shared.limits);
     let mut connection =
-        pin!(protocol.serve_connection(TokioIo::new(counted(io, activity)), answer));
+        pin!(protocol.serve_connection(TokioIo::new(counted(io, activity)), handler));
     let mut timeouts = Timeouts::new(Instant::now());
+
     tokio::select! {
         result = connection.as_mut() => return result.err().map(|error| one_line(error.as_ref())),
-        Some(verdict) = when_woken(until_not_kept(shared, peer, slot, &mut timeouts)) => {
-            if let Verdict::Cut(reason) = verdict {
+        Some(action) = when_woken(until_not_kept(shared, peer, slot, &mut timeouts)) => {
+            if let Verdict::Cut(reason) = action {
                 shared.counters.cut.increment();
                 return Some(reason.to_owned());
             }
         }
     }
+
     connection.as_mut().graceful_shutdown();
     tokio::select! {
         why = close(connection, activity, timeouts, &shared.limits) => why,
@@ -133,14 +143,14 @@ async fn until_not_kept(
             _ = tick.tick() => match timeouts.check(Instant::now(), &slot.activity, &shared.limits) {
                 Verdict::Keep if is_expired(&peer.load()) => return Verdict::Close,
                 Verdict::Keep => {}
-                verdict @ (Verdict::Close | Verdict::Cut(_)) => return verdict,
+                action @ (Verdict::Close | Verdict::Cut(_)) => return action,
             },
         }
     }
 }
 
-/// Polls `rare` only when it was woken itself. A request wakes its connection four times, and
-/// `select!` would poll all that the connection watches each time.
+/// Polls `rare` only when its own waker fired. A request wakes its connection four times, and
+/// `select!` would poll every future of the connection each time.
 async fn when_woken<T>(rare: impl Future<Output = T>) -> Option<T> {
     FuturesUnordered::from_iter([rare]).next().await
 }
@@ -159,6 +169,7 @@ async fn close(
             result = connection.as_mut() => return result.err().map(|error| one_line(error.as_ref())),
             _ = tick.tick() => {}
         }
+
         let now = Instant::now();
         if activity.in_flight() > 0 {
             quiet_since = None;

@@ -60,10 +60,12 @@ impl ListenerCounters {
             "Connections open now, those in a handshake included, by door"
         );
         gauge!(open, "door" => listener).set(self.open() as f64);
+
         let set = |name: &'static str, counter: &Counter, help: &'static str| {
             describe_counter!(name, help);
             counter!(name, "door" => listener).absolute(counter.get());
         };
+
         set(
             "consigner_door_connections_total",
             &self.accepted,

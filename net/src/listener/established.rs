@@ -1,5 +1,5 @@
-//! Slots for established connections. When all are taken, the client that holds most gives up an
-//! idle one.
+//! Slots for established connections. When all are taken, the client with the most connections
+//! gives up an idle one.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
@@ -46,12 +46,14 @@ impl ConnectionPool {
     pub(super) fn enter(self: &Arc<Self>, peer: &Peer) -> Option<ConnectionSlot> {
         let owner = (source_of(peer.addr.ip()), peer.name());
         let mut table = self.table();
+
         if table.slots.len() >= self.capacity {
             let (_, _, evicted) = table
                 .victim_for(&owner)
                 .and_then(|id| table.slots.remove(&id))?;
             evicted.cancel();
         }
+
         table.next_id += 1;
         let id = table.next_id;
         let activity = Arc::<Activity>::default();
@@ -59,6 +61,7 @@ impl ConnectionPool {
         table
             .slots
             .insert(id, (owner, activity.clone(), evicted.clone()));
+
         Some(ConnectionSlot {
             pool: self.clone(),
             id,
@@ -73,27 +76,28 @@ impl ConnectionPool {
 }
 
 impl Slots {
-    /// The longest idle connection of the client that holds most, which may be the newcomer.
-    /// Another client gives one up only if it still holds at least as many as the newcomer
-    /// afterwards. One that holds most of all slots gives up a busy one too, or its slow requests
-    /// would keep everybody out.
+    /// The longest idle connection of the client with the most connections, which may be the
+    /// newcomer. Another client gives one up only if it still holds at least as many as the
+    /// newcomer afterwards. A client that holds more than half of all slots gives up a busy one
+    /// too, or its slow requests would keep everybody out.
     fn victim_for(&self, newcomer: &Owner) -> Option<u64> {
-        let mut held = HashMap::new();
+        let mut counts = HashMap::new();
         for (owner, ..) in self.slots.values() {
-            *held.entry(owner).or_insert(0_usize) += 1;
+            *counts.entry(owner).or_insert(0_usize) += 1;
         }
-        let own = held.get(newcomer).copied().unwrap_or(0);
-        let is_hoarding = |owner: &Owner| owner != newcomer && held[owner] * 2 > self.slots.len();
+
+        let newcomer_count = counts.get(newcomer).copied().unwrap_or(0);
+        let is_hoarding = |owner: &Owner| owner != newcomer && counts[owner] * 2 > self.slots.len();
         let spare = self
             .slots
             .iter()
             .filter(|(_, (owner, activity, _))| activity.is_idle() || is_hoarding(owner));
-        let candidates =
-            spare.filter(|(_, (owner, ..))| owner == newcomer || held[owner] > own + 1);
+        let candidates = spare
+            .filter(|(_, (owner, ..))| owner == newcomer || counts[owner] > newcomer_count + 1);
         candidates
             .max_by_key(|(id, (owner, activity, _))| {
                 (
-                    held[owner],
+                    counts[owner],
                     activity.is_idle(),
                     activity.quiet(),
                     u64::MAX - **id,
@@ -144,19 +148,23 @@ mod tests {
         let pool = ConnectionPool::new(5);
         let greedy: Vec<ConnectionSlot> = (0..4).map(|_| pool.enter(&peer(1)).unwrap()).collect();
         let modest = pool.enter(&peer(2)).unwrap();
+
         greedy[0].activity.request_began();
         greedy[2]
             .activity
             .set_idle_time(std::time::Duration::from_secs(9));
         let newcomer = pool.enter(&peer(3)).unwrap();
         assert!(greedy[2].evicted.is_cancelled(), "the longest idle");
+
         let again = pool.enter(&peer(1)).unwrap();
         assert!(
             greedy[1].evicted.is_cancelled(),
             "also for itself, the oldest first"
         );
+
         let second = pool.enter(&peer(3)).unwrap();
         assert!(greedy[3].evicted.is_cancelled());
+
         let _moved = pool.enter(&peer(2)).unwrap();
         assert!(modest.evicted.is_cancelled(), "2, 2 and 1: only its own");
         assert!(
@@ -164,6 +172,7 @@ mod tests {
                 .iter()
                 .any(|slot| slot.evicted.is_cancelled())
         );
+
         drop((greedy, again, second));
         let _fourth = pool.enter(&peer(4)).unwrap();
         let _fifth = pool.enter(&peer(5)).unwrap();

@@ -50,6 +50,7 @@ pub(super) async fn over_tcp(
 ) -> Result<Established, Refused> {
     let full = |reason| Err(Refused::new(RefusalKind::Full, reason));
     let limit = shared.limits.handshake_timeout;
+
     let arriving = async {
         if shared.is_balancer(*addr) {
             *addr = proxy::client_of(&mut stream, *addr, proxy::HEADER_TIMEOUT.min(limit)).await?;
@@ -62,6 +63,7 @@ pub(super) async fn over_tcp(
         () = waiting.evicted() => return full("silent, and others waited"),
     }
     waiting.mark_active();
+
     let Some(tls) = &shared.tls else {
         let peer = Peer {
             addr: *addr,
@@ -74,6 +76,7 @@ pub(super) async fn over_tcp(
             is_http2: false,
         });
     };
+
     let until = Instant::now() + limit;
     let handshaking = tokio::select! {
         slot = shared.handshaking.enter(addr.ip()) => slot,
@@ -81,6 +84,7 @@ pub(super) async fn over_tcp(
         () = sleep_until(until) => return full("too many handshakes"),
     };
     drop(waiting);
+
     tokio::select! {
         established = handshake(stream, *addr, tls, until, limit) => established,
         () = handshaking.evicted() => full("slow in its handshake, and others waited"),
@@ -127,6 +131,7 @@ async fn handshake(
 ) -> Result<Established, Refused> {
     // Before the configuration is taken, so that no reload after it is missed.
     let reloads = tls.generation.subscribe();
+
     let accept = TlsAcceptor::from(tls.current())
         .accept(stream)
         .into_fallible();
@@ -135,6 +140,7 @@ async fn handshake(
         certificate: leaf.as_ref().map(peer::describe),
         ..Refused::because(reason)
     };
+
     let stream = match accepted
         .map_err(|_elapsed| refused(format!("handshake not finished within {limit:?}")))?
     {
@@ -144,13 +150,15 @@ async fn handshake(
             return Err(refused(explain(&error)));
         }
     };
+
     let session = stream.get_ref().1;
     let is_http2 = session.alpn_protocol() == Some(b"h2");
     let chain = session.peer_certificates().unwrap_or_default().to_vec();
+
     let certificate = match (chain.first(), tls.settings().client_auth) {
         (Some(leaf), _) => {
-            let mut certificate =
-                PeerCertificate::parse(leaf).map_err(|why| refused(why.to_string()))?;
+            let mut certificate = PeerCertificate::parse(leaf)
+                .map_err(|parse_error| refused(parse_error.to_string()))?;
             let verifier = &tls.in_use().side.clients;
             certificate.from_admin_ca = verifier.is_admin(&chain);
             // An administrator's rights come from the CA, and end with the certificate.
@@ -163,6 +171,7 @@ async fn handshake(
         // The verifier demands one already; this is a second line of defence.
         (None, ClientAuth::Required) => return Err(refused("no client certificate".to_owned())),
     };
+
     let proof = Some(ClientProof { chain, reloads });
     Ok(Established {
         io: Box::new(stream),

@@ -124,8 +124,10 @@ impl HttpListener {
             addr,
             source,
         };
+
         let socket = TcpListener::bind(addr).await.map_err(failed)?;
         let addr = socket.local_addr().map_err(failed)?;
+
         let (sender, tunnels) = mpsc::channel(TUNNELS_MAX);
         Ok(Self {
             socket,
@@ -181,6 +183,7 @@ impl HttpListener {
         self.shared.draining = shutdown;
         let shared = Arc::new(self.shared);
         let tasks = TaskTracker::new();
+
         loop {
             let accepted = tokio::select! {
                 biased;
@@ -198,6 +201,7 @@ impl HttpListener {
                     continue;
                 }
             };
+
             // An IPv4 client of an IPv6 socket is written as IPv4 everywhere: lists, log, audit.
             let addr = SocketAddr::new(addr.ip().to_canonical(), addr.port());
             let open = OpenGuard::new(shared.counters.clone());
@@ -205,6 +209,7 @@ impl HttpListener {
                 shared.report(addr, &refused);
                 continue;
             }
+
             // This pool has no grace period, so it never waits.
             let waiting = shared.waiting.enter(addr.ip()).await;
             tasks.spawn(serve_tcp(
@@ -216,6 +221,7 @@ impl HttpListener {
                 service.clone(),
             ));
         }
+
         drop(self.socket);
         drain(&shared, &tasks).await
     }
@@ -235,6 +241,7 @@ async fn serve_tcp(
     let Some(established) = shared.draining.run_until_cancelled(handshake).await else {
         return;
     };
+
     if let Err(refused) = async { connection::serve(&shared, established?, service).await }.await {
         shared.report(addr, &refused);
     }
@@ -250,10 +257,12 @@ async fn serve_tunnel(shared: Arc<Shared>, tunnelled: Tunnelled, service: impl H
     let Some(established) = shared.draining.run_until_cancelled(handshake).await else {
         return;
     };
+
     let Err(refused) = async { connection::serve(&shared, established?, service).await }.await
     else {
         return;
     };
+
     if refused.certificate.is_none() && refused.kind != Some(RefusalKind::Address) {
         // A tunnel that was opened and never used is not a failed login.
         tracing::debug!(door = %shared.name, %addr, reason = refused.reason, "a tunnel ended");
@@ -270,10 +279,12 @@ async fn accept_failed(shared: &Shared, error: &io::Error) {
     ) {
         return; // Only that caller is affected.
     }
+
     shared.counters.accept_errors.increment();
     if shared.overflow_log.may_write() {
         tracing::warn!(door = %shared.name, %error, "cannot accept connections; trying again");
     }
+
     let _draining_or_due = timeout(ACCEPT_PAUSE, shared.draining.cancelled()).await;
 }
 
@@ -285,6 +296,7 @@ async fn drain(shared: &Shared, tasks: &TaskTracker) -> usize {
     {
         return 0;
     }
+
     let cut = tasks.len();
     tracing::warn!(door = %shared.name, connections = cut, "cutting connections that did not finish in time");
     shared.cut.cancel();

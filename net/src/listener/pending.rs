@@ -1,5 +1,5 @@
-//! Slots for connections that have not finished their handshake, shared so that nobody can keep the
-//! others out.
+//! Slots for connections that have not finished their handshake, shared so that no source can lock
+//! the others out.
 //!
 //! A newcomer is never refused in favour of a silent caller: an honest client sends its first byte
 //! at once and finishes its handshake within milliseconds, so the oldest connection is evicted. One
@@ -83,6 +83,7 @@ impl PendingPool {
     ) -> Result<PendingSlot, Instant> {
         let source = source_of(addr);
         let mut entries = self.entries();
+
         if let Some(victim) = entries.victim_for(source, self.capacity) {
             let evictable_at = entries.all[victim].since + self.grace;
             if evictable_at > now {
@@ -90,6 +91,7 @@ impl PendingPool {
             }
             entries.all.remove(victim).evicted.cancel();
         }
+
         entries.next_id += 1;
         let id = entries.next_id;
         let evicted = CancellationToken::new();
@@ -100,6 +102,7 @@ impl PendingPool {
             is_active: false,
             evicted: evicted.clone(),
         });
+
         Ok(PendingSlot {
             pool: self.clone(),
             id,
@@ -121,14 +124,15 @@ impl Entries {
     /// The connection to evict, if one must go: of `source` itself if it has its share, else of the
     /// largest source. Silent connections go first, and of those the oldest.
     fn victim_for(&self, source: IpAddr, capacity: usize) -> Option<usize> {
-        let part = (capacity / SOURCE_SHARE).max(1);
-        let crowded = if self.held_by(source) >= part {
+        let share = (capacity / SOURCE_SHARE).max(1);
+        let crowded = if self.held_by(source) >= share {
             source
         } else if self.all.len() >= capacity {
             self.largest_source()?
         } else {
             return None;
         };
+
         let of_crowded = self
             .all
             .iter()
@@ -155,6 +159,7 @@ impl Entries {
                 .or_insert((0_usize, std::cmp::Reverse(entry.id)))
                 .0 += 1;
         }
+
         counts
             .into_iter()
             .max_by_key(|(_, rank)| *rank)

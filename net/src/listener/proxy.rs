@@ -83,12 +83,15 @@ async fn read(stream: &mut TcpStream) -> Result<Origin, Refused> {
     if matches!(stream.read(&mut head[..1]).await, Ok(0) | Err(_)) {
         return Err(Refused::probe("closed before the PROXY header"));
     }
+
     // Not a header, and it may be shorter than one: do not wait for more.
     if head[0] != FIRST_BYTE {
         return Err(refuse(HeaderError::Missing));
     }
+
     stream.read_exact(&mut head[1..]).await.map_err(broken)?;
     let length = body_length(&head).map_err(refuse)?;
+
     let mut body = vec![0; length];
     stream.read_exact(&mut body).await.map_err(broken)?;
     origin(&head, &body).map_err(refuse)
@@ -98,6 +101,7 @@ fn body_length(head: &[u8; HEAD_BYTES]) -> Result<usize, HeaderError> {
     if &head[..SIGNATURE.len()] != SIGNATURE {
         return Err(HeaderError::Missing);
     }
+
     let length = usize::from(u16::from_be_bytes([head[14], head[15]]));
     if length > BODY_BYTES_MAX {
         Err(HeaderError::TooLong)
@@ -113,6 +117,7 @@ fn origin(head: &[u8; HEAD_BYTES], body: &[u8]) -> Result<Origin, HeaderError> {
         0x21 => {}
         _other => return Err(HeaderError::Command),
     }
+
     let (client, extensions) = match head[13] {
         // TCP over IPv4: source and destination, 4 bytes each, then their ports.
         0x11 => {
@@ -143,11 +148,13 @@ fn origin(head: &[u8; HEAD_BYTES], body: &[u8]) -> Result<Origin, HeaderError> {
         }
         _other => return Err(HeaderError::Family),
     };
+
     check_extensions(extensions)?;
     let client = SocketAddr::new(client.ip().to_canonical(), client.port());
     if !may_be_a_client(client.ip()) {
         return Err(HeaderError::Address);
     }
+
     Ok(Origin::Client(client))
 }
 
@@ -169,8 +176,8 @@ fn may_be_a_client(addr: IpAddr) -> bool {
     !addr.is_unspecified() && !addr.is_multicast() && !is_broadcast
 }
 
-fn refuse(why: HeaderError) -> Refused {
-    Refused::because(why.to_string())
+fn refuse(error: HeaderError) -> Refused {
+    Refused::because(error.to_string())
 }
 
 fn broken(error: io::Error) -> Refused {

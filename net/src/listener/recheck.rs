@@ -1,8 +1,8 @@
 //! Checks an open connection again after a TLS reload or a change of the address rules.
 //!
-//! Each connection watches for itself, so no register of connections is needed. A client that stops
-//! being an administrator is cut, with its requests in flight; one that becomes an administrator is
-//! one from its next request on.
+//! Each connection watches for changes itself, so no registry of connections is needed. A client
+//! that loses administrator rights is disconnected, requests in flight included; one that gains
+//! them has them from its next request on.
 
 use std::sync::Arc;
 
@@ -35,11 +35,12 @@ pub(super) async fn revoked(
         Some(reason) = async { proof?.lost(peer).await } => reason,
         else => std::future::pending().await,
     };
-    let describe = |own: &PeerCertificate| {
+
+    let describe = |leaf: &PeerCertificate| {
         format!(
             "{} sha256:{}",
-            own.name(),
-            hex::encode(own.fingerprint_sha256)
+            leaf.name(),
+            hex::encode(leaf.fingerprint_sha256)
         )
     };
     let certificate = peer.load().certificate.as_deref().map(describe);
@@ -50,6 +51,7 @@ pub(super) async fn revoked(
             ..Refused::new(RefusalKind::Expelled, &reason)
         },
     );
+
     reason
 }
 
@@ -57,8 +59,8 @@ impl ClientProof {
     async fn lost(mut self, peer: &ArcSwap<Peer>) -> Option<String> {
         loop {
             self.reloads.changed().await.ok()?;
-            if let Err(why) = self.verify_again(peer) {
-                return Some(why);
+            if let Err(reason) = self.verify_again(peer) {
+                return Some(reason);
             }
         }
     }
@@ -67,7 +69,8 @@ impl ClientProof {
         let clients = self.reloads.borrow().side.clients.clone();
         clients
             .verify_chain(&self.chain)
-            .map_err(|why| format!("certificate no longer accepted: {why}"))?;
+            .map_err(|error| format!("certificate no longer accepted: {error}"))?;
+
         let Peer {
             addr,
             certificate: Some(certificate),
@@ -75,10 +78,12 @@ impl ClientProof {
         else {
             return Ok(());
         };
+
         let from_admin_ca = clients.is_admin(&self.chain);
         if certificate.from_admin_ca && !from_admin_ca {
             return Err("certificate no longer of an administrators' CA".to_owned());
         }
+
         let certificate = Some(Arc::new(PeerCertificate {
             from_admin_ca,
             ..PeerCertificate::clone(certificate)

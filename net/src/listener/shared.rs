@@ -85,8 +85,10 @@ impl Shared {
             tracing::debug!(door = %self.name, peer = %addr, reason, "connection closed by the caller");
             return;
         };
+
         self.count(kind);
         self.log(addr, reason, certificate.as_deref().unwrap_or("none"), kind);
+
         if let Some(on_refusal) = &self.on_refusal {
             on_refusal(&Refusal {
                 addr,
@@ -126,12 +128,12 @@ impl Shared {
                     handshakes_max, waiting_max, "connection refused: the listener is full");
             }
         } else if self.refusal_log.may_write() {
-            let what = if kind == RefusalKind::Expelled {
+            let outcome = if kind == RefusalKind::Expelled {
                 "cut"
             } else {
                 "refused"
             };
-            tracing::warn!(door = %self.name, peer = %addr, reason, certificate, "connection {what}");
+            tracing::warn!(door = %self.name, peer = %addr, reason, certificate, "connection {outcome}");
         }
     }
 }

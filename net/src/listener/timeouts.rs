@@ -201,15 +201,18 @@ impl Timeouts {
             self.moved = moved;
             self.still_since = now;
         }
+
         if !self.consumes_responses(now, activity, limits) {
             return Verdict::Cut("no answer was taken");
         }
+
         let is_busy = activity.in_flight() > 0;
         if is_busy || requests != self.requests {
             self.requests = requests;
             self.quiet_since = now;
             self.head_since = None;
         }
+
         if is_busy {
             activity.set_idle_time(Duration::ZERO);
             let stuck = now.duration_since(self.still_since) >= limits.stall_timeout;
@@ -219,12 +222,14 @@ impl Timeouts {
                 Verdict::Keep
             };
         }
+
         if activity.head_began() {
             let since = *self.head_since.get_or_insert(now);
             if now.duration_since(since) >= limits.head_timeout {
                 return Verdict::Cut("request head took too long");
             }
         }
+
         let quiet = now.duration_since(self.quiet_since);
         activity.set_idle_time(quiet);
         if quiet >= limits.idle_timeout {
@@ -247,6 +252,7 @@ impl Timeouts {
             self.answer_steps = steps;
             self.taken_since = now;
         }
+
         now.duration_since(self.taken_since) < limits.stall_timeout
     }
 }

@@ -27,6 +27,7 @@ pub(super) async fn fetch(source: KeySet) -> Result<Keys, Error> {
         KeySet::File(path) => return Ok(spawn_blocking(move || read(&path)).await??),
         KeySet::Url { url, ca } => (url, ca),
     };
+
     let tls = spawn_blocking(move || anonymous_client(ca.as_deref()))
         .await?
         .map_err(OAuthError::Tls)?;
@@ -39,24 +40,26 @@ pub(super) async fn fetch(source: KeySet) -> Result<Keys, Error> {
         ),
         (USER_AGENT, HeaderValue::from_static("consigner")),
     ];
-    let answer = client
+
+    let response = client
         .request(Method::GET, &url, &headers, Bytes::new(), FETCH_DEADLINE)
         .await;
-    let answer = answer.context("the key set was not fetched")?;
-    if answer.status != StatusCode::OK {
+    let response = response.context("the key set was not fetched")?;
+    if response.status != StatusCode::OK {
         bail!(
             "the issuer's server answered {} instead of a key set",
-            answer.status.as_u16()
+            response.status.as_u16()
         );
     }
-    Ok(Keys::parse(&answer.body)?)
+
+    Ok(Keys::parse(&response.body)?)
 }
 
 /// The key set in a file.
 pub(super) fn read(path: &Path) -> Result<Keys, OAuthError> {
     let text = text::read(path, KEY_SET_BYTES_MAX as u64);
     Keys::parse(
-        text.map_err(|why| OAuthError::Read(path.into(), why))?
+        text.map_err(|error| OAuthError::Read(path.into(), error))?
             .as_bytes(),
     )
 }

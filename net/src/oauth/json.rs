@@ -17,7 +17,7 @@ pub(super) fn object(bytes: &[u8]) -> Result<Object, &'static str> {
         Ok(Unique(Value::Object(object))) => Ok(object),
         Ok(_) => Err("not a JSON object"),
         // serde_json's own message may quote the input.
-        Err(why) if why.is_data() => Err("a name occurs twice"),
+        Err(error) if error.is_data() => Err("a name occurs twice"),
         Err(_) => Err("not JSON"),
     }
 }
@@ -118,9 +118,11 @@ mod tests {
         ] {
             assert_eq!(object(text.as_bytes()), Err("not JSON"), "{text}");
         }
+
         for text in ["[]", "1", "null", r#""{}""#] {
             assert_eq!(object(text.as_bytes()), Err("not a JSON object"), "{text}");
         }
+
         let deep = "[".repeat(100_000);
         assert_eq!(object(deep.as_bytes()), Err("not JSON"));
     }

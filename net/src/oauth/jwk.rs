@@ -64,14 +64,15 @@ impl Keys {
     pub(crate) fn parse(bytes: &[u8]) -> Result<Self, OAuthError> {
         let refuse = |reason: &str| OAuthError::KeySet(reason.to_owned());
         let set = json::object(bytes).map_err(refuse)?;
-        let Some(Value::Array(all)) = set.get("keys") else {
+        let Some(Value::Array(entries)) = set.get("keys") else {
             return Err(refuse("no list of keys"));
         };
-        if all.len() > KEYS_MAX {
+        if entries.len() > KEYS_MAX {
             return Err(refuse(&format!("more than {KEYS_MAX} keys")));
         }
+
         let mut keys = Vec::new();
-        for key in all {
+        for key in entries {
             let Value::Object(key) = key else {
                 return Err(refuse("a key that is not an object"));
             };
@@ -82,7 +83,8 @@ impl Keys {
             }
             keys.extend(Key::parse(key));
         }
-        let left_out = all.len() - keys.len();
+
+        let left_out = entries.len() - keys.len();
         Ok(Self { keys, left_out })
     }
 
@@ -98,19 +100,20 @@ impl Keys {
         message: &[u8],
         signature: &[u8],
     ) -> Result<(), JwtError> {
-        let is_meant =
+        let is_selected =
             |key: &&Key| key.algorithm == algorithm && (id.is_none() || key.id.as_deref() == id);
-        let candidates: Vec<&Key> = self.keys.iter().filter(is_meant).collect();
+        let candidates: Vec<&Key> = self.keys.iter().filter(is_selected).collect();
         if candidates.is_empty() {
             return Err(JwtError::UnknownKey);
         }
         if id.is_none() && candidates.len() > 1 {
             return Err(JwtError::AmbiguousKey);
         }
-        let is_by = |key: &&Key| key.public.verify_sig(message, signature).is_ok();
+
+        let verifies = |key: &&Key| key.public.verify_sig(message, signature).is_ok();
         candidates
             .iter()
-            .any(is_by)
+            .any(verifies)
             .then_some(())
             .ok_or(JwtError::Signature)
     }
@@ -125,17 +128,20 @@ impl Key {
             |name: &str, good: &dyn Fn(&Value) -> bool| key.get(name).is_none_or(good);
         let verifies = |operation: &Value| operation.as_str() == Some("verify");
         let is_verify = |operations: &Value| matches!(operations, Value::Array(all) if all.iter().any(verifies));
+
         if !is_absent_or("use", &|usage| usage.as_str() == Some("sig"))
             || !is_absent_or("key_ops", &is_verify)
         {
             return None;
         }
+
         let (algorithm, public) = match (text("kty")?, text("crv")) {
             ("RSA", _) => (Algorithm::Rs256, rsa(text("n")?, text("e")?)?),
             ("EC", Some("P-256")) => (Algorithm::Es256, p256(text("x")?, text("y")?)?),
             ("OKP", Some("Ed25519")) => (Algorithm::EdDsa, ed25519(text("x")?)?),
             _other => return None,
         };
+
         if !is_absent_or("alg", &|named| {
             named.as_str().and_then(Algorithm::named) == Some(algorithm)
         }) {
@@ -144,6 +150,7 @@ impl Key {
         if !is_absent_or("kid", &|id| id.as_str().is_some()) {
             return None;
         }
+
         Some(Self {
             id: text("kid").map(str::to_owned),
             algorithm,
@@ -158,6 +165,7 @@ fn rsa(modulus: &str, exponent: &str) -> Option<ParsedPublicKey> {
     if !RSA_MODULUS_BYTES.contains(&modulus.len()) || exponent.len() > RSA_EXPONENT_BYTES_MAX {
         return None;
     }
+
     let components = RsaPublicKeyComponents {
         n: modulus,
         e: exponent,

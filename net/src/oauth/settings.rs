@@ -11,7 +11,7 @@ use super::OAuthError;
 /// Clocks that are further apart are broken; five minutes is what Kerberos and most issuers allow.
 pub const LEEWAY_MAX: Duration = Duration::from_secs(300);
 
-/// More often would be a load test of the issuer.
+/// Fetching more often would put needless load on the issuer.
 pub const REFRESH_MIN: Duration = Duration::from_secs(10);
 
 /// Bounds how long a withdrawn key is accepted while the issuer is reachable.
@@ -58,6 +58,7 @@ impl OAuth {
                 reason: reason.to_owned(),
             })
         };
+
         if self.issuer.is_empty() {
             return refuse("issuer", "it is empty");
         }
@@ -73,6 +74,7 @@ impl OAuth {
                 &format!("not between {REFRESH_MIN:?} and {REFRESH_MAX:?}"),
             );
         }
+
         match &self.keys {
             KeySet::File(_) => Ok(()),
             KeySet::Url { url, .. } => check_url(url).or_else(|reason| refuse("jwks-url", reason)),
@@ -87,9 +89,11 @@ fn check_url(url: &str) -> Result<(), &'static str> {
     if authority.as_str().contains('@') {
         return Err("it must not hold a user or password");
     }
+
     if uri.scheme() == Some(&Scheme::HTTPS) {
         return Ok(());
     }
+
     let host = authority
         .host()
         .trim_start_matches('[')
@@ -97,6 +101,7 @@ fn check_url(url: &str) -> Result<(), &'static str> {
     let is_loopback = host
         .parse::<std::net::IpAddr>()
         .is_ok_and(|addr| addr.is_loopback());
+
     if uri.scheme() == Some(&Scheme::HTTP) && is_loopback {
         Ok(())
     } else {
@@ -131,6 +136,7 @@ mod tests {
         ] {
             assert!(of_url(good).check().is_ok(), "{good}");
         }
+
         let all_bad = [
             "http://idp/keys",
             "http://localhost/keys",
@@ -157,6 +163,7 @@ mod tests {
                 .map(|why| why.to_string())
                 .unwrap_or_default()
         };
+
         assert_eq!(with(&|_| {}), "");
         for (error, words) in [
             (with(&|o| o.issuer.clear()), "oauth issuer"),

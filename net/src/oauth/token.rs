@@ -14,7 +14,7 @@ use super::settings::OAuth;
 /// The end of the year 9999; a later date is an overflow somewhere.
 const NUMERIC_DATE_MAX: f64 = 253_402_300_799.0;
 
-/// `sub` and its stand-ins end up in records and log lines.
+/// The maximum length of the subject, which ends up in records and log lines.
 const SUBJECT_BYTES_MAX: usize = 512;
 
 /// What a token proves about its bearer.
@@ -41,16 +41,19 @@ pub(crate) fn verify(
     if token.len() > TOKEN_BYTES_MAX {
         return Err(JwtError::TooLong);
     }
+
     let mut parts = token.split('.');
     let (Some(header), Some(payload), Some(signature), None) =
         (parts.next(), parts.next(), parts.next(), parts.next())
     else {
         return Err(JwtError::Malformed("it does not have three parts"));
     };
+
     let (algorithm, key_id) = read_header(&decode(header)?)?;
     let signature = decode(signature)?;
     let message = &token.as_bytes()[..header.len() + 1 + payload.len()];
     keys.verify(algorithm, key_id.as_deref(), message, &signature)?;
+
     // The payload is parsed only after its signature has been verified.
     claims(&decode(payload)?, expected, now)
 }
@@ -63,8 +66,9 @@ fn read_header(bytes: &[u8]) -> Result<(Algorithm, Option<String>), JwtError> {
         .and_then(Value::as_str)
         .ok_or(JwtError::Malformed("no algorithm"))?;
     let algorithm = Algorithm::named(algorithm).ok_or(JwtError::Algorithm)?;
+
     // RFC 7515, 4.1.11: "If any of the listed extension Header Parameters are not understood and
-    // supported by the recipient, then the JWS is invalid." None is.
+    // supported by the recipient, then the JWS is invalid." None is supported here.
     for unsupported in ["crit", "zip", "enc"] {
         if header.contains_key(unsupported) {
             return Err(JwtError::Header(unsupported));
@@ -73,6 +77,7 @@ fn read_header(bytes: &[u8]) -> Result<(Algorithm, Option<String>), JwtError> {
     if !header.get("typ").is_none_or(is_access_token) {
         return Err(JwtError::Header("another type"));
     }
+
     let key_id = match header.get("kid") {
         None => None,
         Some(Value::String(id)) => Some(id.clone()),
@@ -95,6 +100,7 @@ fn is_access_token(kind: &Value) -> bool {
 pub(crate) fn claims(payload: &[u8], expected: &OAuth, now: i64) -> Result<Claims, JwtError> {
     let claims = &json::object(payload).map_err(JwtError::Malformed)?;
     let leeway = expected.leeway.as_secs().cast_signed();
+
     let issuer = claims
         .get("iss")
         .ok_or(JwtError::Missing("issuer"))?
@@ -103,10 +109,12 @@ pub(crate) fn claims(payload: &[u8], expected: &OAuth, now: i64) -> Result<Claim
     if issuer != expected.issuer {
         return Err(JwtError::Issuer);
     }
+
     check_audience(
         claims.get("aud").ok_or(JwtError::Missing("audience"))?,
         &expected.audiences,
     )?;
+
     let expires_unix =
         date(claims, "exp", f64::floor, "expiry")?.ok_or(JwtError::Missing("expiry"))?;
     // RFC 7519, 4.1.4: "on or after which the JWT MUST NOT be accepted".
@@ -115,14 +123,16 @@ pub(crate) fn claims(payload: &[u8], expected: &OAuth, now: i64) -> Result<Claim
             seconds: now - expires_unix,
         });
     }
-    if let Some(begin) = date(claims, "nbf", f64::ceil, "begin")?
-        && now < begin - leeway
+
+    if let Some(not_before) = date(claims, "nbf", f64::ceil, "begin")?
+        && now < not_before - leeway
     {
         return Err(JwtError::NotYetValid {
-            seconds: begin - now,
+            seconds: not_before - now,
         });
     }
     date(claims, "iat", f64::floor, "date of issue")?;
+
     let values = claims
         .iter()
         .filter_map(|(name, value)| Some((name.clone(), values(name, value)?)))
@@ -169,6 +179,7 @@ fn date(
     let Some(value) = claims.get(name) else {
         return Ok(None);
     };
+
     let seconds = value
         .as_f64()
         .filter(|seconds| (0.0..=NUMERIC_DATE_MAX).contains(seconds));
@@ -183,6 +194,7 @@ fn subject(claims: &Object) -> Result<String, JwtError> {
         .ok_or(JwtError::Missing("subject"))?
         .as_str()
         .ok_or(JwtError::BadClaim("subject"))?;
+
     if subject.is_empty() || subject.len() > SUBJECT_BYTES_MAX || subject.contains(char::is_control)
     {
         return Err(JwtError::BadClaim("subject"));

@@ -70,6 +70,7 @@ impl TokenVerifier {
     /// because an unreachable issuer must not keep a node from starting.
     pub fn new(settings: OAuth) -> Result<Arc<Self>, OAuthError> {
         settings.check()?;
+
         let current = match &settings.keys {
             KeySet::File(path) => Some(Arc::new(Current::now(fetch::read(path)?))),
             KeySet::Url { ca, .. } => {
@@ -77,6 +78,7 @@ impl TokenVerifier {
                 None
             }
         };
+
         Ok(Arc::new(Self {
             settings,
             current: ArcSwapOption::new(current),
@@ -104,20 +106,23 @@ impl TokenVerifier {
         // Read before the keys, which a fetch stores first: if a fetch succeeds in between, the
         // token is not to blame.
         let mut is_outdated = lock(&self.error).is_some();
-        let mut verdict = self.verify_now(token);
-        if matches!(verdict, Err(JwtError::UnknownKey | JwtError::NoKeys)) && self.may_refetch() {
-            let is_late = timeout(REFETCH_WAIT, fetches.changed()).await.is_err();
-            is_outdated = is_late || lock(&self.error).is_some();
-            verdict = self.verify_now(token);
+        let mut result = self.verify_now(token);
+
+        if matches!(result, Err(JwtError::UnknownKey | JwtError::NoKeys)) && self.may_refetch() {
+            let timed_out = timeout(REFETCH_WAIT, fetches.changed()).await.is_err();
+            is_outdated = timed_out || lock(&self.error).is_some();
+            result = self.verify_now(token);
         }
-        if is_outdated && verdict == Err(JwtError::UnknownKey) {
-            verdict = Err(JwtError::KeysOutdated);
+
+        if is_outdated && result == Err(JwtError::UnknownKey) {
+            result = Err(JwtError::KeysOutdated);
         }
-        let outcome = verdict
+
+        let outcome = result
             .as_ref()
-            .map_or_else(|why| why.label(), |_claims| "accepted");
+            .map_or_else(|error| error.label(), |_claims| "accepted");
         metrics::counter!("consigner_oauth_tokens_total", "outcome" => outcome).increment(1);
-        verdict
+        result
     }
 
     /// The state of the key set.
@@ -156,13 +161,14 @@ impl TokenVerifier {
     fn may_refetch(&self) -> bool {
         let mut last = lock(&self.wanted_last);
         let now = Instant::now();
-        let ended = *self.fetches.borrow();
-        if let Some((at, ended_then)) = *last
+        let finished = *self.fetches.borrow();
+        if let Some((at, finished_then)) = *last
             && now.duration_since(at) < REFETCH_INTERVAL
         {
-            return ended == ended_then;
+            return finished == finished_then;
         }
-        *last = Some((now, ended));
+
+        *last = Some((now, finished));
         self.wanted.notify_one();
         true
     }
@@ -176,6 +182,7 @@ impl TokenVerifier {
             } else {
                 pause = pause.min(backoff.next_pause());
             }
+
             let _wanted_or_due = timeout(pause, self.wanted.notified()).await;
         }
     }
@@ -201,10 +208,12 @@ impl TokenVerifier {
         let is_ok = fetched.is_ok();
         let outcome = if is_ok { "fetched" } else { "failed" };
         metrics::counter!("consigner_oauth_fetches_total", "outcome" => outcome).increment(1);
+
         match fetched {
             Ok(keys) => self.use_keys(Current::now(keys)),
             Err(error) => self.failed(error.to_string()),
         }
+
         self.fetches.send_modify(|ended| *ended += 1);
         is_ok
     }
@@ -218,6 +227,7 @@ impl TokenVerifier {
         let left_out = current.keys.left_out;
         metrics::gauge!("consigner_oauth_keys").set(keys as f64);
         metrics::gauge!("consigner_oauth_keys_fetched_seconds").set(current.fetched_unix as f64);
+
         let issuer = &self.settings.issuer;
         if keys == 0 {
             tracing::warn!(
@@ -228,6 +238,7 @@ impl TokenVerifier {
         } else if lock(&self.error).is_some() || self.current.load().is_none() {
             tracing::info!(issuer, keys, left_out, "the issuer's keys are available");
         }
+
         self.current.store(Some(Arc::new(current)));
         *lock(&self.error) = None;
     }
@@ -286,11 +297,13 @@ mod tests {
             leeway: Duration::ZERO,
             refresh: super::super::REFRESH_MIN,
         };
+
         // A day from now, since nobody knows how long this machine has been running.
         let later = Instant::now() + KEYS_AGE_MAX + Duration::from_secs(1);
         let of_file = TokenVerifier::new(oauth(KeySet::File(file.clone()))).unwrap();
         let current = of_file.current.load_full().unwrap();
         assert!(of_file.is_fresh(&current, later));
+
         let ca = Some(dir.path().join("ca.pem"));
         let key = rcgen::KeyPair::generate().unwrap();
         let mut params = rcgen::CertificateParams::default();
@@ -305,6 +318,7 @@ mod tests {
             ca,
         }))
         .unwrap();
+
         assert!(of_url.is_fresh(&current, later - Duration::from_secs(2)));
         assert!(!of_url.is_fresh(&current, later));
     }

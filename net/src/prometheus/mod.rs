@@ -40,6 +40,7 @@ pub fn recorder() -> &'static PrometheusHandle {
             .unwrap_or_default()
             .build_recorder();
         let handle = recorder.handle();
+
         if metrics::set_global_recorder(recorder).is_err() {
             tracing::warn!(
                 "another metrics recorder is installed already; metrics of this node are not served"
@@ -49,7 +50,7 @@ pub fn recorder() -> &'static PrometheusHandle {
     })
 }
 
-/// Folds recorded samples, for ever. Without it a histogram that nobody scrapes grows.
+/// Periodically folds recorded samples. Without it, a histogram that nobody scrapes keeps growing.
 pub async fn upkeep() {
     loop {
         tokio::time::sleep(UPKEEP_INTERVAL).await;
@@ -68,7 +69,7 @@ pub fn service(
     readiness: impl Fn() -> Result<(), String> + Send + Sync + 'static,
     before_scrape: impl Fn() -> String + Send + Sync + 'static,
 ) -> impl HttpService {
-    let answer = Arc::new(move |request: Request<Incoming>| {
+    let handler = Arc::new(move |request: Request<Incoming>| {
         let is_allowed = hosts.allows(host(&request));
         match request.uri().path() {
             "/upcheck" => get(&request, || {
@@ -83,15 +84,16 @@ pub fn service(
             ),
         }
     });
-    tower::service_fn(move |request| ready(Ok(answer(request))))
+
+    tower::service_fn(move |request| ready(Ok(handler(request))))
 }
 
 /// Answers every request as `/ready` does for this reason.
 pub fn unavailable(hosts: HostAllowlist, reason: fn() -> String) -> impl HttpService {
-    let answer = Arc::new(move |request: Request<Incoming>| {
+    let handler = Arc::new(move |request: Request<Incoming>| {
         ready_response(Err(reason()), hosts.allows(host(&request)))
     });
-    tower::service_fn(move |request| ready(Ok(answer(request))))
+    tower::service_fn(move |request| ready(Ok(handler(request))))
 }
 
 fn host(request: &Request<Incoming>) -> &str {
@@ -106,11 +108,12 @@ fn host(request: &Request<Incoming>) -> &str {
 
 fn get(
     request: &Request<Incoming>,
-    answer: impl FnOnce() -> Response<Full<Bytes>>,
+    respond: impl FnOnce() -> Response<Full<Bytes>>,
 ) -> Response<Full<Bytes>> {
     if matches!(*request.method(), Method::GET | Method::HEAD) {
-        return answer();
+        return respond();
     }
+
     let mut response = error_response(StatusCode::METHOD_NOT_ALLOWED, "only GET");
     response
         .headers_mut()
@@ -127,6 +130,7 @@ fn ready_response(readiness: Result<(), String>, is_allowed: bool) -> Response<F
             json!({"ready": true}).to_string(),
         );
     };
+
     let reason = if is_allowed {
         &reason
     } else {
@@ -143,6 +147,7 @@ fn ready_response(readiness: Result<(), String>, is_allowed: bool) -> Response<F
 fn render(more_series: &str, log_lines_dropped: u64) -> Response<Full<Bytes>> {
     describe_counter!(LOG_DROPPED, "Log lines that standard error did not take");
     counter!(LOG_DROPPED).absolute(log_lines_dropped);
+
     describe_gauge!(CLOCK, "This machine's clock at the scrape, Unix time");
     gauge!(CLOCK).set(
         SystemTime::now()
@@ -150,6 +155,7 @@ fn render(more_series: &str, log_lines_dropped: u64) -> Response<Full<Bytes>> {
             .unwrap_or_default()
             .as_secs_f64(),
     );
+
     let text = recorder().render() + more_series + &process::render();
     response(
         StatusCode::OK,

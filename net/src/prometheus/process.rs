@@ -21,6 +21,7 @@ pub(super) fn render() -> String {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let bytes = |field| number(&status, field).map(|kib| kib * 1024.0);
+
     let open_fds = std::fs::read_dir("/proc/self/fd")
         .ok()
         .map(|fds| fds.count() as f64);
@@ -36,6 +37,7 @@ pub(super) fn render() -> String {
         env!("CARGO_PKG_VERSION"),
         "\"}"
     );
+
     let all = [
         (
             "process_cpu_seconds_total",
@@ -86,6 +88,7 @@ pub(super) fn render() -> String {
             Some(1.0),
         ),
     ];
+
     let lines = |(series, kind, help, value): (&str, &str, &str, Option<f64>)| {
         let name = series.split('{').next()?;
         Some(format!(

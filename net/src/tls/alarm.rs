@@ -5,7 +5,6 @@ use std::collections::HashMap;
 
 use super::expiry::{Expiry, ExpiryKind};
 
-/// Seconds of a day.
 const DAY: i64 = 86_400;
 
 /// Daily log lines start this many days ahead: time enough to plan a renewal.
@@ -42,12 +41,12 @@ impl ExpiryAlarm {
         clippy::cast_precision_loss,
         reason = "seconds since 1970 are far below 2^52"
     )]
-    pub(super) fn check(&mut self, door: &str, ends: &[Expiry], now: i64) {
+    pub(super) fn check(&mut self, door: &str, expiries: &[Expiry], now: i64) {
         for what in ExpiryKind::ALL {
-            if let Some(first) = ends
+            if let Some(first) = expiries
                 .iter()
-                .filter(|end| end.what == what)
-                .map(|end| end.unix)
+                .filter(|expiry| expiry.what == what)
+                .map(|expiry| expiry.unix)
                 .min()
             {
                 let labels = [("door", door.to_owned()), ("what", what.label().to_owned())];
@@ -55,46 +54,49 @@ impl ExpiryAlarm {
                     .set(first as f64);
             }
         }
-        for (end, urgency) in self.due(ends, now) {
-            log_expiry(door, end, urgency, (end.unix - now) / DAY);
+
+        for (expiry, urgency) in self.due(expiries, now) {
+            log_expiry(door, expiry, urgency, (expiry.unix - now) / DAY);
         }
     }
 
     /// The expiries to log now: each once a day, and at once when it becomes more urgent.
-    fn due<'e>(&mut self, ends: &'e [Expiry], now: i64) -> Vec<(&'e Expiry, Urgency)> {
-        self.logged.retain(|end, _| ends.contains(end));
+    fn due<'e>(&mut self, expiries: &'e [Expiry], now: i64) -> Vec<(&'e Expiry, Urgency)> {
+        self.logged.retain(|expiry, _| expiries.contains(expiry));
+
         let mut due = Vec::new();
-        for end in ends {
-            let Some(urgency) = urgency(end.what, end.unix - now) else {
+        for expiry in expiries {
+            let Some(urgency) = urgency(expiry.what, expiry.unix - now) else {
                 continue;
             };
             let is_logged = self
                 .logged
-                .get(end)
+                .get(expiry)
                 .is_some_and(|(at, logged)| now - at < DAY && *logged >= urgency);
             if !is_logged {
-                self.logged.insert(end.clone(), (now, urgency));
-                due.push((end, urgency));
+                self.logged.insert(expiry.clone(), (now, urgency));
+                due.push((expiry, urgency));
             }
         }
+
         due
     }
 }
 
-fn urgency(what: ExpiryKind, left: i64) -> Option<Urgency> {
-    match left {
+fn urgency(what: ExpiryKind, remaining: i64) -> Option<Urgency> {
+    match remaining {
         i64::MIN..0 => Some(Urgency::Over),
-        left if what == ExpiryKind::Crl => (left < LIST_LATE_S).then_some(Urgency::Hour),
-        left if left <= ALARM_DAYS * DAY => Some(Urgency::Day),
-        left if left <= WARNING_DAYS * DAY => Some(Urgency::Week),
-        left if left <= NOTICE_DAYS * DAY => Some(Urgency::Month),
+        remaining if what == ExpiryKind::Crl => (remaining < LIST_LATE_S).then_some(Urgency::Hour),
+        remaining if remaining <= ALARM_DAYS * DAY => Some(Urgency::Day),
+        remaining if remaining <= WARNING_DAYS * DAY => Some(Urgency::Week),
+        remaining if remaining <= NOTICE_DAYS * DAY => Some(Urgency::Month),
         _far => None,
     }
 }
 
-fn log_expiry(door: &str, end: &Expiry, urgency: Urgency, days: i64) {
-    let what = end.what.label();
-    let subject = &end.subject;
+fn log_expiry(door: &str, expiry: &Expiry, urgency: Urgency, days: i64) {
+    let what = expiry.what.label();
+    let subject = &expiry.subject;
     match urgency {
         Urgency::Over => tracing::error!(door = %door, what, subject, "has expired: renew it now"),
         Urgency::Hour => {
@@ -139,6 +141,7 @@ mod tests {
                 .map(|(end, near)| (end.clone(), near))
                 .collect::<Vec<_>>()
         };
+
         assert_eq!(at(0), [(near.clone(), Urgency::Month)]);
         assert_eq!(at(1), []);
         assert_eq!(at(DAY - 1), []);

@@ -62,26 +62,28 @@ pub(super) fn checked_key(
     der: PrivateKeyDer<'static>,
     provider: &CryptoProvider,
 ) -> Result<CertifiedKey, TlsError> {
-    // First, since this wipes the bytes of the key.
+    // Done first, because it wipes the bytes of the key.
     let signer = provider.key_provider.load_private_key(der);
-    let signer = signer.map_err(|why| {
+    let signer = signer.map_err(|reason| {
         TlsError::unusable(
             "the private key",
             key,
-            format!("it must be {GOOD_KEYS}: {why}"),
+            format!("it must be {GOOD_KEYS}: {reason}"),
         )
     })?;
+
     let public = signer.public_key();
     let is_own = |der| {
         parse(cert, der).is_ok_and(|parsed| Some(parsed.public_key().raw) == public.as_deref())
     };
     if let Some(position @ 1..) = chain.iter().position(is_own) {
-        let why = format!(
+        let reason = format!(
             "the chain is in the wrong order: number {} belongs to the key and must be first",
             position + 1
         );
-        return Err(bad_certificate(cert, &why));
+        return Err(bad_certificate(cert, &reason));
     }
+
     check_leaf(cert, &chain)?;
     let certified = CertifiedKey::new(chain, signer);
     match certified.keys_match() {
@@ -91,7 +93,7 @@ pub(super) fn checked_key(
             key.display(),
             cert.display()
         ))),
-        Err(why) => Err(bad_certificate(cert, &why)),
+        Err(reason) => Err(bad_certificate(cert, &reason)),
     }
 }
 
@@ -110,14 +112,15 @@ pub(crate) fn authorities_in(
     let mut kept = Vec::new();
     let mut expiries = Vec::new();
     let bundle = path.display();
+
     for der in certificates {
         let parsed = parse(path, &der)?;
         let subject = parsed.subject().to_string();
         if !parsed.is_ca() {
             // As a trust anchor it could issue certificates itself.
-            let why =
+            let reason =
                 format!("certificate {subject} in CA bundle {bundle} is not a CA certificate");
-            return Err(TlsError::Unusable(why));
+            return Err(TlsError::Unusable(reason));
         }
         if !parsed.validity().is_valid() {
             let until = parsed.validity().not_after.to_string();
@@ -127,6 +130,7 @@ pub(crate) fn authorities_in(
         if !has_good_key(&parsed) {
             tracing::warn!(%bundle, subject, "this CA's key is weak or unsupported, so its certificates are refused: use {GOOD_KEYS}");
         }
+
         expiries.push(Expiry {
             what: ExpiryKind::Ca,
             subject,
@@ -134,14 +138,16 @@ pub(crate) fn authorities_in(
         });
         store
             .add(der.clone())
-            .map_err(|why| bad_certificate(path, &why))?;
+            .map_err(|reason| bad_certificate(path, &reason))?;
         kept.push(der);
     }
+
     if store.is_empty() {
         return Err(TlsError::OutsideValidity(format!(
             "every CA certificate in {bundle} is expired or not valid yet"
         )));
     }
+
     Ok(Authorities {
         store: Arc::new(store),
         certificates: kept,
@@ -170,27 +176,30 @@ fn check_leaf(path: &Path, chain: &[CertificateDer<'_>]) -> Result<(), TlsError>
     let Some(leaf) = chain.first() else {
         return Err(bad_certificate(path, &"the key has none"));
     };
+
     let parsed = parse(path, leaf)?;
     if parsed.version() != X509Version::V3 {
-        let why = "it is of X.509 version 1, which has no subjectAltName: issue one of version 3 \
+        let reason = "it is of X.509 version 1, which has no subjectAltName: issue one of version 3 \
                    (openssl x509 -req -extfile FILE)";
-        return Err(bad_certificate(path, &why));
+        return Err(bad_certificate(path, &reason));
     }
-    let which = format!("certificate {} in {}", parsed.subject(), path.display());
+
+    let description = format!("certificate {} in {}", parsed.subject(), path.display());
     let validity = parsed.validity();
     let now = x509_parser::time::ASN1Time::now();
     if now > validity.not_after {
         return Err(TlsError::OutsideValidity(format!(
-            "{which} expired on {}",
+            "{description} expired on {}",
             validity.not_after
         )));
     }
     if now < validity.not_before {
         return Err(TlsError::OutsideValidity(format!(
-            "{which} is not valid before {}",
+            "{description} is not valid before {}",
             validity.not_before
         )));
     }
+
     Ok(())
 }
 
@@ -200,11 +209,11 @@ pub(super) fn parse<'der>(
 ) -> Result<X509Certificate<'der>, TlsError> {
     X509Certificate::from_der(der)
         .map(|(_, parsed)| parsed)
-        .map_err(|why| bad_certificate(path, &why))
+        .map_err(|error| bad_certificate(path, &error))
 }
 
-pub(super) fn bad_certificate(path: &Path, why: &dyn std::fmt::Display) -> TlsError {
-    TlsError::unusable("certificate", path, why)
+pub(super) fn bad_certificate(path: &Path, reason: &dyn std::fmt::Display) -> TlsError {
+    TlsError::unusable("certificate", path, reason)
 }
 
 /// Reads a file that is not PEM.

@@ -28,8 +28,9 @@ pub fn verify_chain(chain: &Path, ca: &Path, side: Side) -> Result<(), TlsError>
     let (leaf, intermediates) = certificates
         .split_first()
         .ok_or_else(|| bad_certificate(chain, &"it is empty"))?;
+
     let now = UnixTime::now();
-    let verdict = match side {
+    let result = match side {
         Side::Server => ParsedCertificate::try_from(leaf).and_then(|leaf| {
             let algorithms = provider.signature_verification_algorithms.all;
             verify_server_cert_signed_by_trust_anchor(&leaf, &roots, intermediates, now, algorithms)
@@ -37,17 +38,18 @@ pub fn verify_chain(chain: &Path, ca: &Path, side: Side) -> Result<(), TlsError>
         Side::Client => {
             let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider).build();
             verifier
-                .map_err(|why| bad_certificate(ca, &why))?
+                .map_err(|error| bad_certificate(ca, &error))?
                 .verify_client_cert(leaf, intermediates, now)
                 .map(drop)
         }
     };
-    let refused = |why| {
+
+    let refused = |error| {
         format!(
-            "whoever trusts {} refuses {} ({why})",
+            "whoever trusts {} refuses {} ({error})",
             ca.display(),
             chain.display()
         )
     };
-    verdict.map_err(|why| TlsError::Unusable(refused(why)))
+    result.map_err(|error| TlsError::Unusable(refused(error)))
 }

@@ -81,6 +81,7 @@ fn system_roots() -> Result<Arc<RootCertStore>, TlsError> {
     let mut roots = RootCertStore::empty();
     let (_usable, _exotic) =
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+
     if roots.is_empty() {
         return Err(TlsError::Unusable(
             "the system has no usable CA certificate: name a bundle".to_owned(),

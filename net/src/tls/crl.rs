@@ -77,6 +77,7 @@ impl Crls {
             let Ok((_, list)) = CertificateRevocationList::from_der(der) else {
                 continue;
             };
+
             let issuer: Arc<[u8]> = list.tbs_cert_list.issuer.as_raw().into();
             let of_issuer = |serial: &[u8]| (issuer.clone(), significant(serial).into());
             named.extend(
@@ -84,6 +85,7 @@ impl Crls {
                     .map(|revoked| of_issuer(revoked.raw_serial())),
             );
         }
+
         RevokedSerials(named)
     }
 }
@@ -119,21 +121,25 @@ pub(super) fn load(
     authorities: &Authorities,
     provider: &Arc<CryptoProvider>,
 ) -> Result<Crls, TlsError> {
-    let mut found = Vec::new();
+    let mut lists = Vec::new();
     for path in files {
         for der in pem::revocation_lists(path)? {
-            found.push(check(path, &der, stale, authorities, provider)?);
+            lists.push(check(path, &der, stale, authorities, provider)?);
         }
     }
+
     if !files.is_empty() {
-        warn_of_uncovered(authorities, &found);
+        warn_of_uncovered(authorities, &lists);
     }
-    let counting = newest(without_replaced_keys(found));
-    let choices = choices(&counting);
-    let ends = counting.into_iter().filter_map(|list| list.end.transpose());
+
+    let effective = newest(without_replaced_keys(lists));
+    let choices = choices(&effective);
+    let expiries = effective
+        .into_iter()
+        .filter_map(|list| list.end.transpose());
     Ok(Crls {
         choices,
-        expiries: ends.collect::<Result<_, _>>()?,
+        expiries: expiries.collect::<Result<_, _>>()?,
     })
 }
 
@@ -145,9 +151,10 @@ fn without_replaced_keys(mut lists: Vec<Crl>) -> Vec<Crl> {
         .filter(is_trusted)
         .map(|list| list.issuer.clone())
         .collect();
+
     lists.retain(|list| match &list.end {
-        Err(why) if list.signer == Signer::UnknownKey && trusted.contains(&list.issuer) => {
-            tracing::warn!(%why, "left out: no trusted CA has its key, and the one of this name has another list");
+        Err(error) if list.signer == Signer::UnknownKey && trusted.contains(&list.issuer) => {
+            tracing::warn!(why = %error, "left out: no trusted CA has its key, and the one of this name has another list");
             false
         }
         Err(_) | Ok(_) => true,
@@ -160,6 +167,7 @@ fn without_replaced_keys(mut lists: Vec<Crl>) -> Vec<Crl> {
 fn newest(mut lists: Vec<Crl>) -> Vec<Crl> {
     lists.reverse();
     lists.sort_by_key(|list| Reverse(list.version.clone()));
+
     let mut newest: Vec<Crl> = Vec::new();
     for list in lists {
         let replaces = |newer: &Crl| {
@@ -172,6 +180,7 @@ fn newest(mut lists: Vec<Crl>) -> Vec<Crl> {
             newest.push(list);
         }
     }
+
     newest
 }
 
@@ -191,6 +200,7 @@ fn choices(lists: &[Crl]) -> Vec<Vec<CertificateRevocationListDer<'static>>> {
             .max()
             .unwrap_or(1)
     };
+
     let mut choices = Vec::new();
     for trusted in 0..turns(true) {
         for intermediate in 0..turns(false) {
@@ -212,6 +222,7 @@ fn choices(lists: &[Crl]) -> Vec<Vec<CertificateRevocationListDer<'static>>> {
             );
         }
     }
+
     choices
 }
 
@@ -245,25 +256,28 @@ pub(crate) fn check(
     authorities: &Authorities,
     provider: &Arc<CryptoProvider>,
 ) -> Result<Crl, TlsError> {
-    let bad = |reason: String| TlsError::unusable("revocation list", path, reason);
+    let unusable = |reason: String| TlsError::unusable("revocation list", path, reason);
     let (rest, parsed) =
-        CertificateRevocationList::from_der(der).map_err(|why| bad(why.to_string()))?;
+        CertificateRevocationList::from_der(der).map_err(|error| unusable(error.to_string()))?;
     if !rest.is_empty() {
-        return Err(bad("bytes behind its end".to_owned()));
+        return Err(unusable("bytes behind its end".to_owned()));
     }
+
     // Let webpki decide which kinds of list it can use (no delta lists, no unknown critical
     // extensions).
     WebPkiClientVerifier::builder_with_provider(authorities.store.clone(), provider.clone())
         .with_crls([der.clone()])
         .build()
-        .map_err(|why| bad(why.to_string()))?;
-    let unsigned = || bad(format!("the signature is not that of {}", parsed.issuer()));
+        .map_err(|error| unusable(error.to_string()))?;
+
+    let unsigned = || unusable(format!("the signature is not that of {}", parsed.issuer()));
     let signer = signer(&parsed, authorities, provider).ok_or_else(unsigned)?;
     let end = if signer == Signer::UnknownKey {
         Err(unsigned())
     } else {
         end(path, &parsed, stale)
     };
+
     let issued = parsed.last_update().timestamp();
     let scope = parsed
         .tbs_cert_list
@@ -292,13 +306,15 @@ fn end(
         }
         return Ok(None);
     };
+
     if stale == StaleCrl::Refuse && x509_parser::time::ASN1Time::now() > until {
-        let why = format!(
+        let message = format!(
             "the revocation list of {issuer} in {} expired on {until}",
             path.display()
         );
-        return Err(TlsError::OutsideValidity(why));
+        return Err(TlsError::OutsideValidity(message));
     }
+
     Ok(Some(Expiry {
         what: ExpiryKind::Crl,
         subject: issuer,
@@ -322,16 +338,18 @@ fn signer(
         .filter(|ca| ca.subject().as_raw() == list.issuer().as_raw());
     let namesakes: Vec<_> = of_this_name.collect();
     let key = list.extensions().iter().find_map(issuer_key);
+
     if namesakes.is_empty() {
         return Some(Signer::Intermediate(key.map(<[u8]>::to_vec)));
     }
     if let Some(ca) = namesakes.iter().find(|ca| is_signed_by(list, ca, provider)) {
         return Some(Signer::Trusted(public_key(ca)));
     }
-    let is_theirs = namesakes
+
+    let names_trusted_key = namesakes
         .iter()
         .any(|ca| ca.extensions().iter().find_map(own_key) == key);
-    (key.is_some() && !is_theirs).then_some(Signer::UnknownKey)
+    (key.is_some() && !names_trusted_key).then_some(Signer::UnknownKey)
 }
 
 /// The authority key identifier, if this is that extension.

@@ -43,9 +43,9 @@ impl TlsError {
     }
 
     /// `what` is a certificate, a key or a revocation list.
-    pub(super) fn unusable(what: &str, path: &Path, why: impl Display) -> Self {
+    pub(super) fn unusable(what: &str, path: &Path, reason: impl Display) -> Self {
         Self::Unusable(format!(
-            "{what} in {} cannot be used: {why}",
+            "{what} in {} cannot be used: {reason}",
             path.display()
         ))
     }

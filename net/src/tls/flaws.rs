@@ -39,16 +39,19 @@ pub(super) fn of_chain(chain: &[X509Certificate<'_>]) -> Vec<String> {
             _ if is_self_issued(certificate) => continue,
             _ => of_intermediate(certificate),
         };
+
         if !is_self_issued(certificate) {
             found.extend(of_signature(certificate));
             found.extend(of_order(chain, position));
         }
+
         flaws.extend(
             found
                 .iter()
                 .map(|flaw| format!("the certificate {} {flaw}", subject(certificate))),
         );
     }
+
     flaws
 }
 
@@ -68,6 +71,7 @@ pub(super) fn has_good_key(certificate: &X509Certificate<'_>) -> bool {
         let bytes = rsa.modulus.iter().skip_while(|byte| **byte == 0).count();
         return (2048..=8192).contains(&(bytes * 8));
     }
+
     let algorithm = key.algorithm.algorithm.to_id_string();
     algorithm == ED25519
         || ML_DSA.contains(&algorithm.as_str())
@@ -86,6 +90,7 @@ fn of_leaf(leaf: &X509Certificate<'_>) -> Vec<String> {
              with basicConstraints=CA:FALSE",
         );
     }
+
     if leaf
         .key_usage()
         .ok()
@@ -97,6 +102,7 @@ fn of_leaf(leaf: &X509Certificate<'_>) -> Vec<String> {
              keyUsage=digitalSignature",
         );
     }
+
     flaws.into_iter().map(str::to_owned).collect()
 }
 
@@ -108,6 +114,7 @@ fn of_intermediate(ca: &X509Certificate<'_>) -> Vec<String> {
                 .to_owned(),
         );
     }
+
     if !ca.validity().is_valid() {
         let validity = ca.validity();
         let period = format!("from {} to {}", validity.not_before, validity.not_after);
@@ -115,6 +122,7 @@ fn of_intermediate(ca: &X509Certificate<'_>) -> Vec<String> {
             "of the chain is valid only {period}: replace it with the CA's current one"
         ));
     }
+
     if ca
         .extended_key_usage()
         .ok()
@@ -126,11 +134,13 @@ fn of_intermediate(ca: &X509Certificate<'_>) -> Vec<String> {
                 .to_owned(),
         );
     }
+
     if !has_good_key(ca) {
         flaws.push(format!(
             "of the chain has a weak or unsupported key: use a CA with {GOOD_KEYS}"
         ));
     }
+
     flaws
 }
 
@@ -146,6 +156,7 @@ fn of_order(chain: &[X509Certificate<'_>], position: usize) -> Option<String> {
     let is_issuer = |other: &X509Certificate<'_>| other.subject().as_raw() == issuer.as_raw();
     let next = chain.get(position + 1);
     let name = issuer.to_string().escape_debug().to_string();
+
     if next.is_some_and(is_issuer) {
         None
     } else if chain

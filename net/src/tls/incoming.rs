@@ -40,6 +40,7 @@ impl TlsSettings for ListenerTls {
             self.admin_ca.as_ref(),
             self.trust.known_clients(),
         ];
+
         identity
             .into_iter()
             .chain(trust.into_iter().flatten())
@@ -59,13 +60,16 @@ impl TlsSettings for ListenerTls {
                 password_file,
             } => (pkcs12::certified_key(file, password_file, &provider)?, file),
         };
+
         let certificate = OwnCertificate::of(path, &key, &provider.cipher_suites)?;
         let mut expiries = certificates::chain_expiries(path, &key.cert)?;
         let clients = Arc::new(ClientVerifier::load(self, &provider, &mut expiries)?);
+
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(self.versions.supported())?
             .with_client_cert_verifier(clients.clone())
             .with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
+
         // A resumed session skips the verification of the client certificate. So: no session ids,
         // no TLS 1.2 tickets (the default ticketer makes none), no TLS 1.3 tickets.
         config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -73,6 +77,7 @@ impl TlsSettings for ListenerTls {
         config.alpn_protocols = alpn.to_vec();
         // An explicit list of suites also sets their order.
         config.ignore_client_order = self.suites.are_chosen();
+
         Ok(Generation {
             side: ServerSide {
                 config: Arc::new(config),
@@ -87,6 +92,7 @@ impl TlsSettings for ListenerTls {
         if old.may_serve && !new.may_serve {
             return Err(usage_lost(new, "serverAuth"));
         }
+
         for flaw in &new.flaws {
             tracing::warn!("{flaw}");
         }
@@ -104,16 +110,18 @@ impl ReloadableTls {
     /// clients of each other.
     pub fn rejection_of_own_certificate(&self) -> Option<String> {
         let in_use = self.in_use();
-        let why = in_use
+        let message = in_use
             .side
             .clients
             .verify_chain(&in_use.certificate.chain)
             .err()?
             .to_string();
+
         // Some reasons go on to list every algorithm, in bytes.
         Some(
-            why.split_once("Context {")
-                .map_or(why.as_str(), |(reason, _)| reason)
+            message
+                .split_once("Context {")
+                .map_or(message.as_str(), |(reason, _)| reason)
                 .to_owned(),
         )
     }

@@ -44,6 +44,7 @@ impl CertificateInfo {
             .iter_common_name()
             .next()
             .and_then(|name| name.as_str().ok());
+
         Some(Self {
             name: name.unwrap_or("without a name").to_owned(),
             hosts: hosts(&parsed),
@@ -86,6 +87,7 @@ pub(super) fn hosts(certificate: &X509Certificate<'_>) -> Vec<String> {
         if let GeneralName::DNSName(name) = name {
             return Some((*name).to_owned());
         }
+
         let GeneralName::IPAddress(bytes) = name else {
             return None;
         };
@@ -96,6 +98,7 @@ pub(super) fn hosts(certificate: &X509Certificate<'_>) -> Vec<String> {
                 .to_string(),
         )
     };
+
     let names = certificate.subject_alternative_name().ok().flatten();
     names
         .iter()
@@ -117,12 +120,14 @@ mod tests {
         params.not_before = date_time_ymd(2024, 2, 29);
         params.not_after = date_time_ymd(2051, 1, 1);
         let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+
         let info = CertificateInfo::parse(certificate.der()).unwrap();
         assert_eq!(
             (info.name.as_str(), info.not_before, info.not_after),
             ("node1", 1_709_164_800, 2_556_144_000)
         );
         assert_eq!(info.hosts, hosts);
+
         for host in [
             "node1.example",
             "NODE1.example",
@@ -132,6 +137,7 @@ mod tests {
         ] {
             assert!(info.is_for(host), "{host}");
         }
+
         for host in ["a.b.nodes.example", "nodes.example", "127.0.0.2", "node1"] {
             assert!(!info.is_for(host), "{host}");
         }

@@ -52,13 +52,14 @@ impl KnownClients {
     /// The clients in the text of this file.
     pub(crate) fn parse(path: &Path, bytes: &[u8]) -> Result<Self, TlsError> {
         let bad = |index: usize, reason: &str| {
-            let place = format!("{}, line {}", path.display(), index + 1);
+            let location = format!("{}, line {}", path.display(), index + 1);
             TlsError::Unusable(format!(
-                "{place}: {reason}; expected: COMMON-NAME AA:BB:.. (SHA-256)"
+                "{location}: {reason}; expected: COMMON-NAME AA:BB:.. (SHA-256)"
             ))
         };
         let text = text::decode(bytes)
-            .map_err(|why| bad(why.line - 1, "not text: save the file as UTF-8"))?;
+            .map_err(|error| bad(error.line - 1, "not text: save the file as UTF-8"))?;
+
         let mut pinned = Vec::new();
         for (number, line) in text.lines().flat_map(|line| line.split('\r')).enumerate() {
             // Concatenated files have byte-order marks in the middle.
@@ -66,6 +67,7 @@ impl KnownClients {
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }
+
             // A name may contain `#`, so the line is first tried as a whole, then without its
             // comment.
             let uncommented = |reason| {
@@ -78,6 +80,7 @@ impl KnownClients {
                     .map_err(|reason| bad(number, reason))?,
             );
         }
+
         if pinned.is_empty() {
             tracing::warn!(file = %path.display(), "the known-clients file names no client");
         }
@@ -87,20 +90,22 @@ impl KnownClients {
     /// Whether this certificate is pinned under its own name.
     pub(crate) fn check(&self, leaf: &CertificateDer<'_>) -> Result<(), Error> {
         let fingerprint: [u8; 32] = Sha256::digest(leaf).into();
-        let mut same = self
+        let mut matching = self
             .pinned
             .iter()
             .filter(|pinned| pinned.fingerprint == fingerprint)
             .peekable();
-        if same.peek().is_none() {
+        if matching.peek().is_none() {
             return Err(Error::InvalidCertificate(
                 CertificateError::ApplicationVerificationFailure,
             ));
         }
+
         let (_, parsed) =
             X509Certificate::from_der(leaf).map_err(|_| CertificateError::BadEncoding)?;
-        let own = common_name(&parsed).ok().flatten();
-        if !own.is_some_and(|own| same.any(|pinned| pinned.common_name == comparable(&own))) {
+        let name = common_name(&parsed).ok().flatten();
+        if !name.is_some_and(|name| matching.any(|pinned| pinned.common_name == comparable(&name)))
+        {
             return Err(unusable("listed under another common name"));
         }
         Ok(())
@@ -113,6 +118,7 @@ impl Pinned {
         let (name, fingerprint) = line
             .rsplit_once(char::is_whitespace)
             .ok_or("a common name and a fingerprint are needed")?;
+
         if name.split_whitespace().skip(1).any(|word| {
             digits(word)
                 .get(..64)
@@ -120,6 +126,7 @@ impl Pinned {
         }) {
             return Err("two clients on one line");
         }
+
         let fingerprint: [u8; 32] = hex::decode(digits(fingerprint))
             .map_err(|_| "the fingerprint is not hexadecimal")?
             .try_into()

@@ -67,8 +67,10 @@ impl TlsSettings for OutgoingTls {
         let key = Arc::new(certificates::certified_key(cert, key, &provider)?);
         let certificate = OwnCertificate::of(cert, &key, &provider.cipher_suites)?;
         let mut expiries = certificates::chain_expiries(cert, &key.cert)?;
+
         let authorities = certificates::authorities(ca)?;
         let crls = crl::load(&self.crls, self.stale_crl, &authorities, &provider)?;
+
         let mut verifiers = Vec::with_capacity(crls.choices.len());
         for lists in crls.choices {
             let mut verifier = WebPkiServerVerifier::builder_with_provider(
@@ -80,7 +82,9 @@ impl TlsSettings for OutgoingTls {
             }
             verifiers.push(verifier.with_crls(lists).build()?);
         }
+
         expiries.extend(authorities.expiries.into_iter().chain(crls.expiries));
+
         let algorithms = provider.signature_verification_algorithms;
         let builder = ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(self.versions.supported())?;
@@ -133,8 +137,8 @@ impl ServerProof {
             // `in_use` holds the sender, so the channel cannot close.
             let _reloaded_or_due =
                 tokio::time::timeout(RECHECK_INTERVAL, self.reloads.changed()).await;
-            if let Err(why) = self.verify(UnixTime::now()) {
-                return why;
+            if let Err(error) = self.verify(UnixTime::now()) {
+                return error;
             }
         }
     }
@@ -202,6 +206,7 @@ impl ServerCertVerifier for InUse {
                 .collect(),
             name: server_name.to_owned(),
         };
+
         let verified = proof.verify(now)?;
         capture::put(&SERVER_PROOF, || proof);
         Ok(verified)

@@ -40,37 +40,41 @@ impl OwnCertificate {
         suites: &[SupportedCipherSuite],
     ) -> Result<Self, TlsError> {
         let leaf = key.end_entity_cert()?;
-        let seen = PeerCertificate::parse(leaf)
-            .map_err(|why| certificates::bad_certificate(path, &why))?;
+        let as_peer = PeerCertificate::parse(leaf)
+            .map_err(|error| certificates::bad_certificate(path, &error))?;
         let parsed = certificates::parse(path, leaf)?;
+
         // Without the extension every use is allowed.
         let usage = parsed
             .extended_key_usage()
             .ok()
             .flatten()
             .map(|usage| usage.value);
-        let old: Vec<_> = suites
+
+        let tls12_suites: Vec<_> = suites
             .iter()
             .filter(|suite| suite.tls13().is_none())
             .collect();
-        let fits = old
+        let fits = tls12_suites
             .iter()
             .any(|suite| suite.usable_for_signature_algorithm(key.key.algorithm()));
+
         let chain = key
             .cert
             .iter()
             .filter_map(|der| X509Certificate::from_der(der).ok());
         let chain: Vec<_> = chain.map(|(_, parsed)| parsed).collect();
         let is_alone = chain.len() == 1 && !flaws::is_self_issued(&parsed);
+
         Ok(Self {
-            name: seen.name(),
+            name: as_peer.name(),
             hosts: info::hosts(&parsed),
             may_serve: usage.is_none_or(|usage| usage.server_auth),
             may_call: usage.is_none_or(|usage| usage.client_auth),
-            lacks_tls12_suite: !old.is_empty() && !fits,
+            lacks_tls12_suite: !tls12_suites.is_empty() && !fits,
             flaws: flaws::of_chain(&chain),
             absent_issuer: is_alone.then(|| parsed.issuer().to_string()),
-            not_after_unix: seen.not_after_unix,
+            not_after_unix: as_peer.not_after_unix,
             chain: key.cert.clone(),
         })
     }

@@ -28,35 +28,39 @@ pub(super) fn certified_key(
     provider: &CryptoProvider,
 ) -> Result<CertifiedKey, TlsError> {
     let bytes = certificates::read(file, FILE_BYTES_MAX)?;
-    let saved = certificates::read(password_file, PASSWORD_FILE_BYTES_MAX)?;
-    let text =
-        text::decode(&saved).map_err(|why| TlsError::Read(password_file.into(), why.into()))?;
-    let typed = text.split(['\r', '\n']).next().unwrap_or_default();
-    let opened = certified_key_in(file, &bytes, typed, provider);
-    if !matches!(opened, Err(TlsError::Pkcs12(..))) {
-        return opened;
+    let password_bytes = certificates::read(password_file, PASSWORD_FILE_BYTES_MAX)?;
+    let text = text::decode(&password_bytes)
+        .map_err(|error| TlsError::Read(password_file.into(), error.into()))?;
+
+    let password = text.split(['\r', '\n']).next().unwrap_or_default();
+    let result = certified_key_in(file, &bytes, password, provider);
+    if !matches!(result, Err(TlsError::Pkcs12(..))) {
+        return result;
     }
+
     // A tool such as openssl that read this same password file took its byte-order mark or carriage
     // return as part of the password; `echo` on Windows adds a space.
-    let raw = std::str::from_utf8(&saved).unwrap_or(typed);
+    let raw = std::str::from_utf8(&password_bytes).unwrap_or(password);
     let marked =
         "the byte-order mark or carriage return of this file is part of the password: keep it";
     let padded = "the spaces around the password in this file are no part of it: remove them";
-    for (other, how) in [
+
+    for (candidate, advice) in [
         (raw.lines().next(), marked),
         (raw.split('\n').next(), marked),
-        (Some(typed.trim()), padded),
+        (Some(password.trim()), padded),
     ] {
-        let Some(other) = other.filter(|other| *other != typed) else {
+        let Some(candidate) = candidate.filter(|candidate| *candidate != password) else {
             continue;
         };
-        let opened = certified_key_in(file, &bytes, other, provider);
-        if !matches!(opened, Err(TlsError::Pkcs12(..))) {
-            tracing::warn!(file = %password_file.display(), "{how}");
-            return opened;
+        let result = certified_key_in(file, &bytes, candidate, provider);
+        if !matches!(result, Err(TlsError::Pkcs12(..))) {
+            tracing::warn!(file = %password_file.display(), "{advice}");
+            return result;
         }
     }
-    opened
+
+    result
 }
 
 /// Like [`certified_key`], for bytes that are already loaded.
@@ -68,14 +72,15 @@ pub(crate) fn certified_key_in(
 ) -> Result<CertifiedKey, TlsError> {
     let bad = |reason: &str| TlsError::Pkcs12(file.into(), reason.to_owned());
     let store =
-        KeyStore::from_pkcs12(bytes, password, Pkcs12ImportPolicy::Strict).map_err(|why| {
-            if matches!(why, p12_keystore::error::Error::MacError(_)) {
+        KeyStore::from_pkcs12(bytes, password, Pkcs12ImportPolicy::Strict).map_err(|error| {
+            if matches!(error, p12_keystore::error::Error::MacError(_)) {
                 return bad(
                     "wrong password (the first line of its file counts), or the file is damaged",
                 );
             }
-            bad(&why.to_string())
+            bad(&error.to_string())
         })?;
+
     let chain = only_key(&store).map_err(bad)?;
     let certificates: Vec<CertificateDer<'static>> = chain
         .certs()

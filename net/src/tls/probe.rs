@@ -35,6 +35,7 @@ pub async fn anonymous(
     } else {
         &TLS13
     };
+
     let recorder = Arc::new(Recorder::default());
     let handshake = async {
         let builder = ClientConfig::builder_with_provider(default_provider().into())
@@ -44,6 +45,7 @@ pub async fn anonymous(
             .dangerous()
             .with_custom_certificate_verifier(recorder.clone())
             .with_no_client_auth();
+
         let stream = dial::tcp(address).await.ok()?;
         let name =
             ServerName::try_from(host.to_owned()).unwrap_or(stream.peer_addr().ok()?.ip().into());
@@ -52,6 +54,7 @@ pub async fn anonymous(
             .await
             .ok()
     };
+
     match tokio::time::timeout(deadline, handshake).await {
         Ok(stream) => Handshake {
             certificate: recorder.0.get().cloned(),

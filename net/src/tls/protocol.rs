@@ -60,6 +60,7 @@ impl CipherSuites {
                 "the list of cipher suites is empty: leave it out for the defaults".to_owned(),
             ));
         }
+
         let known = aws_lc_rs::ALL_CIPHER_SUITES;
         let mut chosen = Vec::with_capacity(names.len());
         for name in names.iter().map(|name| name.as_ref().trim()) {
@@ -79,6 +80,7 @@ impl CipherSuites {
             }
             chosen.push(*found);
         }
+
         Ok(Self {
             chosen: Some(chosen),
         })
@@ -108,6 +110,7 @@ pub(super) fn provider(
     // The first random bytes of a process cost some 40 ms of CPU: better now than in the first
     // handshake.
     let _fails_again_in_the_handshake = provider.secure_random.fill(&mut [0]);
+
     if let Some(chosen) = &suites.chosen {
         let has = |version| {
             chosen
@@ -119,12 +122,14 @@ pub(super) fn provider(
                 "TLS {version} is allowed, but no cipher suite for it is listed"
             ))
         };
+
         if !has(ProtocolVersion::TLSv1_3) {
             return Err(no_suite("1.3"));
         }
         if versions.min == TlsVersion::Tls12 && !has(ProtocolVersion::TLSv1_2) {
             return Err(no_suite("1.2"));
         }
+
         let old = chosen
             .iter()
             .find(|suite| suite.version().version == ProtocolVersion::TLSv1_2);
@@ -134,8 +139,10 @@ pub(super) fn provider(
                 "cipher suite {name} is listed, but its TLS version 1.2 is not allowed"
             )));
         }
+
         provider.cipher_suites.clone_from(chosen);
     }
+
     Ok(Arc::new(provider))
 }
 
@@ -171,6 +178,7 @@ mod tests {
             [NEW, OLD]
         );
         assert!(CipherSuites::default().names().contains(&NEW.to_owned()));
+
         for name in [
             "TLS13_AES_256_GCM_SHA384",
             "TLS_RSA_WITH_AES_128_CBC_SHA",
@@ -183,6 +191,7 @@ mod tests {
                 "{error}"
             );
         }
+
         assert_eq!(
             CipherSuites::named(&[NEW, NEW]).unwrap_err().0,
             format!("cipher suite {NEW:?} is listed twice")
@@ -202,6 +211,7 @@ mod tests {
             min: TlsVersion::Tls13,
         };
         let suites = |names: &[&str]| CipherSuites::named(names).unwrap();
+
         assert_eq!(
             provider(both, &suites(&[NEW, OLD]))
                 .unwrap()
@@ -216,6 +226,7 @@ mod tests {
                 .len(),
             1
         );
+
         let refused = |versions, names: &[&str]| provider(versions, &suites(names)).unwrap_err().0;
         assert_eq!(
             refused(both, &[NEW]),

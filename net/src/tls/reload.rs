@@ -53,9 +53,11 @@ impl<S: TlsSettings> Reloadable<S> {
     pub fn load(settings: impl Into<S>, alpn: &[&[u8]]) -> Result<Arc<Self>, TlsError> {
         let settings = settings.into();
         let alpn: Vec<Vec<u8>> = alpn.iter().map(|protocol| protocol.to_vec()).collect();
+
         let mut files = FileWatch::new(settings.files());
         files.reading();
         let generation = watch::Sender::new(Arc::new(settings.read(&alpn)?));
+
         Ok(Arc::new(Self {
             settings,
             alpn,
@@ -71,6 +73,7 @@ impl<S: TlsSettings> Reloadable<S> {
             .reloading
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
+
         let next = self.settings.read(&self.alpn)?;
         S::check_renewal(&self.in_use().certificate, &next.certificate)?;
         self.generation.send_replace(Arc::new(next));

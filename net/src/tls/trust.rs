@@ -74,6 +74,7 @@ impl ClientVerifier {
             .as_deref()
             .map(certificates::authorities)
             .transpose()?;
+
         let all = match (&clients, &admins) {
             (Some(clients), Some(admins)) => {
                 warn_of_shared(clients, admins);
@@ -81,21 +82,24 @@ impl ClientVerifier {
             }
             (one, other) => one.as_ref().or(other.as_ref()).cloned(),
         };
+
         let crls = match &all {
             Some(all) => crl::load(&tls.crls, tls.stale_crl, all, provider)?,
             None if tls.crls.is_empty() => Crls::default(),
             None => {
-                let why = "revocation lists are given, but no client CA: remove known clients from their file instead";
-                return Err(TlsError::Unusable(why.to_owned()));
+                let reason = "revocation lists are given, but no client CA: remove known clients from their file instead";
+                return Err(TlsError::Unusable(reason.to_owned()));
             }
         };
+
         expiries.extend(
             all.iter()
                 .flat_map(|all| &all.expiries)
                 .chain(&crls.expiries)
                 .cloned(),
         );
-        let verifiers = |of: Authorities| ca_verifiers(&of, &crls, tls.stale_crl, provider);
+
+        let verifiers = |bundle: Authorities| ca_verifiers(&bundle, &crls, tls.stale_crl, provider);
         let known_clients = tls.trust.known_clients();
         Ok(Self {
             clients: clients.map(verifiers).transpose()?.unwrap_or_default(),
@@ -146,6 +150,7 @@ impl ClientVerifier {
         let Some((leaf, intermediates)) = chain.split_first() else {
             return false;
         };
+
         combine_verdicts(
             self.admins
                 .iter()
@@ -174,6 +179,7 @@ fn ca_verifiers(
         }
         verifiers.push(verifier.build()?);
     }
+
     Ok(verifiers)
 }
 
@@ -207,31 +213,36 @@ impl ClientCertVerifier for ClientVerifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         capture::put(&PRESENTED_LEAF, || end_entity.clone().into_owned());
+
         let all = self.clients.iter().chain(&self.admins);
         let by_ca =
             combine_verdicts(all.map(|ca| ca.verify_client_cert(end_entity, intermediates, now)));
-        let Err(why) = by_ca else {
+        let Err(ca_error) = by_ca else {
             return Ok(ClientCertVerified::assertion());
         };
-        let why = crl::name_missing_lists(
-            why,
+
+        let ca_error = crl::name_missing_lists(
+            ca_error,
             [end_entity].into_iter().chain(intermediates),
             &self.list_issuers,
         );
+
         let Some(known) = &self.known else {
-            return Err(why);
+            return Err(ca_error);
         };
+
         // The caller can choose why the CAs refused: an expired junk intermediate hides a
         // revocation. So look it up directly, but only after the CAs' verdicts, because this lookup
         // goes by issuer name and two CAs may share one.
-        if is_revoked(&why) || self.revoked.has(end_entity) {
+        if is_revoked(&ca_error) || self.revoked.has(end_entity) {
             return Err(CertificateError::Revoked.into());
         }
+
         match known.check(end_entity) {
             Ok(()) => Ok(ClientCertVerified::assertion()),
             // Not pinned, so the CA's error is the more useful one.
             Err(Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure)) => {
-                Err(why)
+                Err(ca_error)
             }
             Err(error) => Err(error),
         }
@@ -284,17 +295,18 @@ impl ClientCertVerifier for ClientVerifier {
 /// Combines the verdicts of several verifiers. A revocation wins, even if another verifier accepts
 /// the certificate or it is still in the known-clients file.
 pub(super) fn combine_verdicts<V>(
-    verdicts: impl Iterator<Item = Result<V, Error>>,
+    results: impl Iterator<Item = Result<V, Error>>,
 ) -> Result<V, Error> {
     let mut accepted = None;
     let mut errors = Vec::new();
-    for verdict in verdicts {
-        match verdict {
+    for result in results {
+        match result {
             Ok(verified) => accepted = Some(verified),
-            Err(why) if is_revoked(&why) => return Err(why),
-            Err(why) => errors.push(why),
+            Err(error) if is_revoked(&error) => return Err(error),
+            Err(error) => errors.push(error),
         }
     }
+
     accepted.ok_or_else(|| most_specific(errors.into_iter()))
 }
 

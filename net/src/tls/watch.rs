@@ -37,6 +37,7 @@ impl TlsHandle {
     ) -> Result<(Self, watch::Receiver<T>), Error> {
         let mut files = FileWatch::new(files);
         files.reading();
+
         let (loaded, expiries) = load()?;
         let (sender, receiver) = watch::channel(loaded);
         let expiries = Arc::new(ArcSwap::from_pointee(expiries));
@@ -48,6 +49,7 @@ impl TlsHandle {
             renewed.store(expiries.into());
             Ok(())
         });
+
         Ok((
             Self {
                 files,
@@ -146,6 +148,7 @@ impl TlsWatcher {
         let watched = &mut *watched.lock().unwrap_or_else(PoisonError::into_inner);
         let now = now_secs().cast_signed();
         let reload = (is_forced || watched.is_due(now)).then(|| self.reload(watched, is_forced));
+
         watched
             .alarm
             .check(&watched.name, &(watched.tls.expiries)(), now);
@@ -158,11 +161,13 @@ impl TlsWatcher {
             name, tls, error, ..
         } = watched;
         let is_retry = !is_forced && !tls.files.has_changed();
+
         tls.files.reading();
         let reload = TlsReload {
             listener: name.clone(),
             result: (tls.reload)(),
         };
+
         let outcome = if reload.result.is_ok() {
             "reloaded"
         } else {
@@ -170,6 +175,7 @@ impl TlsWatcher {
         };
         metrics::counter!("consigner_tls_reloads_total", "door" => name.clone(), "outcome" => outcome).increment(1);
         record_failure(name, reload.result.is_err());
+
         let previous = std::mem::replace(error, reload.result.clone().err());
         if let Some(reason) = error.as_ref() {
             tls.files.failed();
@@ -180,6 +186,7 @@ impl TlsWatcher {
         } else {
             tracing::info!(door = %name, "TLS files reloaded");
         }
+
         (self.on_reload)(&reload);
         reload
     }
