@@ -16,7 +16,6 @@ const SINCE_BOOT: ClockId = ClockId::Monotonic;
 pub struct Instant(pub Moment);
 
 impl Instant {
-    /// Now.
     pub fn now() -> Self {
         Self(Moment {
             since_boot: since_boot(),
@@ -29,7 +28,7 @@ impl Instant {
         since_boot().saturating_sub(self.0.since_boot)
     }
 
-    /// Time since then by whichever clock says more: see [`Moment::since`].
+    /// Time since this reading, by whichever clock has advanced more: see [`Moment::since`].
     pub fn age(self) -> Duration {
         Self::now().0.since(self.0)
     }
@@ -68,6 +67,7 @@ fn read(clock: ClockId) -> Duration {
             since_boot
         };
     }
+
     let now = clock_gettime(clock);
     Duration::new(
         u64::try_from(now.tv_sec).unwrap_or(0),

@@ -84,6 +84,7 @@ impl Cluster {
                 .ok_or_else(|| AuthorizeError::unavailable("the verdict does not allow signing")),
             Authorization::Local(unslashable) => Ok(SignPermit::unslashable(unslashable)),
         };
+
         let authorizations = self
             .obtain_authorizations(Asked {
                 requests,
@@ -92,6 +93,7 @@ impl Cluster {
                 admit,
             })
             .await;
+
         authorizations
             .map(|authorization| authorization.and_then(mint))
             .collect()
@@ -106,9 +108,9 @@ impl Cluster {
     #[must_use]
     pub fn leadership(&self) -> Leadership {
         let metrics = self.consensus.raft.metrics();
-        let now = metrics.borrow();
+        let current = metrics.borrow();
         leadership(
-            &now,
+            &current,
             self.liveness.is_stopping() || self.liveness.elections.is_suspended(),
         )
     }
@@ -117,8 +119,8 @@ impl Cluster {
     /// quorum.
     pub(crate) fn leadership_in_raft(&self) -> Leadership {
         let metrics = self.consensus.raft.metrics();
-        let now = metrics.borrow();
-        leadership(&now, self.liveness.is_stopping())
+        let current = metrics.borrow();
+        leadership(&current, self.liveness.is_stopping())
     }
 
     /// The members that Raft acts on, whether that membership is committed or not.

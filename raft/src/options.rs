@@ -40,9 +40,9 @@ pub struct ClusterOptions {
     pub outbox: OutboxOptions,
     /// Called synchronously with key changes, before their index is reported as applied.
     pub on_keys: OnKeys,
-    /// Resolves when this node's keyring holds what its applied state asks for and every signing
-    /// call of removed keys has ended. Called as often as somebody waits; dropped unfinished when
-    /// that wait ends.
+    /// Resolves once this node's keyring matches its applied state and every signing call with a
+    /// removed key has ended. Called once per wait; the future is dropped unfinished if that wait
+    /// ends first.
     pub on_settle: OnSettle,
     /// Answers [`crate::Cluster::ask_keyholder`], if this node has a keyholder.
     pub on_keyholder_call: Option<OnKeyholderCall>,

@@ -33,7 +33,6 @@ pub enum RecordedError {
     Row {
         /// The row's log index.
         index: u64,
-        /// The cause.
         #[source]
         source: codec::DecodeError,
     },

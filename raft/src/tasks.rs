@@ -31,13 +31,13 @@ impl Tasks {
         self.cancellation.cancel();
     }
 
-    /// Stops the node: going on could lose a record.
-    pub fn stop_for(&self, danger: &dyn std::error::Error) {
-        (self.on_fatal)(&one_line(danger));
+    /// Stops the node, because continuing could lose a record.
+    pub fn stop_for(&self, error: &dyn std::error::Error) {
+        (self.on_fatal)(&one_line(error));
     }
 }
 
-/// Runs a task without which the node must not live on: a panic in it stops the node.
+/// Runs an essential task: a panic in it stops the node.
 pub fn supervise(
     name: &'static str,
     on_fatal: &OnFatal,
@@ -45,8 +45,8 @@ pub fn supervise(
 ) {
     let on_fatal = OnFatal::clone(on_fatal);
     tokio::spawn(async move {
-        if let Err(ended) = tokio::spawn(task).await
-            && ended.is_panic()
+        if let Err(join_error) = tokio::spawn(task).await
+            && join_error.is_panic()
         {
             on_fatal(&format!("the task \"{name}\" panicked"));
         }

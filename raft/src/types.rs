@@ -50,7 +50,7 @@ pub struct Timing {
     /// How long a request waits for a leader before it is answered "unavailable" (Nimbus gives up
     /// at 3 s).
     pub leader_wait: Duration,
-    /// Deadline of one try to forward an intent.
+    /// Timeout for one attempt to forward an intent.
     pub forward_try: Duration,
     /// Who decides when to stand for election.
     pub election: Election,
@@ -171,7 +171,6 @@ pub enum Leadership {
 /// One node's own status, which `cluster status` prints for each member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeStatus {
-    /// The node.
     pub id: u64,
     /// How it advertises itself.
     pub member: Member,

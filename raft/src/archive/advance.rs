@@ -75,6 +75,7 @@ impl Cluster {
                 applied,
             });
         }
+
         let command = Command::AdvanceArchive {
             after,
             mark: cursor,

@@ -16,7 +16,7 @@ use consigner_storage::{OutboxError, SegmentError};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// An answer is read and sent in a fraction of this.
+/// Timeout for one request. A member reads and sends an answer in a fraction of this.
 const CALL_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Each member's latest answer. A member that gave no usable answer is not asked again.
@@ -27,7 +27,7 @@ impl PeerAnswers {
     /// The members that gave no usable answer, and why.
     #[must_use]
     pub fn unheard(&self) -> BTreeMap<u64, String> {
-        let reason = |said: &MemberRows| match said {
+        let reason = |answer: &MemberRows| match answer {
             MemberRows::Since(_) => None,
             MemberRows::Silent(reason) => Some(reason.clone()),
             MemberRows::Contradicts(index) => Some(format!(
@@ -36,7 +36,7 @@ impl PeerAnswers {
         };
         self.0
             .iter()
-            .filter_map(|(node, said)| Some((*node, reason(said)?)))
+            .filter_map(|(node, answer)| Some((*node, reason(answer)?)))
             .collect()
     }
 
@@ -84,14 +84,14 @@ impl Cluster {
         answers: &mut PeerAnswers,
     ) -> Option<PeerRows> {
         while after < upto {
-            let asked = AskRows {
+            let request = AskRows {
                 after,
                 upto,
                 max: ROWS_MAX,
             };
             match combine(
-                self.ask_members(asked, answers).await,
-                asked,
+                self.ask_members(request, answers).await,
+                request,
                 self.node_id(),
                 answers,
             ) {
@@ -105,6 +105,7 @@ impl Cluster {
                 Outcome::Retry(next) => after = next,
             }
         }
+
         None
     }
 
@@ -114,6 +115,7 @@ impl Cluster {
         if page.nodes.contains(&self.node_id()) {
             return None;
         }
+
         let PeerRows { after, upto, .. } = *page;
         let rows = page.encoded.clone();
         let compared = on_disk(self, move |outbox| outbox.compare(after, upto, &rows)).await;
@@ -127,43 +129,47 @@ impl Cluster {
 
     pub(super) async fn ask_members(
         &self,
-        asked: AskRows,
+        request: AskRows,
         answers: &mut PeerAnswers,
     ) -> BTreeMap<u64, Rows> {
-        let unheard = answers.unheard();
+        let excluded = answers.unheard();
         let others = self
             .other_members()
             .into_iter()
             .map(|(id, member)| (id, Some(member)));
         let members = others
             .chain([(self.node_id(), None)])
-            .filter(|(id, _)| !unheard.contains_key(id));
+            .filter(|(id, _)| !excluded.contains_key(id));
+
         let calls = members
-            .map(|(id, member)| async move { (id, self.ask_member(id, member, asked).await) });
+            .map(|(id, member)| async move { (id, self.ask_member(id, member, request).await) });
+
         let mut replies = BTreeMap::new();
         for (node, reply) in futures::future::join_all(calls).await {
             answers.0.insert(node, said(&reply));
             replies.extend(reply.map(|rows| (node, rows)));
         }
+
         replies
     }
 
-    /// `None` stands for this node.
+    /// Requests rows from one member; `None` stands for this node.
     async fn ask_member(
         &self,
         id: u64,
         member: Option<Member>,
-        asked: AskRows,
+        request: AskRows,
     ) -> Result<Rows, String> {
         let Some(member) = member else {
             let applied = self.applied_index();
-            let rows = on_disk(self, move |outbox| read(outbox, asked, applied)).await;
+            let rows = on_disk(self, move |outbox| read(outbox, request, applied)).await;
             return rows.map_err(|error| one_line(&error));
         };
+
         let rows = self
             .peers
             .links
-            .call((id, &member), wire::RECORDED, &asked, CALL_DEADLINE)
+            .call((id, &member), wire::RECORDED, &request, CALL_DEADLINE)
             .await;
         rows.map_err(|error| one_line(&error))
     }
@@ -193,19 +199,21 @@ fn said(reply: &Result<Rows, String>) -> MemberRows {
 /// it.
 fn combine(
     replies: BTreeMap<u64, Rows>,
-    asked: AskRows,
-    own: u64,
+    request: AskRows,
+    own_id: u64,
     answers: &mut PeerAnswers,
 ) -> Outcome {
-    let mut next = asked.upto;
-    let mut upto = asked.upto;
+    let mut next = request.upto;
+    let mut upto = request.upto;
     let mut copies = Vec::new();
+
     for (node, reply) in replies {
-        if reply.since > asked.after {
+        if reply.since > request.after {
             next = next.min(reply.since);
             continue;
         }
-        match check(&reply, asked) {
+
+        match check(&reply, request) {
             Ok((covered, entries)) => {
                 upto = upto.min(covered);
                 copies.push((node, reply.rows, entries));
@@ -217,15 +225,19 @@ fn combine(
             ),
         }
     }
+
     // This node's own copy, if it has one, is the reference.
-    copies.sort_by_key(|(node, ..)| *node != own);
+    copies.sort_by_key(|(node, ..)| *node != own_id);
     let nodes: Vec<u64> = copies.iter().map(|(node, ..)| *node).collect();
     let mut copies = copies.into_iter();
     let Some((reference, rows, mut entries)) = copies.next() else {
         return Outcome::Retry(next);
     };
+
     let differing: Vec<(u64, u64)> = copies
-        .filter_map(|(node, theirs, _)| Some((node, first_difference(&rows, &theirs, upto)?)))
+        .filter_map(|(node, other_rows, _)| {
+            Some((node, first_difference(&rows, &other_rows, upto)?))
+        })
         .collect();
     let Some(&(_, first_index)) = differing.first() else {
         entries.retain(|entry| entry.index <= upto);
@@ -236,13 +248,14 @@ fn combine(
             .collect();
         return Outcome::Page(PeerRows {
             nodes,
-            after: asked.after,
+            after: request.after,
             upto,
             entries,
             encoded,
         });
     };
-    if reference != own {
+
+    if reference != own_id {
         answers.0.extend(
             nodes
                 .into_iter()
@@ -252,19 +265,22 @@ fn combine(
     for (node, index) in differing {
         answers.contradicts(node, index);
     }
-    Outcome::Retry(asked.after)
+
+    Outcome::Retry(request.after)
 }
 
 /// Returns the log index up to which a reply is complete, and its decoded rows; or why it is of no
 /// use.
-fn check(reply: &Rows, asked: AskRows) -> Result<(u64, Vec<Recorded>), &'static str> {
-    let covered = reply.upto.min(reply.applied).min(asked.upto);
-    if covered <= asked.after {
+fn check(reply: &Rows, request: AskRows) -> Result<(u64, Vec<Recorded>), &'static str> {
+    let covered = reply.upto.min(reply.applied).min(request.upto);
+    if covered <= request.after {
         return Err("it has not applied these entries yet");
     }
+
     let mut entries: Vec<Recorded> = Vec::new();
     for row in &reply.rows {
-        if row.index <= entries.last().map_or(asked.after, |last| last.index) || row.index > covered
+        if row.index <= entries.last().map_or(request.after, |last| last.index)
+            || row.index > covered
         {
             return Err("its rows are not in log order");
         }
@@ -273,23 +289,23 @@ fn check(reply: &Rows, asked: AskRows) -> Result<(u64, Vec<Recorded>), &'static 
                 .map_err(|_| "one of its rows cannot be read by this version")?,
         );
     }
+
     Ok((covered, entries))
 }
 
 /// The first log index up to `upto` at which the rows differ, or only one side has a row.
-fn first_difference(ours: &[Row], theirs: &[Row], upto: u64) -> Option<u64> {
+fn first_difference(left: &[Row], right: &[Row], upto: u64) -> Option<u64> {
     let upto = |rows: &[Row]| rows.partition_point(|row| row.index <= upto);
-    let ours = &ours[..upto(ours)];
-    let theirs = &theirs[..upto(theirs)];
-    let shared = ours.iter().zip(theirs).find(|(our, their)| our != their);
+    let left = &left[..upto(left)];
+    let right = &right[..upto(right)];
+
+    let mismatch = left.iter().zip(right).find(|(a, b)| a != b);
     let longer = || {
-        ours.get(theirs.len())
-            .or_else(|| theirs.get(ours.len()))
+        left.get(right.len())
+            .or_else(|| right.get(left.len()))
             .map(|row| row.index)
     };
-    shared
-        .map(|(our, their)| our.index.min(their.index))
-        .or_else(longer)
+    mismatch.map(|(a, b)| a.index.min(b.index)).or_else(longer)
 }
 
 #[cfg(test)]
@@ -353,18 +369,22 @@ mod tests {
     #[test]
     fn rows_come_from_whoever_has_them_and_end_with_the_shortest_answer() {
         let some: &[(u64, u8)] = &[(20, 1), (30, 1)];
+
         assert_eq!(
             combined(&[(1, begins(60)), (2, begins(40)), (3, has(50, some))]),
             (Ok((vec![3], 50)), vec![])
         );
+
         let two = [(2, has(50, some)), (3, has(25, &some[..1]))];
         assert_eq!(
             combined(&two),
             (Ok((vec![2, 3], 25)), vec![]),
             "what is behind comes with the next question"
         );
+
         let own = [(1, has(50, some)), (2, begins(60)), (3, has(50, some))];
         assert_eq!(combined(&own), (Ok((vec![1, 3], 50)), vec![]));
+
         assert_eq!(
             combined(&[(1, begins(60)), (2, begins(40)), (3, begins(u64::MAX))]),
             (Err(40), vec![])
@@ -382,6 +402,7 @@ mod tests {
         let altered = &[(20, 1), (30, 2)][..];
         let less = &[(20, 1)][..];
         let more = &[(20, 1), (25, 9), (30, 1)][..];
+
         for wrong in [altered, less, more] {
             let against_own = [(1, has(50, good)), (2, has(50, good)), (3, has(50, wrong))];
             assert_eq!(
@@ -401,6 +422,7 @@ mod tests {
                 "nobody knows who is right: {wrong:?}"
             );
         }
+
         let mut answers = PeerAnswers::default();
         let _again = combine(
             [(2, has(50, good)), (3, has(50, altered))].into(),
@@ -421,6 +443,7 @@ mod tests {
             combined(&[(2, disorder), (3, has(50, &[(20, 1)]))]),
             (Ok((vec![3], 50)), vec![2])
         );
+
         let not_applied = Rows {
             applied: 10,
             ..has(50, &[])
@@ -443,6 +466,7 @@ mod tests {
             )
             .map(|(upto, _)| upto)
         };
+
         let some = &[(20, 1), (30, 1)][..];
         assert_eq!(covered(90, 50, some), Ok(50));
         assert_eq!(covered(90, 50, &[]), Ok(50), "nothing was changed there");
@@ -465,6 +489,7 @@ mod tests {
                 "{rows:?}"
             );
         }
+
         let unreadable = Rows {
             rows: vec![Row {
                 index: 20,

@@ -28,7 +28,6 @@ pub(crate) struct OutboxGuard {
 }
 
 impl OutboxGuard {
-    /// Starts with an empty status.
     pub(crate) fn new(options: OutboxOptions) -> Self {
         let answers = Arc::new(Semaphore::new(ANSWERS_MAX));
         Self {
@@ -46,23 +45,22 @@ impl OutboxGuard {
 
     /// Stores a new status and computes its level. Returns the previous and the new level.
     pub(crate) fn saw(&self, status: OutboxStatus) -> (OutboxLevel, OutboxLevel) {
-        let mut seen = self.lock();
-        let before = seen.level;
+        let mut latest = self.lock();
+        let before = latest.level;
         let level = next(before, status.bytes, status.limit_bytes);
-        *seen = OutboxStatus {
+        *latest = OutboxStatus {
             level,
-            healing: seen.healing.take(),
+            healing: latest.healing.take(),
             ..status
         };
+
         (before, level)
     }
 
-    /// Stores the status of the repair.
     pub(crate) fn set_repair_status(&self, healing: Option<RepairStatus>) {
         self.lock().healing = healing;
     }
 
-    /// The latest status.
     pub(crate) fn status(&self) -> OutboxStatus {
         self.lock().clone()
     }
@@ -77,21 +75,24 @@ fn next(before: OutboxLevel, bytes: u64, limit: u64) -> OutboxLevel {
     if limit == 0 {
         return before;
     }
+
     let percent = u128::from(bytes) * 100 / u128::from(limit);
     let thresholds = [
         (OutboxLevel::Full, FULL_PERCENT),
         (OutboxLevel::High, HIGH_PERCENT),
         (OutboxLevel::Half, HALF_PERCENT),
     ];
+
     let reached = thresholds.into_iter().find(|(level, threshold)| {
         // Hysteresis, so that one entry more or less does not produce a log line.
-        let is_left_below = before >= *level;
-        if is_left_below {
+        let was_reached = before >= *level;
+        if was_reached {
             percent > u128::from(threshold - u64::from(MARGIN))
         } else {
             percent >= u128::from(*threshold)
         }
     });
+
     reached.map_or(OutboxLevel::Fine, |(level, _)| level)
 }
 
@@ -113,7 +114,7 @@ mod tests {
     fn thresholds_are_reached_at_once_and_left_three_points_below() {
         use OutboxLevel::{Fine, Full, Half, High};
         let guard = OutboxGuard::new(OutboxOptions::default());
-        let course = [
+        let cases = [
             (49, Fine),
             (50, Half),
             (48, Half),
@@ -127,8 +128,9 @@ mod tests {
             (150, Full),
             (0, Fine),
         ];
+
         let mut before = Fine;
-        for (percent, level) in course {
+        for (percent, level) in cases {
             assert_eq!(
                 guard.saw(status(percent << 10)),
                 (before, level),

@@ -27,23 +27,26 @@ impl Cluster {
     pub(crate) async fn keep_outbox(self) {
         let mut tick = Ticker::new(KEEP_EVERY);
         let mut settled = Settled::new(Instant::now());
+
         loop {
             tick.tick().await;
-            let failed = match self.tidy(&mut settled).await {
-                Ok((seen, failed)) => {
-                    self.saw_outbox(seen);
-                    failed.map(OutboxTaskError::Outbox)
+            let failure = match self.tidy(&mut settled).await {
+                Ok((status, failure)) => {
+                    self.saw_outbox(status);
+                    failure.map(OutboxTaskError::Outbox)
                 }
                 Err(OutboxTaskError::Stopping(_)) => return,
                 Err(error) => Some(error),
             };
-            if let Some(error) = failed {
+
+            if let Some(error) = failure {
                 metrics::counter!("consigner_outbox_failures_total").increment(1);
                 tracing::error!(
                     error = one_line(&error),
                     "housekeeping of the outbox failed"
                 );
             }
+
             self.outbox.set_repair_status(self.repair_outbox().await);
         }
     }
@@ -58,11 +61,12 @@ impl Cluster {
         let options = &self.outbox.options;
         let confirmed = purgeable(&options.mode, cursor, applied);
         let before = self.outbox.status();
+
         // Copies of archived rows must not fill the disk, but a few of them make no difference.
         let has_room =
             self.disk.has_room_for_repair() || before.kept_bytes < self.disk().free_bytes / 100;
-        let keeps = has_room && !options.keep_confirmed.is_zero();
-        let keep = keeps.then(|| Keep {
+        let keeps_confirmed = has_room && !options.keep_confirmed.is_zero();
+        let keep = keeps_confirmed.then(|| Keep {
             age: options.keep_confirmed,
             bytes: self
                 .outbox
@@ -70,6 +74,7 @@ impl Cluster {
                 .map(|share| share / 2),
             settled: settled.index(confirmed.map_or(0, |cursor| cursor.index), Instant::now()),
         });
+
         let plan = TidyPlan {
             confirmed,
             keep,
@@ -86,28 +91,36 @@ impl Cluster {
             now_ms: now_ms(),
             before,
         };
+
         on_disk(self, move |outbox| Ok(plan.run(outbox))).await
     }
 
-    fn saw_outbox(&self, seen: OutboxStatus) {
+    fn saw_outbox(&self, measured: OutboxStatus) {
         let guard = &self.outbox;
         let limit_bytes = guard.limit(self.disk().total_bytes).unwrap_or_default();
         let status = OutboxStatus {
             limit_bytes,
-            ..seen
+            ..measured
         };
-        let known = guard.status().faults;
-        for fault in status.faults.iter().filter(|fault| !known.contains(fault)) {
+
+        let known_faults = guard.status().faults;
+        for fault in status
+            .faults
+            .iter()
+            .filter(|fault| !known_faults.contains(fault))
+        {
             tracing::error!(
                 fault,
                 "the outbox is damaged; what is missing is asked of the members"
             );
         }
+
         let (before, level) = guard.saw(status);
         let status = guard.status();
         if before != level {
             log_level_change(before, &status);
         }
+
         publish(&status, now_ms());
     }
 }
@@ -141,8 +154,8 @@ impl Settled {
     }
 
     fn index(&mut self, cursor: u64, now: Instant) -> u64 {
-        let (next, seen) = self.next;
-        if next == self.index || now.duration_since(seen) >= SETTLE {
+        let (next, seen_at) = self.next;
+        if next == self.index || now.duration_since(seen_at) >= SETTLE {
             (self.index, self.next) = (next, (cursor, now));
         }
         self.index
@@ -159,7 +172,7 @@ struct Keep {
     settled: u64,
 }
 
-/// The work of one turn.
+/// The work of one housekeeping pass.
 struct TidyPlan {
     confirmed: Option<ArchiveCursor>,
     keep: Option<Keep>,
@@ -178,28 +191,32 @@ impl TidyPlan {
         if let Some(cursor) = &self.confirmed {
             errors.note(self.release(outbox, cursor));
         }
+
         if let Some(limits) = self.spill {
-            // One segment a turn, so that a turn stays short.
+            // One segment per pass, so that a pass stays short.
             errors.note(outbox.spill(limits, self.spill_upto));
         }
+
         if let Some(retention) = self.retention {
             errors.note(outbox.retain(retention, self.now_ms));
         }
+
         let before = self.before;
         let cursor = self.confirmed.map_or(0, |cursor| cursor.index);
         let oldest = errors.note(outbox.oldest_after(cursor));
-        let all = Size {
+        let total = Size {
             rows: outbox.rows(),
             bytes: outbox.bytes(),
             segments: outbox.segments(),
         };
-        let waiting = errors.note(outbox.size_after(cursor)).unwrap_or(all);
+        let waiting = errors.note(outbox.size_after(cursor)).unwrap_or(total);
+
         let status = OutboxStatus {
             rows: waiting.rows,
             bytes: waiting.bytes,
             segments: waiting.segments,
-            kept_rows: all.rows.saturating_sub(waiting.rows),
-            kept_bytes: all.bytes.saturating_sub(waiting.bytes),
+            kept_rows: total.rows.saturating_sub(waiting.rows),
+            kept_bytes: total.bytes.saturating_sub(waiting.bytes),
             oldest_index: oldest
                 .map_or(before.oldest_index, |oldest| oldest.map(|(index, _)| index)),
             oldest_ms: oldest.map_or(before.oldest_ms, |oldest| oldest.map(|(_, at)| at)),
@@ -215,6 +232,7 @@ impl TidyPlan {
                 .collect(),
             ..OutboxStatus::default()
         };
+
         (status, errors.0)
     }
 
@@ -224,6 +242,7 @@ impl TidyPlan {
         let Some(keep) = self.keep else {
             return outbox.purge(cursor).map(drop);
         };
+
         // Holes below the cursor are never repaired, so keeping restarts after them. But only once
         // they have settled: a member that was down may have the only copy of rows that the
         // database lost.
@@ -234,16 +253,18 @@ impl TidyPlan {
         {
             return outbox.purge(cursor).map(drop);
         }
+
         let waiting = outbox.size_after(cursor.index)?.bytes;
         let by_size = Retention {
             age: None,
             bytes: keep.bytes.map(|bytes| bytes.saturating_add(waiting)),
         };
         outbox.retain_upto(cursor.index, by_size, self.now_ms)?;
+
         // Rows do not age while the database is down: it may come back without them.
         let now_ms = outbox
             .oldest_after(cursor.index)?
-            .map_or(self.now_ms, |(_, waits)| waits.min(self.now_ms));
+            .map_or(self.now_ms, |(_, oldest_ms)| oldest_ms.min(self.now_ms));
         let by_age = Retention {
             age: Some(keep.age),
             bytes: None,
@@ -254,12 +275,12 @@ impl TidyPlan {
     }
 }
 
-/// The first error of several parts.
+/// Keeps the first error of several steps.
 struct FirstError(Option<OutboxError>);
 
 impl FirstError {
-    fn note<T>(&mut self, part: Result<T, OutboxError>) -> Option<T> {
-        part.map_err(|error| self.0.get_or_insert(error)).ok()
+    fn note<T>(&mut self, result: Result<T, OutboxError>) -> Option<T> {
+        result.map_err(|error| self.0.get_or_insert(error)).ok()
     }
 }
 
@@ -308,6 +329,7 @@ fn publish(status: &OutboxStatus, now_ms: u64) {
         "consigner_outbox_oldest_index",
         status.oldest_index.unwrap_or_default(),
     );
+
     let age = status
         .oldest_ms
         .map_or(0, |since| now_ms.saturating_sub(since) / 1_000);
@@ -385,6 +407,7 @@ mod tests {
                 )
                 .unwrap();
         }
+
         let outbox =
             Outbox::open(Arc::clone(&store), &dir.join("archive"), ClusterId([7; 16])).unwrap();
         for upto in [10, 20, 30] {
@@ -408,9 +431,9 @@ mod tests {
             now_ms,
             before,
         };
-        let (seen, failed) = plan.run(outbox);
-        assert!(failed.is_none(), "{failed:?}");
-        seen
+        let (status, failure) = plan.run(outbox);
+        assert!(failure.is_none(), "{failure:?}");
+        status
     }
 
     #[test]
@@ -422,17 +445,19 @@ mod tests {
             bytes: None,
             settled: 0,
         };
-        let seen = turn(&outbox, 35, Some(keep));
+
+        let status = turn(&outbox, 35, Some(keep));
         assert_eq!(
-            (seen.since, seen.kept_rows),
+            (status.since, status.kept_rows),
             (0, 35),
             "old, but confirmed a moment ago"
         );
         assert_eq!(
-            (seen.rows, seen.segments, seen.oldest_index),
+            (status.rows, status.segments, status.oldest_index),
             (5, 0, Some(36)),
             "kept rows do not wait"
         );
+
         let keep = Keep {
             settled: 40,
             ..keep
@@ -443,6 +468,7 @@ mod tests {
             "the database has been away since hour 21"
         );
         assert_eq!(turn(&outbox, 25, Some(keep)).since, 10);
+
         let none = Some(Keep {
             bytes: Some(0),
             settled: 0,
@@ -453,9 +479,10 @@ mod tests {
             20,
             "a segment with a row that waits stays"
         );
-        let seen = turn(&outbox, 35, None);
+
+        let status = turn(&outbox, 35, None);
         assert_eq!(
-            (seen.since, seen.rows, seen.kept_rows),
+            (status.since, status.rows, status.kept_rows),
             (35, 5, 0),
             "without room nothing is kept"
         );
@@ -473,6 +500,7 @@ mod tests {
             )
             .unwrap()
         };
+
         // A node that keeps nothing does not record how far it purged the store.
         turn(&outbox, 30, None);
         turn(&outbox, 32, None);
@@ -482,13 +510,15 @@ mod tests {
             bytes: None,
             settled: 0,
         });
+
         assert_eq!(outbox.holes().unwrap(), [(30, 32)]);
-        let seen = turn(&outbox, 33, keep);
+        let status = turn(&outbox, 33, keep);
         assert_eq!(
-            (seen.holes, outbox.holes().unwrap()),
+            (status.holes, outbox.holes().unwrap()),
             (Vec::new(), vec![(30, 32)]),
             "nothing is purged yet"
         );
+
         turn(
             &outbox,
             33,
@@ -499,9 +529,10 @@ mod tests {
         );
         assert_eq!(outbox.holes().unwrap(), []);
         assert_eq!(turn(&outbox, 36, keep).kept_rows, 3);
-        let seen = turn(&reopen(), 40, keep);
+
+        let status = turn(&reopen(), 40, keep);
         assert_eq!(
-            (seen.since, seen.kept_rows, seen.rows, seen.holes),
+            (status.since, status.kept_rows, status.rows, status.holes),
             (33, 7, 0, Vec::new())
         );
     }
@@ -516,9 +547,11 @@ mod tests {
                 .outbox_put(index, &codec::encode(&(index, Vec::<Change>::new())))
                 .unwrap();
         }
+
         let archive = dir.path().join("archive");
         let outbox = Outbox::open(Arc::new(store), &archive, ClusterId([7; 16])).unwrap();
         std::fs::remove_dir_all(&archive).unwrap();
+
         let plan = TidyPlan {
             confirmed: None,
             keep: None,
@@ -528,8 +561,12 @@ mod tests {
             now_ms: 9,
             before: OutboxStatus::default(),
         };
-        let (seen, failed) = plan.run(&outbox);
-        assert!(failed.is_some(), "there is no directory to spill into");
-        assert_eq!((seen.rows, seen.oldest_index, seen.since), (3, Some(1), 0));
+
+        let (status, failure) = plan.run(&outbox);
+        assert!(failure.is_some(), "there is no directory to spill into");
+        assert_eq!(
+            (status.rows, status.oldest_index, status.since),
+            (3, Some(1), 0)
+        );
     }
 }

@@ -147,14 +147,13 @@ pub enum MemberRows {
 }
 
 impl Cluster {
-    /// The status of this node's outbox.
     #[must_use]
     pub fn outbox_status(&self) -> OutboxStatus {
         self.outbox.status()
     }
 }
 
-/// Why work on the outbox failed. The next turn tries again; signing continues.
+/// Why work on the outbox failed. The next pass retries; signing continues.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum OutboxTaskError {
     /// The node is stopping.
@@ -171,7 +170,7 @@ pub(crate) enum OutboxTaskError {
     Panicked(#[from] tokio::task::JoinError),
 }
 
-/// Works on the outbox on a thread that may block.
+/// Runs `work` on the outbox on a blocking thread.
 async fn on_disk<T: Send + 'static>(
     cluster: &Cluster,
     work: impl FnOnce(&Outbox) -> Result<T, OutboxError> + Send + 'static,

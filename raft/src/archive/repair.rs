@@ -24,16 +24,19 @@ impl Cluster {
             OutboxMode::Archived => self.archive_cursor().map_or(0, |cursor| cursor.index),
             OutboxMode::Embedded(_) => 0,
         };
-        let end = Instant::now() + TURN;
+
+        let deadline = Instant::now() + TURN;
         let mut answers = PeerAnswers::default();
-        let mut first_left = None;
+        let mut first_remaining = None;
+
         for (mut after, upto) in above(archived, &holes) {
-            if first_left.is_some() && Instant::now() >= end {
+            if first_remaining.is_some() && Instant::now() >= deadline {
                 break;
             }
+
             // A page from the middle splits the hole; the next turn sees the parts.
             while after < upto
-                && Instant::now() < end
+                && Instant::now() < deadline
                 && let Some(filled) = self
                     .fill_page(after, upto, &mut answers)
                     .await
@@ -41,17 +44,19 @@ impl Cluster {
             {
                 after = filled.1;
             }
-            if after < upto && first_left.is_none() {
+
+            if after < upto && first_remaining.is_none() {
                 let mut members = answers.0.clone();
                 members.remove(&self.node_id());
-                first_left = Some(RepairStatus {
+                first_remaining = Some(RepairStatus {
                     after,
                     upto,
                     members,
                 });
             }
         }
-        first_left
+
+        first_remaining
     }
 
     /// Stores the first page of `(after, upto]` that any member has, and returns its range.
@@ -74,6 +79,7 @@ impl Cluster {
             .await;
             return None;
         }
+
         let page = self.fetch_rows(after, upto, answers).await?;
         let rows = page.encoded.len() as u64;
         match on_disk(self, move |outbox| {
@@ -97,13 +103,15 @@ impl Cluster {
                     error = one_line(&error),
                     "rows from a member cannot be stored"
                 );
-                let said =
+
+                let status =
                     MemberRows::Silent(format!("its rows cannot be stored: {}", one_line(&error)));
                 answers
                     .0
-                    .extend(page.nodes.into_iter().map(|node| (node, said.clone())));
+                    .extend(page.nodes.into_iter().map(|node| (node, status.clone())));
             }
         }
+
         None
     }
 }

@@ -21,73 +21,81 @@ const READ_ROWS: usize = 128;
 
 impl Cluster {
     /// Answers a member. Reads off the async threads.
-    pub(crate) async fn rows_for_peer(&self, asked: AskRows) -> Result<Rows, OutboxTaskError> {
-        let place = Arc::clone(&self.outbox.answers)
+    pub(crate) async fn rows_for_peer(&self, request: AskRows) -> Result<Rows, OutboxTaskError> {
+        let permit = Arc::clone(&self.outbox.answers)
             .try_acquire_owned()
             .map_err(|_| OutboxTaskError::Busy)?;
+
         // Read before the rows: every entry applied by now has its row in the store.
         let applied = self.applied_index();
         on_disk(self, move |outbox| {
             // Held until the disk has answered, even if the caller gives up before.
-            let _permit = place;
-            read(outbox, asked, applied)
+            let _permit = permit;
+            read(outbox, request, applied)
         })
         .await
     }
 }
 
-pub(super) fn read(outbox: &Outbox, asked: AskRows, applied: u64) -> Result<Rows, OutboxError> {
-    let nothing = |since| Rows {
+pub(super) fn read(outbox: &Outbox, request: AskRows, applied: u64) -> Result<Rows, OutboxError> {
+    let empty = |since| Rows {
         since,
         applied,
-        upto: asked.after,
+        upto: request.after,
         rows: Vec::new(),
     };
-    let Some((since, end)) = outbox.covered_after(asked.after)? else {
-        return Ok(nothing(u64::MAX));
+
+    let Some((since, end)) = outbox.covered_after(request.after)? else {
+        return Ok(empty(u64::MAX));
     };
-    let max = asked.max.min(ROWS_MAX) as usize;
-    if max == 0 || since > asked.after {
+
+    let max = request.max.min(ROWS_MAX) as usize;
+    if max == 0 || since > request.after {
         // The caller only asked where the rows begin, or they begin later; its next request starts
         // there.
-        return Ok(nothing(since));
+        return Ok(empty(since));
     }
-    let mut answer = Rows {
-        upto: asked.upto.min(applied).min(end),
-        ..nothing(since)
+
+    let mut response = Rows {
+        upto: request.upto.min(applied).min(end),
+        ..empty(since)
     };
-    let mut after = asked.after;
+    let mut after = request.after;
     let mut bytes = 0;
+
     'read: loop {
-        let some = outbox.read_after(after, READ_ROWS)?;
-        if some.is_empty() {
+        let rows = outbox.read_after(after, READ_ROWS)?;
+        if rows.is_empty() {
             break;
         }
-        for (index, content) in some {
-            if index > answer.upto {
+
+        for (index, content) in rows {
+            if index > response.upto {
                 break 'read;
             }
-            if answer.rows.len() >= max || bytes >= BYTES_MAX {
+            if response.rows.len() >= max || bytes >= BYTES_MAX {
                 // The answer is complete up to the previous row; this one comes with the next
                 // request.
-                answer.upto = after;
+                response.upto = after;
                 break 'read;
             }
+
             bytes += content.len();
             after = index;
-            answer.rows.push(Row { index, content });
+            response.rows.push(Row { index, content });
         }
     }
+
     // Rows may have been purged, found damaged or filled in during the read, so only the range that
     // was complete both before and after it counts.
-    match outbox.covered_after(asked.after)? {
-        Some((since, end)) if since == asked.after => {
-            answer.upto = answer.upto.min(end);
-            answer.rows.retain(|row| row.index <= answer.upto);
-            Ok(answer)
+    match outbox.covered_after(request.after)? {
+        Some((since, end)) if since == request.after => {
+            response.upto = response.upto.min(end);
+            response.rows.retain(|row| row.index <= response.upto);
+            Ok(response)
         }
-        Some((since, _)) => Ok(nothing(since)),
-        None => Ok(nothing(u64::MAX)),
+        Some((since, _)) => Ok(empty(since)),
+        None => Ok(empty(u64::MAX)),
     }
 }
 
@@ -128,6 +136,7 @@ mod tests {
     fn who_misses_rows_answers_with_those_that_it_has() {
         let dir = tempfile::tempdir().unwrap();
         let outbox = with_an_island(dir.path());
+
         assert_eq!(outbox.since().unwrap(), 40);
         assert_eq!(
             told(&outbox, 0, 60, 0),

@@ -1,18 +1,17 @@
-//! The digests of recent states, to compare with the one that a proposer wrote into an entry
-//! (invariant S8).
+//! Keeps the digests of recent states, to compare them with the digest that a proposer wrote into
+//! an entry (invariant S8).
 
 use consigner_rules::Root;
 use consigner_rules::command::{Checkpoint, CommandBatch};
 use std::collections::VecDeque;
 
-/// Far more than entries are in flight.
+/// Far more than the number of entries in flight.
 const DIGESTS_KEPT: usize = 4_096;
 
 /// The point at which a log and the state that it produces diverge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("after index {index} the state has digest {here}, the leader wrote {there}")]
 pub struct Divergence {
-    /// Log index.
     pub index: u64,
     /// The digest that the entries produce.
     pub here: Root,
@@ -20,7 +19,7 @@ pub struct Divergence {
     pub there: Root,
 }
 
-/// The newest digests, by rising index.
+/// The newest digests, in ascending order of index.
 #[derive(Default)]
 pub struct RecentDigests(VecDeque<Checkpoint>);
 
@@ -42,6 +41,7 @@ impl RecentDigests {
             index,
             digest: there,
         } = batch.checkpoint?;
+
         let here = self
             .0
             .get(
@@ -50,6 +50,7 @@ impl RecentDigests {
                     .ok()?,
             )?
             .digest;
+
         (here != there).then_some(Divergence { index, here, there })
     }
 }

@@ -1,4 +1,4 @@
-//! openraft's log storage on our write-ahead log. What is acknowledged is on the disk.
+//! openraft's log storage on top of the write-ahead log. Acknowledged writes are durable.
 //!
 //! A purge waits until a durable snapshot covers it, because openraft 0.9 may ask before an
 //! installed snapshot is durable. Nothing is retried: the first error of the log stops the node.
@@ -88,11 +88,12 @@ impl LogStore {
         range: impl RangeBounds<u64>,
         max_bytes: usize,
     ) -> Result<Vec<Entry>, StorageError> {
-        let found = self
+        let records = self
             .wal
             .read(range, max_bytes)
             .map_err(|error| StorageIOError::read_logs(&error))?;
-        found
+
+        records
             .iter()
             .map(|(position, bytes)| {
                 raft_types::decode_entry(position, bytes).map_err(|error| {
@@ -120,12 +121,13 @@ impl RaftLogReader<TypeConfig> for LogStore {
         end: u64,
     ) -> Result<Vec<Entry>, StorageError> {
         let entries = self.entries(start..end, APPEND_BYTES_MAX)?;
-        // Purged meanwhile: a follower must get every entry after the one that it has, or a
-        // snapshot.
-        let is_whole = entries
+
+        // If `start` was purged meanwhile, return nothing: a follower must get either every entry
+        // after its last one, or a snapshot.
+        let is_contiguous = entries
             .first()
             .is_none_or(|first| first.log_id.index == start);
-        Ok(if is_whole { entries } else { Vec::new() })
+        Ok(if is_contiguous { entries } else { Vec::new() })
     }
 }
 
@@ -150,6 +152,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         if vote.is_committed() && saved.is_some_and(|saved| saved.leader_id() == vote.leader_id()) {
             return Ok(());
         }
+
         save_vote(&self.wal, vote)
             .await
             .map_err(|error| StorageIOError::write_vote(&error))?;
@@ -191,8 +194,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             })
             .collect();
         let last = entries.last().map(|(position, _)| *position);
+
         let store = self.clone();
-        let done = move |result: Result<(), WalError>| {
+        let on_flushed = move |result: Result<(), WalError>| {
             let result = result
                 .map_err(io::Error::other)
                 .and_then(|()| store.mark_past());
@@ -201,7 +205,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             }
             callback.log_io_completed(result);
         };
-        self.wal.append(entries, Box::new(done));
+
+        self.wal.append(entries, Box::new(on_flushed));
         Ok(())
     }
 
@@ -213,13 +218,15 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn purge(&mut self, log_id: LogId) -> Result<(), StorageError> {
         let upto = raft_types::position(&log_id);
         if let Some(durable) = &mut self.durable {
-            let covered = durable
+            let wait_for_snapshot = durable
                 .wait_for(|snapshot| snapshot.is_some_and(|snapshot| snapshot.index >= upto.index));
-            // The sender lives in the state machine; without one nothing will ever cover the purge.
-            covered
+            // The state machine owns the sender. Once it is gone, no snapshot will ever cover the
+            // purge.
+            wait_for_snapshot
                 .await
                 .map_err(|error| StorageIOError::write_logs(&error))?;
         }
+
         written(|done| self.wal.purge(upto, done))
             .await
             .map_err(|error| StorageIOError::write_logs(&error).into())
@@ -245,12 +252,13 @@ pub async fn end_segment(wal: &Wal) -> Result<u64, WalError> {
 
 /// Waits until the writer thread has completed one request.
 async fn written(request: impl FnOnce(consigner_storage::log::Done)) -> Result<(), WalError> {
-    let (report, reported) = oneshot::channel();
+    let (sender, receiver) = oneshot::channel();
     request(Box::new(move |result| {
         // The receiver is gone only when this node stops.
-        drop(report.send(result));
+        drop(sender.send(result));
     }));
-    reported.await.unwrap_or(Err(WalError::Closed))
+
+    receiver.await.unwrap_or(Err(WalError::Closed))
 }
 
 #[cfg(test)]

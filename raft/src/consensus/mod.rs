@@ -63,6 +63,7 @@ impl Consensus {
     ) -> Result<(), Unavailable> {
         let mut applied = self.applied.watch_index();
         let reached = applied.wait_for(|applied| applied.map(|position| position.index) >= index);
+
         match tokio::time::timeout_at(deadline, reached).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(Unavailable::because("this node lags behind the leader")),
@@ -73,8 +74,8 @@ impl Consensus {
     pub async fn unless_deposed<T>(&self, leader: u64, call: impl Future<Output = T>) -> Option<T> {
         let mut server = self.raft.server_metrics();
         tokio::select! {
-            answer = call => Some(answer),
-            _ = server.wait_for(|now| now.current_leader != Some(leader)) => None,
+            output = call => Some(output),
+            _ = server.wait_for(|metrics| metrics.current_leader != Some(leader)) => None,
         }
     }
 
@@ -99,12 +100,12 @@ impl Consensus {
 
     /// Whether nothing was ever voted, logged or applied here.
     pub fn is_fresh(&self) -> bool {
-        let applied = self.applied.read_with_meta(|state, applied_meta| {
+        let has_applied = self.applied.read_with_meta(|state, applied_meta| {
             applied_meta.applied.is_some()
                 || state.identity().is_some()
                 || applied_meta.membership.nodes().next().is_some()
         });
-        !applied && self.wal.vote().is_none() && self.wal.last().is_none()
+        !has_applied && self.wal.vote().is_none() && self.wal.last().is_none()
     }
 
     /// Moves this node to the term of a new branch, so that the next leader is elected above it.
@@ -113,7 +114,8 @@ impl Consensus {
             .applied
             .read(|state| state.timeline().lineage().branch_term(now_ms()));
         let last_log_id = self.disk_position().0.as_ref().map(raft_types::log_id);
-        // openraft cannot be given a term, but takes that of a vote which it grants.
+
+        // openraft has no way to set the term, but adopts the term of a vote that it grants.
         let response = self
             .raft
             .vote(VoteRequest {
@@ -121,6 +123,7 @@ impl Consensus {
                 last_log_id,
             })
             .await;
+
         if response.is_ok_and(|response| response.vote_granted) {
             tracing::info!(
                 term,
@@ -146,19 +149,19 @@ impl Consensus {
 
 /// A node leads only once it has applied an entry of its own term: a restarted or deposed leader
 /// may claim the role for a moment, and its state may be behind.
-pub fn leadership(now: &Metrics, is_suspended: bool) -> Leadership {
-    match now.current_leader {
-        Some(leader) if leader == now.id => {
-            let applied = now
+pub fn leadership(metrics: &Metrics, is_suspended: bool) -> Leadership {
+    match metrics.current_leader {
+        Some(leader) if leader == metrics.id => {
+            let applied = metrics
                 .last_applied
-                .is_some_and(|applied| applied.leader_id == *now.vote.leader_id());
-            if now.state == ServerState::Leader && applied && !is_suspended {
+                .is_some_and(|applied| applied.leader_id == *metrics.vote.leader_id());
+            if metrics.state == ServerState::Leader && applied && !is_suspended {
                 Leadership::This
             } else {
                 Leadership::Unknown
             }
         }
-        Some(id) => match now.membership_config.membership().get_node(&id) {
+        Some(id) => match metrics.membership_config.membership().get_node(&id) {
             Some(member) => Leadership::Other {
                 id,
                 member: member.clone(),

@@ -73,6 +73,7 @@ impl SharedState {
             digests: RecentDigests::default(),
             accepted: None,
         };
+
         Self {
             applied: RwLock::new(applied),
             index,
@@ -120,17 +121,19 @@ impl SharedState {
             applied_meta,
             ..
         } = &*self.lock_read();
+
         if self.applied.is_poisoned()
             || *self.index.borrow() != applied_meta.applied.as_ref().map(raft_types::position)
         {
             bail!("the last entry or snapshot was applied in part");
         }
+
         let records = state.records().map(|record| (record.key, record.value));
         Ok(store.replace_all(records, codec::encode(applied_meta), state.digest().0)?)
     }
 
-    // A panic while the lock is held is a bug in `apply`; the process stops with it (panic hook of
-    // the node), so a poisoned lock is never served from for longer than that takes.
+    // A panic while the lock is held is a bug in `apply`. The node's panic hook then stops the
+    // process, so a poisoned lock is read only until that happens.
     fn lock_read(&self) -> std::sync::RwLockReadGuard<'_, AppliedState> {
         self.applied.read().unwrap_or_else(PoisonError::into_inner)
     }
@@ -166,11 +169,11 @@ impl MachineParts {
     /// Publishes that snapshots cover `position`. The published position never decreases.
     fn covered(&self, position: Option<LogPosition>) {
         self.durable.send_if_modified(|durable| {
-            let rises = *durable < position;
-            if rises {
+            let has_advanced = *durable < position;
+            if has_advanced {
                 *durable = position;
             }
-            rises
+            has_advanced
         });
     }
 }
@@ -191,40 +194,43 @@ impl StateMachine {
         if let Err(error) = parts.store.outbox_begins(applied) {
             (parts.on_fatal)(&format!("the state store failed: {}", one_line(&error)));
         }
+
         shared.read(|state| {
             (parts.on_keys)(KeyringUpdate::Replaced(state));
             (parts.on_policy)(state);
         });
+
         Self {
             shared,
             parts: Arc::new(parts),
         }
     }
 
-    fn fatal<E: std::error::Error + 'static>(&self, what: &str, error: &E) {
-        (self.parts.on_fatal)(&format!("{what}: {}", one_line(error)));
+    fn fatal<E: std::error::Error + 'static>(&self, context: &str, error: &E) {
+        (self.parts.on_fatal)(&format!("{context}: {}", one_line(error)));
     }
 
     /// Runs snapshot work on a blocking thread. A failure stops the node: openraft's core may be
     /// waiting in `purge` for this very snapshot, and nothing else ends that wait.
     async fn blocking<T: Send + 'static>(
         &self,
-        what: &str,
+        context: &str,
         work: impl FnOnce() -> Result<T, Error> + Send + 'static,
     ) -> Result<T, AnyError> {
-        let done = tokio::task::spawn_blocking(work)
+        let result = tokio::task::spawn_blocking(work)
             .await
             .unwrap_or_else(|panic| Err(panic.into()));
-        done.map_err(|error| {
-            (self.parts.on_fatal)(&format!("{what}: {error}"));
+
+        result.map_err(|error| {
+            (self.parts.on_fatal)(&format!("{context}: {error}"));
             AnyError::error(error)
         })
     }
 
     /// A panic in `apply` stops the node: the next entry must not build on its result.
     fn apply_or_stop(&self, entry: &Entry) -> Result<Outcomes, StorageError> {
-        let applied = std::panic::catch_unwind(AssertUnwindSafe(|| self.apply_entry(entry)));
-        applied.unwrap_or_else(|_| {
+        let result = std::panic::catch_unwind(AssertUnwindSafe(|| self.apply_entry(entry)));
+        result.unwrap_or_else(|_| {
             (self.parts.on_fatal)(&format!("applying entry {} panicked", entry.log_id));
             Err(StorageIOError::apply(entry.log_id, AnyError::error("apply panicked")).into())
         })
@@ -243,17 +249,22 @@ impl StateMachine {
             }
             step
         };
+
         let Step {
-            answer,
+            answer: outcomes,
             row,
             changes,
             ..
-        } = applied.map_err(|unfit| {
-            self.fatal(&format!("entry {} is not applied", entry.log_id), &unfit);
-            StorageIOError::apply(entry.log_id, &unfit)
+        } = applied.map_err(|apply_error| {
+            self.fatal(
+                &format!("entry {} is not applied", entry.log_id),
+                &apply_error,
+            );
+            StorageIOError::apply(entry.log_id, &apply_error)
         })?;
-        // Without the lock: readers must not wait for the disk. The index is published only after
-        // this.
+
+        // Write the row without the lock, so that readers do not wait for the disk. The index is
+        // published only afterwards.
         if let Some(row) = row {
             self.parts
                 .store
@@ -263,16 +274,18 @@ impl StateMachine {
                     StorageIOError::apply(entry.log_id, &error)
                 })?;
         }
+
         Phase::Replay.step();
         crate::status::telemetry::changes(&changes);
         self.shared
             .index
             .send_replace(Some(raft_types::position(&entry.log_id)));
-        Ok(answer)
+
+        Ok(outcomes)
     }
 
-    /// Replaces everything by a snapshot's content: durable first, then visible, keys first, index
-    /// last.
+    /// Replaces the state with a snapshot. The snapshot is made durable before it becomes visible;
+    /// the keys are published first and the index last.
     fn install(&self, meta: &SnapshotMeta, body: &[u8]) -> Result<(), Error> {
         let records = snapshot_body::decode(body).context("the snapshot cannot be decoded")?;
         let state = State::from_records(records)
@@ -282,6 +295,7 @@ impl StateMachine {
             membership: meta.last_membership.clone(),
         };
         let position = meta.last_log_id.as_ref().map(raft_types::position);
+
         // The entries that the snapshot replaces leave no outbox rows on this node.
         let applied = self.shared.read_with_meta(|_, applied_meta| {
             applied_meta.applied.map_or(0, |applied| applied.index)
@@ -290,14 +304,17 @@ impl StateMachine {
             .store
             .outbox_misses(applied, position.map_or(0, |position| position.index))
             .context(STORE_FAILED)?;
+
         let writing = self.parts.lock_writing();
         self.parts
             .snapshots
             .write(position, &codec::encode(meta), body)
             .context(UNWRITABLE)?;
         drop(writing);
+
         (self.parts.on_keys)(KeyringUpdate::Replaced(&state));
         (self.parts.on_policy)(&state);
+
         {
             let mut applied = self.shared.lock_write();
             let left = Some(clock::Instant::now());
@@ -310,10 +327,12 @@ impl StateMachine {
                 accepted,
             };
         }
+
         // Outbox rows of entries that the log may now purge live in the store alone.
         self.parts.store.flush_durable().context(STORE_FAILED)?;
         self.parts.covered(position);
         self.shared.index.send_replace(position);
+
         Ok(())
     }
 }
@@ -369,6 +388,7 @@ impl AppliedState {
                 {
                     return Err(ApplyError::Divergence(divergence));
                 }
+
                 State::knows(&proposal.0)?;
                 let applied = self.state.apply(&proposal.0);
                 if !applied.changes.is_empty() {
@@ -377,12 +397,14 @@ impl AppliedState {
                         &applied.changes,
                     )));
                 }
+
                 step.changes = applied.changes;
                 step.touched = applied.touched;
                 step.admission_changed = applied.admission_changed;
                 step.answer = Outcomes(applied.outcomes);
             }
         }
+
         self.applied_meta.applied = Some(entry.log_id);
         self.digests.push(entry.log_id.index, self.state.digest());
         Ok(step)
@@ -430,11 +452,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         snapshot: Box<Cursor<Vec<u8>>>,
     ) -> Result<(), StorageError> {
         let machine = self.clone();
-        let owned = meta.clone();
-        let installed = self.blocking("installing a snapshot failed", move || {
-            machine.install(&owned, snapshot.get_ref())
+        let owned_meta = meta.clone();
+        let install = self.blocking("installing a snapshot failed", move || {
+            machine.install(&owned_meta, snapshot.get_ref())
         });
-        installed
+        install
             .await
             .map_err(|error| StorageIOError::write_snapshot(Some(meta.signature()), error).into())
     }
@@ -445,12 +467,15 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             .snapshots
             .latest()
             .map_err(|error| StorageIOError::read_snapshot(None, AnyError::error(error)))?;
-        let Some(found) = latest else { return Ok(None) };
-        let meta = codec::decode(&found.meta)
+        let Some(stored) = latest else {
+            return Ok(None);
+        };
+
+        let meta = codec::decode(&stored.meta)
             .map_err(|error| StorageIOError::read_snapshot(None, &error))?;
         Ok(Some(Snapshot {
             meta,
-            snapshot: Box::new(Cursor::new(found.body)),
+            snapshot: Box::new(Cursor::new(stored.body)),
         }))
     }
 }
@@ -479,10 +504,12 @@ impl SnapshotBuilder {
             snapshot_id,
         };
         let body = snapshot_body::encode(self.state.records());
+
         // The outbox rows of entries that may be purged after this live in the store alone: make it
         // durable first.
         let parts = &self.machine.parts;
         parts.store.flush_durable().context(STORE_FAILED)?;
+
         let _writing = parts.lock_writing();
         let newest = parts.snapshots.position();
         if newest > position
@@ -496,11 +523,13 @@ impl SnapshotBuilder {
                 snapshot: Box::new(Cursor::new(snapshot.body)),
             });
         }
+
         parts
             .snapshots
             .write(position, &codec::encode(&meta), &body)
             .context(UNWRITABLE)?;
         parts.covered(position);
+
         Ok(Snapshot {
             meta,
             snapshot: Box::new(Cursor::new(body)),
@@ -515,10 +544,11 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             applied_meta: self.applied_meta.clone(),
             machine: self.machine.clone(),
         };
-        let built = self
+
+        let build = self
             .machine
             .blocking("building a snapshot failed", move || builder.build());
-        built
+        build
             .await
             .map_err(|error| StorageIOError::write_snapshot(None, error).into())
     }

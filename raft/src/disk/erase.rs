@@ -1,8 +1,8 @@
 //! Removes every earlier form of the state from this node's data directory.
 //!
-//! A data key that was removed from the state still stands in the log entry that added it, in older
-//! snapshots and in the state store. There a retired master key would open it, and with it the
-//! validator keys.
+//! A data key that was removed from the state is still present in the log entry that added it, in
+//! older snapshots and in the state store. There a retired master key could decrypt it, and with it
+//! the validator keys.
 
 use crate::cluster::Cluster;
 use crate::consensus::{Consensus, log_store};
@@ -37,6 +37,7 @@ impl Cluster {
         });
         let (snapshots, store) =
             stores.ok_or_else(|| Unavailable::because("this node is stopping"))?;
+
         let on_fatal = Arc::clone(&self.tasks.on_fatal);
         let erasing = tokio::task::spawn_blocking(move || -> Result<(), Error> {
             snapshots.keep_only_latest()?;
@@ -59,6 +60,7 @@ async fn replace_log_by_snapshot(consensus: &Consensus, until: Instant) -> Resul
     let Some(last) = consensus.wal.last().map(|position| position.index) else {
         return Ok(());
     };
+
     consensus.await_applied(Some(last), until).await?;
 
     loop {

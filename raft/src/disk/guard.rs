@@ -117,9 +117,11 @@ impl DiskOptions {
         } else {
             (0, STOP_FREE)
         };
+
         if is_reached(used, self.stop_percent, margin) || space.free < room {
             return DiskLevel::Stopped;
         }
+
         let margin = if before == DiskLevel::Fine { 0 } else { MARGIN };
         if is_reached(used, self.warn_percent, margin) {
             DiskLevel::Warned
@@ -168,25 +170,28 @@ impl DiskGuard {
         data: Option<&DataUse>,
         outbox_rows: u64,
     ) -> (DiskLevel, DiskLevel) {
-        let mut seen = self.lock();
-        let before = seen.level;
-        seen.level = self.options.next(before, space);
-        seen.used_percent = space.used_percent();
-        seen.free_bytes = space.free;
-        seen.total_bytes = space.total;
-        seen.outbox_rows = outbox_rows;
+        let mut status = self.lock();
+        let before = status.level;
+
+        status.level = self.options.next(before, space);
+        status.used_percent = space.used_percent();
+        status.free_bytes = space.free;
+        status.total_bytes = space.total;
+        status.outbox_rows = outbox_rows;
         if let Some(data) = data {
-            seen.log_bytes = data.log;
-            seen.state_bytes = data.state;
-            seen.snapshot_bytes = data.snapshots;
-            seen.archive_bytes = data.archive;
-            seen.other_bytes = data.other;
+            status.log_bytes = data.log;
+            status.state_bytes = data.state;
+            status.snapshot_bytes = data.snapshots;
+            status.archive_bytes = data.archive;
+            status.other_bytes = data.other;
         }
+
         self.is_stopped
-            .store(seen.level == DiskLevel::Stopped, Ordering::Relaxed);
+            .store(status.level == DiskLevel::Stopped, Ordering::Relaxed);
         self.is_starved
             .store(space.free < STARVED_FREE, Ordering::Relaxed);
-        (before, seen.level)
+
+        (before, status.level)
     }
 
     /// The last measurement.
@@ -209,18 +214,18 @@ impl DiskGuard {
     /// rows would be here anyway had nothing been lost, and a disk that stays at 85 % would never
     /// get its copy.
     pub(crate) fn has_room_for_repair(&self) -> bool {
-        let seen = self.lock();
-        let is_near = is_reached(seen.used_percent, self.options.stop_percent, MARGIN);
-        !is_near && (seen.total_bytes == 0 || seen.free_bytes >= STOP_FREE * 2)
+        let status = self.lock();
+        let is_near = is_reached(status.used_percent, self.options.stop_percent, MARGIN);
+        !is_near && (status.total_bytes == 0 || status.free_bytes >= STOP_FREE * 2)
     }
 
-    /// Why this node takes no proposals, if so.
+    /// If this node rejects proposals, the reason.
     pub(crate) fn refusal(&self) -> Option<String> {
         self.is_stopped().then(|| {
-            let seen = self.status();
+            let disk = self.status();
             let stop = self.options.stop_percent;
-            let used = seen.used_percent;
-            let free = seen.free_bytes >> 20;
+            let used = disk.used_percent;
+            let free = disk.free_bytes >> 20;
             format!(
                 "the disk of this node is {used} % full, {free} MiB are free: from {stop} % on it takes no proposals \
                  and does not lead"
@@ -255,7 +260,7 @@ mod tests {
     fn marks_are_reached_at_once_and_left_three_points_below() {
         use DiskLevel::{Fine, Stopped, Warned};
         let guard = guard();
-        let course = [
+        let cases = [
             (79, Fine),
             (80, Warned),
             (78, Warned),
@@ -269,8 +274,9 @@ mod tests {
             (99, Stopped),
             (76, Fine),
         ];
+
         let mut before = Fine;
-        for (percent, level) in course {
+        for (percent, level) in cases {
             assert_eq!(
                 guard.saw(&space(percent), None, 0),
                 (before, level),
@@ -286,6 +292,7 @@ mod tests {
     fn what_is_missing_comes_back_until_shortly_before_the_stop_mark() {
         let guard = guard();
         assert!(guard.has_room_for_repair(), "not looked yet");
+
         for (percent, has_room) in [
             (79, true),
             (80, true),
@@ -298,6 +305,7 @@ mod tests {
             guard.saw(&space(percent), None, 0);
             assert_eq!(guard.has_room_for_repair(), has_room, "{percent} %");
         }
+
         let little = DiskSpace {
             total: GIB,
             used: GIB / 2,
@@ -318,14 +326,17 @@ mod tests {
             used: GIB / 16,
             free,
         };
+
         assert_eq!(guard.saw(&space(STOP_FREE), None, 0).1, DiskLevel::Fine);
         assert_eq!(
             guard.saw(&space(STOP_FREE - 1), None, 0).1,
             DiskLevel::Stopped
         );
+
         assert!(!guard.is_starved());
         guard.saw(&space(STARVED_FREE - 1), None, 0);
         assert!(guard.is_starved());
+
         assert_eq!(
             guard.saw(&space(STOP_FREE * 2 - 1), None, 0).1,
             DiskLevel::Stopped,
@@ -345,12 +356,14 @@ mod tests {
             archive: 5,
             other: 4,
         };
+
         guard.saw(&space(96), Some(&data), 7);
         let refusal = guard.refusal().unwrap_or_default();
         assert!(
             refusal.contains("96 % full, 4096 MiB are free: from 95 % on"),
             "{refusal}"
         );
+
         guard.saw(&space(97), None, 8);
         let status = guard.status();
         assert_eq!(

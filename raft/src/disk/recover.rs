@@ -1,6 +1,6 @@
 //! Opens and checks the data directory before anything is served.
 //!
-//! Nothing is repaired: what cannot be trusted is rebuilt from what can, or the start is refused.
+//! Nothing is repaired: untrusted data is rebuilt from trusted data, or the node refuses to start.
 
 use crate::consensus::log_store;
 use crate::consensus::raft_types::{self, NOBODY, Vote};
@@ -43,7 +43,6 @@ pub struct Recovered {
     pub wal: Arc<Wal>,
     /// Written before the first record of the log is acknowledged.
     pub past: Arc<PastMarker>,
-    /// Snapshots.
     pub snapshots: Arc<SnapshotStore>,
     /// The state store; a clean stop writes the state into it.
     pub store: Arc<StateStore>,
@@ -87,6 +86,7 @@ pub fn recover(
         node_id,
         cluster_id: cluster_id.0,
     };
+
     Phase::Log.begin(None);
     let dir = DataDir::open(Arc::new(RealDisk), path, identity).context(DATA_DIR)?;
     if let Some(reason) = dir
@@ -100,19 +100,23 @@ pub fn recover(
             reason.trim_end()
         );
     }
+
     let wal = dir.open_wal(options).context(LOG)?;
     let past = dir.past().context(DATA_DIR)?;
-    let empty = wal.vote().is_none() && wal.last().is_none();
-    if past.is_written() && empty {
+    let is_log_empty = wal.vote().is_none() && wal.last().is_none();
+    if past.is_written() && is_log_empty {
         bail!("{VOTE_MISSING}");
     }
-    if !empty {
+    if !is_log_empty {
         past.write().context("the file `past` cannot be written")?;
     }
+
     Phase::Snapshots.begin(None);
     let snapshots = dir.open_snapshots().context(SNAPSHOTS)?;
+
     Phase::StateStore.begin(None);
     let (store, base) = open_store(&dir, &wal, &snapshots)?;
+
     let facts = facts(
         &wal,
         &snapshots,
@@ -123,6 +127,7 @@ pub fn recover(
     if wal.vote().is_none() && (facts.snapshot.is_some() || facts.state.is_some()) {
         bail!("{VOTE_MISSING}");
     }
+
     let (state, applied_meta) = match base {
         Some(base) => base,
         None => {
@@ -132,18 +137,22 @@ pub fn recover(
             rebuilt
         }
     };
+
     let wal = Arc::new(wal);
     let snapshots = Arc::new(snapshots);
     let store = Arc::new(store);
+
     Phase::Outbox.begin(None);
     let outbox = Arc::new(
         Outbox::open(Arc::clone(&store), &dir.path().join(ARCHIVE), cluster_id)
             .context("outbox refused")?,
     );
+
     let rejoin_quorum = rejoin_quorum(node_id, &applied_meta, &wal, dir.incarnation())?;
     // The boot counter advances only after all checks, so a refused start uses no number.
     let incarnations = Arc::new(PeerIncarnations::new(dir.peers().context(DATA_DIR)?));
     let boot = dir.next_boot().context(DATA_DIR)?;
+
     let past = Arc::new(past);
     Ok(Recovered {
         dir,
@@ -170,12 +179,14 @@ fn rejoin_quorum(
     let rejoin_quorum = RejoinQuorum::of(node, &applied_meta.membership, wal).context(LOG)?;
     let admitted = rejoin_quorum.incarnation(node).unwrap_or_default();
     let found = hex::encode(incarnation);
+
     if !admitted.is_empty() && admitted != found {
         let advice = replacement_advice(node);
         bail!(
             "node {node} was admitted with disk {admitted}, this is disk {found}: it is not the disk it was; {advice}"
         );
     }
+
     Ok(rejoin_quorum)
 }
 
@@ -236,9 +247,11 @@ fn verified(loaded: &consigner_storage::Loaded) -> Result<Base, Unverified> {
         | CorruptRecord::Value { .. }
         | CorruptRecord::Misplaced(_) => Unverified::Damaged(one_line(&error)),
     })?;
+
     if loaded.meta.is_empty() && loaded.records.is_empty() {
         return Ok((state, AppliedMeta::default()));
     }
+
     let digest = state.digest().0;
     if digest != loaded.digest {
         return Err(Unverified::Damaged(format!(
@@ -247,6 +260,7 @@ fn verified(loaded: &consigner_storage::Loaded) -> Result<Base, Unverified> {
             hex::encode(digest)
         )));
     }
+
     let applied_meta =
         codec::decode(&loaded.meta).map_err(|error| Unverified::Damaged(one_line(&error)))?;
     Ok((state, applied_meta))
@@ -270,9 +284,11 @@ fn rebuild(snapshots: &SnapshotStore) -> Result<Base, Error> {
     let Some(snapshot) = snapshots.latest().context(SNAPSHOTS)? else {
         return Ok(Base::default());
     };
+
     let meta: raft_types::SnapshotMeta = codec::decode(&snapshot.meta).context(UNREADABLE_DATA)?;
     let records = snapshot_body::decode(&snapshot.body).context("the snapshot cannot be read")?;
     let state = State::from_records(records).context(UNREADABLE_STATE)?;
+
     Ok((
         state,
         AppliedMeta {
@@ -294,17 +310,20 @@ pub async fn renounce_leadership(wal: &Wal, node_id: u64) -> Result<(), Error> {
     let Some(vote) = log_store::read_vote(wal).context(UNREADABLE_DATA)? else {
         return Ok(());
     };
+
     let leader = vote.leader_id();
     // A candidate that lost has written no entry, and must not depose the winner.
     let has_led = vote.is_committed()
         || wal
             .last()
             .is_some_and(|last| (last.term, last.node) == (leader.term, node_id));
+
     if leader.node_id == node_id && has_led {
-        let nobody = Vote::new(leader.term + 1, NOBODY);
-        tracing::info!(old = %vote, new = %nobody, "this node led when it stopped; leading again needs an election");
-        log_store::save_vote(wal, &nobody).await.context(LOG)?;
+        let blank_vote = Vote::new(leader.term + 1, NOBODY);
+        tracing::info!(old = %vote, new = %blank_vote, "this node led when it stopped; leading again needs an election");
+        log_store::save_vote(wal, &blank_vote).await.context(LOG)?;
     }
+
     Ok(())
 }
 

@@ -45,12 +45,15 @@ impl Cluster {
     /// Measures the disk and acts on the result. Runs until it is cancelled.
     pub(crate) async fn watch_disk(self) {
         let mut tick = Ticker::new(LOOK_EVERY);
-        let mut looks = 0_u32;
+        let mut measurements = 0_u32;
         let mut bound = LogBound::default();
+
         loop {
             tick.tick().await;
-            self.measure_disk(looks.is_multiple_of(LOOKS_PER_SUM)).await;
-            looks = looks.wrapping_add(1);
+            self.measure_disk(measurements.is_multiple_of(LOOKS_PER_SUM))
+                .await;
+            measurements = measurements.wrapping_add(1);
+
             if self.disk.is_stopped() {
                 self.step_down_for_disk().await;
             }
@@ -62,23 +65,28 @@ impl Cluster {
         }
     }
 
-    async fn measure_disk(&self, sums_up: bool) {
+    async fn measure_disk(&self, scan_sizes: bool) {
         let probe = self.disk.options.probe.clone();
         let dir = self.disk.dir.clone();
-        let look =
+
+        let task =
             tokio::task::spawn_blocking(move || -> io::Result<(DiskSpace, Option<DataUse>)> {
-                Ok((probe(&dir)?, sums_up.then(|| data_use(&dir)).transpose()?))
+                Ok((
+                    probe(&dir)?,
+                    scan_sizes.then(|| data_use(&dir)).transpose()?,
+                ))
             });
-        let looked = match tokio::time::timeout(LOOK_DEADLINE, look).await {
-            Ok(Ok(looked)) => looked,
+        let result = match tokio::time::timeout(LOOK_DEADLINE, task).await {
+            Ok(Ok(result)) => result,
             Ok(Err(error)) => Err(io::Error::other(error)),
             Err(_) => Err(io::ErrorKind::TimedOut.into()),
         };
-        match looked {
+
+        match result {
             Ok((space, data)) => {
-                let (before, now) = self.disk.saw(&space, data.as_ref(), self.outbox_rows());
-                if before != now {
-                    self.disk_changed(before, now).await;
+                let (before, level) = self.disk.saw(&space, data.as_ref(), self.outbox_rows());
+                if before != level {
+                    self.disk_changed(before, level).await;
                 }
                 publish(&self.disk());
             }
@@ -96,9 +104,11 @@ impl Cluster {
             ..
         } = self.disk();
         let options = &self.disk.options;
+
         if before == DiskLevel::Stopped || level == DiskLevel::Stopped {
             self.stand_for_elections(level != DiskLevel::Stopped);
         }
+
         match level {
             DiskLevel::Fine => tracing::info!(used_percent, free_bytes, "the disk has room again"),
             DiskLevel::Warned => {
@@ -129,6 +139,7 @@ impl Cluster {
         let Some(store) = self.recovered(|recovered| Arc::clone(&recovered.store)) else {
             return;
         };
+
         let flush = tokio::task::spawn_blocking(move || store.flush_durable());
         if let Ok(Ok(Err(error))) = tokio::time::timeout(LOOK_DEADLINE, flush).await {
             self.tasks.stop_for(&error);
@@ -139,6 +150,7 @@ impl Cluster {
         if self.leadership() != Leadership::This {
             return;
         }
+
         match self.hand_over(None, HAND_OVER_DEADLINE).await {
             Ok(leader) => tracing::info!(
                 leader,
@@ -163,14 +175,17 @@ impl Cluster {
             .borrow()
             .snapshot
             .map(|snapshot| snapshot.index);
-        let gathered = wal.bytes_after(snapshot);
+
+        let since_snapshot = wal.bytes_after(snapshot);
         let live = wal.bytes_after(None);
-        gauge("consigner_log_since_snapshot_bytes", gathered);
+        gauge("consigner_log_since_snapshot_bytes", since_snapshot);
         gauge("consigner_log_live_bytes", live);
         gauge("consigner_log_segments", wal.segments() as u64);
-        if gathered >= limit && bound.asks(snapshot, Instant::now()) {
+
+        if since_snapshot >= limit && bound.asks(snapshot, Instant::now()) {
             self.consensus.make_snapshot().await;
         }
+
         // openraft keeps a number of entries behind a snapshot, however large they are.
         let upto = wal
             .before_last(limit)
@@ -189,8 +204,8 @@ struct LogBound(Option<(Option<u64>, Instant)>);
 
 impl LogBound {
     fn asks(&mut self, snapshot: Option<u64>, now: Instant) -> bool {
-        let is_pending = self.0.is_some_and(|(asked, since)| {
-            asked == snapshot && now.duration_since(since) < SNAPSHOT_RETRY
+        let is_pending = self.0.is_some_and(|(requested_at_snapshot, since)| {
+            requested_at_snapshot == snapshot && now.duration_since(since) < SNAPSHOT_RETRY
         });
         if !is_pending {
             self.0 = Some((snapshot, now));

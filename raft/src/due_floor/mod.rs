@@ -73,11 +73,12 @@ impl DueFloor {
 
     /// Durably records that `floor` must be set. Blocks for a disk write.
     fn demand(&self, floor: Floor) -> io::Result<()> {
-        let _one_at_a_time = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
-        let due = self.get().map_or(floor, |held| held.max(floor));
+        let _guard = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let due = self.get().map_or(floor, |existing| existing.max(floor));
         if self.get() == Some(due) {
             return Ok(());
         }
+
         self.note.write(&format!(
             "slot {}\nsource {}\ntarget {}\n",
             due.slot, due.source, due.target
@@ -92,7 +93,7 @@ impl DueFloor {
 
     /// Clears the due floor, unless a higher one became due meanwhile. Blocks for a disk write.
     fn done(&self, raised: Floor) -> io::Result<()> {
-        let _one_at_a_time = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         if self.get() == Some(raised) {
             self.note.remove()?;
             *self.due.write().unwrap_or_else(PoisonError::into_inner) = None;
@@ -139,11 +140,13 @@ mod tests {
         };
         let data = DataDir::open(Arc::new(RealDisk), dir.path(), identity).unwrap();
         let start = || DueFloor::open(data.note(FLOOR_DUE), Arc::new(|_| None)).unwrap();
+
         let first = start();
         assert!(!first.is_due());
         for epoch in [7, 9, 8] {
             first.demand(floor(epoch)).unwrap();
         }
+
         let next = start();
         assert_eq!(next.get(), Some(floor(9)));
         next.done(floor(8)).unwrap();

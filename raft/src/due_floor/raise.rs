@@ -38,6 +38,7 @@ pub async fn raise_due_floor(cluster: Cluster) {
             cluster.floor_is_reached(floor).await;
             continue;
         }
+
         match cluster.leadership() {
             Leadership::This => {
                 cluster
@@ -73,12 +74,12 @@ fn below(state: &State, floor: Floor) -> Vec<Command> {
         };
     }
 
-    let names = state
+    let public_keys = state
         .validators()
         .filter(|(_, validator)| is_below(validator, floor))
-        .map(|(name, _)| *name);
-    names
-        .map(|name| Command::ImportHistory(floor.as_import(name)))
+        .map(|(public_key, _)| *public_key);
+    public_keys
+        .map(|public_key| Command::ImportHistory(floor.as_import(public_key)))
         .collect()
 }
 
@@ -103,9 +104,9 @@ impl Cluster {
         self.liveness.lease.is_alive() && self.read(|state| below(state, floor).is_empty())
     }
 
-    async fn raise(&self, below: Vec<Command>) {
+    async fn raise(&self, commands: Vec<Command>) {
         tracing::warn!("records may be lost: a floor is set before anything is signed");
-        for chunk in below.chunks(CHUNK) {
+        for chunk in commands.chunks(CHUNK) {
             if let Err(error) = self.propose(chunk.to_vec(), RAISE_DEADLINE).await {
                 tracing::warn!(error = one_line(&error), "the floor is not set yet");
                 return;
@@ -160,10 +161,11 @@ impl Cluster {
         if self.has_reached(floor) {
             return true;
         }
+
         if self
             .floor
             .by_clock(3)
-            .is_some_and(|most| floor.slot > most.slot)
+            .is_some_and(|limit| floor.slot > limit.slot)
         {
             let slot = floor.slot;
             tracing::error!(
@@ -172,6 +174,7 @@ impl Cluster {
             );
             return false;
         }
+
         self.remember_floor(floor).await
     }
 
@@ -180,6 +183,7 @@ impl Cluster {
         let Some(floor) = self.floor.get() else {
             return true;
         };
+
         let response = self
             .peers
             .links
@@ -190,6 +194,7 @@ impl Cluster {
                 ANNOUNCE_DEADLINE,
             )
             .await;
+
         let is_accepted = response.unwrap_or(false);
         if is_accepted {
             self.floor.announced().insert(node, floor);
@@ -212,6 +217,7 @@ impl Cluster {
         {
             return true;
         }
+
         let member = self.consensus.members().remove(&candidate);
         if let Some(member) =
             member.or_else(|| self.peers.guard.gossiped_members().remove(&candidate))
@@ -219,6 +225,7 @@ impl Cluster {
             let cluster = self.clone();
             tokio::spawn(async move { cluster.announce_floor(candidate, &member).await });
         }
+
         false
     }
 }

@@ -17,24 +17,25 @@ use consigner_safety::quorum::is_quorum;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A look that comes this much later than [`Driver::look_interval`] shows that the process was
-/// frozen or starved. The silence meanwhile says nothing about the leader.
+/// A poll that comes this much later than [`Driver::look_interval`] shows that the process was
+/// frozen or starved. Silence during that time says nothing about the leader.
 const LATE_BY: Duration = Duration::from_millis(50);
 
-/// Pause between two looks while a leader is missing or in doubt: short against the voters' lease.
+/// Poll interval while the leader is missing or in doubt; short compared with the voters' lease.
 pub const LOOK: Duration = Duration::from_millis(10);
 
-/// Pause between two looks while no timeout is near. They only show that this node runs.
+/// Poll interval while no timeout is near. These polls only show that this node is running.
 pub const LOOK_AT_EASE: Duration = Duration::from_millis(50);
 
-/// The longest pause in a stable cluster: these looks also notice that it is no longer stable.
+/// The longest poll interval in a stable cluster. These polls also detect that it is no longer
+/// stable.
 const LOOK_STABLE_MAX: Duration = Duration::from_millis(500);
 
 /// Shortest pause: the runtime's timer counts milliseconds.
 const WAKE_MIN: Duration = Duration::from_millis(1);
 
-/// How many times in a row lateness excuses silence: a machine that is always late must still elect
-/// a leader. The peers' pre-votes prevent a hasty election.
+/// How many late polls in a row may excuse the leader's silence. A machine that is always late must
+/// still elect a leader; the peers' pre-votes prevent a hasty election.
 const EXCUSES_MAX: u32 = 3;
 
 /// The silence allowed to a leader that has just come back, in voters' leases: one heartbeat may be
@@ -226,6 +227,7 @@ impl Driver {
             Input::Retire => self.is_retired = true,
             Input::Return => self.is_retired = false,
         }
+
         Vec::new()
     }
 
@@ -236,8 +238,8 @@ impl Driver {
             .max(WAKE_MIN)
     }
 
-    /// The longest pause between two looks. In a stable cluster they come with the renewals of the
-    /// lease.
+    /// The longest pause between two polls. In a stable cluster, polls coincide with the lease
+    /// renewals.
     pub fn look_interval(&self) -> Duration {
         if self.view.is_stable {
             self.renewal_interval().clamp(LOOK_AT_EASE, LOOK_STABLE_MAX)
@@ -247,7 +249,7 @@ impl Driver {
     }
 
     /// Whether no timeout can expire within [`Driver::look_interval`], so that only an input calls
-    /// for an earlier look.
+    /// for an earlier poll.
     pub fn is_at_ease(&self, now: Now) -> bool {
         let later = now + self.look_interval();
         match self.view.quorum_silence {
@@ -263,8 +265,8 @@ impl Driver {
         }
     }
 
-    /// Whether this node leads, as openraft says, but no quorum has acknowledged it for a whole
-    /// lease.
+    /// Whether openraft considers this node the leader although no quorum has acknowledged it for a
+    /// whole lease.
     pub const fn lacks_quorum(&self) -> bool {
         !self.heartbeats
     }
@@ -299,12 +301,12 @@ impl Driver {
     }
 
     fn answer_with(&self, now: Now, misses_leader: bool) -> PreVote {
-        let left = self.lease_end().saturating_sub(now).as_micros();
+        let lease_left = self.lease_end().saturating_sub(now).as_micros();
         PreVote {
             agrees: self.view.may_vote && !self.is_late(now) && misses_leader,
             term: self.view.term,
             last: self.view.last,
-            lease_left_us: u64::try_from(left).unwrap_or(u64::MAX),
+            lease_left_us: u64::try_from(lease_left).unwrap_or(u64::MAX),
         }
     }
 
@@ -325,31 +327,34 @@ impl Driver {
     }
 
     fn look(&mut self, now: Now, view: RaftView) -> Vec<Action> {
-        let away = now.saturating_sub(self.looked.unwrap_or(now));
+        let since_last_poll = now.saturating_sub(self.looked.unwrap_or(now));
         let is_late = self.looked.is_some() && self.is_late(now);
         self.looked = Some(now);
+
         if is_late && self.excuses < EXCUSES_MAX {
-            // The silence that this node has witnessed still counts.
+            // Discount only the time away; silence that this node did observe still counts.
             self.excuses += 1;
-            self.heard = now.min(self.heard + away);
-            self.changed = now.min(self.changed + away);
+            self.heard = now.min(self.heard + since_last_poll);
+            self.changed = now.min(self.changed + since_last_poll);
         }
 
         // Missed deadlines raise the pace, so a leader that fell silent resumes on an answer, not
         // on a longer timeout.
         let may_lead = self.heartbeats || view.quorum_silence < self.view.quorum_silence;
         self.follow(now, view);
+
         // With slow disks or links a quorum answers late: one round is in flight, and the next
         // waits for it.
         let time_limit = self.settings.silence + (self.view.pace * 2).min(CALL_TIMEOUT_MAX);
-        let wanted = self
+        let wants_heartbeats = self
             .view
             .quorum_silence
             .is_none_or(|silence| may_lead && silence <= time_limit);
+
         let mut actions = self.act(now);
-        if wanted != self.heartbeats {
-            self.heartbeats = wanted;
-            actions.push(Action::Heartbeats(wanted));
+        if wants_heartbeats != self.heartbeats {
+            self.heartbeats = wants_heartbeats;
+            actions.push(Action::Heartbeats(wants_heartbeats));
         }
         actions
     }
@@ -362,22 +367,24 @@ impl Driver {
         if (before.term, before.leader, before.voted_for) == (term, leader, voted_for) {
             return;
         }
+
         self.changed = now;
         self.heard = now;
         self.accepted = now;
         self.returned = None;
         self.time_limit = LEADERLESS + self.jitter(LEADERLESS / 3) + self.view.pace * 2;
+
         match leader {
             Some(leader) => {
                 self.gone.remove(&leader);
                 self.failures = 0;
                 self.phase = Phase::Calm;
             }
-            // The vote that this node gave itself.
+            // This node voted for itself.
             None if voted_for == self.settings.me => {}
             None => {
-                // A candidate that had missed a failed election learns of it from a refusal. No
-                // result is to come.
+                // A candidate that missed a failed election learns of it from a refusal. That
+                // election will have no result, so do not wait for one.
                 if Some(term) <= self.spent_term {
                     self.time_limit = Duration::ZERO;
                 }
@@ -388,6 +395,7 @@ impl Driver {
 
     fn hear(&mut self, now: Now, (leader, term): (u64, u64), arrived: Now, accepted: bool) {
         self.called = Some(now);
+
         let is_ours = self.view.leader == Some(leader) && self.view.term == term;
         // openraft may know a newer leader than the last poll showed.
         let is_newer = accepted && term >= self.view.term;
@@ -406,6 +414,7 @@ impl Driver {
         if accepted {
             self.accepted = now;
         }
+
         if self.gone.get(&leader).is_some_and(|gone| *gone < arrived) {
             self.gone.remove(&leader);
         }
@@ -484,6 +493,7 @@ impl Driver {
             self.calm();
             return Vec::new();
         }
+
         match self.phase {
             Phase::Standing { until } | Phase::Resting { until } if now < until => {
                 self.wake = Some(until);
@@ -498,6 +508,7 @@ impl Driver {
             Phase::Resting { .. } => self.calm(),
             Phase::Calm | Phase::Deferring { .. } => {}
         }
+
         if self.suspects(now) || self.has_relapsed(now) {
             return self.campaign(now);
         }
@@ -536,16 +547,19 @@ impl Driver {
         let pause = ROUNDS.pause_after(self.rounds.saturating_sub(QUICK_ROUNDS) + 1);
         // On a long link a burst of pre-votes fills the TCP window and delays the vote request.
         let pause = pause.max(self.view.pace / 3).min(ROUND_MAX);
+
         let due = self.asked.map_or(now, |asked| asked + pause);
         if due > now {
             self.wake_at(due);
             return Vec::new();
         }
-        let all: BTreeSet<u64> = self.view.voters.iter().flatten().copied().collect();
-        let to: Vec<u64> = all
+
+        let voters: BTreeSet<u64> = self.view.voters.iter().flatten().copied().collect();
+        let to: Vec<u64> = voters
             .into_iter()
             .filter(|node| *node != self.settings.me)
             .collect();
+
         self.asked = Some(now);
         self.rounds += 1;
         self.wake_at(now + pause);
@@ -555,39 +569,49 @@ impl Driver {
     /// Whether, and when, a quorum would vote for this node by the rules of openraft.
     fn chance(&self, now: Now) -> Option<Chance> {
         let is_voter = |node: &u64| self.view.voters.iter().any(|set| set.contains(node));
-        let counts = |node: &u64, said: &Answered| {
+
+        let counts = |node: &u64, response: &Answered| {
             // The nearest quorum may be the one that was just lost.
-            let pace = self
-                .view
-                .pace
-                .max(said.received.saturating_sub(said.asked).min(ROUND_TRIP_MAX) / 2);
-            said.answer.agrees
+            let pace = self.view.pace.max(
+                response
+                    .received
+                    .saturating_sub(response.asked)
+                    .min(ROUND_TRIP_MAX)
+                    / 2,
+            );
+            response.answer.agrees
                 && is_voter(node)
-                && now.saturating_sub(said.asked) <= FRESH + pace * 2
+                && now.saturating_sub(response.asked) <= FRESH + pace * 2
         };
+
         let agreeing: Vec<_> = self
             .answers
             .iter()
-            .filter(|(node, said)| counts(node, said))
+            .filter(|(node, response)| counts(node, response))
             .collect();
-        let own = (self.view.last, self.view.term, self.settings.me);
+
+        let own_rank = (self.view.last, self.view.term, self.settings.me);
         // A leader without a quorum agrees, and has the longest log, but does not stand.
         let mut rivals = agreeing
             .iter()
             .filter(|(node, _)| self.view.leader != Some(**node));
-        let is_best = rivals.all(|(node, said)| (said.answer.last, said.answer.term, **node) < own);
+        let is_best = rivals.all(|(node, response)| {
+            (response.answer.last, response.answer.term, **node) < own_rank
+        });
+
         // openraft grants a vote only to a log that ends no earlier than the voter's.
         let mut willing: Vec<(Now, u64)> = agreeing
             .iter()
-            .filter(|(_, said)| said.answer.last <= self.view.last)
-            .map(|(node, said)| {
+            .filter(|(_, response)| response.answer.last <= self.view.last)
+            .map(|(node, response)| {
                 (
-                    said.received + Duration::from_micros(said.answer.lease_left_us),
+                    response.received + Duration::from_micros(response.answer.lease_left_us),
                     **node,
                 )
             })
             .collect();
         willing.sort_unstable();
+
         let mut granted = BTreeSet::from([self.settings.me]);
         // A live leader is heard again within the lease.
         let mut from = self.lease_end();
@@ -598,6 +622,7 @@ impl Driver {
             granted.insert(node);
             from = from.max(lease_end);
         }
+
         is_quorum(&self.view.voters, &granted).then_some(Chance { from, is_best })
     }
 
@@ -606,8 +631,11 @@ impl Driver {
         self.phase = Phase::Standing { until };
         self.wake = Some(until);
 
-        let agreeing = self.answers.values().filter(|said| said.answer.agrees);
-        self.spent_term = agreeing.map(|said| said.answer.term).max();
+        let agreeing = self
+            .answers
+            .values()
+            .filter(|response| response.answer.agrees);
+        self.spent_term = agreeing.map(|response| response.answer.term).max();
         self.answers.clear();
         vec![Action::Elect]
     }
@@ -631,13 +659,14 @@ impl Driver {
         self.wake = Some(self.wake.map_or(at, |wake| wake.min(at)));
     }
 
-    /// A duration from zero to `most`, just random enough to put two nodes out of step.
-    fn jitter(&mut self, most: Duration) -> Duration {
+    /// A duration from zero to `max`, just random enough to desynchronize two nodes.
+    fn jitter(&mut self, max: Duration) -> Duration {
         self.jitter ^= self.jitter << 13;
         self.jitter ^= self.jitter >> 7;
         self.jitter ^= self.jitter << 17;
+
         let share = u32::try_from(self.jitter % 1_000).unwrap_or(0);
-        most * share / 1_000
+        max * share / 1_000
     }
 }
 

@@ -13,12 +13,12 @@ pub type Now = Duration;
 pub struct Settings {
     /// This node.
     pub me: u64,
-    /// After so much silence a leader is suspected, and a leader that no quorum acknowledges stops
-    /// its heartbeats.
+    /// After this much silence, a follower suspects its leader, and a leader that no quorum
+    /// acknowledges stops its heartbeats.
     pub silence: Duration,
     /// How long after a leader's last append openraft's voters refuse other candidates.
     pub lease: Duration,
-    /// Whether this node campaigns by this driver; if not, openraft's own timers do.
+    /// Whether this driver starts elections. If not, openraft's own timers do.
     pub campaigns: bool,
     /// Seed of the jitter.
     pub seed: u64,
@@ -53,14 +53,13 @@ pub struct RaftView {
     pub is_stable: bool,
 }
 
-/// Something that happened.
+/// An event for the driver.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Input {
     /// openraft's state, polled at short intervals and whenever it changes.
     Look(RaftView),
     /// An append or a part of a snapshot came in.
     Heard {
-        /// The sender.
         leader: u64,
         /// Its term.
         term: u64,
@@ -77,23 +76,20 @@ pub enum Input {
     Gone(u64),
     /// A peer answered a pre-vote.
     Answered {
-        /// The peer.
         node: u64,
         /// When it was asked.
         asked: Now,
-        /// Its answer.
         answer: PreVote,
     },
     /// A peer sent a pre-vote with its own answer in it, which spares this node half a round trip.
     Asked {
-        /// The peer.
         node: u64,
-        /// What it would say if it were asked.
+        /// The answer that it would give to a pre-vote.
         answer: PreVote,
     },
     /// The leader asks this node to take over.
     Stand,
-    /// This node stops, or has no room to lead: it votes, but stands no more.
+    /// This node is stopping, or has no disk space to lead. It still votes, but no longer stands.
     Retire,
     /// This node may stand again.
     Return,

@@ -12,14 +12,15 @@ use std::time::Duration;
 /// How often a leader checks for a better one.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
 
-/// In how many checks in a row the same node must be better: a machine that is busy for a moment
-/// looks far away.
+/// The number of consecutive checks in which the same node must be better: a machine that is busy
+/// for a moment looks far away.
 const LOOKS: u32 = 3;
 
 /// Timeout for moving leadership.
 pub(super) const MOVE: Duration = Duration::from_secs(5);
 
-/// How much nearer the quorum of another must be: moving costs a pause, and distances vary.
+/// How much nearer another node's quorum must be. A transfer costs a pause, and distances
+/// fluctuate.
 const GAIN_MIN: Duration = Duration::from_millis(10);
 
 /// How suitable a node is as leader.
@@ -32,7 +33,7 @@ struct Suitability {
 
 impl Suitability {
     fn of(status: &NodeStatus, voters: &BTreeSet<u64>) -> Self {
-        let trip = |node| {
+        let round_trip = |node| {
             status
                 .description
                 .round_trips_us
@@ -40,6 +41,7 @@ impl Suitability {
                 .copied()
                 .map(Duration::from_micros)
         };
+
         let sets = std::slice::from_ref(voters);
         let reached = status
             .description
@@ -48,7 +50,8 @@ impl Suitability {
             .copied()
             .chain([status.id])
             .collect();
-        let distance = is_quorum(sets, &reached).then(|| distance(sets, status.id, trip));
+        let distance = is_quorum(sets, &reached).then(|| distance(sets, status.id, round_trip));
+
         Self {
             is_preferred: status.description.prefers_to_lead,
             distance,
@@ -59,32 +62,34 @@ impl Suitability {
         match (self.is_preferred, other.is_preferred) {
             (true, false) => true,
             (false, true) => false,
-            _ => self.distance.is_some_and(|here| {
+            _ => self.distance.is_some_and(|own| {
                 other
                     .distance
-                    .is_none_or(|there| here + GAIN_MIN.max(there / 4) < there)
+                    .is_none_or(|others| own + GAIN_MIN.max(others / 4) < others)
             }),
         }
     }
 }
 
 /// The voter that should lead instead, judging by the status that each reports.
-fn better_leader(me: u64, said: &BTreeMap<u64, NodeStatus>) -> Option<u64> {
-    let own = said.get(&me)?;
+fn better_leader(me: u64, statuses: &BTreeMap<u64, NodeStatus>) -> Option<u64> {
+    let own = statuses.get(&me)?;
     let voters = &own.voters.iter().copied().collect();
-    let here = Suitability::of(own, voters);
+    let own_suitability = Suitability::of(own, voters);
+
     let others = voters
         .iter()
         .filter(|node| **node != me)
-        .filter_map(|node| said.get(node));
+        .filter_map(|node| statuses.get(node));
     let may_lead = others.filter(|status| status.may_lead());
     let better = may_lead.map(|status| (Suitability::of(status, voters), status.id));
-    let better = better.filter(|(place, _)| place.is_better_than(&here));
+    let better = better.filter(|(suitability, _)| suitability.is_better_than(&own_suitability));
+
     better
-        .min_by_key(|(place, node)| {
+        .min_by_key(|(suitability, node)| {
             (
-                !place.is_preferred,
-                place.distance.unwrap_or(Duration::MAX),
+                !suitability.is_preferred,
+                suitability.distance.unwrap_or(Duration::MAX),
                 *node,
             )
         })
@@ -94,34 +99,39 @@ fn better_leader(me: u64, said: &BTreeMap<u64, NodeStatus>) -> Option<u64> {
 /// Moves leadership to a better node while this node leads. Runs until it is cancelled.
 pub async fn place_leader(cluster: Cluster) {
     let mut tick = Ticker::new(LOOK_EVERY);
-    let mut found = (None, 0);
+    let mut streak = (None, 0);
+
     loop {
         tick.tick().await;
         if cluster.leadership() != Leadership::This
             || cluster.liveness.elections.is_wanted.load(Ordering::Relaxed)
         {
-            found = (None, 0);
+            streak = (None, 0);
             continue;
         }
-        let said = cluster.cluster_status().await;
-        let said: BTreeMap<u64, NodeStatus> = said
+
+        let statuses = cluster.cluster_status().await;
+        let statuses: BTreeMap<u64, NodeStatus> = statuses
             .into_iter()
-            .filter_map(|(id, said)| Some((id, said.ok()?)))
+            .filter_map(|(id, status)| Some((id, status.ok()?)))
             .collect();
-        let better = better_leader(cluster.node_id(), &said);
-        found = (better, if better == found.0 { found.1 + 1 } else { 1 });
-        let (Some(node), LOOKS..) = found else {
+        let better = better_leader(cluster.node_id(), &statuses);
+
+        streak = (better, if better == streak.0 { streak.1 + 1 } else { 1 });
+        let (Some(node), LOOKS..) = streak else {
             continue;
         };
+
         // A membership change finishes on the leader that started it.
-        let Ok(_turn) = cluster.proposals.membership_change.try_lock() else {
+        let Ok(_guard) = cluster.proposals.membership_change.try_lock() else {
             continue;
         };
+
         tracing::info!(node, "moving leadership to a preferred or nearer member");
         if let Err(error) = cluster.hand_over(Some(node), MOVE).await {
             tracing::info!(node, %error, "leadership could not be moved");
         }
-        found = (None, 0);
+        streak = (None, 0);
     }
 }
 
@@ -177,10 +187,13 @@ mod tests {
             said(2, &[(1, 5), (3, 80)], false),
             said(3, &[(1, 90), (2, 80)], false),
         ]);
+
         assert_eq!(better_leader(3, &all), Some(1));
         assert_eq!(better_leader(1, &all), None, "node 2 is as near");
+
         all.get_mut(&1).unwrap().ready = false;
         assert_eq!(better_leader(3, &all), Some(2));
+
         all.extend([said(3, &[(1, 90), (2, 80)], true)]);
         all.get_mut(&3).unwrap().description.not_ready = Some("no keyholder".to_owned());
         assert_eq!(
@@ -188,17 +201,20 @@ mod tests {
             None,
             "node 3 could not sign what is redirected to it"
         );
+
         all.extend([said(3, &[(1, 90), (2, 80)], true)]);
         assert_eq!(
             (better_leader(2, &all), better_leader(3, &all)),
             (Some(3), None)
         );
+
         all.extend([said(3, &[(1, 90)], true)]);
         assert_eq!(
             better_leader(2, &all),
             Some(3),
             "although node 2 may be down for it"
         );
+
         all.extend([
             said(1, &[(2, 5)], false),
             said(3, &[(1, 90), (2, 80)], false),
@@ -209,6 +225,7 @@ mod tests {
             Some(1),
             "it knows how far its nearest quorum is"
         );
+
         all.extend([said(1, &[], false)]);
         assert_eq!(
             better_leader(3, &all),

@@ -1,4 +1,4 @@
-//! Makes a leader resign that keeps its office but cannot serve its followers.
+//! Makes a leader resign if it stays in office but cannot serve its followers.
 //!
 //! A leader transfer would not work in these cases, because it needs calls to and from this node. A
 //! resigned leader falls silent instead, and the others elect a new one.
@@ -51,6 +51,7 @@ impl Outages {
 pub async fn resign_if_unfit(cluster: Cluster) {
     let mut led_since = Instant::now();
     let mut outages = Outages::default();
+
     loop {
         // Silence raises no event, so it must be polled.
         tokio::time::sleep(LISTEN_EVERY).await;
@@ -131,22 +132,27 @@ impl Cluster {
         let links = &self.peers.links;
         let membership = self.consensus.membership();
         let voters = membership.get_joint_config();
+
         // Followers renew their lease several times per lease length.
-        let deaf = DEAF.max(self.liveness.lease.length());
-        let calls = |node: &u64| {
+        let silence_max = DEAF.max(self.liveness.lease.length());
+        let is_calling = |node: &u64| {
             links
                 .silence(*node)
                 .map_or(led_for, |silence| silence.min(led_for))
-                < deaf
+                < silence_max
         };
         let others = || {
             membership
                 .voter_ids()
                 .filter(|node| *node != self.node_id())
         };
-        let up = others().filter(|node| links.is_connected(*node)).collect();
-        let calling = others().filter(calls).chain([self.node_id()]).collect();
-        is_quorum(voters, &up) && !is_quorum(voters, &calling)
+
+        let connected = others().filter(|node| links.is_connected(*node)).collect();
+        let calling = others()
+            .filter(is_calling)
+            .chain([self.node_id()])
+            .collect();
+        is_quorum(voters, &connected) && !is_quorum(voters, &calling)
     }
 
     /// Whether this leader's lease is overdue because its connections fell silent, rather than

@@ -21,7 +21,7 @@ const ASK_MIN: Duration = Duration::from_millis(60);
 /// listener.
 const PROBE: Duration = Duration::from_millis(100);
 
-/// Deadline of one try.
+/// Timeout for one attempt.
 const PROBE_TRY: Duration = Duration::from_millis(40);
 
 /// Pause between attempts.
@@ -37,6 +37,7 @@ impl Cluster {
         let actions = self.liveness.elections.step(Input::Stand);
         let stands = actions.contains(&Action::Elect);
         tracing::info!(stands, "asked to stand for election");
+
         self.perform(actions);
         self.liveness
             .elections
@@ -50,6 +51,7 @@ impl Cluster {
         if self.liveness.elections.is_leaving.load(Ordering::Relaxed) {
             return;
         }
+
         self.liveness
             .elections
             .note(if stands { Input::Return } else { Input::Retire });
@@ -71,6 +73,7 @@ impl Cluster {
         let mut server = self.consensus.raft.server_metrics();
         let mut linked = None;
         let mut disk = self.consensus.wal.stats();
+
         loop {
             disk = self.note_disk(disk);
             let (view, leader) = self.view();
@@ -106,17 +109,19 @@ impl Cluster {
 
     /// Records the mean fsync time since `before` as this node's own write latency.
     fn note_disk(&self, before: WalStats) -> WalStats {
-        let now = self.consensus.wal.stats();
-        let writes = now.fsyncs - before.fsyncs;
-        let took = now.fsync_total_us - before.fsync_total_us;
-        if let Some(mean) = took.checked_div(writes) {
+        let stats = self.consensus.wal.stats();
+        let writes = stats.fsyncs - before.fsyncs;
+        let fsync_us = stats.fsync_total_us - before.fsync_total_us;
+
+        if let Some(mean) = fsync_us.checked_div(writes) {
             self.peers.links.latencies.note(
                 self.node_id(),
                 Work::Write,
                 Duration::from_micros(mean),
             );
         }
-        now
+
+        stats
     }
 
     fn view(&self) -> (RaftView, Option<(u64, Member)>) {
@@ -125,14 +130,14 @@ impl Cluster {
         let is_stable = self.check_stability();
 
         let metrics = self.consensus.raft.metrics();
-        let now = metrics.borrow();
-        let leads = now.state == ServerState::Leader;
-        let membership = now.membership_config.membership();
-        let vote = now.vote;
+        let current = metrics.borrow();
+        let leads = current.state == ServerState::Leader;
+        let membership = current.membership_config.membership();
+        let vote = current.vote;
         let view = RaftView {
             term: vote.leader_id().term,
             voted_for: vote.leader_id().node_id,
-            leader: now.current_leader,
+            leader: current.current_leader,
             leads,
             voters: membership.get_joint_config().clone(),
             last: self.consensus.wal.last(),
@@ -142,7 +147,8 @@ impl Cluster {
             pace,
             is_stable,
         };
-        let leader = now.current_leader.filter(|_| !leads);
+
+        let leader = current.current_leader.filter(|_| !leads);
         (
             view,
             leader.and_then(|id| Some((id, membership.get_node(&id)?.clone()))),
@@ -172,6 +178,7 @@ impl Cluster {
                     *self.liveness.elections.stood() = Some(clock::Instant::now());
                     metrics::counter!("consigner_elections_total").increment(1);
                     tracing::info!("standing for election");
+
                     let raft = self.consensus.raft.clone();
                     tokio::spawn(async move {
                         if let Err(error) = raft.trigger().elect().await {
@@ -187,6 +194,7 @@ impl Cluster {
                     if !self.liveness.elections.is_handing_over() {
                         self.consensus.raft.runtime_config().heartbeat(are_sent);
                     }
+
                     if !are_sent {
                         tracing::warn!(
                             "this leader has heard of no quorum for too long: it refuses requests until it does"
@@ -203,14 +211,16 @@ impl Cluster {
 
     fn ask_voters(&self, asked: Now, to: &[u64]) {
         let membership = self.consensus.membership();
-        let own = self.liveness.elections.answer();
+        let own_answer = self.liveness.elections.answer();
+
         for node in to.iter().copied() {
             let Some(member) = membership.get_node(&node).cloned() else {
                 continue;
             };
+
             let cluster = self.clone();
             tokio::spawn(async move {
-                let deadline = cluster
+                let timeout = cluster
                     .peers
                     .links
                     .latencies
@@ -219,9 +229,10 @@ impl Cluster {
                     cluster
                         .peers
                         .links
-                        .call((node, &member), wire::PRE_VOTE, &own, deadline);
-                let answered: Result<PreVote, _> = call.await;
-                if let Ok(answer) = answered {
+                        .call((node, &member), wire::PRE_VOTE, &own_answer, timeout);
+                let response: Result<PreVote, _> = call.await;
+
+                if let Ok(answer) = response {
                     let actions = cluster.liveness.elections.step(Input::Answered {
                         node,
                         asked,
@@ -242,6 +253,7 @@ impl Cluster {
         if self.peers.links.is_connected(id) {
             return Some(id);
         }
+
         if linked == Some(id)
             && !self
                 .liveness
@@ -254,6 +266,7 @@ impl Cluster {
                 self.liveness.elections.note(Input::Dropped(id));
                 self.liveness.elections.news.notify_one();
             }
+
             let cluster = self.clone();
             tokio::spawn(async move {
                 cluster.probe(id, &member).await;
@@ -264,6 +277,7 @@ impl Cluster {
                     .store(false, Ordering::Relaxed);
             });
         }
+
         None
     }
 
@@ -280,8 +294,9 @@ impl Cluster {
                 .peers
                 .links
                 .call((id, member), wire::PING, &(), time_limit);
-            let answered: Result<Pong, _> = call.await;
-            match answered {
+            let response: Result<Pong, _> = call.await;
+
+            match response {
                 Ok(
                     Pong { leads: true, .. }
                     | Pong {
@@ -308,6 +323,7 @@ impl Cluster {
         let mut server = self.consensus.raft.server_metrics();
         let mut metrics = self.consensus.raft.metrics();
         let elections = &self.liveness.elections;
+
         loop {
             let is_leading = metrics.borrow_and_update().state == ServerState::Leader;
             let leader = match self.leadership() {
@@ -315,19 +331,22 @@ impl Cluster {
                 Leadership::Other { id, .. } => Some(id),
                 Leadership::Unknown => None,
             };
+
             if !is_leading {
                 elections.forget_quorum();
             }
+
             if leader != *elections.led.borrow() {
                 if leader == Some(self.node_id()) {
                     self.begin_lease();
                 }
                 elections.led.send_replace(leader);
             }
+
             // Between the election and the term's first applied entry, every openraft update
             // matters.
-            let applies = is_leading && leader.is_none();
-            let next_look = async {
+            let is_applying = is_leading && leader.is_none();
+            let next_poll = async {
                 // A leader that loses its quorum, hands over or stops changes nothing in openraft's
                 // metrics.
                 tokio::time::sleep(LED_LOOK).await;
@@ -335,8 +354,8 @@ impl Cluster {
             };
             tokio::select! {
                 changed = server.changed() => if changed.is_err() { return },
-                changed = metrics.changed(), if applies => if changed.is_err() { return },
-                () = next_look => {}
+                changed = metrics.changed(), if is_applying => if changed.is_err() { return },
+                () = next_poll => {}
             }
         }
     }

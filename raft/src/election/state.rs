@@ -34,15 +34,15 @@ pub struct Elections {
 }
 
 impl Elections {
-    /// The state at startup.
     pub fn new(me: u64, timing: &Timing) -> Self {
         let mut seed = [0; 8];
-        // Without randomness the ids alone keep nodes out of step.
+        // Without randomness, the node ids alone desynchronize the nodes.
         let seed = if getrandom::fill(&mut seed).is_ok() {
             u64::from_le_bytes(seed)
         } else {
             me.wrapping_mul(7_919)
         };
+
         let settings = Settings {
             me,
             silence: timing.lease,
@@ -50,6 +50,7 @@ impl Elections {
             campaigns: timing.election == Election::Driver,
             seed,
         };
+
         Self {
             driver: Mutex::new(Driver::new(settings, Duration::ZERO)),
             origin: clock::Instant::now(),
@@ -122,6 +123,7 @@ impl Elections {
         if self.has_resigned() {
             return Duration::MAX;
         }
+
         let mut quorum_acked = self
             .quorum_acked
             .lock()
@@ -142,7 +144,7 @@ impl Elections {
         self.stood.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// An append or a part of a snapshot came in under this vote.
+    /// Records an append or a snapshot chunk that arrived under this vote.
     pub fn heard(&self, vote: &Vote, arrived: Now, accepted: bool) {
         let leader = vote.leader_id();
         self.note(Input::Heard {
@@ -153,10 +155,10 @@ impl Elections {
         });
     }
 
-    /// The answer to a peer's pre-vote, which brings that peer's own answer, or to its poll, which
-    /// does not.
-    pub fn pre_vote(&self, node: u64, theirs: Option<PreVote>) -> PreVote {
-        let Some(answer) = theirs else {
+    /// Answers a peer's pre-vote, which carries that peer's own answer, or its poll, which does
+    /// not.
+    pub fn pre_vote(&self, node: u64, peer_answer: Option<PreVote>) -> PreVote {
+        let Some(answer) = peer_answer else {
             return self.lock().answer_poll(self.now());
         };
 

@@ -19,10 +19,10 @@ use tokio::time::timeout;
 /// times below.
 const ASK: Duration = Duration::from_millis(200);
 
-/// Timeout from then until this node follows it: two fsyncs and three messages on a busy machine.
+/// How long a successor may then take to be elected: two fsyncs and three messages on a busy
+/// machine.
 const TAKE_OVER: Duration = Duration::from_millis(400);
 
-/// Pause between two tries.
 const AGAIN: Duration = Duration::from_millis(20);
 
 /// Added to the voters' lease, which runs from when each accepted the last append.
@@ -64,7 +64,7 @@ impl<'c> TransferGuard<'c> {
             .elections
             .handing_over
             .swap(true, Ordering::Relaxed);
-        // Renewals stop now, so the next look must bring the heartbeats back.
+        // Renewals stop now, so the next poll must restart the heartbeats.
         cluster.liveness.elections.news.notify_one();
 
         if is_taken {
@@ -80,12 +80,14 @@ impl Drop for TransferGuard<'_> {
         let cluster = self.0;
         let is_stopping = cluster.liveness.is_stopping();
         cluster.consensus.raft.runtime_config().heartbeat(true);
+
         let stands = !is_stopping && !cluster.disk.is_stopped();
         cluster
             .consensus
             .raft
             .runtime_config()
             .elect(cluster.liveness.timing.election == Election::Builtin && stands);
+
         cluster
             .liveness
             .elections
@@ -120,6 +122,7 @@ impl Cluster {
         if self.leadership() != Leadership::This {
             return Err(TransferError::NotLeader);
         }
+
         self.move_leadership(is_wanted, to, deadline).await
     }
 
@@ -131,10 +134,12 @@ impl Cluster {
         deadline: Duration,
     ) -> Result<u64, TransferError> {
         let successors = self.successors(to)?;
-        let turn = TransferGuard::take(self)?;
-        let moved = timeout(deadline, self.until_succeeded(is_wanted, successors)).await;
-        drop(turn);
-        match moved {
+
+        let guard = TransferGuard::take(self)?;
+        let result = timeout(deadline, self.until_succeeded(is_wanted, successors)).await;
+        drop(guard);
+
+        match result {
             Ok(Some(leader)) => {
                 tracing::info!(leader, "leadership was handed over");
                 Ok(leader)
@@ -144,11 +149,12 @@ impl Cluster {
         }
     }
 
-    /// This node is about to stop: it stands for no election any more, and hands over leadership
-    /// while it still serves as a follower.
+    /// Prepares this node to stop: it no longer stands for election, and hands over leadership
+    /// while it can still serve as a follower.
     pub async fn step_aside(&self, deadline: Duration) {
         self.liveness.elections.retire();
         self.consensus.raft.runtime_config().elect(false);
+
         match self.hand_over(None, deadline).await {
             Ok(_) | Err(TransferError::NotLeader | TransferError::NobodyElse) => {}
             Err(TransferError::Refused) => tracing::info!("no other node may take over"),
@@ -160,29 +166,32 @@ impl Cluster {
     pub(crate) async fn say_goodbye(&self) {
         let membership = self.consensus.membership();
         let me = self.node_id();
-        let told = membership
-            .nodes()
-            .filter(|(id, _)| **id != me)
-            .map(|(id, member)| async move {
-                let time_limit = self
-                    .peers
-                    .links
-                    .latencies
-                    .time_limit(*id, Work::None, GOODBYE);
-                let told: Result<(), _> = self
-                    .peers
-                    .links
-                    .call((*id, member), wire::GOODBYE, &(), time_limit)
-                    .await;
-                if let Err(error) = told {
-                    tracing::debug!(
-                        node = id,
-                        error = one_line(&error),
-                        "a peer could not be told that this node stops"
-                    );
-                }
-            });
-        futures::future::join_all(told).await;
+
+        let goodbyes =
+            membership
+                .nodes()
+                .filter(|(id, _)| **id != me)
+                .map(|(id, member)| async move {
+                    let time_limit =
+                        self.peers
+                            .links
+                            .latencies
+                            .time_limit(*id, Work::None, GOODBYE);
+                    let result: Result<(), _> = self
+                        .peers
+                        .links
+                        .call((*id, member), wire::GOODBYE, &(), time_limit)
+                        .await;
+                    if let Err(error) = result {
+                        tracing::debug!(
+                            node = id,
+                            error = one_line(&error),
+                            "a peer could not be told that this node stops"
+                        );
+                    }
+                });
+
+        futures::future::join_all(goodbyes).await;
     }
 
     /// Returns `None` if all successors refuse.
@@ -190,15 +199,17 @@ impl Cluster {
         // With no entry in flight and no new one proposed, the end of the log stays where it is.
         let _pause = self.proposals.batcher.pause().await;
         self.consensus.raft.runtime_config().elect(false);
+
         let mut tried = BTreeSet::new();
         let mut refused = BTreeSet::new();
         // A peer without a connection cannot catch up either.
-        let may_yet = |refused: &BTreeSet<u64>| {
+        let has_candidates = |refused: &BTreeSet<u64>| {
             successors
                 .iter()
                 .any(|(id, _)| !refused.contains(id) && self.peers.links.is_connected(*id))
         };
-        while may_yet(&refused) {
+
+        while has_candidates(&refused) {
             let Some((id, member)) = self.caught_up_successor(&successors, &mut tried).await else {
                 // Deposed, perhaps by a successor that seemed to have timed out: the transfer is
                 // done.
@@ -207,17 +218,19 @@ impl Cluster {
                     None => continue,
                 }
             };
+
             self.consensus.raft.runtime_config().heartbeat(false);
             if !self.is_quorum_with(id) {
                 // A third voter must agree, and none does while it heard a leader within its lease.
                 tokio::time::sleep(self.liveness.timing.voter_lease() + LEASE_MARGIN).await;
             }
-            let asked: Result<bool, _> = self
+
+            let response: Result<bool, _> = self
                 .peers
                 .links
                 .call((id, &member), wire::ELECT, &is_wanted, ASK + self.pace())
                 .await;
-            match asked {
+            match response {
                 Ok(true) => {
                     if let Some(leader) = self.successor().await {
                         return Some(leader);
@@ -232,11 +245,13 @@ impl Cluster {
                     "a successor was not reached"
                 ),
             }
+
             tried.insert(id);
             // The next successor must catch up, which needs heartbeats.
             self.consensus.raft.runtime_config().heartbeat(true);
             tokio::time::sleep(AGAIN).await;
         }
+
         None
     }
 
@@ -249,22 +264,24 @@ impl Cluster {
     ) -> Option<Successor> {
         let mut metrics = self.consensus.raft.metrics();
         loop {
-            let level: Vec<&Successor> = {
-                let now = metrics.borrow_and_update();
-                if now.state != ServerState::Leader {
+            let caught_up: Vec<&Successor> = {
+                let current = metrics.borrow_and_update();
+                if current.state != ServerState::Leader {
                     return None;
                 }
                 successors
                     .iter()
-                    .filter(|(id, _)| has_caught_up(&now, *id))
+                    .filter(|(id, _)| has_caught_up(&current, *id))
                     .collect()
             };
-            if !level.is_empty() && level.iter().all(|(id, _)| tried.contains(id)) {
+
+            if !caught_up.is_empty() && caught_up.iter().all(|(id, _)| tried.contains(id)) {
                 tried.clear();
             }
-            if let Some(next) = level.into_iter().find(|(id, _)| !tried.contains(id)) {
+            if let Some(next) = caught_up.into_iter().find(|(id, _)| !tried.contains(id)) {
                 return Some(next.clone());
             }
+
             if metrics.changed().await.is_err() {
                 // openraft has ended; the deadline of the caller ends this wait.
                 std::future::pending::<()>().await;
@@ -277,7 +294,7 @@ impl Cluster {
         let me = self.node_id();
         let mut metrics = self.consensus.raft.metrics();
         let succeeded =
-            metrics.wait_for(|now| now.current_leader.is_some_and(|leader| leader != me));
+            metrics.wait_for(|current| current.current_leader.is_some_and(|leader| leader != me));
         timeout(TAKE_OVER + self.pace() * 3, succeeded)
             .await
             .ok()?
@@ -285,32 +302,37 @@ impl Cluster {
             .current_leader
     }
 
-    /// Whether this node and that one can elect it by themselves: a leader's lease for itself ended
-    /// long ago.
+    /// Whether this node and `other` are enough to elect `other`. This node votes at once: a
+    /// leader's lease for itself ended long ago.
     fn is_quorum_with(&self, other: u64) -> bool {
         let metrics = self.consensus.raft.metrics();
-        let now = metrics.borrow();
+        let current = metrics.borrow();
         let both = BTreeSet::from([self.node_id(), other]);
         consigner_safety::quorum::is_quorum(
-            now.membership_config.membership().get_joint_config(),
+            current.membership_config.membership().get_joint_config(),
             &both,
         )
     }
 
     fn successors(&self, to: Option<u64>) -> Result<Vec<Successor>, TransferError> {
         let metrics = self.consensus.raft.metrics();
-        let now = metrics.borrow();
-        let membership = now.membership_config.membership();
-        let voters: BTreeSet<u64> = membership.voter_ids().filter(|id| *id != now.id).collect();
-        let wanted: Vec<u64> = match to {
+        let current = metrics.borrow();
+        let membership = current.membership_config.membership();
+        let voters: BTreeSet<u64> = membership
+            .voter_ids()
+            .filter(|id| *id != current.id)
+            .collect();
+
+        let candidates: Vec<u64> = match to {
             Some(to) if !voters.contains(&to) => return Err(TransferError::NotAVoter(to)),
             Some(to) => vec![to],
             None => voters.into_iter().collect(),
         };
-        let successors: Vec<Successor> = wanted
+        let successors: Vec<Successor> = candidates
             .into_iter()
             .filter_map(|id| Some((id, membership.get_node(&id)?.clone())))
             .collect();
+
         if successors.is_empty() {
             Err(TransferError::NobodyElse)
         } else {
@@ -319,10 +341,10 @@ impl Cluster {
     }
 }
 
-fn has_caught_up(now: &Metrics, id: u64) -> bool {
-    let matched = now
+fn has_caught_up(metrics: &Metrics, id: u64) -> bool {
+    let matched = metrics
         .replication
         .as_ref()
         .and_then(|replication| replication.get(&id).copied().flatten());
-    matched.map(|log| log.index) == now.last_log_index
+    matched.map(|log| log.index) == metrics.last_log_index
 }

@@ -15,8 +15,8 @@ use tokio::time::Instant;
 /// See [`crate::ClusterOptions::on_settle`].
 pub type OnSettle = Arc<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
 
-/// See [`crate::ClusterOptions::on_keyholder_call`]. It gets the caller's id and question, and
-/// answers or says why not.
+/// See [`crate::ClusterOptions::on_keyholder_call`]. Takes the caller's id and request, and returns
+/// the response or an error message.
 pub type OnKeyholderCall =
     Arc<dyn Fn(u64, Vec<u8>) -> BoxFuture<'static, Result<Vec<u8>, String>> + Send + Sync>;
 
@@ -45,13 +45,13 @@ impl KeyringSync {
     }
 
     /// The answer to another node's call, bounded in time and number.
-    pub async fn wait_for_peer(&self, consensus: &Consensus, question: wire::Settle) -> Settling {
+    pub async fn wait_for_peer(&self, consensus: &Consensus, request: wire::Settle) -> Settling {
         match self.waiters.try_acquire() {
-            Ok(_place) => {
+            Ok(_permit) => {
                 self.wait_until_applied(
                     consensus,
-                    question.index,
-                    Duration::from_millis(question.turn_ms).min(TURN),
+                    request.index,
+                    Duration::from_millis(request.turn_ms).min(TURN),
                 )
                 .await
             }
@@ -63,13 +63,14 @@ impl KeyringSync {
         &self,
         consensus: &Consensus,
         index: Option<u64>,
-        turn: Duration,
+        timeout: Duration,
     ) -> Settling {
-        let until = Instant::now() + turn;
-        if consensus.await_applied(index, until).await.is_err() {
+        let deadline = Instant::now() + timeout;
+        if consensus.await_applied(index, deadline).await.is_err() {
             return Settling::Applying;
         }
-        match tokio::time::timeout_at(until, (self.on_settle)()).await {
+
+        match tokio::time::timeout_at(deadline, (self.on_settle)()).await {
             Ok(()) => Settling::Done,
             Err(_) => Settling::Keys,
         }

@@ -1,4 +1,4 @@
-//! Carries what one node's keyholder asks of another's. This crate does not read it.
+//! Relays requests from one node's keyholder to another's. This crate does not interpret them.
 
 use crate::cluster::Cluster;
 use crate::peer::wire;
@@ -15,30 +15,29 @@ impl Cluster {
     pub async fn ask_keyholder(
         &self,
         member: (u64, &Member),
-        question: Vec<u8>,
+        request: Vec<u8>,
     ) -> Result<Vec<u8>, String> {
-        let question = ByteBuf::from(question);
-        let called = self
+        let request = ByteBuf::from(request);
+        let response = self
             .peers
             .links
-            .call(member, wire::KEYHOLDER, &question, DEADLINE)
+            .call(member, wire::KEYHOLDER, &request, DEADLINE)
             .await;
-        let answer: Result<ByteBuf, String> = called.map_err(|error| one_line(&error))?;
+
+        let answer: Result<ByteBuf, String> = response.map_err(|error| one_line(&error))?;
         answer.map(ByteBuf::into_vec)
     }
 
     pub(crate) async fn answer_for_keyholder(
         &self,
         caller: u64,
-        question: ByteBuf,
+        request: ByteBuf,
     ) -> Result<ByteBuf, String> {
         let on_call = self
             .keyring
             .on_keyholder_call
             .as_ref()
             .ok_or("it has no keyholder")?;
-        on_call(caller, question.into_vec())
-            .await
-            .map(ByteBuf::from)
+        on_call(caller, request.into_vec()).await.map(ByteBuf::from)
     }
 }

@@ -15,7 +15,6 @@ pub type OnKeys = Arc<dyn Fn(KeyringUpdate<'_>) + Send + Sync>;
 pub enum KeyringUpdate<'a> {
     /// One key was added or resealed.
     Added {
-        /// The key.
         sealed: &'a SealedKey,
         /// The data key that encrypts it.
         data_key: &'a DataKey,
@@ -38,6 +37,7 @@ pub fn feed(on_keys: &dyn Fn(KeyringUpdate<'_>), state: &State, touched: &Touche
     for data_key in touched.data_keys.iter().filter_map(|id| state.data_key(id)) {
         on_keys(KeyringUpdate::DataKeyAdded(data_key));
     }
+
     for public_key in &touched.keys {
         let sealed = state
             .validator(public_key)
@@ -47,6 +47,7 @@ pub fn feed(on_keys: &dyn Fn(KeyringUpdate<'_>), state: &State, touched: &Touche
             None => on_keys(KeyringUpdate::Removed(public_key)),
         }
     }
+
     for id in touched
         .data_keys
         .iter()

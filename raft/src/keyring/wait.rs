@@ -34,7 +34,7 @@ pub struct Settlement {
 /// Time allowed for a member's answer beyond its own wait; after that it counts as unreached.
 const ANSWER_MARGIN: Duration = Duration::from_secs(1);
 
-/// Pause between tries at one member.
+/// Pause between attempts to reach one member.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 /// Lease lengths after which a member that was not reached releases nothing from before the
@@ -78,17 +78,19 @@ impl Cluster {
         let grace = self.peers.links.longest_lease() * LEASES_WAITED;
         let until = Instant::now() + deadline;
         let settlement = self.wait_for_members(deadline, grace).await?;
+
         // A node that has just left is not asked, but may still hold a lease.
-        let left = self.consensus.applied.since_a_node_left();
-        if left < grace {
-            let over = Instant::now() + (grace - left);
-            if over > until {
+        let since_departure = self.consensus.applied.since_a_node_left();
+        if since_departure < grace {
+            let expiry = Instant::now() + (grace - since_departure);
+            if expiry > until {
                 return Err(Unavailable::because(
                     "a node that left the cluster just now may still serve",
                 ));
             }
-            tokio::time::sleep_until(over).await;
+            tokio::time::sleep_until(expiry).await;
         }
+
         Ok(settlement)
     }
 
@@ -112,6 +114,7 @@ impl Cluster {
             if let Some(reason) = awaited_resume(state) {
                 return Err(reason);
             }
+
             let release = |request: &&SignRequest| match admit(state, request) {
                 _ if !state.holds(&request.public_key) => Release::KeyGone,
                 Ok(()) => Release::Yes,
@@ -132,11 +135,13 @@ impl Cluster {
             since: clock::Instant::now(),
             length: grace,
         };
+
         let members = self.consensus.applied_members();
-        let asked = members
+        let waits = members
             .iter()
             .map(|(id, member)| self.wait_for_member(*id, member, index, until, grace));
-        let answers = futures::future::join_all(asked).await;
+        let answers = futures::future::join_all(waits).await;
+
         let mut settlement = Settlement {
             index,
             settled: Vec::new(),
@@ -150,6 +155,7 @@ impl Cluster {
                 Err(reason) => reasons.push(format!("node {id} ({}) {reason}", member.name)),
             }
         }
+
         if reasons.is_empty() {
             Ok(settlement)
         } else {
@@ -170,23 +176,24 @@ impl Cluster {
         loop {
             // The wait fits into the remaining time, so a member that only has to wait still
             // answers in time.
-            let turn = until.saturating_duration_since(Instant::now()).min(TURN);
-            let answered = if id == self.node_id() {
+            let wait = until.saturating_duration_since(Instant::now()).min(TURN);
+            let response = if id == self.node_id() {
                 Ok(self
                     .keyring
-                    .wait_until_applied(&self.consensus, index, turn)
+                    .wait_until_applied(&self.consensus, index, wait)
                     .await)
             } else {
-                let question = wire::Settle {
+                let request = wire::Settle {
                     index,
-                    turn_ms: clock::millis(turn),
+                    turn_ms: clock::millis(wait),
                 };
                 self.peers
                     .links
-                    .call((id, member), wire::SETTLE, &question, turn + ANSWER_MARGIN)
+                    .call((id, member), wire::SETTLE, &request, wait + ANSWER_MARGIN)
                     .await
             };
-            let reason = match answered {
+
+            let reason = match response {
                 Ok(Settling::Done) => return Ok(true),
                 Ok(unsettled) => unsettled.to_string(),
                 Err(error) if grace.is_over() => {
@@ -199,6 +206,7 @@ impl Cluster {
                 }
                 Err(error) => format!("may still serve and gives no answer: {}", one_line(&error)),
             };
+
             if Instant::now() >= until {
                 return Err(reason);
             }

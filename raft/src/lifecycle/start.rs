@@ -78,16 +78,18 @@ impl Cluster {
     async fn open_parts(options: ClusterOptions) -> Result<(Self, PeerService), Error> {
         let config = Arc::new(raft_config(&options.timing, options.snapshot_every)?);
         let (mut recovered, same_network) = recover_checked(&options).await?;
+
         let shared = Arc::new(SharedState::new(
             std::mem::take(&mut recovered.state),
             recovered.applied_meta.clone(),
         ));
         shared.accept_digest(options.accept_digest);
-        let (durable, covered) = watch::channel(recovered.snapshots.position());
+        let (durable, durable_snapshot) = watch::channel(recovered.snapshots.position());
         let machine = StateMachine::new(
             Arc::clone(&shared),
             machine_parts(&recovered, &options, durable),
         );
+
         let wal = Arc::clone(&recovered.wal);
         let me = LocalIdentity {
             node_id: options.node_id,
@@ -95,6 +97,7 @@ impl Cluster {
             boot: recovered.boot,
             lease: options.timing.lease,
         };
+
         let rejoin_quorum = std::mem::take(&mut recovered.rejoin_quorum);
         let rolled_back = recovered.dir.note(ROLLED_BACK);
         let rejoin = Rejoin::new(
@@ -103,6 +106,7 @@ impl Cluster {
             options.timing.lease,
             rolled_back,
         );
+
         let clocks = Arc::new(Clocks::new(Arc::clone(&wal)));
         let incarnations = || Arc::clone(&rejoin.incarnations);
         let links = Links::new(
@@ -113,7 +117,8 @@ impl Cluster {
             Arc::clone(&clocks),
             &options.on_fatal,
         );
-        let log = LogStore::new(Arc::clone(&wal), Some(covered))
+
+        let log = LogStore::new(Arc::clone(&wal), Some(durable_snapshot))
             .with_past(Arc::clone(&recovered.past))
             .with_clocks(clocks);
         let network = Network::new(
@@ -122,6 +127,7 @@ impl Cluster {
             Arc::clone(&rejoin.acked),
             log.flushed(),
         );
+
         Phase::Replay.begin(Some(recovered.entries_to_replay()));
         let is_stable = watch::Sender::new(false);
         let raft = with_tick_pause(
@@ -129,10 +135,12 @@ impl Cluster {
             Raft::new(options.node_id, config, network, log, machine),
         );
         let raft = raft.await.context("raft could not start")?;
+
         // While the rejoin guard is closed, openraft's own timers must not start an election
         // either.
         raft.runtime_config()
             .elect(rejoin.guard.is_open() && options.timing.election == Election::Builtin);
+
         let floor = DueFloor::open(recovered.dir.note(FLOOR_DUE), options.floor_at)
             .context("the file floor-due of the data directory cannot be read")?;
         let guard = PeerGuard::new(
@@ -142,12 +150,14 @@ impl Cluster {
             incarnations(),
             Arc::clone(&links.moved),
         );
+
         let consensus = Consensus {
             raft,
             wal,
             applied: shared,
         };
         let liveness = Arc::new(Liveness::new(options.node_id, options.timing, is_stable));
+
         let cluster = Self(Arc::new(Handles {
             local: LocalNode {
                 version: options.version,
@@ -181,6 +191,7 @@ impl Cluster {
             recovered: std::sync::Mutex::new(Some(recovered)),
             tasks: Tasks::new(options.on_fatal),
         }));
+
         cluster.spawn_tasks(rejoin_quorum);
         Ok((cluster.clone(), PeerService::new(cluster)))
     }
@@ -233,10 +244,10 @@ async fn recover_checked(options: &ClusterOptions) -> Result<(Recovered, SameNet
             recover::renounce_leadership(&recovered.wal, options.node_id).await?;
             Ok((recovered, network))
         }
-        Err(wrong) => {
+        Err(error) => {
             // Nothing was applied since the store was opened.
             close(recovered, |_| Ok(())).await;
-            Err(wrong.into())
+            Err(error.into())
         }
     }
 }
@@ -249,6 +260,7 @@ async fn recover_blocking(options: &ClusterOptions) -> Result<Recovered, Error> 
         on_fatal: Arc::clone(&options.on_fatal),
         ..WalOptions::default()
     };
+
     let recovered =
         tokio::task::spawn_blocking(move || recover::recover(&path, node_id, cluster_id, wal))
             .await;
@@ -288,5 +300,6 @@ fn raft_config(timing: &Timing, snapshot_every: u64) -> Result<Config, Error> {
         purge_batch_size: PURGE_BATCH.min(snapshot_every.saturating_mul(2)),
         ..Config::default()
     };
+
     config.validate().context("raft timers")
 }

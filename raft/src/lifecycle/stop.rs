@@ -28,38 +28,42 @@ impl Cluster {
         self.close_storage().await;
     }
 
-    /// Refuses new proposals, finishes those in flight, hands leadership over as well as possible
-    /// and stops Raft.
+    /// Refuses new proposals, finishes those in flight, hands over leadership if possible, and
+    /// stops Raft.
     pub async fn stop_raft(&self, deadline: Duration) {
         let until = Instant::now() + deadline;
-        let led = self.leadership() == Leadership::This;
+        let was_leader = self.leadership() == Leadership::This;
         self.liveness.stop();
-        if led {
-            let left = until
+
+        if was_leader {
+            let timeout = until
                 .saturating_duration_since(Instant::now())
                 .min(HAND_OVER_DEADLINE);
-            match self.move_leadership(false, None, left).await {
+            match self.move_leadership(false, None, timeout).await {
                 Ok(_) | Err(TransferError::NobodyElse | TransferError::Refused) => {}
                 Err(error) => tracing::warn!(%error, "this leader stops without a successor"),
             }
         }
+
         if tokio::time::timeout_at(until, self.proposals.batcher.drain())
             .await
             .is_err()
         {
             tracing::warn!("entries were still in flight at the shutdown deadline");
         }
+
         if Instant::now() < until {
             self.say_goodbye().await;
         }
+
         self.tasks.cancel();
         if let Err(error) = self.consensus.raft.shutdown().await {
             tracing::warn!(%error, "raft did not stop cleanly");
         }
     }
 
-    /// Saves the state and closes the storage, once Raft has stopped. With 100,000 validators that
-    /// takes seconds; if it is cut, the next start rebuilds the state.
+    /// Saves the state and closes the storage, once Raft has stopped. With 100,000 validators this
+    /// takes seconds; if it is interrupted, the next start rebuilds the state.
     pub async fn close_storage(&self) {
         let recovered = self
             .recovered
@@ -67,6 +71,7 @@ impl Cluster {
             .ok()
             .and_then(|mut recovered| recovered.take());
         let Some(recovered) = recovered else { return };
+
         let applied = Arc::clone(&self.consensus.applied);
         let is_full = self.disk.is_stopped();
         let save = move |store: &StateStore| {
@@ -77,6 +82,7 @@ impl Cluster {
             }
             applied.save(store)
         };
+
         close(recovered, save).await;
     }
 }
@@ -96,11 +102,13 @@ pub async fn close(
         ..
     } = recovered;
     drop((outbox, wal, snapshots));
+
     // The outbox keeper or a reader may still be using the store on another thread.
     let until = Instant::now() + LAST_USE;
     while Arc::strong_count(&store) > 1 && Instant::now() < until {
         tokio::time::sleep(LAST_USE_PAUSE).await;
     }
+
     let closing = tokio::task::spawn_blocking(move || {
         let store = Arc::into_inner(store).context("the state machine is still in use");
         let closed = store.and_then(|store| {
@@ -110,6 +118,7 @@ pub async fn close(
         drop(dir);
         closed
     });
+
     match closing.await.unwrap_or_else(|panic| Err(panic.into())) {
         Ok(()) => tracing::info!("storage closed cleanly"),
         Err(reason) => {

@@ -15,29 +15,39 @@ const PUBLISH_EVERY: Duration = Duration::from_secs(1);
 const STUCK_MAX: Duration = Duration::from_secs(10);
 
 pub async fn publish_metrics(cluster: Cluster) {
-    let mut stuck = StallDetector::default();
+    let mut stall_detector = StallDetector::default();
     let mut tick = Ticker::new(PUBLISH_EVERY);
+
     loop {
         let status = cluster.status();
         crate::status::telemetry::publish(&status, &cluster.consensus.wal.stats());
-        let transfer = |node: &u64| {
+
+        let transfer_time = |node: &u64| {
             cluster
                 .peers
                 .links
                 .probes
                 .transfer_time(*node, APPEND_BYTES_MAX)
         };
-        let time_limit = STUCK_MAX + status.voters.iter().map(transfer).max().unwrap_or_default();
-        let waited = stuck.look(&status, cluster.ready().is_ok(), Instant::now());
-        if waited > time_limit && !cluster.liveness.is_stopping() {
+        let time_limit = STUCK_MAX
+            + status
+                .voters
+                .iter()
+                .map(transfer_time)
+                .max()
+                .unwrap_or_default();
+        let stalled_for = stall_detector.look(&status, cluster.ready().is_ok(), Instant::now());
+        if stalled_for > time_limit && !cluster.liveness.is_stopping() {
             (cluster.tasks.on_fatal)(
                 "entries are not agreed although a quorum answers: replication has ended",
             );
         }
+
         // A term that is published late looks like an election at a time when there was none.
         let mut metrics = cluster.consensus.raft.metrics();
-        let elected = metrics
-            .wait_for(|now| (now.current_term, now.current_leader) != (status.term, status.leader));
+        let elected = metrics.wait_for(|current| {
+            (current.current_term, current.current_leader) != (status.term, status.leader)
+        });
         tokio::select! {
             Ok(_) = elected => {}
             () = tick.tick() => {}
@@ -54,12 +64,13 @@ struct StallDetector {
 impl StallDetector {
     /// How long the commit index has been stuck.
     fn look(&mut self, status: &NodeStatus, is_ready: bool, now: Instant) -> Duration {
-        let waits =
+        let has_uncommitted =
             status.role == Role::Leader && is_ready && status.last_log_index > status.commit_index;
-        if !waits {
+        if !has_uncommitted {
             self.at = None;
             return Duration::ZERO;
         }
+
         match self.at {
             Some((commit, since)) if commit == status.commit_index => {
                 now.saturating_duration_since(since)
@@ -76,13 +87,14 @@ impl StallDetector {
 pub async fn watch_raft(cluster: Cluster) {
     let mut metrics = cluster.consensus.raft.metrics();
     loop {
-        let failed = metrics.borrow_and_update().running_state.clone();
-        if let Err(fatal) = failed {
+        let running_state = metrics.borrow_and_update().running_state.clone();
+        if let Err(fatal) = running_state {
             if !cluster.liveness.is_stopping() {
                 cluster.tasks.stop_for(&fatal);
             }
             return;
         }
+
         if metrics.changed().await.is_err() {
             // The core ended without an error: it panicked.
             if !cluster.liveness.is_stopping() {

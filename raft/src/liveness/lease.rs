@@ -80,7 +80,8 @@ impl Lease {
         self.overdue(leader) == Some(Duration::ZERO)
     }
 
-    /// By how much the last renewal under `leader` is older than X/2; `None` without one.
+    /// How far the age of the last renewal under `leader` exceeds X/2; `None` if there is no such
+    /// renewal.
     pub fn overdue(&self, leader: u64) -> Option<Duration> {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let renewed = state.renewed.filter(|_| state.leader == Some(leader))?;
@@ -98,8 +99,10 @@ mod tests {
     fn a_late_answer_never_shortens_or_revives_a_lease() {
         let lease = Lease::new(Duration::from_secs(60));
         assert!(!lease.is_alive());
+
         lease.renew(1, Instant::now().before(Duration::from_secs(61)));
         assert!(!lease.is_alive(), "counted from when the ping was sent");
+
         lease.renew(2, Instant::now());
         lease.renew(1, Instant::now().before(Duration::from_secs(59)));
         assert!(
@@ -114,8 +117,10 @@ mod tests {
         for (age, is_alive) in [(0, true), (40, true), (80, true), (91, false)] {
             let leader = Lease::new(Duration::from_secs(60));
             leader.renew(1, Instant::now().put_back(Duration::from_secs(age)));
+
             let pong = Pong::new(7, None, leader.overdue(1));
             assert_eq!(pong.leads, age < 30, "earlier versions read nothing else");
+
             let follower = Lease::new(Duration::from_secs(60));
             follower.renew(1, pong.renews_from(Instant::now()).unwrap());
             assert_eq!(follower.is_alive(), is_alive, "{age} s");

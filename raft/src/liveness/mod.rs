@@ -24,7 +24,7 @@ pub struct Liveness {
     pub stability: Stability,
     /// See [`crate::Cluster::set_lacks_keys`].
     lacks_keys: AtomicBool,
-    /// The same of the leader, from its last answer to a ping.
+    /// Whether the leader lacks keys, according to its last answer to a ping.
     leader_lacks_keys: AtomicBool,
     stopping: AtomicBool,
 }

@@ -16,8 +16,8 @@ use tokio::time::Instant;
 /// Renewals per lease length where the round trip alone uses up a quarter of the lease.
 const RENEWALS_PER_FAR_LEASE: u32 = 10;
 
-/// Renewals per lease length while the lease is not alive: signatures wait for it, after an
-/// election above all.
+/// Renewals per lease length while the lease has expired. Signatures are waiting for it, especially
+/// after an election.
 const RENEWALS_PER_DEAD_LEASE: u32 = 50;
 
 /// The age, in tenths of the lease, from which a leader also reads the votes. Appends renew it at
@@ -39,6 +39,7 @@ pub async fn keep_lease(cluster: Cluster) {
     let mut next = Instant::now();
     // On a long link the next request is sent before the last is answered.
     let mut renewals = FuturesUnordered::new();
+
     loop {
         // A new leader is pinged at once, because clients are only redirected to a leader that has
         // answered.
@@ -47,9 +48,11 @@ pub async fn keep_lease(cluster: Cluster) {
             () = tokio::time::sleep_until(next) => {}
             Ok(()) = leader.changed() => {}
         }
+
         if renewals.len() < RENEWALS_MAX {
             renewals.push(renew_lease(&cluster));
         }
+
         // A leader without a quorum need not retry as often as a node that waits for a leader.
         let is_urgent =
             !cluster.liveness.lease.is_alive() && !cluster.liveness.elections.lacks_quorum();
@@ -71,33 +74,35 @@ pub async fn keep_lease(cluster: Cluster) {
 async fn renew_lease(cluster: &Cluster) {
     let lease = cluster.liveness.lease.length();
     let until = Instant::now() + lease;
-    let sent = clock::Instant::now();
+    let sent_at = clock::Instant::now();
     let renew = async |leader, index, since| {
         if cluster.consensus.await_applied(index, until).await.is_ok() {
             cluster.liveness.lease.renew(leader, since);
             cluster.rejoin.completeness.complete(since);
         }
     };
+
     match cluster.leadership_in_raft() {
-        // Its voters would go on hearing it, and elect nobody.
+        // A renewal would let the voters keep hearing this leader, so they would elect no other.
         Leadership::This if cluster.liveness.elections.has_resigned() => {}
         Leadership::This
             if cluster.liveness.elections.lacks_quorum()
                 && !cluster.rejoin.completeness.sees_quorum() => {}
         Leadership::This => {
-            let is_renewed = || cluster.liveness.lease.is_renewed_since(sent);
+            let is_renewed = || cluster.liveness.lease.is_renewed_since(sent_at);
             let renewed_by_appends = Notify::new();
             let by_appends = async {
                 let confirmed =
                     tokio::time::timeout_at(until, cluster.confirm_commit_index()).await;
                 if let Ok(Ok(index)) = confirmed {
-                    cluster.liveness.elections.quorum_acked(sent);
-                    renew(cluster.node_id(), index, sent).await;
+                    cluster.liveness.elections.quorum_acked(sent_at);
+                    renew(cluster.node_id(), index, sent_at).await;
                 }
                 if is_renewed() {
                     renewed_by_appends.notify_one();
                 }
             };
+
             let by_votes = async {
                 // Give the appends a head start: if they renew the lease in time, no vote need be
                 // read.
@@ -113,9 +118,10 @@ async fn renew_lease(cluster: &Cluster) {
                     && let Ok(Some(index)) =
                         tokio::time::timeout_at(until, cluster.confirm_by_votes()).await
                 {
-                    renew(cluster.node_id(), index, sent).await;
+                    renew(cluster.node_id(), index, sent_at).await;
                 }
             };
+
             tokio::join!(by_appends, by_votes);
         }
         Leadership::Other { id, member } => {
@@ -129,10 +135,12 @@ async fn renew_lease(cluster: &Cluster) {
                 .links
                 .call((id, &member), wire::PING, &(), time_limit);
             let pong: Option<Result<Pong, _>> = cluster.consensus.unless_deposed(id, call).await;
+
             let term = cluster.consensus.raft.metrics().borrow().current_term;
             let pong = pong.and_then(Result::ok).filter(|pong| pong.term == term);
+
             if let Some(pong) = pong
-                && let Some(since) = pong.renews_from(sent)
+                && let Some(since) = pong.renews_from(sent_at)
             {
                 cluster
                     .liveness
@@ -149,18 +157,20 @@ impl Cluster {
     /// The answer to a follower's ping.
     pub(crate) fn pong(&self) -> Pong {
         let metrics = self.consensus.raft.metrics();
-        let now = metrics.borrow();
-        let leads = leadership(&now, self.liveness.elections.lacks_quorum()) == Leadership::This;
+        let current = metrics.borrow();
+        let leads =
+            leadership(&current, self.liveness.elections.lacks_quorum()) == Leadership::This;
         let overdue = self
             .liveness
             .lease
             .overdue(self.node_id())
             .filter(|_| leads);
+
         let commit_index = self.consensus.commit_index();
         let lacks_keys = self.liveness.lacks_keys.load(Ordering::Relaxed);
         Pong {
             lacks_keys,
-            ..Pong::new(now.current_term, commit_index, overdue)
+            ..Pong::new(current.current_term, commit_index, overdue)
         }
     }
 

@@ -23,14 +23,14 @@ const SILENT_INTERVALS_MAX: u32 = 3;
 /// leader early. This many round trips must fit into that lease, which leaves room for their disks.
 const ROUND_TRIPS_PER_VOTER_LEASE: u32 = 4;
 
-/// This node's current judgement.
+/// Tracks whether this node considers the cluster stable.
 pub struct Stability {
     is_stable: watch::Sender<bool>,
     last_trouble: Mutex<Instant>,
 }
 
 impl Stability {
-    /// Publishes its judgement on `is_stable`.
+    /// Publishes the result on `is_stable`.
     pub fn new(is_stable: watch::Sender<bool>) -> Self {
         Self {
             is_stable,

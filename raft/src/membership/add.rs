@@ -24,14 +24,17 @@ impl Cluster {
         if new.promote && view.voters.len() >= VOTERS_MAX {
             return Err(MembershipRefusal::TooManyVoters.into());
         }
+
         if !new.promote {
             return self.add_learner(new, &view, None).await.map(drop);
         }
+
         let member = self.add_learner_and_catch_up(new, &view, None).await?;
         if let Err(error) = self.make_voters(BTreeSet::from([new.node])).await {
             warnings.clear();
             return Err(error);
         }
+
         warnings.extend(self.not_ready_yet(new.node, &member).await);
         Ok(())
     }
@@ -47,14 +50,18 @@ impl Cluster {
         if view.is_learner(old) {
             return Err(MembershipRefusal::NotVoter { node: old }.into());
         }
+
         // Checked before any change. The new node is not a member yet and is not asked; it will
         // have caught up.
         self.check_live_quorum(&successors(&view, old, new.node), &view.nodes)
             .await?;
+
         if old == self.node_id() && view.voters.len() > 1 {
             return self.step_down().await;
         }
-        // A sole voter first gives the new node a vote and the leadership; this is the second half.
+
+        // A sole voter first gives the new node a vote and then the leadership. The new leader
+        // finishes the replacement here.
         let is_second_half = view.voters == BTreeSet::from([old, new.node]);
         let member = match view.nodes.get(&new.node) {
             Some(member) if is_second_half && member.peer_addr == new.peer_addr => member.clone(),
@@ -67,18 +74,21 @@ impl Cluster {
                     .await?
             }
         };
+
         if old == self.node_id() {
             // The only voter: the new one must vote before it can lead, and goes on as the leader.
             self.agree_members(ChangeMembers::AddVoterIds(BTreeSet::from([new.node])))
                 .await?;
             return self.step_down().await;
         }
-        // Somebody may have joined or left while the new node caught up.
+
+        // A node may have joined or left while the new one caught up.
         let view = MembersView::of(&self.consensus);
         let after = successors(&view, old, new.node);
         self.check_live_quorum(&after, &view.nodes).await?;
         self.agree_members(ChangeMembers::ReplaceAllVoters(after))
             .await?;
+
         warnings.extend(self.retire(old).await);
         warnings.extend(self.not_ready_yet(new.node, &member).await);
         Ok(())
@@ -93,24 +103,31 @@ impl Cluster {
         for node in nodes.iter().copied() {
             view.member(node)?;
             if !view.is_learner(node) {
-                let way_out = "there is nothing to promote".to_owned();
+                let remedy = "there is nothing to promote".to_owned();
                 return Err(MembershipRefusal::IsMember {
                     node,
                     role: "voter".to_owned(),
-                    way_out,
+                    way_out: remedy,
                 }
                 .into());
             }
         }
+
         if view.voters.len() + nodes.len() > VOTERS_MAX {
             return Err(MembershipRefusal::TooManyVoters.into());
         }
+
         let until = Instant::now() + catch_up;
         for node in nodes.iter().copied() {
-            let left = until.saturating_duration_since(Instant::now());
-            let level = self.await_caught_up(node, view.member(node)?, left).await?;
-            level.map_err(|at| at.into_error(node, catch_up, STAYS_A_LEARNER.to_owned()))?;
+            let remaining = until.saturating_duration_since(Instant::now());
+            let caught_up = self
+                .await_caught_up(node, view.member(node)?, remaining)
+                .await?;
+            caught_up.map_err(|progress| {
+                progress.into_error(node, catch_up, STAYS_A_LEARNER.to_owned())
+            })?;
         }
+
         self.make_voters(nodes).await
     }
 
@@ -122,36 +139,41 @@ impl Cluster {
             // may get two votes.
             check_distinct(&view.without(&[*node]), view.member(*node)?)?;
         }
+
         let after = view.voters.union(&nodes).copied().collect();
         self.check_live_quorum(&after, &view.nodes).await?;
         self.agree_members(ChangeMembers::AddVoterIds(nodes)).await
     }
 
-    /// Checks that no node has or had the id.
+    /// Checks that no node has ever had this id.
     pub(super) fn check_id_is_free(&self, node: u64) -> Result<(), MembershipRefusal> {
         let view = MembersView::of(&self.consensus);
         if node == 0 {
             return Err(MembershipRefusal::IdZero);
         }
+
         if view.is_learner(node) {
-            let way_out = format!("promote it with `consigner cluster promote --id {node}`");
+            let remedy = format!("promote it with `consigner cluster promote --id {node}`");
             return Err(MembershipRefusal::IsMember {
                 node,
                 role: "learner".to_owned(),
-                way_out,
+                way_out: remedy,
             });
         }
+
         if view.nodes.contains_key(&node) {
-            let way_out = "a new node needs an id that was never used".to_owned();
+            let remedy = "a new node needs an id that was never used".to_owned();
             return Err(MembershipRefusal::IsMember {
                 node,
                 role: "voter".to_owned(),
-                way_out,
+                way_out: remedy,
             });
         }
+
         if self.read(|state| state.node_record(node).is_some_and(|record| record.retired)) {
             return Err(MembershipRefusal::IdUsed { node });
         }
+
         Ok(())
     }
 
@@ -176,39 +198,45 @@ impl Cluster {
             check_distinct(&others, member)?;
             return Ok(member.clone());
         }
+
         self.check_id_is_free(new.node)?;
         check_not_taken(&others, "peer address", &new.peer_addr, |member| {
             &member.peer_addr
         })?;
-        let (identified, question) = self.ask_who(new.node, &new.peer_addr).await?;
+
+        let (identified, request) = self.ask_who(new.node, &new.peer_addr).await?;
         let member = check_identity(new, &identified)?;
         check_distinct(&others, &member)?;
+
         let needed = self.read(consigner_rules::State::rules_version);
         if identified.rules_max < needed {
             let Identified {
                 version,
-                rules_max: knows,
+                rules_max: supported,
                 ..
             } = identified;
             return Err(MembershipRefusal::RulesTooOld {
                 node: new.node,
                 version,
-                knows,
+                knows: supported,
                 needed,
             }
             .into());
         }
+
         let incarnation = incarnation(&member.incarnation)?;
-        let held = self.read(|state| state.node_record(new.node).map(|record| record.incarnation));
-        match held {
+        let admitted_disk =
+            self.read(|state| state.node_record(new.node).map(|record| record.incarnation));
+        match admitted_disk {
             // Already admitted by a leader that did not reach the second step.
-            Some(Some(held)) if held == incarnation => {}
+            Some(Some(admitted_disk)) if admitted_disk == incarnation => {}
             Some(_) => return Err(MembershipRefusal::IdUsed { node: new.node }.into()),
             None => {
-                let token = self.token_shown(&identified, &question)?;
+                let token = self.token_shown(&identified, &request)?;
                 self.admit(new.node, &member, incarnation, token).await?;
             }
         }
+
         self.agree_members(ChangeMembers::AddNodes(BTreeMap::from([(
             new.node,
             member.clone(),
@@ -243,34 +271,38 @@ impl Cluster {
     ) -> Result<Member, MembershipError> {
         let node = new.node;
         let member = self.add_learner(new, view, gone).await?;
-        let Err(at) = self.await_caught_up(node, &member, new.catch_up).await? else {
+        let Err(progress) = self.await_caught_up(node, &member, new.catch_up).await? else {
             return Ok(member);
         };
+
         if view.is_learner(node) {
-            return Err(at.into_error(node, new.catch_up, STAYS_A_LEARNER.to_owned()));
+            return Err(progress.into_error(node, new.catch_up, STAYS_A_LEARNER.to_owned()));
         }
+
         self.agree_members(ChangeMembers::RemoveNodes(BTreeSet::from([node])))
             .await?;
-        let unnoted = self
+        let retire_warning = self
             .retire(node)
             .await
-            .map(|why| format!(" ({why})"))
+            .map(|warning| format!(" ({warning})"))
             .unwrap_or_default();
-        let then = format!(
+        let outcome = format!(
             "it was removed again, and its id cannot be reused; fix the cause or allow more time (--catch-up), then \
-             add it with an empty data directory, a new id and a new join token{unnoted}"
+             add it with an empty data directory, a new id and a new join token{retire_warning}"
         );
-        Err(at.into_error(node, new.catch_up, then))
+        Err(progress.into_error(node, new.catch_up, outcome))
     }
 
     /// Why a new voter is not ready yet: it opens its keys with its own sealers, and adding does
     /// not wait for that.
     async fn not_ready_yet(&self, node: u64, member: &Member) -> Option<String> {
-        let why = match self.fetch_status(node, member).await {
+        let reason = match self.fetch_status(node, member).await {
             Ok(status) => status.description.not_ready.or(status.not_ready)?,
-            Err(why) => why,
+            Err(reason) => reason,
         };
-        Some(format!("node {node} votes, but does not serve yet: {why}"))
+        Some(format!(
+            "node {node} votes, but does not serve yet: {reason}"
+        ))
     }
 }
 
@@ -316,21 +348,27 @@ pub(super) fn check_not_taken(
 fn check_identity(new: &AddMember, identified: &Identified) -> Result<Member, MembershipRefusal> {
     let node = new.node;
     let member = &identified.member;
-    let differs = |what: &str, configured: &str, asked: &str| MembershipRefusal::Configured {
+    let mismatch = |what: &str, configured: &str, requested: &str| MembershipRefusal::Configured {
         node,
         what: what.to_owned(),
         configured: configured.to_owned(),
-        asked: asked.to_owned(),
+        asked: requested.to_owned(),
     };
+
     if member.peer_addr != new.peer_addr {
-        return Err(differs("peer.advertise", &member.peer_addr, &new.peer_addr));
+        return Err(mismatch(
+            "peer.advertise",
+            &member.peer_addr,
+            &new.peer_addr,
+        ));
     }
     if !new.api_url.is_empty() && member.api_url != new.api_url {
-        return Err(differs("api.advertise-url", &member.api_url, &new.api_url));
+        return Err(mismatch("api.advertise-url", &member.api_url, &new.api_url));
     }
     if !identified.fresh {
         return Err(MembershipRefusal::NotFresh { node });
     }
+
     Ok(member.clone())
 }
 

@@ -9,8 +9,8 @@ use tokio::time::Instant;
 /// One check may pass by luck on a busy cluster; two in a row mean that the learner has caught up.
 const LOOKS: u32 = 2;
 
-/// Pause between two checks: longer than an append takes to be answered, and than a burst of a
-/// slot.
+/// Pause between two checks: longer than an append takes to be answered, and longer than the burst
+/// of requests in a slot.
 const BETWEEN_LOOKS: Duration = Duration::from_secs(1);
 
 /// How long a learner may take to have applied what was committed when a check began.
@@ -59,17 +59,19 @@ impl Cluster {
     ) -> Result<Result<(), CatchUp>, MembershipError> {
         let until = Instant::now() + catch_up;
         let mut progress = CatchUp::default();
-        let mut looks = 0;
+        let mut passes = 0;
+
         loop {
-            let begun = Instant::now();
+            let started = Instant::now();
             if self.has_caught_up(node, member, &mut progress).await {
-                looks += 1;
+                passes += 1;
             } else {
-                looks = 0;
+                passes = 0;
             }
-            if looks == LOOKS {
+            if passes == LOOKS {
                 return Ok(Ok(()));
             }
+
             // According to Raft alone: a leader that briefly misses its quorum continues.
             if self.leadership_in_raft() != Leadership::This {
                 return Err(MembershipError::NotLeader {
@@ -79,11 +81,13 @@ impl Cluster {
             if Instant::now() >= until {
                 return Ok(Err(progress));
             }
-            tokio::time::sleep_until((begun + BETWEEN_LOOKS).min(until)).await;
+
+            tokio::time::sleep_until((started + BETWEEN_LOOKS).min(until)).await;
         }
     }
 
-    /// One check.
+    /// Checks once whether the learner has applied the current commit index, and updates
+    /// `progress`.
     async fn has_caught_up(&self, node: u64, member: &Member, progress: &mut CatchUp) -> bool {
         match self.confirm_together().await {
             Ok(committed) => progress.committed = committed.unwrap_or(0),
@@ -92,6 +96,7 @@ impl Cluster {
                 return false;
             }
         }
+
         let until = Instant::now() + LOOK;
         loop {
             match self.fetch_status(node, member).await {
@@ -101,6 +106,7 @@ impl Cluster {
                 }
                 Err(why) => progress.why = format!(" ({why})"),
             }
+
             if progress.why.is_empty() && progress.applied >= progress.committed {
                 return true;
             }

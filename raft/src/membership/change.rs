@@ -51,23 +51,26 @@ impl Cluster {
             new.peer_addr
                 .clone_from(&MembersView::of(&self.consensus).member(*old)?.peer_addr);
         }
+
         if let Change::Move { node, peer_addr } = &change {
             // Apply it locally first: if all members have moved, there is no leader until they find
             // each other.
             self.follow_move(*node, peer_addr, true).await?;
             if let Some(reason) = self.rejoin_waits_for() {
-                let alone = format!(
+                let warning = format!(
                     "only this node knows the new address until there is a leader; {reason}"
                 );
-                return Ok(self.membership(0, vec![alone]));
+                return Ok(self.membership(0, vec![warning]));
             }
         }
+
         let deadline = change.deadline();
-        let began = Instant::now();
-        let until = began + deadline;
+        let started = Instant::now();
+        let until = started + deadline;
         let mut leader_seen = Instant::now();
+
         loop {
-            let tried = match self.leadership() {
+            let attempt = match self.leadership() {
                 Leadership::This => self.change_here(change.clone()).await,
                 Leadership::Other { id, member } => {
                     self.change_there((id, &member), &change, deadline).await
@@ -76,16 +79,18 @@ impl Cluster {
                     node: self.node_id(),
                 }),
             };
-            match tried {
+
+            match attempt {
                 // Leadership is moving, perhaps because of this change, which continues at the next
                 // leader.
                 Err(MembershipError::NotLeader { .. }) => {}
                 // The leader may already be committing the move that was noted here.
                 Err(MembershipError::Busy)
                     if matches!(change, Change::Move { .. })
-                        && began.elapsed() < AGREE_DEADLINE => {}
-                answered => return answered,
+                        && started.elapsed() < AGREE_DEADLINE => {}
+                result => return result,
             }
+
             if self.leadership() != Leadership::Unknown {
                 leader_seen = Instant::now();
             }
@@ -94,6 +99,7 @@ impl Cluster {
                     "no leader is known".to_owned(),
                 ));
             }
+
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
@@ -104,12 +110,13 @@ impl Cluster {
         change: &Change,
         deadline: Duration,
     ) -> Result<MembershipChange, MembershipError> {
-        let called = self
+        let response = self
             .peers
             .links
             .call((leader, member), wire::MEMBERSHIP, change, deadline)
             .await;
-        match called {
+
+        match response {
             Ok(answer) => answer,
             // The request certainly did not arrive.
             Err(error) if error.is_unreachable() => {
@@ -125,8 +132,8 @@ impl Cluster {
         change: Change,
     ) -> Result<MembershipChange, MembershipError> {
         let cluster = self.clone();
-        let made = tokio::spawn(async move { cluster.change_alone(change).await });
-        made.await.unwrap_or_else(|_| {
+        let task = tokio::spawn(async move { cluster.change_alone(change).await });
+        task.await.unwrap_or_else(|_| {
             Err(MembershipError::Unavailable(
                 "the change ended unexpectedly".to_owned(),
             ))
@@ -134,24 +141,28 @@ impl Cluster {
     }
 
     async fn change_alone(&self, change: Change) -> Result<MembershipChange, MembershipError> {
-        let turn = tokio::time::timeout(TURN_WAIT, self.proposals.membership_change.lock());
-        let _turn = turn.await.map_err(|_| MembershipError::Busy)?;
+        let lock = tokio::time::timeout(TURN_WAIT, self.proposals.membership_change.lock());
+        let _guard = lock.await.map_err(|_| MembershipError::Busy)?;
         self.check_leads()?;
+
         tracing::info!(?change, "membership change begins");
-        let made = self.change_in_turn(change).await;
-        match &made {
+        let result = self.change_in_turn(change).await;
+        match &result {
             Ok(made) => tracing::info!(?made, "membership changed"),
             Err(error) => tracing::warn!(%error, "membership change failed"),
         }
-        made
+
+        result
     }
 
     async fn change_in_turn(&self, change: Change) -> Result<MembershipChange, MembershipError> {
         let mut warnings = Vec::new();
         let mut leader = self.node_id();
+
         if !matches!(change, Change::Transfer { .. }) {
             self.finish_joint().await?;
         }
+
         match change {
             Change::Transfer { to } => leader = self.transfer_here(to).await?,
             Change::Add(new) => self.add_here(&new, &mut warnings).await?,
@@ -168,6 +179,7 @@ impl Cluster {
             Change::Remove { node } => warnings.extend(self.remove_here(node).await?),
             Change::Replace { old, new } => self.replace_here(old, &new, &mut warnings).await?,
         }
+
         warnings.extend(warning(MembersView::of(&self.consensus).voters.len()));
         Ok(self.membership(leader, warnings))
     }
@@ -197,9 +209,10 @@ impl Cluster {
         &self,
         change: ChangeMembers<u64, Member>,
     ) -> Result<(), MembershipError> {
-        let late = |_| {
+        let timed_out = |_| {
             MembershipError::Unavailable("no quorum agreed on the membership in time".to_owned())
         };
+
         // Nodes dropped from the voters do not stay as learners.
         let agreed = tokio::time::timeout(
             AGREE_DEADLINE,
@@ -207,7 +220,7 @@ impl Cluster {
         )
         .await;
         agreed
-            .map_err(late)?
+            .map_err(timed_out)?
             .map(drop)
             .map_err(|error| self.refused_by_raft(error))
     }

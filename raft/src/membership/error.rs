@@ -24,7 +24,6 @@ pub enum MembershipError {
     /// The node that should join gives no answer.
     #[error("node {node} does not answer at {address}: {why}")]
     Silent {
-        /// The node.
         node: u64,
         /// Where it was asked.
         address: String,
@@ -36,7 +35,6 @@ pub enum MembershipError {
         "node {node} did not catch up within {seconds} s: it has applied {applied} of {committed} entries{why}; {then}"
     )]
     NotLevel {
-        /// The node.
         node: u64,
         /// How long the leader waited.
         seconds: u64,
@@ -66,7 +64,6 @@ pub enum MembershipRefusal {
     /// The node is already a member.
     #[error("node {node} is already a member ({role}); {way_out}")]
     IsMember {
-        /// The node.
         node: u64,
         /// `voter` or `learner`.
         role: String,
@@ -77,10 +74,7 @@ pub enum MembershipRefusal {
     #[error(
         "the id {node} belonged to an earlier node, and ids are never reused: choose a new one"
     )]
-    IdUsed {
-        /// The id.
-        node: u64,
-    },
+    IdUsed { node: u64 },
     /// Two members must not be mistaken for each other.
     #[error(
         "node {member} already has the {what} {value}: give the new node its own, or, to replace node {member}, stop \
@@ -91,7 +85,6 @@ pub enum MembershipRefusal {
         member: u64,
         /// `name`, `peer address` or `API URL`.
         what: String,
-        /// The value.
         value: String,
     },
     /// The cluster already has the maximum number of voters.
@@ -102,7 +95,6 @@ pub enum MembershipRefusal {
     OtherIdentity {
         /// The expected node.
         node: u64,
-        /// The address.
         address: String,
         /// How the answering node differs.
         why: String,
@@ -112,7 +104,6 @@ pub enum MembershipRefusal {
         "node {node} is configured with the {what} {configured}, not {asked}: change one of the two"
     )]
     Configured {
-        /// The node.
         node: u64,
         /// `peer.advertise` or `api.advertise-url`.
         what: String,
@@ -125,17 +116,13 @@ pub enum MembershipRefusal {
     #[error(
         "node {node} already holds a log or a state: give it an empty data directory and an unused id"
     )]
-    NotFresh {
-        /// The node.
-        node: u64,
-    },
+    NotFresh { node: u64 },
     /// The node's binary is too old for the cluster's rules.
     #[error(
         "node {node} runs {version}, which supports rules version {knows} at most; the cluster uses {needed}: upgrade \
          it"
     )]
     RulesTooOld {
-        /// The node.
         node: u64,
         /// Its binary.
         version: String,
@@ -150,31 +137,21 @@ pub enum MembershipRefusal {
          in the node's cluster.join-token-file; if that file exists, the node cannot use it: its log and `consigner \
          config check` say why"
     )]
-    NoToken {
-        /// The node.
-        node: u64,
-    },
+    NoToken { node: u64 },
     /// The cluster does not hold the node's join token.
     #[error(
         "the join token of node {node} is unknown: it was used, revoked or created in another cluster; create another \
          with `consigner cluster join-token --id {node}`"
     )]
-    TokenUnknown {
-        /// The node.
-        node: u64,
-    },
+    TokenUnknown { node: u64 },
     /// The join token has expired.
     #[error(
         "the join token of node {node} has expired; create another with `consigner cluster join-token --id {node}`"
     )]
-    TokenExpired {
-        /// The node.
-        node: u64,
-    },
+    TokenExpired { node: u64 },
     /// The join token belongs to another node.
     #[error("node {node} presents the join token of node {owner}: every node needs its own")]
     TokenOfOther {
-        /// The node.
         node: u64,
         /// The node that the token was made for.
         owner: u64,
@@ -192,23 +169,16 @@ pub enum MembershipRefusal {
     /// There is no such member.
     #[error("node {node} is not a member; members are {members}")]
     NotMember {
-        /// The node.
         node: u64,
         /// The current members.
         members: String,
     },
     /// It has no vote.
     #[error("node {node} is a learner; promote it first: `consigner cluster promote --id {node}`")]
-    NotVoter {
-        /// The node.
-        node: u64,
-    },
+    NotVoter { node: u64 },
     /// The last voter cannot be removed.
     #[error("node {node} is the only voter; add another node first, or shut the cluster down")]
-    LastVoter {
-        /// The node.
-        node: u64,
-    },
+    LastVoter { node: u64 },
     /// Too few of the resulting voters are up.
     #[error(
         "this change would leave no quorum: {needed} of the voters {voters} must be up, but {down}; first start, \

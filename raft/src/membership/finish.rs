@@ -18,6 +18,7 @@ impl Cluster {
         if !view.joint {
             return Ok(());
         }
+
         tracing::info!(voters = ?view.voters, "finishing an interrupted membership change");
         self.agree_members(ChangeMembers::ReplaceAllVoters(view.voters))
             .await
@@ -30,7 +31,8 @@ impl Cluster {
         if view.joint {
             return;
         }
-        let gone: Vec<u64> = self.read(|state| {
+
+        let removed: Vec<u64> = self.read(|state| {
             let is_gone = |node: &u64| {
                 !view.nodes.contains_key(node)
                     && state
@@ -39,7 +41,8 @@ impl Cluster {
             };
             state.positions().keys().copied().filter(is_gone).collect()
         });
-        for node in gone {
+
+        for node in removed {
             if let Some(warning) = self.retire(node).await {
                 tracing::warn!(warning, "the id of a removed node is not retired yet");
             }
@@ -51,6 +54,7 @@ impl Cluster {
 pub(crate) async fn finish_joint_changes(cluster: Cluster) {
     let mut tick = Ticker::new(LOOK_EVERY);
     let mut leader = cluster.liveness.elections.watch_leader();
+
     loop {
         // A member's new address is committed at once: the next member may be stopped as soon as
         // this one is ready.
@@ -59,12 +63,14 @@ pub(crate) async fn finish_joint_changes(cluster: Cluster) {
             () = cluster.peers.links.moved.news.notified() => {}
             Ok(()) = leader.changed() => {}
         }
-        let Ok(_turn) = cluster.proposals.membership_change.try_lock() else {
+
+        let Ok(_guard) = cluster.proposals.membership_change.try_lock() else {
             continue;
         };
         if cluster.check_leads().is_err() {
             continue;
         }
+
         match cluster.finish_joint().await {
             Ok(()) => cluster.retire_removed_nodes().await,
             Err(error) => {

@@ -39,9 +39,9 @@ impl Cluster {
         &self,
         members: BTreeMap<u64, Member>,
     ) -> Result<BTreeMap<u64, Member>, InitialiseError> {
-        let asked = members.into_iter().map(|(node, member)| async move {
-            let asked = self.ask_who(node, &member.peer_addr).await;
-            let (identified, _) = asked.map_err(|error| {
+        let lookups = members.into_iter().map(|(node, member)| async move {
+            let result = self.ask_who(node, &member.peer_addr).await;
+            let (identified, _) = result.map_err(|error| {
                 if let MembershipError::Refused(refusal) = &error {
                     InitialiseError::Members(refusal.to_string())
                 } else {
@@ -50,7 +50,10 @@ impl Cluster {
             })?;
             founder(node, member, identified)
         });
-        futures::future::join_all(asked).await.into_iter().collect()
+        futures::future::join_all(lookups)
+            .await
+            .into_iter()
+            .collect()
     }
 
     /// Makes a new cluster out of these members; called once, on one node, which must be among
@@ -67,6 +70,7 @@ impl Cluster {
         if self.read(|state| state.identity().is_some()) {
             return Err(InitialiseError::AlreadyInitialised);
         }
+
         // An earlier call may have been interrupted between the two steps; the second step follows.
         if self.consensus.is_fresh() {
             let members = self.identify_founders(members).await?;
@@ -75,6 +79,7 @@ impl Cluster {
                 Err(error) => return Err(InitialiseError::Raft(one_line(&error))),
             }
         }
+
         let outcomes = self
             .propose(
                 vec![Command::Initialise(identity.clone())],
@@ -101,14 +106,15 @@ impl Cluster {
         if members.contains_key(&0) {
             return Err(InitialiseError::Members("node ids begin at 1".to_owned()));
         }
+
         let expected = &self.local.member;
-        let same = |member: &Member| Member {
+        let without_disk = |member: &Member| Member {
             incarnation: String::new(),
             ..member.clone()
         };
         if members
             .get(&me)
-            .is_none_or(|member| same(member) != same(expected))
+            .is_none_or(|member| without_disk(member) != without_disk(expected))
         {
             return Err(InitialiseError::Members(format!(
                 "the member list must name this node as it advertises itself: id {me}, name {}, peer address {}, API \
@@ -116,6 +122,7 @@ impl Cluster {
                 expected.name, expected.peer_addr, expected.api_url
             )));
         }
+
         let unique = |values: Vec<&String>| {
             let mut sorted = values.clone();
             sorted.sort_unstable();
@@ -129,6 +136,7 @@ impl Cluster {
                 "two members have the same name or peer address".to_owned(),
             ));
         }
+
         Ok(())
     }
 }
@@ -138,23 +146,25 @@ fn founder(
     member: Member,
     identified: Identified,
 ) -> Result<(u64, Member), InitialiseError> {
-    let theirs = identified.member;
-    if theirs.name != member.name {
+    let reported = identified.member;
+    if reported.name != member.name {
         return Err(InitialiseError::Members(format!(
             "node {node} at {} is configured with the name {}, not {}",
-            member.peer_addr, theirs.name, member.name
+            member.peer_addr, reported.name, member.name
         )));
     }
+
     if !identified.fresh {
         return Err(InitialiseError::Members(format!(
             "node {node} at {} already holds a log or a state: give it an empty data directory",
             member.peer_addr
         )));
     }
+
     Ok((
         node,
         Member {
-            incarnation: theirs.incarnation,
+            incarnation: reported.incarnation,
             ..member
         },
     ))

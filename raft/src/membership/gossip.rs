@@ -39,8 +39,8 @@ impl Cluster {
     /// Raft's current membership, with the address at which each member is reached now.
     fn membership_as_reached(&self) -> StoredMembership {
         let metrics = self.consensus.raft.metrics();
-        let known = metrics.borrow().membership_config.as_ref().clone();
-        let nodes = known.membership().nodes().map(|(node, member)| {
+        let current = metrics.borrow().membership_config.as_ref().clone();
+        let nodes = current.membership().nodes().map(|(node, member)| {
             let moved = if *node == self.node_id() {
                 Some(self.local.member.clone())
             } else {
@@ -49,23 +49,25 @@ impl Cluster {
             (*node, moved.unwrap_or_else(|| member.clone()))
         });
         let nodes: BTreeMap<u64, Member> = nodes.collect();
+
         StoredMembership::new(
-            *known.log_id(),
-            Membership::new(known.membership().get_joint_config().clone(), nodes),
+            *current.log_id(),
+            Membership::new(current.membership().get_joint_config().clone(), nodes),
         )
     }
 
     /// Sends a member the membership. Returns whether that is done.
     pub(crate) async fn send_membership(&self, node: u64, member: &Member) -> bool {
         let gossip = self.membership_as_reached();
-        let called = self
+        let response = self
             .peers
             .links
             .call((node, member), wire::MEMBERS, &gossip, ANNOUNCE_DEADLINE)
             .await;
+
         // An older version does not know the call.
         matches!(
-            called,
+            response,
             Ok(())
                 | Err(CallError::Refused {
                     status: StatusCode::NOT_FOUND,
@@ -84,11 +86,12 @@ impl Cluster {
         if !from.is_member {
             return Err(self.receive_claim(from, certificate, &gossip));
         }
-        let looks = gossip
+
+        let checks = gossip
             .membership()
             .nodes()
-            .map(|(node, theirs)| self.look_for_moved(*node, theirs));
-        futures::future::join_all(looks).await;
+            .map(|(node, reported)| self.look_for_moved(*node, reported));
+        futures::future::join_all(checks).await;
         Ok(())
     }
 
@@ -107,12 +110,14 @@ impl Cluster {
             .take(MEMBERS_MAX)
             .map(|(node, member)| (*node, member.clone()))
             .collect();
+
         let knows_this_disk = members
             .get(&me.node_id)
-            .is_some_and(|here| here.incarnation == me.boot.incarnation_hex());
+            .is_some_and(|own| own.incarnation == me.boot.incarnation_hex());
         let is_itself = members.get(&from.node).is_some_and(|caller| {
             caller.name == certificate && caller.incarnation == from.boot.incarnation_hex()
         });
+
         // Known members keep their identities, so that nobody gets a second vote, or another's.
         let known = self.consensus.members();
         let keeps_identities = members.iter().all(|(node, gossip)| {
@@ -125,6 +130,7 @@ impl Cluster {
             };
             gossip.name.len() <= NAME_LENGTH_MAX && known.iter().all(is_same)
         });
+
         let is_newer = gossip.log_id()
             > self
                 .consensus
@@ -133,6 +139,7 @@ impl Cluster {
                 .borrow()
                 .membership_config
                 .log_id();
+
         let is_credible = knows_this_disk && is_itself && keeps_identities && is_newer;
         if is_credible && self.liveness.lease.silence() >= STRANGERS_WAIT {
             self.rejoin.guard.hear_claim(MembershipClaim {
@@ -143,47 +150,53 @@ impl Cluster {
                 members,
             });
         }
+
         Refusal::NotMember(from.node)
     }
 
     /// Switches to a member's new address if its disk answers there and no longer at the known one.
-    async fn look_for_moved(&self, node: u64, theirs: &Member) {
+    async fn look_for_moved(&self, node: u64, reported: &Member) {
         let Some(known) = self.peers.guard.member(node) else {
             return;
         };
+
         let links = &self.peers.links;
         let reached = links
             .moved
             .now(node, &known)
             .unwrap_or_else(|| known.clone());
-        let is_same = theirs.peer_addr == reached.peer_addr && theirs.name == reached.name;
-        if is_same || !is_disk_of(&known, theirs) {
+        let is_same = reported.peer_addr == reached.peer_addr && reported.name == reached.name;
+        if is_same || !is_disk_of(&known, reported) {
             return;
         }
+
         if node == self.node_id() {
             // Only other nodes can tell whether the old address still leads here.
             let own = &self.local.member;
-            if (&theirs.peer_addr, &theirs.name) == (&own.peer_addr, &own.name) {
-                let now = as_reached(&known, own.clone());
-                links.moved.note(node, known, now);
+            if (&reported.peer_addr, &reported.name) == (&own.peer_addr, &own.name) {
+                let current = as_reached(&known, own.clone());
+                links.moved.note(node, known, current);
             }
             return;
         }
-        if theirs.peer_addr == reached.peer_addr
+
+        if reported.peer_addr == reached.peer_addr
             || links.serves_at((node, &reached), AT_OLD_ADDRESS).await
         {
             return;
         }
+
         // Only an operator can rename a member, because a new name means a new certificate.
-        match self.find_member(node, &known, &theirs.peer_addr).await {
-            Ok(now) if now.name == known.name => self.note_moved(node, known, now),
+        match self.find_member(node, &known, &reported.peer_addr).await {
+            Ok(current) if current.name == known.name => self.note_moved(node, known, current),
             Ok(_) | Err(_) => {}
         }
     }
 
-    /// The others may not know: the member that moved could notify only those that it reached.
-    fn note_moved(&self, node: u64, known: Member, now: Member) {
-        self.peers.links.moved.note(node, known, now);
+    /// Records a move and announces it. The member that moved could notify only the members that it
+    /// reached.
+    fn note_moved(&self, node: u64, known: Member, current: Member) {
+        self.peers.links.moved.note(node, known, current);
         self.rejoin.guard.reannounce();
     }
 
@@ -195,21 +208,22 @@ impl Cluster {
         address: &str,
     ) -> Result<Member, MembershipError> {
         let (identified, _) = self.ask_who(node, address).await?;
-        let said = identified.member;
-        if !is_disk_of(known, &said) {
-            let why = "its disk is not the one that was admitted".to_owned();
+        let reported = identified.member;
+        if !is_disk_of(known, &reported) {
+            let reason = "its disk is not the one that was admitted".to_owned();
             return Err(MembershipRefusal::OtherIdentity {
                 node,
                 address: address.to_owned(),
-                why,
+                why: reason,
             }
             .into());
         }
+
         Ok(as_reached(
             known,
             Member {
                 peer_addr: address.to_owned(),
-                ..said
+                ..reported
             },
         ))
     }
@@ -224,6 +238,7 @@ impl Cluster {
     ) -> Result<(), MembershipError> {
         let mut view = MembersView::of(&self.consensus);
         let known = view.member(node)?.clone();
+
         if node == self.node_id() {
             let own = &self.local.member;
             if own.peer_addr != address {
@@ -235,31 +250,35 @@ impl Cluster {
                 }
                 .into());
             }
-            let now = as_reached(&known, own.clone());
-            if now != known {
-                self.peers.links.moved.note(node, known, now);
+
+            let current = as_reached(&known, own.clone());
+            if current != known {
+                self.peers.links.moved.note(node, known, current);
             }
             return Ok(());
         }
-        let now = self.find_member(node, &known, address).await?;
+
+        let current = self.find_member(node, &known, address).await?;
         view.nodes.remove(&node);
-        check_not_taken(&view, "name", &now.name, |member| &member.name)?;
+        check_not_taken(&view, "name", &current.name, |member| &member.name)?;
+
         let reached = self
             .peers
             .links
             .moved
             .now(node, &known)
             .unwrap_or_else(|| known.clone());
-        if now.name != reached.name && !is_operator {
+        if current.name != reached.name && !is_operator {
             return Err(MembershipRefusal::Rejected(format!(
                 "node {node} has another name now, {}: only the leader accepts a new name; run the command at node {}",
-                now.name,
+                current.name,
                 self.node_id()
             ))
             .into());
         }
-        if now != reached {
-            self.note_moved(node, known, now);
+
+        if current != reached {
+            self.note_moved(node, known, current);
         }
         Ok(())
     }
@@ -269,6 +288,7 @@ impl Cluster {
         let view = MembersView::of(&self.consensus);
         let is_alone = view.voters.iter().eq([&self.node_id()]);
         let own_name = &self.local.member.name;
+
         let moved = view.nodes.iter().filter_map(|(node, known)| {
             let renamed =
                 (is_alone && *node == self.node_id() && known.name != *own_name).then(|| Member {
@@ -278,6 +298,7 @@ impl Cluster {
             Some((*node, self.peers.links.moved.now(*node, known).or(renamed)?))
         });
         let moved: BTreeMap<u64, Member> = moved.collect();
+
         if moved.is_empty() {
             return Ok(());
         }
@@ -286,16 +307,19 @@ impl Cluster {
 }
 
 /// A member's own description, except that an empty API URL stays empty.
-fn as_reached(known: &Member, said: Member) -> Member {
+fn as_reached(known: &Member, reported: Member) -> Member {
     let api_url = if known.api_url.is_empty() {
         String::new()
     } else {
-        said.api_url
+        reported.api_url
     };
-    Member { api_url, ..said }
+    Member {
+        api_url,
+        ..reported
+    }
 }
 
 /// Memberships from before incarnations existed match any disk.
-fn is_disk_of(known: &Member, said: &Member) -> bool {
-    known.incarnation.is_empty() || known.incarnation == said.incarnation
+fn is_disk_of(known: &Member, reported: &Member) -> bool {
+    known.incarnation.is_empty() || known.incarnation == reported.incarnation
 }

@@ -24,7 +24,7 @@ const PROOF_DOMAIN: &[u8] = b"consigner join 1";
 /// Asks a node who it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identify {
-    /// Random; a proof is for this question only.
+    /// Random, so that a proof is valid for this request only.
     pub challenge: [u8; 32],
 }
 
@@ -67,12 +67,13 @@ pub(super) fn join_proof(
 }
 
 impl Cluster {
-    /// This node's answer.
-    pub(crate) fn identify_myself(&self, question: Identify) -> Identified {
+    /// Answers an [`Identify`] request.
+    pub(crate) fn identify_myself(&self, request: Identify) -> Identified {
         let member = self.local.member.clone();
         let node = self.node_id();
         let join_proof = (self.local.join_token)()
-            .map(|token_hash| join_proof(&token_hash, &question.challenge, node, &member));
+            .map(|token_hash| join_proof(&token_hash, &request.challenge, node, &member));
+
         Identified {
             node,
             member,
@@ -90,39 +91,42 @@ impl Cluster {
         node: u64,
         address: &str,
     ) -> Result<(Identified, Identify), MembershipError> {
-        let mut question = Identify { challenge: [0; 32] };
-        getrandom::fill(&mut question.challenge)
+        let mut request = Identify { challenge: [0; 32] };
+        getrandom::fill(&mut request.challenge)
             .map_err(|_| MembershipError::Unavailable("the system has no randomness".to_owned()))?;
+
         if node == self.node_id() {
-            return Ok((self.identify_myself(question), question));
+            return Ok((self.identify_myself(request), request));
         }
+
         let target = Member {
             peer_addr: address.to_owned(),
             ..Member::default()
         };
         let links = &self.peers.links;
-        let called = links
+        let response = links
             .call_numbered(
                 links.next_number(),
                 (node, &target),
                 wire::IDENTIFY,
-                &question,
+                &request,
                 IDENTIFY_DEADLINE,
             )
             .await;
-        let other = |why: String| MembershipRefusal::OtherIdentity {
+
+        let wrong_identity = |why: String| MembershipRefusal::OtherIdentity {
             node,
             address: address.to_owned(),
             why,
         };
-        let (identified, server): (Identified, _) = called.map_err(|error| match error {
+        let (identified, server): (Identified, _) = response.map_err(|error| match error {
             // The node answers, and says why it is not the expected one.
             CallError::Refused {
                 status: StatusCode::FORBIDDEN,
                 reason,
                 ..
-            } => other(reason).into(),
-            CallError::Stranger { .. } => other(one_line(&error)).into(),
+            } => wrong_identity(reason).into(),
+            CallError::Stranger { .. } => wrong_identity(one_line(&error)).into(),
             CallError::Refused { .. }
             | CallError::Expelled { .. }
             | CallError::Decode { .. }
@@ -132,30 +136,34 @@ impl Cluster {
                 why: one_line(&error),
             },
         })?;
+
         if identified.node != node {
-            return Err(other(format!("this is node {}", identified.node)).into());
+            return Err(wrong_identity(format!("this is node {}", identified.node)).into());
         }
+
         let certificate = server.map(|server| server.name()).unwrap_or_default();
         // Peers check every call against this name: on a mismatch it would have a vote but be
         // refused by all.
         if certificate != identified.member.name {
             let name = &identified.member.name;
-            return Err(other(format!(
+            return Err(wrong_identity(format!(
                 "its certificate (peer.tls.cert) names {certificate}, but its node.name is {name}: make them equal and \
                  start it again"
             ))
             .into());
         }
+
         // Not a new refusal variant: an older node that forwards the change could not decode one.
-        if let Err(differs) = self.network.check_newcomer(identified.network.as_ref()) {
-            return Err(other(format!(
-                "it is configured for another network than node {}: {differs}. Give all nodes the same network, \
+        if let Err(difference) = self.network.check_newcomer(identified.network.as_ref()) {
+            return Err(wrong_identity(format!(
+                "it is configured for another network than node {}: {difference}. Give all nodes the same network, \
                  genesis-validators-root and genesis-time",
                 self.node_id()
             ))
             .into());
         }
-        Ok((identified, question))
+
+        Ok((identified, request))
     }
 }
 
@@ -195,6 +203,7 @@ mod tests {
             join_proof,
             network,
         };
+
         assert_eq!(decode::<Identified>(&encode_named(&now)).unwrap(), now);
         let earlier: Earlier = decode(&encode_named(&now)).unwrap();
         assert_eq!(

@@ -18,7 +18,7 @@ pub const JOIN_TOKEN_PREFIX: &str = "cjt_";
 /// Length of the secret part.
 const SECRET_BYTES: usize = 32;
 
-/// With less, the node could not be started in time.
+/// A shorter lifetime would not leave time to start the node.
 const LIFETIME_MIN: Duration = Duration::from_secs(10);
 
 /// Limits how long a forgotten token stays valid.
@@ -62,6 +62,7 @@ impl Cluster {
             .into());
         }
         self.check_id_is_free(node)?;
+
         let (id, text) = random_text()?;
         let created_ms = now_ms();
         let lifetime_ms = clock::millis(lifetime);
@@ -73,6 +74,7 @@ impl Cluster {
             created_ms,
             expires_ms,
         };
+
         self.propose_one(proposal::add_join_token(token)).await?;
         Ok(NewJoinToken {
             id,
@@ -90,17 +92,18 @@ impl Cluster {
     pub(super) fn token_shown(
         &self,
         identified: &Identified,
-        question: &Identify,
+        request: &Identify,
     ) -> Result<[u8; 8], MembershipRefusal> {
         let node = identified.node;
-        let Some(shown) = identified.join_proof else {
+        let Some(proof) = identified.join_proof else {
             return Err(MembershipRefusal::NoToken { node });
         };
+
         let found = self.read(|state| {
-            let proves = |token: &&JoinToken| {
-                join_proof(&token.hash, &question.challenge, node, &identified.member) == shown
+            let matches_proof = |token: &&JoinToken| {
+                join_proof(&token.hash, &request.challenge, node, &identified.member) == proof
             };
-            state.join_tokens().find(proves).cloned()
+            state.join_tokens().find(matches_proof).cloned()
         });
         match found {
             None => Err(MembershipRefusal::TokenUnknown { node }),
@@ -132,6 +135,7 @@ fn random_text() -> Result<([u8; 8], Zeroizing<String>), MembershipError> {
     let mut secret = Zeroizing::new([0; SECRET_BYTES]);
     let random = getrandom::fill(&mut id).and_then(|()| getrandom::fill(&mut *secret));
     random.map_err(|_| MembershipError::Unavailable("the system has no randomness".to_owned()))?;
+
     let digits = Zeroizing::new(hex::encode(*secret));
     Ok((
         id,

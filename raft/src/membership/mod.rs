@@ -32,5 +32,5 @@ pub use founders::InitialiseError;
 pub use join_token::{NewJoinToken, join_token_hash};
 pub use request::{AddMember, Change, MembershipChange};
 
-/// Most voters: above seven every signature waits for five disks.
+/// The maximum number of voters. Above seven, every signature waits for five disks.
 pub const VOTERS_MAX: usize = 7;

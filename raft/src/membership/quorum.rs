@@ -23,12 +23,14 @@ pub(super) fn check_quorum(
     let missing: Vec<String> = down
         .iter()
         .filter(|(node, _)| voters.contains(node))
-        .map(|(node, why)| format!("node {node} is down ({why})"))
+        .map(|(node, reason)| format!("node {node} is down ({reason})"))
         .collect();
+
     let needed = majority(voters.len());
     if voters.len() - missing.len() >= needed {
         return Ok(());
     }
+
     Err(MembershipRefusal::QuorumLost {
         voters: list(voters),
         needed,
@@ -55,12 +57,13 @@ impl Cluster {
         voters: &BTreeSet<u64>,
         members: &BTreeMap<u64, Member>,
     ) -> Result<(), MembershipError> {
-        let asked = voters
+        let checks = voters
             .iter()
             .filter_map(|node| Some((*node, members.get(node)?)));
-        let asked =
-            asked.map(|(node, member)| async move { (node, self.check_voter(node, member).await) });
-        let answers = futures::future::join_all(asked).await;
+        let checks = checks
+            .map(|(node, member)| async move { (node, self.check_voter(node, member).await) });
+        let answers = futures::future::join_all(checks).await;
+
         let down = answers
             .into_iter()
             .filter_map(|(node, answer)| Some((node, answer.err()?)))
@@ -73,7 +76,7 @@ impl Cluster {
     async fn check_voter(&self, node: u64, member: &Member) -> Result<(), String> {
         match self.fetch_status(node, member).await?.agrees_to_nothing {
             None => Ok(()),
-            Some(why) => Err(why),
+            Some(reason) => Err(reason),
         }
     }
 

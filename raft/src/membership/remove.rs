@@ -12,11 +12,13 @@ impl Cluster {
     pub(super) async fn remove_here(&self, node: u64) -> Result<Option<String>, MembershipError> {
         let view = MembersView::of(&self.consensus);
         view.member(node)?;
+
         if view.is_learner(node) {
             self.agree_members(ChangeMembers::RemoveNodes(BTreeSet::from([node])))
                 .await?;
             return Ok(self.retire(node).await);
         }
+
         let after: BTreeSet<u64> = view
             .voters
             .iter()
@@ -26,20 +28,22 @@ impl Cluster {
         if after.is_empty() {
             return Err(MembershipRefusal::LastVoter { node }.into());
         }
+
         self.check_live_quorum(&after, &view.nodes).await?;
         if node == self.node_id() {
             return self.step_down().await;
         }
+
         self.agree_members(ChangeMembers::RemoveVoters(BTreeSet::from([node])))
             .await?;
         Ok(self.retire(node).await)
     }
 
-    /// Retires the id; returns a warning if that failed. The node is out already.
+    /// Retires the id of a node that has already been removed. Returns a warning if that fails.
     pub(super) async fn retire(&self, node: u64) -> Option<String> {
-        let retired = self.propose_one(proposal::retire_node(node)).await.err()?;
+        let error = self.propose_one(proposal::retire_node(node)).await.err()?;
         Some(format!(
-            "node {node} was removed, but its id could not be retired; never use it again: {retired}"
+            "node {node} was removed, but its id could not be retired; never use it again: {error}"
         ))
     }
 }

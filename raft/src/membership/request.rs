@@ -16,7 +16,7 @@ pub struct AddMember {
     pub api_url: String,
     /// How long it may take to catch up.
     pub catch_up: Duration,
-    /// Whether it votes once it has; else it stays a learner.
+    /// Whether it becomes a voter once it has caught up. Otherwise it stays a learner.
     pub promote: bool,
 }
 
@@ -27,30 +27,24 @@ pub enum Change {
     Add(AddMember),
     /// Gives a learner a vote, once it has caught up.
     Promote {
-        /// The learner.
         node: u64,
         /// How long it may take to catch up.
         catch_up: Duration,
     },
     /// Gives several learners a vote in one step: there is no moment with an even number of voters.
     PromoteTogether {
-        /// The learners.
         nodes: BTreeSet<u64>,
         /// How long each may take to catch up.
         catch_up: Duration,
     },
     /// A member is reached elsewhere, or has another name.
     Move {
-        /// The member.
         node: u64,
         /// Where it answers, `host:port`.
         peer_addr: String,
     },
     /// Removes a node.
-    Remove {
-        /// The member.
-        node: u64,
-    },
+    Remove { node: u64 },
     /// Adds a node and removes another, in one step.
     Replace {
         /// The member to remove.
@@ -68,7 +62,6 @@ pub enum Change {
 /// The membership after a change.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MembershipChange {
-    /// The voters.
     pub voters: Vec<u64>,
     /// The members that receive the log without a vote.
     pub learners: Vec<u64>,

@@ -27,12 +27,14 @@ impl Cluster {
                 return Ok(to);
             }
         }
+
         if view.voters.len() < 2 {
             return Err(MembershipRefusal::LastVoter {
                 node: self.node_id(),
             }
             .into());
         }
+
         self.check_live_quorum(&view.voters, &view.nodes).await?;
         self.transfer_leadership(true, to, HAND_OVER_DEADLINE)
             .await
@@ -42,8 +44,8 @@ impl Cluster {
     /// A leader that is being removed transfers leadership; the change continues at its successor.
     pub(super) async fn step_down<T>(&self) -> Result<T, MembershipError> {
         let node = self.node_id();
-        let handed = self.hand_over(None, HAND_OVER_DEADLINE).await;
-        handed.map_err(|error| MembershipError::HandOver(one_line(&error)))?;
+        let result = self.hand_over(None, HAND_OVER_DEADLINE).await;
+        result.map_err(|error| MembershipError::HandOver(one_line(&error)))?;
         Err(MembershipError::NotLeader { node })
     }
 }

@@ -1,4 +1,4 @@
-//! The time that nodes tell each other with every call and every answer.
+//! The time stamps that nodes exchange with every call and every answer.
 
 use crate::clock::{millis, since_boot};
 use crate::consensus::raft_types::Vote;
@@ -66,8 +66,8 @@ impl Clocks {
         }
     }
 
-    /// Shows the witness that this process runs, also while it sends nothing. Runs until it is
-    /// cancelled.
+    /// Keeps the witness informed that this process is running, even while it sends nothing. Runs
+    /// until it is cancelled.
     pub async fn keep_awake(self: Arc<Self>) {
         let mut ticker = Ticker::new(Duration::from_millis(PAUSE_MAX_MS / 8));
         loop {
@@ -118,7 +118,7 @@ impl Clocks {
         }
     }
 
-    /// Whether what this peer says about rollbacks counts: see [`must_believe`].
+    /// Whether to trust this peer's claims about rollbacks: see [`must_believe`].
     pub fn believes(&self, node: u64) -> bool {
         let vote = self
             .wal
@@ -127,6 +127,7 @@ impl Clocks {
             .unwrap_or_default();
         let own_vote = vote.leader_id().term;
         let own_log = self.log_term();
+
         self.lock()
             .stamps
             .get(&node)
@@ -140,6 +141,7 @@ impl Clocks {
             .stamps
             .iter()
             .filter(|(_, (_, arrived_ms))| clocks_agree(*arrived_ms, now_ms()));
+
         recent
             .filter(|(_, (stamp, arrived_ms))| !clocks_agree(stamp.report.clock_ms, *arrived_ms))
             .map(|(node, (stamp, arrived_ms))| {

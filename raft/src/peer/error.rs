@@ -12,16 +12,13 @@ pub enum CallError {
     /// The connection failed.
     #[error("node {node} cannot be reached")]
     Channel {
-        /// The peer.
         node: u64,
-        /// Why.
         #[source]
         source: ChannelError,
     },
     /// The peer refused to answer.
     #[error("node {node} refused: {status}: {reason}")]
     Refused {
-        /// The peer.
         node: u64,
         /// HTTP status.
         status: StatusCode,
@@ -31,7 +28,6 @@ pub enum CallError {
     /// The peer knows that this node must stop.
     #[error("node {node} refused this node for good: {reason}")]
     Expelled {
-        /// The peer.
         node: u64,
         /// The peer's reason.
         reason: String,
@@ -39,18 +35,14 @@ pub enum CallError {
     /// The answer is not from an admitted start of the peer, and is discarded.
     #[error("the answer of node {node} is not used")]
     Stranger {
-        /// The peer.
         node: u64,
-        /// Why.
         #[source]
         source: BootRefusal,
     },
     /// The answer cannot be decoded.
     #[error("node {node} sent an answer that this version cannot read")]
     Decode {
-        /// The peer.
         node: u64,
-        /// Why.
         #[source]
         source: codec::DecodeError,
     },

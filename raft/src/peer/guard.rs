@@ -50,7 +50,6 @@ pub struct Admitted {
 }
 
 impl PeerGuard {
-    /// Starts without gossip.
     pub fn new(
         me: LocalIdentity,
         wal: Arc<Wal>,
@@ -97,6 +96,7 @@ impl PeerGuard {
             self.shared
                 .read(|state| state.node_record(node).is_some_and(|record| record.retired))
         };
+
         gossip
             .into_values()
             .flatten()
@@ -120,47 +120,55 @@ impl PeerGuard {
         headers: &HeaderMap,
         path: &str,
     ) -> Result<Admitted, Refusal> {
-        let theirs = text(headers, wire::HEADER_PROTOCOL)?;
-        if theirs != wire::PROTOCOL {
+        let claimed = text(headers, wire::HEADER_PROTOCOL)?;
+        if claimed != wire::PROTOCOL {
             return Err(Refusal::Protocol {
-                theirs: theirs.to_owned(),
+                theirs: claimed.to_owned(),
             });
         }
-        let theirs = text(headers, wire::HEADER_CLUSTER)?;
-        let here = self.me.cluster_id.to_string();
-        if theirs != here {
+
+        let claimed = text(headers, wire::HEADER_CLUSTER)?;
+        let own_cluster = self.me.cluster_id.to_string();
+        if claimed != own_cluster {
             return Err(Refusal::OtherCluster {
-                here,
-                theirs: theirs.to_owned(),
+                here: own_cluster,
+                theirs: claimed.to_owned(),
             });
         }
-        let meant = number(headers, wire::HEADER_TO)?;
-        if meant != self.me.node_id {
+
+        let addressee = number(headers, wire::HEADER_TO)?;
+        if addressee != self.me.node_id {
             return Err(Refusal::Misdirected {
                 here: self.me.node_id,
-                meant,
+                meant: addressee,
             });
         }
+
         let node = number(headers, wire::HEADER_FROM)?;
-        // Only to see which start of this disk serves at its address.
+        // A node calls its own id only to see which start of this disk serves at its address.
         if node == self.me.node_id && path != wire::WHO {
             return Err(Refusal::OwnId(node));
         }
+
         let names_this_disk = headers
             .get(wire::HEADER_TO_INCARNATION)
-            .is_some_and(|meant| meant.as_bytes() == self.me.boot.incarnation_hex().as_bytes());
+            .is_some_and(|addressee| {
+                addressee.as_bytes() == self.me.boot.incarnation_hex().as_bytes()
+            });
         let incarnation = self.check_member(node, certificate, path, names_this_disk)?;
         self.check_disk(headers)?;
         if incarnation.is_none() && wire::is_raft(path) && !names_this_disk {
-            // Whoever took this node in knows its disk.
+            // The leader that admitted this node knows its disk.
             return Err(Refusal::Header(wire::HEADER_TO_INCARNATION));
         }
+
         let boot = Boot::parse(
             text(headers, wire::HEADER_INCARNATION)?,
             text(headers, wire::HEADER_BOOT)?,
         );
         let boot = boot.ok_or(Refusal::Header(wire::HEADER_BOOT))?;
         let sequence = number(headers, wire::HEADER_SEQUENCE)?;
+
         let is_member = incarnation.is_some();
         if let Some(incarnation) = incarnation {
             if wire::requires_admitted_start(path) {
@@ -169,6 +177,7 @@ impl PeerGuard {
                 self.incarnations.judge(node, &boot, &incarnation)?;
             }
         }
+
         Ok(Admitted {
             node,
             boot,
@@ -180,23 +189,25 @@ impl PeerGuard {
     /// If the caller knows this node by another disk, this one was wiped. A fresh node cannot
     /// verify that, and refuses such a caller.
     fn check_disk(&self, headers: &HeaderMap) -> Result<(), Refusal> {
-        let Some(meant) = headers.get(wire::HEADER_TO_INCARNATION) else {
+        let Some(expected_disk) = headers.get(wire::HEADER_TO_INCARNATION) else {
             return Ok(());
         };
-        let meant = meant
+
+        let expected_disk = expected_disk
             .to_str()
             .map_err(|_| Refusal::Header(wire::HEADER_TO_INCARNATION))?;
         let disk = self.me.boot.incarnation_hex();
-        if meant == disk {
+        if expected_disk == disk {
             return Ok(());
         }
-        let here = self.me.node_id;
+
+        let own_id = self.me.node_id;
         let is_ours = self
-            .member(here)
+            .member(own_id)
             .is_some_and(|member| !member.incarnation.is_empty() && member.incarnation != disk);
         Err(Refusal::OtherDisk {
-            here,
-            meant: meant.to_owned(),
+            here: own_id,
+            meant: expected_disk.to_owned(),
             is_ours,
         })
     }
@@ -210,8 +221,9 @@ impl PeerGuard {
         path: &str,
         names_this_disk: bool,
     ) -> Result<Option<String>, Refusal> {
-        let here = self.me.node_id;
-        let called = |member: &Member| {
+        let own_id = self.me.node_id;
+
+        let check_certificate = |member: &Member| {
             if member.name == certificate {
                 return Ok(Some(member.incarnation.clone()));
             }
@@ -221,24 +233,29 @@ impl PeerGuard {
                 certificate: certificate.to_owned(),
             })
         };
+
         self.shared.read_with_meta(|state, applied_meta| {
             let membership = applied_meta.membership.membership();
             if membership.nodes().next().is_none() {
                 self.is_joining.store(true, Ordering::Relaxed);
                 return Ok(None);
             }
-            if membership.get_node(&here).is_some() {
+
+            if membership.get_node(&own_id).is_some() {
                 self.is_joining.store(false, Ordering::Relaxed);
             }
+
             if let Some(member) = membership.get_node(&node) {
-                return called(self.moved.now(node, member).as_ref().unwrap_or(member));
+                return check_certificate(self.moved.now(node, member).as_ref().unwrap_or(member));
             }
+
             let record = state.node_record(node);
             if record.is_none_or(|record| !record.retired)
                 && let Some(member) = self.gossiped_member(node)
             {
-                return called(&member);
+                return check_certificate(&member);
             }
+
             // Only a leader sends these. A removed member may not know that it was removed, but it
             // does not lead; and only members know this disk.
             let leads = matches!(path, wire::APPEND | wire::SNAPSHOT) && names_this_disk;
@@ -249,10 +266,15 @@ impl PeerGuard {
             {
                 return Ok(None);
             }
-            let is_alone = membership.voter_ids().eq([here]);
+
+            let is_alone = membership.voter_ids().eq([own_id]);
             if leads && is_alone && record.is_none() {
-                return Err(Refusal::Outgrown { leader: node, here });
+                return Err(Refusal::Outgrown {
+                    leader: node,
+                    here: own_id,
+                });
             }
+
             // It may have joined while this node was down, and is announcing that.
             if path == wire::MEMBERS
                 && names_this_disk
@@ -261,6 +283,7 @@ impl PeerGuard {
             {
                 return Ok(None);
             }
+
             Err(Refusal::NotMember(node))
         })
     }
@@ -290,6 +313,7 @@ impl PeerGuard {
         // count against this one.
         let last = self.wal.last();
         let committed = self.wal.committed();
+
         self.appends.check(
             self.me.node_id,
             from,
@@ -303,11 +327,12 @@ impl PeerGuard {
     /// records.
     pub fn check_snapshot(&self, part: &InstallRequest) -> Result<(), Refusal> {
         // Read first: whatever is applied by then is also committed.
-        let own = self.shared.read(|state| state.timeline().lineage().clone());
+        let own_lineage = self.shared.read(|state| state.timeline().lineage().clone());
         let end = part.meta.last_log_id.as_ref().map(raft_types::position);
         let Some((end, committed)) = end.zip(self.wal.committed()) else {
             return Ok(());
         };
+
         if part.offset > 0 {
             // Later parts follow a checked one.
             return Ok(());
@@ -317,7 +342,8 @@ impl PeerGuard {
         let Ok(start) = State::from_records(snapshot_body::first_record(&part.data)) else {
             return Ok(());
         };
-        if snapshot_keeps((end, start.timeline().lineage()), (committed, &own)) {
+
+        if snapshot_keeps((end, start.timeline().lineage()), (committed, &own_lineage)) {
             return Ok(());
         }
         Err(Refusal::AgreedIsLost { committed })
@@ -328,8 +354,9 @@ impl PeerGuard {
         let Some(last) = self.wal.last().filter(|last| first <= last.index) else {
             return Ok(Held::new());
         };
-        let held = self.wal.read(first..=end.min(last.index), usize::MAX)?;
-        Ok(held
+
+        let entries = self.wal.read(first..=end.min(last.index), usize::MAX)?;
+        Ok(entries
             .into_iter()
             .map(|(at, bytes)| (at, raft_types::decode_entry(&at, &bytes).ok()))
             .collect())
@@ -339,7 +366,7 @@ impl PeerGuard {
 /// Entries of this node's log; `None` for one that this binary cannot read.
 type Held = Vec<(LogPosition, Option<raft_types::Entry>)>;
 
-/// Per node the start that last sent an append, and the number of its newest.
+/// For each node, the start that last sent an append and the sequence number of its newest.
 #[derive(Default)]
 pub struct Appends(Mutex<BTreeMap<u64, (Boot, u64)>>);
 
@@ -356,6 +383,7 @@ impl Appends {
         let request = &append.request;
         let term = request.vote.leader_id().term;
         let node = request.vote.leader_id().node_id;
+
         // Entries are compared as values: another version may have written the same entry in other
         // bytes.
         let append = Append {
@@ -368,6 +396,7 @@ impl Appends {
                 .map(|entry| (raft_types::position(&entry.log_id), entry))
                 .collect(),
         };
+
         let log = FollowerLog { last, committed };
         if append.is_outdated(log) {
             return Ok(Ok(()));
@@ -406,9 +435,10 @@ impl Appends {
             *boot = from.boot;
             *last = 0;
         }
-        let newest = from.sequence >= *last;
+
+        let is_latest = from.sequence >= *last;
         *last = (*last).max(from.sequence);
-        newest
+        is_latest
     }
 }
 

@@ -9,9 +9,7 @@ use std::time::Duration;
 /// How this process identifies itself to other nodes.
 #[derive(Debug, Clone)]
 pub struct LocalIdentity {
-    /// Node id.
     pub node_id: u64,
-    /// Cluster.
     pub cluster_id: ClusterId,
     /// The incarnation of its disk, and this start.
     pub boot: Boot,

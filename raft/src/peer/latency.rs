@@ -60,49 +60,50 @@ struct Latency {
 }
 
 impl Latency {
-    fn note(&mut self, took: Duration) {
-        self.deviation = self.deviation * 3 / 4 + self.mean.abs_diff(took) / 4;
-        self.mean = self.mean * 7 / 8 + took / 8;
+    fn note(&mut self, sample: Duration) {
+        self.deviation = self.deviation * 3 / 4 + self.mean.abs_diff(sample) / 4;
+        self.mean = self.mean * 7 / 8 + sample / 8;
     }
 }
 
 impl Latencies {
     /// Records how long an answer took, or the time after which the call timed out.
-    pub fn note(&self, node: u64, work: Work, took: Duration) {
+    pub fn note(&self, node: u64, work: Work, elapsed: Duration) {
         let first = Latency {
-            mean: took,
-            deviation: took / 2,
+            mean: elapsed,
+            deviation: elapsed / 2,
         };
         self.lock()
             .entry((node, work))
-            .and_modify(|pace| pace.note(took))
+            .and_modify(|latency| latency.note(elapsed))
             .or_insert(first);
     }
 
-    /// The timeout for a call: twice the usual time, between `least` and [`CALL_TIMEOUT_MAX`]. A
+    /// The timeout for a call: twice the usual time, between `min` and [`CALL_TIMEOUT_MAX`]. A
     /// timeout lengthens the next one.
-    pub fn time_limit(&self, node: u64, work: Work, least: Duration) -> Duration {
+    pub fn time_limit(&self, node: u64, work: Work, min: Duration) -> Duration {
         let latencies = self.lock();
         // A peer with no measured write yet, as before an election, is assumed to write as slowly
         // as the others.
         let is_unknown = work == Work::Write && !latencies.contains_key(&(node, Work::Write));
         // More work never takes less time.
-        let counts = |(of, done): (u64, Work)| {
-            (of == node && done <= work) || (is_unknown && done == Work::Write)
+        let counts = |(peer, measured): (u64, Work)| {
+            (peer == node && measured <= work) || (is_unknown && measured == Work::Write)
         };
+
         let usual = latencies
             .iter()
             .filter(|(key, _)| counts(**key))
-            .map(|(_, pace)| pace.mean + pace.deviation * 4)
+            .map(|(_, latency)| latency.mean + latency.deviation * 4)
             .max();
         (usual.unwrap_or_default() * 2)
             .min(CALL_TIMEOUT_MAX)
-            .max(least)
+            .max(min)
     }
 
     /// How long a node usually takes; `None` before it has answered.
     pub fn usual(&self, node: u64, work: Work) -> Option<Duration> {
-        self.lock().get(&(node, work)).map(|pace| pace.mean)
+        self.lock().get(&(node, work)).map(|latency| latency.mean)
     }
 
     /// How many appends may follow an unanswered one; the more of its latency is distance, the
@@ -115,14 +116,15 @@ impl Latencies {
         else {
             return AHEAD_MAX;
         };
+
         let eighths = trip.as_micros() * 8 / write.as_micros().max(1);
         usize::try_from(eighths).unwrap_or(AHEAD_MAX).min(AHEAD_MAX)
     }
 
     /// The round trip to the nearest quorum of Raft's current membership.
-    pub fn to_quorum(&self, now: &Metrics) -> Duration {
-        let voters = now.membership_config.membership().get_joint_config();
-        distance(voters, now.id, |node| self.usual(node, Work::None))
+    pub fn to_quorum(&self, metrics: &Metrics) -> Duration {
+        let voters = metrics.membership_config.membership().get_joint_config();
+        distance(voters, metrics.id, |node| self.usual(node, Work::None))
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<(u64, Work), Latency>> {
@@ -158,8 +160,10 @@ mod tests {
             ms(250),
             "nothing is known"
         );
+
         (0..50).for_each(|_| latencies.note(2, Work::Write, ms(1)));
         assert_eq!(latencies.time_limit(2, Work::Write, ms(250)), ms(250));
+
         // The peer moves to another continent: each timeout lengthens the next.
         let mut missed = 0;
         while latencies.time_limit(2, Work::Write, ms(250)) < ms(600) {
@@ -171,6 +175,7 @@ mod tests {
             missed += 1;
         }
         assert!(missed <= 3, "{missed}");
+
         (0..50).for_each(|_| latencies.note(2, Work::Write, ms(5_000)));
         assert_eq!(
             latencies.time_limit(2, Work::Write, ms(250)),

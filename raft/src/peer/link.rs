@@ -72,11 +72,12 @@ pub struct Links {
 /// Timeout for opening a tunnel: a few round trips between continents.
 const TUNNEL_DEADLINE: Duration = Duration::from_secs(1);
 
-/// Longer than the interval at which the others poll a voter.
+/// How long a rolled-back process keeps answering before it exits: longer than the interval at
+/// which the others poll a voter.
 const SHOW_ITSELF: Duration = Duration::from_millis(600);
 
 impl Links {
-    /// No connection is made yet.
+    /// Creates the pool without connecting.
     pub fn new(
         me: LocalIdentity,
         tls: Arc<ClientConfig>,
@@ -159,6 +160,7 @@ impl Links {
     fn channel(&self, node: u64, member: &Member) -> Result<Arc<PeerChannel>, CallError> {
         let moved = self.moved.now(node, member);
         let member = moved.as_ref().unwrap_or(member);
+
         let mut channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);
         match channels.get(&node) {
             Some((known, channel)) if known == member => Ok(Arc::clone(channel)),
@@ -180,13 +182,13 @@ impl Links {
         self: &Arc<Self>,
         (node, member): (u64, &Member),
         path: &str,
-        question: &Q,
+        request: &Q,
         deadline: Duration,
     ) -> Result<A, CallError> {
-        let called = self
-            .call_numbered(self.next_number(), (node, member), path, question, deadline)
+        let response = self
+            .call_numbered(self.next_number(), (node, member), path, request, deadline)
             .await;
-        called.map(|(answer, _server)| answer)
+        response.map(|(answer, _server)| answer)
     }
 
     /// The number of a call that is still to be made, for [`Links::call_numbered`].
@@ -203,10 +205,10 @@ impl Links {
         number: u64,
         (node, member): (u64, &Member),
         path: &str,
-        question: &Q,
+        request: &Q,
         deadline: Duration,
     ) -> Result<(A, Option<Arc<PeerCertificate>>), CallError> {
-        self.call_with(None, number, (node, member), path, question, deadline)
+        self.call_with(None, number, (node, member), path, request, deadline)
             .await
     }
 
@@ -217,27 +219,30 @@ impl Links {
         number: u64,
         (node, member): (u64, &Member),
         path: &str,
-        question: &Q,
+        request: &Q,
         deadline: Duration,
     ) -> Result<(A, Option<Arc<PeerCertificate>>), CallError> {
-        let known = self.seen(node);
-        let body = codec::encode(question).into();
+        let seen_before = self.seen(node);
+        let body = codec::encode(request).into();
         let (answer, server) = self
             .exchange(header, number, (node, member), path, body, deadline)
             .await?;
+
         if wire::is_raft(path) && self.rejoin_guard.is_expelled() {
             return Err(CallError::Expelled {
                 node,
                 reason: "this node takes no part any more".to_owned(),
             });
         }
+
         self.check_answer((node, member), path, &answer)?;
         self.clocks.note(
             node,
             answer.headers(),
             wire::is_raft(path) && answer.status() == StatusCode::OK,
         );
-        self.check_time((node, member), known, answer.headers())?;
+        self.check_time((node, member), seen_before, answer.headers())?;
+
         if answer.status() != StatusCode::OK {
             let status = answer.status();
             let reason = String::from_utf8_lossy(answer.body()).into_owned();
@@ -256,6 +261,7 @@ impl Links {
                 reason,
             });
         }
+
         let decoded =
             codec::decode(answer.body()).map_err(|source| CallError::Decode { node, source })?;
         Ok((decoded, server))
@@ -283,17 +289,18 @@ impl Links {
 
     async fn start_behind(
         &self,
-        way: &PeerChannel,
+        channel: &PeerChannel,
         to: (u64, &Member),
         deadline: Duration,
     ) -> Result<Boot, CallError> {
         let headers = self.headers(self.next_number(), to.0, to.1);
         let body = codec::encode(&()).into();
-        let asked = way
+        let response = channel
             .call_whole(wire::WHO, &headers, body, deadline, wire::BODY_BYTES_MAX)
             .await;
+
         let (answer, _server) =
-            asked.map_err(|source| CallError::Channel { node: to.0, source })?;
+            response.map_err(|source| CallError::Channel { node: to.0, source })?;
         let start = named(answer.headers()).filter(|_| answer.status() == StatusCode::OK);
         start.ok_or_else(|| CallError::refused(to.0, &answer))
     }
@@ -328,13 +335,15 @@ impl Links {
         let channel = self.channel(node, member)?;
         let mut headers = self.headers(number, node, member);
         headers.extend(header);
-        let asked = Instant::now();
+
+        let sent_at = Instant::now();
         let transfer = if path == wire::APPEND {
             self.probes.transfer_time(node, body.len())
         } else {
             Duration::ZERO
         };
-        let called = channel
+
+        let response = channel
             .call_whole(
                 path,
                 &headers,
@@ -343,14 +352,16 @@ impl Links {
                 wire::BODY_BYTES_MAX,
             )
             .await;
+
         let is_measured = matches!(
-            &called,
+            &response,
             Ok(_) | Err(ChannelError::Deadline { sent: true, .. })
         );
         if let Some(work) = Work::of(path).filter(|_| is_measured) {
-            self.latencies.note(node, work, asked.elapsed());
+            self.latencies.note(node, work, sent_at.elapsed());
         }
-        called.map_err(|source| CallError::Channel { node, source })
+
+        response.map_err(|source| CallError::Channel { node, source })
     }
 
     /// Discards answers from another disk, an older start or a copy. Raft answers must come from an
@@ -361,7 +372,7 @@ impl Links {
         path: &str,
         answer: &Response<Bytes>,
     ) -> Result<(), CallError> {
-        let refused = |source: BootRefusal| {
+        let reject = |source: BootRefusal| {
             metrics::counter!("consigner_peer_boot_refusals_total", "reason" => source.name())
                 .increment(1);
             if source.is_final() {
@@ -372,6 +383,7 @@ impl Links {
             }
             CallError::Stranger { node, source }
         };
+
         let Some(boot) = named(answer.headers()).filter(|_| sender(answer.headers()) == Some(node))
         else {
             if answer.status() != StatusCode::OK {
@@ -385,6 +397,7 @@ impl Links {
                 reason,
             });
         };
+
         let checked = if wire::requires_admitted_start(path) {
             self.incarnations.check(node, &boot, &member.incarnation)
         } else {
@@ -392,7 +405,7 @@ impl Links {
                 .judge(node, &boot, &member.incarnation)
                 .map(drop)
         };
-        checked.map_err(refused)
+        checked.map_err(reject)
     }
 
     /// Records a member's call, and checks the sequence numbers that it reports for both nodes.
@@ -414,15 +427,18 @@ impl Links {
         if calls.boot != boot {
             *calls = Calls::new(boot, sequence, now);
         }
+
         if calls.take(sequence, now) {
-            // The peer sees this from the answer and stops itself.
+            // The peer learns this from the answer and stops itself.
             tracing::error!(node = from, reason = %BootRefusal::PutBack { node: from }, "a peer was put back");
         }
+
         let lease = headers
             .get(wire::HEADER_LEASE)
             .and_then(|lease| lease.to_str().ok()?.parse().ok());
         calls.lease = lease.map_or(Duration::ZERO, Duration::from_millis);
         drop(seen);
+
         self.clocks.note(from, headers, false);
         self.check_own_time(from, headers)
     }
@@ -474,12 +490,13 @@ impl Links {
     /// Fails if a peer has seen more calls from this start than it has made: then this process was
     /// rolled back together with its memory.
     fn check_own_time(&self, peer: u64, headers: &HeaderMap) -> Result<(), String> {
-        let said = headers
+        let header = headers
             .get(wire::HEADER_SEEN)
             .and_then(|seen| seen.to_str().ok()?.split_once('/'));
-        let Some((tag, number)) = said else {
+        let Some((tag, number)) = header else {
             return Ok(());
         };
+
         let next = self.sequence.load(Ordering::Relaxed);
         if number
             .parse()
@@ -491,25 +508,27 @@ impl Links {
             }
             .to_string());
         }
+
         Ok(())
     }
 
-    /// Stops this node if it was rolled back, and refuses the answer of a peer that was. `known` is
-    /// what had been seen of the peer before the call.
+    /// Stops this node if it was rolled back, and refuses the answer of a peer that was.
+    /// `seen_before` is what had been seen of the peer before the call.
     fn check_time(
         self: &Arc<Self>,
         (node, member): (u64, &Member),
-        known: Option<(Boot, u64)>,
+        seen_before: Option<(Boot, u64)>,
         headers: &HeaderMap,
     ) -> Result<(), CallError> {
         if let Err(reason) = self.check_own_time(node, headers) {
             self.put_back(node, reason.clone());
             return Err(CallError::Expelled { node, reason });
         }
+
         let number = headers
             .get(wire::HEADER_SEQUENCE)
             .and_then(|number| number.to_str().ok()?.parse::<u64>().ok());
-        match (known, named(headers).zip(number)) {
+        match (seen_before, named(headers).zip(number)) {
             (Some(seen), Some(claimed)) if is_put_back(seen, claimed) => {
                 let source = BootRefusal::PutBack { node };
                 tracing::error!(node, name = member.name, reason = %source, "an answer is not used");
@@ -547,6 +566,7 @@ impl Links {
             ),
             self.clocks.header(),
         ];
+
         headers.extend(self.seen_header(to));
         if !member.incarnation.is_empty() {
             headers.push((
@@ -573,6 +593,7 @@ impl Links {
         if let Some(from) = from.and_then(|from| HeaderValue::from_str(&from.to_string()).ok()) {
             headers.push((HeaderName::from_static(wire::HEADER_TUNNEL_FROM), from));
         }
+
         channel
             .tunnel(&headers, TUNNEL_DEADLINE)
             .await
@@ -590,17 +611,18 @@ fn detour(links: &Weak<Links>, node: u64) -> Detour {
             if let Some(lent) = links.tunnels.take(node) {
                 return Ok(lent);
             }
+
             let helpers = links
                 .connected()
                 .into_iter()
                 .filter(|(helper, ..)| *helper != node);
-            let asked: Vec<_> = helpers
+            let attempts: Vec<_> = helpers
                 .map(|helper| Box::pin(links.tunnel(helper, node, None)))
                 .collect();
-            if asked.is_empty() {
+            if attempts.is_empty() {
                 return Err(io::ErrorKind::HostUnreachable.into());
             }
-            select_ok(asked).await.map(|(tunnel, _rest)| tunnel)
+            select_ok(attempts).await.map(|(tunnel, _rest)| tunnel)
         })
     })
 }

@@ -18,17 +18,18 @@ pub struct Moved {
 impl Moved {
     /// Records that a member's disk answers at another address, or under another name, than
     /// `known`.
-    pub fn note(&self, node: u64, known: Member, now: Member) {
+    pub fn note(&self, node: u64, known: Member, current: Member) {
         tracing::info!(
             node,
-            address = now.peer_addr,
-            name = now.name,
+            address = current.peer_addr,
+            name = current.name,
             "a member has moved"
         );
+
         self.found
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
-            .insert(node, (known, now));
+            .insert(node, (known, current));
         self.news.notify_one();
     }
 
@@ -38,6 +39,6 @@ impl Moved {
         found
             .get(&node)
             .filter(|(before, _)| before == known)
-            .map(|(_, now)| now.clone())
+            .map(|(_, current)| current.clone())
     }
 }

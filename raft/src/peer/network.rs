@@ -194,19 +194,21 @@ impl Peer {
             self.links
                 .latencies
                 .time_limit(self.target, Work::None, HOLDINGS_DEADLINE);
-        let asked = self
+        let response = self
             .links
             .call((self.target, &self.member), wire::HOLDINGS, &(), time_limit)
             .await;
         let Ok(Holdings {
-            last: Some(theirs), ..
-        }) = asked
+            last: Some(follower_last),
+            ..
+        }) = response
         else {
             return;
         };
+
         let leader = vote.leader_id();
-        let is_own = (theirs.term, theirs.node) == (leader.term, leader.node_id);
-        if is_own && self.wal.last() < Some(theirs) {
+        let is_own = (follower_last.term, follower_last.node) == (leader.term, leader.node_id);
+        if is_own && self.wal.last() < Some(follower_last) {
             let reason = BootRefusal::PutBack {
                 node: leader.node_id,
             }
@@ -218,7 +220,7 @@ impl Peer {
     async fn call<Q, A, E>(
         &self,
         path: &str,
-        question: &Q,
+        request: &Q,
         deadline: Duration,
     ) -> Result<A, RpcError<E>>
     where
@@ -228,7 +230,7 @@ impl Peer {
     {
         self.answered(
             self.links
-                .call((self.target, &self.member), path, question, deadline)
+                .call((self.target, &self.member), path, request, deadline)
                 .await,
         )
     }
@@ -236,12 +238,12 @@ impl Peer {
     #[expect(clippy::result_large_err, reason = "the error is openraft's")]
     fn answered<A, E>(
         &self,
-        called: Result<Result<A, RaftError<u64, E>>, CallError>,
+        response: Result<Result<A, RaftError<u64, E>>, CallError>,
     ) -> Result<A, RpcError<E>>
     where
         E: std::error::Error + DeserializeOwned,
     {
-        let answer = called.map_err(|error| transport_error(&error))?;
+        let answer = response.map_err(|error| transport_error(&error))?;
         answer.map_err(|error| match error {
             // A peer whose raft has stopped will not answer the next try either: back off.
             RaftError::Fatal(fatal) => RPCError::Unreachable(Unreachable::new(&fatal)),
@@ -290,6 +292,7 @@ impl Peer {
             "entries"
         };
         metrics::counter!("consigner_raft_append_rpcs_total", "kind" => kind).increment(1);
+
         // Before the call: the answer to a later append may come first.
         let had_previous =
             request.prev_log_id.is_some() && self.has_taken(&request.vote, request.prev_log_id);
@@ -299,6 +302,7 @@ impl Peer {
                 overlap::read(&self.wal, indexes)
             });
         }
+
         let committed = self.wal.committed();
         // The follower compares the end of this log with its own, unless an append with a higher
         // number has arrived.
@@ -308,55 +312,61 @@ impl Peer {
             request,
         };
         let request = &append.request;
+
         if !self.leads_under(&request.vote) {
             return Err(RPCError::Unreachable(Unreachable::new(&Deposed)));
         }
-        let asked = Instant::now();
+
+        let sent_at = Instant::now();
         let time_limit =
             self.links
                 .latencies
                 .time_limit(self.target, Work::Write, CALL_TIMEOUT_MIN);
         let to = (self.target, &self.member);
-        let called = self
+        let response = self
             .links
             .call_numbered(number, to, wire::APPEND, &append, time_limit)
             .await;
-        let called = called.map(|(answer, _server)| answer);
-        let is_measured = matches!(&called, Ok(_) | Err(CallError::Channel { .. }));
+        let response = response.map(|(answer, _server)| answer);
+
+        let is_measured = matches!(&response, Ok(_) | Err(CallError::Channel { .. }));
         if !request.entries.is_empty()
             && is_measured
-            && !called.as_ref().is_err_and(CallError::is_unreachable)
+            && !response.as_ref().is_err_and(CallError::is_unreachable)
         {
             self.links.latencies.note(
                 self.target,
                 Work::Write,
-                asked.elapsed().min(CALL_TIMEOUT_MAX),
+                sent_at.elapsed().min(CALL_TIMEOUT_MAX),
             );
         }
+
         if let Err(CallError::Refused {
             status: StatusCode::CONFLICT,
             ..
-        }) = &called
+        }) = &response
         {
             self.stop_if_put_back(&request.vote).await;
         }
-        let answer = self.answered(called)?;
+
+        let answer = self.answered(response)?;
         let sent = request
             .entries
             .last()
             .map(|entry| entry.log_id)
             .or(request.prev_log_id);
+
         match &answer {
             AppendResponse::Success => self.acknowledged(&request.vote, sent, committed),
             AppendResponse::PartialSuccess(matched) => {
                 self.acknowledged(&request.vote, *matched, committed)
             }
-            // A follower that no longer holds what it had acknowledged was put back. openraft would
-            // stop this leader for it.
+            // A follower that no longer holds what it acknowledged was rolled back. Passing the
+            // conflict on would make openraft stop this leader.
             AppendResponse::Conflict if had_previous && !is_ahead => {
-                let lost = BootRefusal::PutBack { node: self.target };
-                tracing::error!(node = self.target, reason = %lost, "replication to a follower that was rolled back is stopped");
-                return Err(RPCError::Unreachable(Unreachable::new(&lost)));
+                let rollback = BootRefusal::PutBack { node: self.target };
+                tracing::error!(node = self.target, reason = %rollback, "replication to a follower that was rolled back is stopped");
+                return Err(RPCError::Unreachable(Unreachable::new(&rollback)));
             }
             AppendResponse::Conflict | AppendResponse::HigherVote(_) => {}
         }
@@ -371,7 +381,9 @@ impl Peer {
             .unwrap_or_else(PoisonError::into_inner)
             .get(&self.target)
             .copied();
-        let end = match voted.filter(|(under, _)| under.leader_id() == vote.leader_id()) {
+
+        let end = match voted.filter(|(voted_under, _)| voted_under.leader_id() == vote.leader_id())
+        {
             Some((_, end)) => end,
             None => {
                 let time_limit =
@@ -390,17 +402,20 @@ impl Peer {
                 }
             }
         };
+
         self.end
             .store(end.map_or(0, |end| end.index), Ordering::Relaxed);
-        let is_here = |end: &LogId| {
-            let here = self
+
+        let is_in_log = |end: &LogId| {
+            let stored = self
                 .wal
                 .read(end.index..=end.index, APPEND_BYTES_MAX)
                 .unwrap_or_default();
-            here.first()
+            stored
+                .first()
                 .is_some_and(|(position, _)| raft_types::log_id(position) == *end)
         };
-        Ok(end.filter(is_here))
+        Ok(end.filter(is_in_log))
     }
 
     /// An append of the flushed entries after `previous`, if there are any and they are small
@@ -420,6 +435,7 @@ impl Peer {
         if written.iter().map(|(_, bytes)| bytes.len()).sum::<usize>() > AHEAD_BYTES_MAX {
             return None;
         }
+
         let entries: Vec<_> = written
             .iter()
             .take_while(|(at, _)| Some(*at) <= flushed)
@@ -428,6 +444,7 @@ impl Peer {
         if entries.first()?.log_id.index != first {
             return None;
         }
+
         let leader_commit = self.wal.committed().as_ref().map(raft_types::log_id);
         Some(AppendRequest {
             vote,
@@ -456,6 +473,7 @@ impl PeerNetwork {
             .last()
             .map(|entry| entry.log_id)
             .or(previous);
+
         let vote = request.vote;
         let peer = Arc::clone(&self.peer);
         let answer = tokio::spawn(async move { peer.append(request, is_ahead).await });
@@ -474,6 +492,7 @@ impl PeerNetwork {
         if held.is_none() && self.end_known != Some((vote, true)) {
             return;
         }
+
         while self.has_room() {
             let end = self.in_flight.back().and_then(|sent| sent.last).max(held);
             let Some(next) = end.and_then(|end| self.peer.next_append(vote, end, flushed)) else {
@@ -489,7 +508,9 @@ impl PeerNetwork {
     async fn find_log_end(&mut self, vote: Vote) -> Result<(), RpcError> {
         let end = self.peer.common_end(vote).await?;
         self.end_known = Some((vote, end.is_some()));
+
         let Some(end) = end else { return Ok(()) };
+
         let flushed = *self.flushed.borrow();
         let heartbeat = AppendRequest {
             vote,
@@ -503,6 +524,7 @@ impl PeerNetwork {
                 .unwrap_or(heartbeat),
             true,
         );
+
         // If it fails, openraft's own search follows.
         drop(self.answer(first).await);
         Ok(())
@@ -513,6 +535,7 @@ impl PeerNetwork {
         let Sent { vote, last, .. } = sent;
         let is_heartbeat = sent.is_heartbeat();
         self.in_flight.push_front(sent);
+
         let answer = loop {
             self.send_ahead(vote);
             let has_room = self.has_room();
@@ -521,11 +544,13 @@ impl PeerNetwork {
                 Ok(()) = self.flushed.changed(), if has_room => {}
             }
         };
+
         self.in_flight.pop_front();
         let answer = match answer {
             Ok(answer) => answer,
             Err(ended) => Err(RPCError::Network(NetworkError::new(&ended))),
         };
+
         match &answer {
             Ok(AppendResponse::Success) => {
                 self.held = last.max(self.held_under(vote)).map(|last| (vote, last));
@@ -538,6 +563,7 @@ impl PeerNetwork {
             Err(_) if is_heartbeat => return answer,
             Ok(AppendResponse::PartialSuccess(_) | AppendResponse::HigherVote(_)) | Err(_) => {}
         }
+
         if !matches!(answer, Ok(AppendResponse::Success)) {
             self.in_flight.clear();
         }
@@ -553,14 +579,17 @@ impl RaftNetwork<TypeConfig> for PeerNetwork {
     ) -> Result<AppendResponse, RpcError> {
         let vote = request.vote;
         let wanted = request.entries.last().map(|entry| entry.log_id);
+
         self.in_flight
             .retain(|sent| sent.vote == vote && !sent.is_heartbeat());
+
         if wanted.is_some()
             && self.held_under(vote).is_none()
             && self.end_known.is_none_or(|(under, _)| under != vote)
         {
             self.find_log_end(vote).await?;
         }
+
         while wanted.is_some() {
             match self.held_under(vote) {
                 held if held >= wanted => return Ok(AppendResponse::Success),
@@ -569,14 +598,15 @@ impl RaftNetwork<TypeConfig> for PeerNetwork {
                 }
                 _ => {}
             }
+
             let Some(sent) = self.in_flight.pop_front() else {
                 break;
             };
             let is_asked_for = sent.previous == request.prev_log_id;
             match self.answer(sent).await {
                 higher @ Ok(AppendResponse::HigherVote(_)) => return higher,
-                // No conflict is real if the peer has taken the previous entry since: this append
-                // overtook that one.
+                // The conflict is spurious if the peer has accepted the previous entry since: this
+                // append overtook that one.
                 Ok(AppendResponse::Conflict)
                     if is_asked_for && !self.peer.has_taken(&vote, request.prev_log_id) =>
                 {
@@ -585,6 +615,7 @@ impl RaftNetwork<TypeConfig> for PeerNetwork {
                 Ok(_) | Err(_) => {}
             }
         }
+
         let sent = self.send(request, false);
         self.answer(sent).await
     }
@@ -601,6 +632,7 @@ impl RaftNetwork<TypeConfig> for PeerNetwork {
             .latencies
             .time_limit(*target, Work::Write, CALL_TIMEOUT_MIN);
         let answer: VoteResponse = self.peer.call(wire::VOTE, &request, time_limit).await?;
+
         if answer.vote_granted {
             acked.voted(*target, request.vote.leader_id().term);
             let mut ends = ends.lock().unwrap_or_else(PoisonError::into_inner);
@@ -618,6 +650,7 @@ impl RaftNetwork<TypeConfig> for PeerNetwork {
             .peer
             .call(wire::SNAPSHOT, &request, option.hard_ttl())
             .await?;
+
         if request.done && answer.vote == request.vote {
             // What a snapshot covers is committed.
             let covered = request.meta.last_log_id.as_ref().map(raft_types::position);

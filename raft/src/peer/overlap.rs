@@ -25,13 +25,15 @@ pub fn extend(
     let Some(previous) = request.prev_log_id.filter(|previous| previous.index <= end) else {
         return;
     };
+
     let author = previous.leader_id;
     let leader = request.vote.leader_id;
     if author == leader || ![leader.node_id, follower].contains(&author.node_id) {
         return;
     }
-    let held = read(previous.index.saturating_sub(ENTRIES)..=previous.index);
-    if let [first, repeated @ ..] = &held[..]
+
+    let entries = read(previous.index.saturating_sub(ENTRIES)..=previous.index);
+    if let [first, repeated @ ..] = &entries[..]
         && repeated.last().is_some_and(|last| last.log_id == previous)
     {
         request.prev_log_id = Some(first.log_id);
@@ -43,6 +45,7 @@ pub fn extend(
 pub fn read(wal: &Wal, indexes: RangeInclusive<u64>) -> Vec<Entry> {
     let mut entries = Vec::new();
     let mut size = 0;
+
     // Read errors are left to openraft.
     for (at, bytes) in wal
         .read(indexes, usize::MAX)
@@ -59,5 +62,6 @@ pub fn read(wal: &Wal, indexes: RangeInclusive<u64>) -> Vec<Entry> {
             break;
         }
     }
+
     entries
 }

@@ -32,11 +32,11 @@ pub enum PresenceChange {
 }
 
 impl Presence {
-    /// Records the result of a probe sent at `sent`.
+    /// Records the result of a probe sent at `sent_at`.
     pub fn note(
         &mut self,
         node: u64,
-        sent: Instant,
+        sent_at: Instant,
         failure: Option<&CallError>,
     ) -> Option<PresenceChange> {
         let fresh = |since| ProbeHistory {
@@ -44,17 +44,20 @@ impl Presence {
             missed: 0,
             is_refusal_logged: false,
         };
-        let seen = self.0.entry(node).or_insert_with(|| fresh(sent));
+        let history = self.0.entry(node).or_insert_with(|| fresh(sent_at));
+
         let Some(failure) = failure else {
-            let before = std::mem::replace(seen, fresh(Instant::now()));
+            let before = std::mem::replace(history, fresh(Instant::now()));
             return (before.missed >= MISSED_MAX)
                 .then(|| PresenceChange::Back(before.since.elapsed().as_secs()));
         };
+
         // Probes from the time of an outage still fail after its end.
-        if sent < seen.since {
+        if sent_at < history.since {
             return None;
         }
-        seen.missed = seen.missed.saturating_add(1);
+
+        history.missed = history.missed.saturating_add(1);
         // A peer that comes back with a wrong certificate or configuration needs another remedy
         // than one that is down.
         let refuses = matches!(
@@ -65,9 +68,10 @@ impl Presence {
                     ..
                 }
         );
-        let is_news = seen.missed == MISSED_MAX
-            || (seen.missed > MISSED_MAX && refuses && !seen.is_refusal_logged);
-        seen.is_refusal_logged |= is_news && refuses;
+
+        let is_news = history.missed == MISSED_MAX
+            || (history.missed > MISSED_MAX && refuses && !history.is_refusal_logged);
+        history.is_refusal_logged |= is_news && refuses;
         is_news.then(|| PresenceChange::Gone(one_line(failure)))
     }
 
@@ -75,7 +79,7 @@ impl Presence {
     pub fn is_gone(&self, node: u64) -> bool {
         self.0
             .get(&node)
-            .is_some_and(|seen| seen.missed >= MISSED_MAX)
+            .is_some_and(|history| history.missed >= MISSED_MAX)
     }
 }
 
@@ -111,6 +115,7 @@ mod tests {
                 .filter_map(|_| presence.note(2, sent.unwrap_or_else(Instant::now), failure))
                 .collect()
         };
+
         assert_eq!(
             (probes(2, None, Some(&silent)), probes(1, None, None)),
             (vec![], vec![]),

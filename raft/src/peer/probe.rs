@@ -44,10 +44,10 @@ impl Quality {
 
 impl Probes {
     /// Adds the result of a probe.
-    pub fn note(&self, node: u64, took: Option<Duration>) {
+    pub fn note(&self, node: u64, round_trip: Option<Duration>) {
         let mut all = self.lock();
         let probes = all.entry(node).or_default();
-        probes.push_front(took);
+        probes.push_front(round_trip);
         probes.truncate(WINDOW);
     }
 
@@ -57,10 +57,12 @@ impl Probes {
         let Some(probes) = all.get(&node) else {
             return Quality::default();
         };
+
         let mut answered: Vec<Duration> = probes.iter().flatten().copied().collect();
         answered.sort_unstable();
         let fastest = answered.first().copied().unwrap_or_default();
-        let on_time = answered.partition_point(|took| *took < fastest + RESEND);
+        let on_time = answered.partition_point(|sample| *sample < fastest + RESEND);
+
         // A share of the whole window: one failure right after the start is not a link that loses
         // everything.
         let loss_percent = u8::try_from((probes.len() - on_time) * 100 / WINDOW).unwrap_or(100);
@@ -108,6 +110,7 @@ mod tests {
                 quality.loss_percent,
             )
         };
+
         assert_eq!(
             after(&[Some(650), Some(700), Some(700), Some(780)]),
             (Some(700), 0)
@@ -115,6 +118,7 @@ mod tests {
         assert_eq!(after(&[Some(2), Some(410), Some(820), None]), (Some(2), 75));
         assert_eq!(after(&[None]), (None, 100));
         assert_eq!(after(&[Some(1)]), (Some(1), 0));
+
         probes.note(3, None);
         assert_eq!(probes.quality(3).loss_percent, 5);
     }

@@ -17,22 +17,13 @@ pub enum Refusal {
         "peer protocol {theirs} is not spoken here (this node speaks {})",
         wire::PROTOCOL
     )]
-    Protocol {
-        /// The caller's.
-        theirs: String,
-    },
+    Protocol { theirs: String },
     /// Another cluster.
     #[error("this node belongs to cluster {here}, the caller to {theirs}")]
-    OtherCluster {
-        /// Ours.
-        here: String,
-        /// The caller's.
-        theirs: String,
-    },
+    OtherCluster { here: String, theirs: String },
     /// Meant for another node.
     #[error("this is node {here}, not node {meant}: check the peer addresses")]
     Misdirected {
-        /// Ours.
         here: u64,
         /// The id that the caller meant.
         meant: u64,
@@ -45,7 +36,6 @@ pub enum Refusal {
         "another start of node {node} serves at {address}: two copies of one disk; this one waits until that one ends"
     )]
     TwoStarts {
-        /// The id.
         node: u64,
         /// The address at which the other start answers.
         address: String,
@@ -59,7 +49,6 @@ pub enum Refusal {
         describe_loss(*last, *term, *behind), replacement_advice(*node)
     )]
     RolledBack {
-        /// The node.
         node: u64,
         /// Where its log ends.
         last: Option<LogPosition>,
@@ -81,7 +70,7 @@ pub enum Refusal {
         /// Whether this node's own membership confirms the caller.
         is_ours: bool,
     },
-    /// A leader calls a node that believes to be the only voter.
+    /// A leader calls a node that believes itself to be the only voter.
     #[error(
         "node {leader} leads this cluster, but the disk of node {here} knows only itself: it is from before the cluster \
          grew; {}",
@@ -96,7 +85,7 @@ pub enum Refusal {
     /// This node has just started.
     #[error("{0}")]
     Starting(String),
-    /// The certificate names somebody else than the member of that id.
+    /// The certificate does not name the member with that id.
     #[error(
         "the certificate names {certificate}, but node {node} is {member}; if that is its new name, tell the cluster: \
          `consigner cluster move --id {node} --peer-addr HOST:PORT`"
@@ -131,7 +120,6 @@ pub enum Refusal {
         position.node, replacement_advice(position.node)
     )]
     Rewritten {
-        /// The entry.
         position: LogPosition,
         /// Whether this node wrote it, when it led.
         is_ours: bool,
@@ -151,7 +139,6 @@ pub enum Refusal {
         "leader of term {term} has its log end at {theirs:?}, before {here:?}, which it sent in the same term"
     )]
     LostLog {
-        /// The term.
         term: u64,
         /// Last position of the leader.
         theirs: Option<LogPosition>,

@@ -30,12 +30,12 @@ impl Cluster {
     /// everybody.
     fn callers(&self) -> BTreeSet<u64> {
         let metrics = self.consensus.raft.metrics();
-        let now = metrics.borrow();
-        let voters: BTreeSet<u64> = now.membership_config.membership().voter_ids().collect();
-        if voters.contains(&now.id) {
+        let current = metrics.borrow();
+        let voters: BTreeSet<u64> = current.membership_config.membership().voter_ids().collect();
+        if voters.contains(&current.id) {
             voters
         } else {
-            now.current_leader.into_iter().collect()
+            current.current_leader.into_iter().collect()
         }
     }
 
@@ -51,10 +51,11 @@ impl Cluster {
             .get(wire::HEADER_TUNNEL)
             .and_then(|to| to.to_str().ok()?.parse::<u64>().ok());
         // The relaying member was checked when it connected.
-        let first = headers
+        let origin = headers
             .get(wire::HEADER_TUNNEL_FROM)
             .and_then(|from| from.to_str().ok()?.parse().ok());
-        let addr = first.unwrap_or(addr);
+        let addr = origin.unwrap_or(addr);
+
         let onward = match to {
             None => return StatusCode::BAD_REQUEST,
             Some(to) if to == from || to == self.node_id() => None,
@@ -70,6 +71,7 @@ impl Cluster {
                 Some(onward)
             }
         };
+
         tokio::spawn(async move {
             let Ok(mut tunnel) = tunnel_behind(request).await else {
                 return;
@@ -83,15 +85,17 @@ impl Cluster {
                 tunnel_acceptor.enter(tunnel, addr, HANDSHAKE);
             }
         });
+
         StatusCode::OK
     }
 }
 
-/// Lends a tunnel to each member that this node reaches and that does not call: something keeps it
-/// from connecting.
+/// Lends a tunnel to each member that this node can reach but that does not call it, because
+/// something must be keeping that member from connecting.
 pub async fn lend_tunnels(cluster: Cluster) {
     let mut lent = BTreeMap::<u64, Instant>::new();
     let mut began = Instant::now();
+
     loop {
         // Silence raises no event, so it must be polled.
         tokio::time::sleep(LOOK).await;
@@ -107,12 +111,14 @@ pub async fn lend_tunnels(cluster: Cluster) {
             began = Instant::now();
             continue;
         };
+
         // A tunnel serves one connection: a member that has called since, or was gone, may need the
         // next one.
         let is_unused = |id: u64, age: Duration| {
             links.is_connected(id) && links.silence(id).is_none_or(|silence| silence >= age)
         };
         lent.retain(|id, since| since.elapsed() < LENT && is_unused(*id, since.elapsed()));
+
         let callers = cluster.callers();
         for (id, member, channel) in links.connected() {
             let silence = links.silence(id).unwrap_or_else(|| began.elapsed());
@@ -122,6 +128,7 @@ pub async fn lend_tunnels(cluster: Cluster) {
             {
                 continue;
             }
+
             lent.insert(id, Instant::now());
             let Ok(Some(addr)) = dial::resolve(&member.peer_addr)
                 .await
@@ -129,6 +136,7 @@ pub async fn lend_tunnels(cluster: Cluster) {
             else {
                 continue;
             };
+
             if let Ok(tunnel) = links
                 .tunnel((id, member, channel), cluster.node_id(), None)
                 .await

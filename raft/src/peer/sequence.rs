@@ -38,11 +38,13 @@ impl Calls {
     pub fn take(&mut self, number: u64, now: Instant) -> bool {
         self.newest = self.newest.max(number);
         self.last = now;
+
         let (since, settles) = self.settles;
         if now.saturating_duration_since(since) >= CALL_MAX {
             self.settled = settles;
             self.settles = (now, self.newest);
         }
+
         number < self.settled
     }
 }
@@ -64,6 +66,7 @@ mod tests {
             1_000,
             begin,
         );
+
         assert!(
             !calls.take(1_100, at(10)) && !calls.take(1_050, at(20)),
             "overtaken"

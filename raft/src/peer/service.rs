@@ -79,6 +79,7 @@ impl PeerService {
         let Some(addr) = request.extensions().get::<Peer>().map(|peer| peer.addr) else {
             return StatusCode::INTERNAL_SERVER_ERROR;
         };
+
         match self.cluster.peers.guard.admit(name, &headers, wire::TUNNEL) {
             Ok(from) if from.is_member => {
                 self.cluster
@@ -100,6 +101,7 @@ impl PeerService {
             *response.status_mut() = self.tunnel(&name, request).await;
             return response;
         }
+
         let (parts, body) = request.into_parts();
         let me = self.cluster.peers.links.me();
         let own_headers = || {
@@ -107,9 +109,9 @@ impl PeerService {
                 .into_iter()
                 .chain([self.cluster.peers.links.clocks.header()])
         };
+
         let path = parts.uri.path();
-        let (answered, headers) = match self.cluster.peers.guard.admit(&name, &parts.headers, path)
-        {
+        let (result, headers) = match self.cluster.peers.guard.admit(&name, &parts.headers, path) {
             // A caller that is not admitted is refused before a byte of the body is read.
             Err(refusal) => {
                 let headers = if refusal.is_to_stranger() {
@@ -120,20 +122,22 @@ impl PeerService {
                 (Err(self.refused(&name, refusal)), headers)
             }
             Ok(from) => {
-                let answered = self
+                let result = self
                     .answer_member(&name, from, &parts.headers, path, body)
                     .await;
                 let links = &self.cluster.peers.links;
                 (
-                    answered,
+                    result,
                     own_headers().chain(links.time_headers(from.node)).collect(),
                 )
             }
         };
-        let (status, body) = match answered {
+
+        let (status, body) = match result {
             Ok(body) => (StatusCode::OK, body),
             Err(Refused(status, reason)) => (status, Bytes::from(reason)),
         };
+
         let mut response = Response::new(Full::new(body));
         *response.status_mut() = status;
         response.headers_mut().extend(headers);
@@ -159,9 +163,11 @@ impl PeerService {
                 Refused(StatusCode::SERVICE_UNAVAILABLE, reason)
             })?;
         }
+
         if wire::is_raft(path) || path == wire::PING {
             self.check_clock(headers)?;
         }
+
         if path == wire::VOTE {
             // Before the rejoin guard is checked, because it may close during the wait.
             self.cluster.liveness.elections.outwait_lease().await;
@@ -172,6 +178,7 @@ impl PeerService {
                 .outwait_election(from.node)
                 .await;
         }
+
         match self.cluster.rejoin_waits_for() {
             Some(reason) if wire::is_raft(path) => {
                 Err(self.refused(name, Refusal::Starting(reason)))
@@ -188,8 +195,8 @@ impl PeerService {
                     ),
                     wire::VOTED => answer(&self.cluster.consensus.voted()),
                     wire::PING => Ok(codec::encode_named(&self.cluster.pong()).into()),
-                    // Boxed, or the frequent calls above carry the kilobytes of the others'
-                    // futures.
+                    // Boxed, so that the frequent calls above do not carry the large futures of the
+                    // rare ones.
                     _ => Box::pin(self.answer_rare(name, from, path, body)).await,
                 }
             }
@@ -208,6 +215,7 @@ impl PeerService {
             let reason = "the clocks of the two nodes differ, or the call was delayed";
             return Err(Refused(StatusCode::PRECONDITION_FAILED, reason.to_owned()));
         }
+
         Ok(())
     }
 
@@ -257,7 +265,7 @@ impl PeerService {
             }
             wire::RECORDED => self.recorded(&body).await,
             wire::HELLO => match cluster.greet(from, read(&body)?).await {
-                Ok(greeting) => answer(&greeting),
+                Ok(response) => answer(&response),
                 Err(refusal) => Err(self.refused(name, refusal)),
             },
             wire::MEMBERS => match cluster.receive_membership(from, name, read(&body)?).await {
@@ -287,23 +295,25 @@ impl PeerService {
     }
 
     async fn vote(&self, candidate: u64, request: VoteRequest) -> Result<Bytes, Refused> {
-        let theirs = request.last_log_id.as_ref().map(raft_types::position);
+        let candidate_last = request.last_log_id.as_ref().map(raft_types::position);
         if !self
             .cluster
             .rejoin
             .guard
-            .may_back(theirs, self.cluster.consensus.wal.last())
+            .may_back(candidate_last, self.cluster.consensus.wal.last())
         {
             let reason =
                 "this node has just started, and votes only for a log that holds what it may have lost".to_owned();
             return Err(Refused(StatusCode::SERVICE_UNAVAILABLE, reason));
         }
+
         if !self.cluster.knows_of_floor(candidate) {
             return Err(Refused(
                 StatusCode::SERVICE_UNAVAILABLE,
                 FLOOR_IS_DUE.to_owned(),
             ));
         }
+
         answer(&self.cluster.consensus.raft.vote(request).await)
     }
 
@@ -317,6 +327,7 @@ impl PeerService {
             metrics::counter!("consigner_peer_boot_refusals_total", "reason" => refusal.name())
                 .increment(1);
         }
+
         if refusal.is_fatal_here() {
             self.stop_for(&refusal);
         } else if let Refusal::OtherDisk { .. } = &refusal {
@@ -341,6 +352,7 @@ impl PeerService {
                 tracing::warn!(caller, %refusal, not_logged, "peer refused");
             }
         }
+
         Refused(status, refusal.to_string())
     }
 
@@ -356,15 +368,17 @@ impl PeerService {
         } else {
             self.cluster.rejoin.guard.expel(&refusal.to_string());
         }
+
         self.cluster.tasks.stop_for(refusal);
     }
 
     /// Off the async threads: the join token is read from its file.
     async fn identify(&self, body: &Bytes) -> Result<Bytes, Refused> {
         let cluster = self.cluster.clone();
-        let question = read(body)?;
+        let request = read(body)?;
         let identified =
-            tokio::task::spawn_blocking(move || cluster.identify_myself(question)).await;
+            tokio::task::spawn_blocking(move || cluster.identify_myself(request)).await;
+
         let failed = |_| {
             Refused(
                 StatusCode::INTERNAL_SERVER_ERROR,
@@ -383,6 +397,7 @@ impl PeerService {
                 Refused(StatusCode::INTERNAL_SERVER_ERROR, one_line(&error))
             }
         };
+
         answer(
             &self
                 .cluster
@@ -405,19 +420,20 @@ impl PeerService {
             // The log is kept as it is, and nothing more is appended.
             self.cluster.rejoin.guard.expel(&refusal.to_string());
         }
+
         tracing::error!(node = from.node, %refusal, "append refused");
         Refused(refusal.status(), refusal.to_string())
     }
 
     async fn append(&self, from: Admitted, body: &Bytes) -> Result<Bytes, Refused> {
-        let append: wire::Append = codec::decode(body).map_err(|unread| {
+        let append: wire::Append = codec::decode(body).map_err(|decode_error| {
             // A member with a newer binary sends entries that this one can never apply.
-            if unread.is_newer() && from.is_member {
+            if decode_error.is_newer() && from.is_member {
                 let reason = "sends entries that this binary does not know; run a newer binary";
                 (self.cluster.tasks.on_fatal)(&format!(
                     "node {} {reason}: {}",
                     from.node,
-                    one_line(&unread)
+                    one_line(&decode_error)
                 ));
             }
             Refused(
@@ -425,8 +441,9 @@ impl PeerService {
                 "the append cannot be read by this binary".to_owned(),
             )
         })?;
-        // A failed log write would stop this node for good; by refusing, it can catch up later. The
-        // leader is alive.
+
+        // A failed log write would stop this node for good. By refusing the append, it can catch up
+        // later. The append still shows that the leader is alive.
         if self.cluster.disk.is_starved() {
             self.cluster.liveness.elections.heard(
                 &append.request.vote,
@@ -438,6 +455,7 @@ impl PeerService {
                 "the disk of this node is full".to_owned(),
             ));
         }
+
         match self.cluster.peers.guard.check_append(from, &append) {
             Ok(Ok(())) => {}
             Ok(Err(refusal)) => return Err(self.refuse_append(from, &refusal)),
@@ -449,6 +467,7 @@ impl PeerService {
                 ));
             }
         }
+
         if !self
             .cluster
             .rejoin
@@ -459,20 +478,23 @@ impl PeerService {
                 "this node has just started, and follows only a log that holds what it may have lost".to_owned();
             return Err(Refused(StatusCode::SERVICE_UNAVAILABLE, reason));
         }
+
         let busy = || {
             Refused(
                 StatusCode::TOO_MANY_REQUESTS,
                 "earlier appends are still being written".to_owned(),
             )
         };
-        let place = Arc::clone(&self.appends)
+        let permit = Arc::clone(&self.appends)
             .try_acquire_owned()
             .map_err(|_| busy())?;
+
         let cluster = self.cluster.clone();
         let arrived = self.cluster.liveness.elections.now();
         let vote = append.request.vote;
         // A leader that sends is alive, even if this node's disk keeps it waiting.
         cluster.liveness.elections.heard(&vote, arrived, false);
+
         // In its own task, so the permit is held until openraft answers, even if the caller gives
         // up.
         let appended = tokio::spawn(async move {
@@ -483,9 +505,10 @@ impl PeerService {
             {
                 cluster.liveness.elections.heard(&vote, arrived, true);
             }
-            drop(place);
+            drop(permit);
             answer
         });
+
         let appended = appended
             .await
             .map_err(|error| Refused(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?;

@@ -256,7 +256,6 @@ pub enum Failure {
 /// Asks whether a node has applied an index and its keyring follows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Settle {
-    /// The index.
     pub index: Option<u64>,
     /// How long the node may wait before it answers, in milliseconds; it has a bound of its own.
     pub turn_ms: u64,

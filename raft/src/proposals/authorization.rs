@@ -23,19 +23,13 @@ pub enum AuthorizeError {
     /// Slashable; refused for ever (412).
     #[error("{violation}")]
     Refused {
-        /// Why.
         violation: Violation,
         /// The log index of the entry in which it was refused.
         log_index: u64,
     },
     /// The request is for another chain (412).
     #[error("genesis validators root {got} of the request is not the cluster's {expected}")]
-    OtherChain {
-        /// The cluster's.
-        expected: Root,
-        /// The request's.
-        got: Root,
-    },
+    OtherChain { expected: Root, got: Root },
     /// The policy does not allow this client the signature (403).
     #[error("{reason}")]
     Denied {
@@ -81,7 +75,7 @@ pub enum Authorization {
     Local(Unslashable),
 }
 
-/// Why the cluster signs nothing until its operator resumes it, if that is so.
+/// If the cluster is waiting for its operator to resume it, the reason why it signs nothing.
 pub fn awaited_resume(state: &State) -> Option<Unavailable> {
     if state.awaits_first_resume() {
         return Some(Unavailable::because(
@@ -100,7 +94,6 @@ pub fn awaited_resume(state: &State) -> Option<Unavailable> {
 /// Whether a signature may be released.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Release {
-    /// It may.
     Yes,
     /// Its key was deleted.
     KeyGone,

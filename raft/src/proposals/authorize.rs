@@ -1,5 +1,5 @@
-//! Gets the verdicts on sign requests, here or from the leader. Permits are minted in
-//! [`crate::cluster`] alone.
+//! Obtains the verdicts on sign requests, locally or from the leader. Permits are minted only in
+//! [`crate::cluster`].
 
 use crate::cluster::Cluster;
 use crate::peer::latency::Work;
@@ -16,7 +16,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// Requests that came together, and who asks.
+/// Sign requests that arrived together, and the client that sent them.
 #[derive(Clone, Copy)]
 pub struct Asked<'a> {
     pub requests: &'a [SignRequest],
@@ -25,7 +25,7 @@ pub struct Asked<'a> {
     pub admit: Admit<'a>,
 }
 
-/// Why a try brought no verdict that stands.
+/// Why an attempt did not produce a final verdict.
 enum Setback {
     /// The cluster's policy has this newer version.
     Stale(u64),
@@ -37,14 +37,14 @@ enum Setback {
 /// The most extra waiting time for distant nodes: Nimbus gives up at 3 s.
 const FARTHER: Duration = Duration::from_millis(700);
 
-/// Pause between tries while an election is on; short against the election itself.
+/// Pause between attempts during an election; short compared with the election itself.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
 /// How often a request is readmitted because the policy changed while it was in flight.
 const STALE_TRIES: u32 = 5;
 
-/// A forwarded try gets its time once more for so many intents: one that is given up too early is
-/// recorded twice.
+/// A forwarded attempt gets one timeout's worth of time per this many intents, because an attempt
+/// that is abandoned too early is recorded twice.
 const INTENTS_PER_TRY_TIME: usize = 256;
 
 /// Longest client name kept with a record; names come from certificates that the operator's CA
@@ -54,21 +54,23 @@ const PEER_CHARS_MAX: usize = 128;
 const NO_LEADER: &str = "no leader is known";
 
 impl Cluster {
-    /// Everything of `authorize` but minting.
+    /// Does all the work of `authorize` except minting the permits.
     pub(crate) async fn obtain_authorizations(
         &self,
-        asked: Asked<'_>,
+        group: Asked<'_>,
     ) -> impl Iterator<Item = Result<Authorization, AuthorizeError>> + use<> {
         // Elections take longer between distant nodes; requests that wait for one must not time out
         // because of that.
         let deadline =
             Instant::now() + self.liveness.timing.leader_wait + (self.pace() * 2).min(FARTHER);
-        let mut screened = self.screen(asked.requests, asked.admit, deadline).await;
+
+        let mut screened = self.screen(group.requests, group.admit, deadline).await;
         if screened.progress.iter().any(Progress::is_open)
-            && let Err(error) = self.agree(asked, &mut screened, deadline).await
+            && let Err(error) = self.agree(group, &mut screened, deadline).await
         {
             screened.fail(Progress::is_open, &error);
         }
+
         screened
             .progress
             .into_iter()
@@ -83,44 +85,48 @@ impl Cluster {
     /// the answer to all that are still open.
     async fn agree(
         &self,
-        asked: Asked<'_>,
+        group: Asked<'_>,
         screened: &mut Screened,
         deadline: Instant,
     ) -> Result<(), AuthorizeError> {
         self.takes_proposals()?;
-        let mut reason = None;
-        let mut least = self.liveness.timing.forward_try;
-        let mut stale = 0;
+
+        let mut last_reason = None;
+        let mut min_timeout = self.liveness.timing.forward_try;
+        let mut stale_retries = 0;
         let mut leader = self.liveness.elections.watch_leader();
+
         while screened.progress.iter().any(Progress::is_open) {
             leader.borrow_and_update();
-            let left = deadline.saturating_duration_since(Instant::now());
-            if left.is_zero() {
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            if remaining.is_zero() {
                 return Err(AuthorizeError::unavailable(
-                    reason.as_deref().unwrap_or(NO_LEADER),
+                    last_reason.as_deref().unwrap_or(NO_LEADER),
                 ));
             }
-            let intents = self.intents(asked, screened);
-            let setback = match self
-                .try_once(intents.clone(), asked.routing, least, left)
+
+            let intents = self.intents(group, screened);
+            let retry = match self
+                .try_once(intents.clone(), group.routing, min_timeout, remaining)
                 .await?
             {
                 Some(Ok(verdicts)) => take_verdicts(screened, &intents, verdicts),
                 Some(Err(failure)) => Some(Setback::Failed(failure)),
                 None => {
-                    least = least.saturating_mul(2);
+                    min_timeout = min_timeout.saturating_mul(2);
                     Some(Setback::Failed(Failure::Unknown))
                 }
             };
-            let why = match setback {
+
+            let reason = match retry {
                 None => break,
                 Some(Setback::Stale(version)) => {
-                    stale += 1;
-                    let why = "the access policy changed on the way";
-                    if stale == STALE_TRIES || !self.await_policy(version, deadline).await {
-                        return Err(AuthorizeError::unavailable(why));
+                    stale_retries += 1;
+                    let reason = "the access policy changed on the way";
+                    if stale_retries == STALE_TRIES || !self.await_policy(version, deadline).await {
+                        return Err(AuthorizeError::unavailable(reason));
                     }
-                    why.to_owned()
+                    reason.to_owned()
                 }
                 Some(Setback::Failed(failure @ (Failure::Overloaded | Failure::TooLarge))) => {
                     return Err(AuthorizeError::Unavailable {
@@ -130,10 +136,12 @@ impl Cluster {
                 Some(Setback::Failed(failure)) => failure.to_string(),
                 Some(Setback::Misdirected) => "the verdict belongs to another request".to_owned(),
             };
-            reason = Some(why);
+
+            last_reason = Some(reason);
             self.pause_for_leader(&mut leader).await;
-            self.readmit(asked.requests, asked.admit, screened);
+            self.readmit(group.requests, group.admit, screened);
         }
+
         Ok(())
     }
 
@@ -142,14 +150,15 @@ impl Cluster {
         &self,
         intents: Vec<SignIntent>,
         routing: Routing,
-        least: Duration,
-        left: Duration,
+        min_timeout: Duration,
+        remaining: Duration,
     ) -> Result<Option<Result<wire::Authorized, Failure>>, AuthorizeError> {
         if self.accepts_intents() {
             let record =
                 Span::child("record", Kind::Internal).around(self.submit(intents), trace::tried);
-            return Ok(tokio::time::timeout(left, record).await.ok());
+            return Ok(tokio::time::timeout(remaining, record).await.ok());
         }
+
         let Leadership::Other { id, member } = self.leadership() else {
             return Ok(Some(Err(Failure::Unreachable(NO_LEADER.to_owned()))));
         };
@@ -158,24 +167,27 @@ impl Cluster {
                 api_url: member.api_url,
             });
         }
-        let times = u32::try_from(intents.len().div_ceil(INTENTS_PER_TRY_TIME)).unwrap_or(1);
+
+        let multiplier = u32::try_from(intents.len().div_ceil(INTENTS_PER_TRY_TIME)).unwrap_or(1);
         let time_limit = self
             .peers
             .links
             .latencies
-            .time_limit(id, Work::Agree, least.saturating_mul(times))
-            .min(left);
-        let ask = self
+            .time_limit(id, Work::Agree, min_timeout.saturating_mul(multiplier))
+            .min(remaining);
+
+        let forward = self
             .proposals
             .forwarder
             .ask((id, member), intents, time_limit);
-        let asked = tokio::time::timeout(time_limit, self.consensus.unless_deposed(id, ask)).await;
-        Ok(asked
+        let response =
+            tokio::time::timeout(time_limit, self.consensus.unless_deposed(id, forward)).await;
+        Ok(response
             .ok()
-            .map(|asked| asked.unwrap_or(Err(Failure::Unknown))))
+            .map(|response| response.unwrap_or(Err(Failure::Unknown))))
     }
 
-    /// The pause between two tries; over at once when the leader changes.
+    /// Pauses between two attempts. Returns early when the leader changes.
     async fn pause_for_leader(&self, leader: &mut watch::Receiver<Option<u64>>) {
         // An error only means that the watcher has ended; the pause is short.
         drop(tokio::time::timeout(RETRY_PAUSE, leader.changed()).await);
@@ -193,22 +205,23 @@ impl Cluster {
     /// Waits until this node has applied the given policy version. Returns whether it did in time.
     async fn await_policy(&self, version: u64, deadline: Instant) -> bool {
         let mut applied = self.consensus.applied.watch_index();
-        let known =
+        let caught_up =
             applied.wait_for(|_| self.read(|state| state.cluster().policy_version >= version));
-        tokio::time::timeout_at(deadline, known)
+        tokio::time::timeout_at(deadline, caught_up)
             .await
-            .is_ok_and(|known| known.is_ok())
+            .is_ok_and(|caught_up| caught_up.is_ok())
     }
 
     /// One intent for each open request, under the policy version that admitted it.
-    fn intents(&self, asked: Asked<'_>, screened: &Screened) -> Vec<SignIntent> {
+    fn intents(&self, group: Asked<'_>, screened: &Screened) -> Vec<SignIntent> {
         let count = screened
             .progress
             .iter()
             .filter(|progress| progress.is_open())
             .count();
-        let peer = recorded_name(asked.peer, count);
-        let intent = |(request, progress): (&SignRequest, &Progress)| {
+        let peer = recorded_name(group.peer, count);
+
+        let to_intent = |(request, progress): (&SignRequest, &Progress)| {
             let Progress::Open(duty) = progress else {
                 return None;
             };
@@ -223,19 +236,20 @@ impl Cluster {
                 policy_version: screened.policy_version,
             })
         };
+
         let mut intents = Vec::with_capacity(count);
         intents.extend(
-            asked
+            group
                 .requests
                 .iter()
                 .zip(&screened.progress)
-                .filter_map(intent),
+                .filter_map(to_intent),
         );
         intents
     }
 }
 
-/// The client's name, cut short where so many intents would not fit one entry with it.
+/// The client's name, truncated if necessary so that this many intents fit one entry.
 fn recorded_name(name: &str, intents: usize) -> &str {
     let end = name
         .char_indices()
@@ -244,15 +258,16 @@ fn recorded_name(name: &str, intents: usize) -> &str {
     &name[..name.floor_char_boundary(end.min(name_bytes_max(intents)))]
 }
 
-/// Answers the open requests, whose `intents` these are, and tells why any stays open. Only a
-/// leader of an earlier release, which spreads them over entries, answers some and not others.
+/// Applies the verdicts on `intents` to the open requests, and returns why any stays open. Only a
+/// leader of an earlier release, which spreads intents over entries, answers some but not all.
 fn take_verdicts(
     screened: &mut Screened,
     intents: &[SignIntent],
     verdicts: wire::Authorized,
 ) -> Option<Setback> {
     let mut verdicts = verdicts.into_iter();
-    let mut setback = None;
+    let mut retry = None;
+
     for (progress, intent) in screened
         .progress
         .iter_mut()
@@ -261,20 +276,22 @@ fn take_verdicts(
     {
         match judged(intent, verdicts.next().unwrap_or(Err(Failure::Unknown))) {
             Ok(answer) => *progress = Progress::Done(answer),
-            Err(why) => setback = Some(why),
+            Err(reason) => retry = Some(reason),
         }
     }
-    setback
+
+    retry
 }
 
 fn judged(
     intent: &SignIntent,
-    verdict: Result<Logged<Verdict>, Failure>,
+    result: Result<Logged<Verdict>, Failure>,
 ) -> Result<Result<Authorization, AuthorizeError>, Setback> {
-    let logged = verdict.map_err(Setback::Failed)?;
+    let logged = result.map_err(Setback::Failed)?;
     if !answers(&logged.answer, intent) {
         return Err(Setback::Misdirected);
     }
+
     Ok(match logged.answer.ruling {
         Ruling::Safe | Ruling::Repeat => Ok(Authorization::Agreed(logged)),
         Ruling::Refused(violation) => Err(AuthorizeError::Refused {
@@ -289,8 +306,8 @@ fn judged(
     })
 }
 
-/// Whether a verdict speaks of this very intent: a late, shifted or duplicated reply must not bless
-/// another root.
+/// Whether a verdict is for exactly this intent. A late, misaligned or duplicated reply must not
+/// authorize another root.
 fn answers(verdict: &Verdict, intent: &SignIntent) -> bool {
     verdict.request_id == intent.request_id
         && verdict.public_key == intent.public_key
@@ -321,6 +338,7 @@ mod tests {
             signing_root: intent.signing_root,
             ruling: Ruling::Safe,
         };
+
         assert!(answers(&verdict, &intent));
         assert!(!answers(
             &Verdict {

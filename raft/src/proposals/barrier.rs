@@ -12,10 +12,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long one try may take: a frozen leader keeps its sockets open.
+/// Timeout for one attempt. A frozen leader keeps its sockets open.
 const BARRIER_TRY: Duration = Duration::from_secs(1);
 
-/// Pause between two tries.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 impl Cluster {
@@ -36,10 +35,12 @@ impl Cluster {
         deadline: Instant,
     ) -> Result<Option<u64>, Unavailable> {
         loop {
-            // Boxed, or its kilobytes are part of every sign request, though few come here.
-            let asked = Box::pin(self.proposals.barriers.ask(self.ask_commit_index()));
-            let asked = tokio::time::timeout_at(deadline, asked).await;
-            match asked.unwrap_or_else(|_| Err("no quorum confirmed in time".to_owned())) {
+            // Boxed, because this large future would otherwise inflate every sign request, though
+            // few get here.
+            let attempt = Box::pin(self.proposals.barriers.ask(self.ask_commit_index()));
+            let attempt = tokio::time::timeout_at(deadline, attempt).await;
+
+            match attempt.unwrap_or_else(|_| Err("no quorum confirmed in time".to_owned())) {
                 Ok(index) => {
                     return self
                         .consensus
@@ -67,10 +68,10 @@ impl Cluster {
                     .peers
                     .links
                     .call((id, &member), wire::BARRIER, &(), BARRIER_TRY);
-                let called: Option<Result<Result<Option<u64>, Failure>, _>> =
+                let response: Option<Result<Result<Option<u64>, Failure>, _>> =
                     self.consensus.unless_deposed(id, call).await;
-                match called {
-                    Some(Ok(confirmed)) => confirmed.map_err(|failure| failure.to_string()),
+                match response {
+                    Some(Ok(result)) => result.map_err(|failure| failure.to_string()),
                     Some(Err(error)) => Err(one_line(&error)),
                     None => Err("the leader changed".to_owned()),
                 }
@@ -91,7 +92,7 @@ impl Cluster {
         }
 
         let confirm = async {
-            // openraft waits for a quorum for ever.
+            // openraft would wait for a quorum forever.
             let confirmed = tokio::time::timeout(BARRIER_TRY, self.confirm_commit_index()).await;
             confirmed.unwrap_or(Err(Failure::Unknown))
         };
@@ -106,6 +107,7 @@ impl Cluster {
                 node: self.node_id(),
             });
         }
+
         match self.consensus.raft.get_read_log_id().await {
             Ok((read, _)) => Ok(read.map(|read| read.index)),
             Err(_) => Err(Failure::NotLeader {
@@ -118,11 +120,12 @@ impl Cluster {
     /// disk. As long as a quorum has voted for no newer leader, no newer leader has committed
     /// anything.
     pub(crate) async fn confirm_by_votes(&self) -> Option<Option<u64>> {
-        let now = self.consensus.raft.metrics().borrow().clone();
-        let me = now.id;
-        let vote = now.vote;
-        let membership = now.membership_config.membership();
-        let mut answers: FuturesUnordered<_> = membership
+        let metrics = self.consensus.raft.metrics().borrow().clone();
+        let me = metrics.id;
+        let vote = metrics.vote;
+        let membership = metrics.membership_config.membership();
+
+        let mut responses: FuturesUnordered<_> = membership
             .voter_ids()
             .filter(|node| *node != me)
             .map(async |node| {
@@ -131,18 +134,19 @@ impl Cluster {
                     Work::None,
                     self.liveness.lease.length(),
                 );
-                let to = (node, membership.get_node(&node)?);
+                let target = (node, membership.get_node(&node)?);
                 let voted: Result<Option<Voted>, _> = self
                     .peers
                     .links
-                    .call(to, wire::VOTED, &(), time_limit)
+                    .call(target, wire::VOTED, &(), time_limit)
                     .await;
                 Some((node, voted.ok().flatten()?))
             })
             .collect();
+
         let mut followers = BTreeSet::from([me]);
         while !is_quorum(membership.get_joint_config(), &followers) {
-            if let Some((node, voted)) = answers.next().await?
+            if let Some((node, voted)) = responses.next().await?
                 && voted.backs(&Voted {
                     vote,
                     last: self.consensus.wal.last(),
@@ -151,6 +155,7 @@ impl Cluster {
                 followers.insert(node);
             }
         }
+
         let is_mine = vote.leader_id().node_id == me
             && self.consensus.voted()?.vote.leader_id() == vote.leader_id();
         is_mine.then(|| self.consensus.commit_index())

@@ -1,4 +1,4 @@
-//! Gathers commands into log entries: all that is queued when a slot frees goes into one entry.
+//! Batches commands into log entries: whatever is queued when a slot frees up goes into one entry.
 //!
 //! openraft 0.9 neither groups writes nor limits them, and livelocks above the speed of the disk.
 //! So all commands pass here, and one entry waits for the disks at a time. Callers retry; the
@@ -29,8 +29,8 @@ use tokio::time::Instant;
 /// Entries in flight at once.
 const SLOTS: u32 = 8;
 
-/// Commands waiting at once; beyond, requests are shed. Half a minute of a large operator's
-/// attestations.
+/// Limit on queued intents, above which requests are shed. It is half a minute of a large
+/// operator's attestations.
 const WAITING_MAX: usize = 16_384;
 
 /// A separate limit for commands other than intents, so that an import cannot crowd out a block.
@@ -46,13 +46,13 @@ const BATCH_OVERHEAD: usize = 256;
 /// Encoded bytes of an intent besides the client's name, at most.
 const INTENT_BYTES: usize = 176;
 
-/// How long one entry may take to be agreed before its outcome is called unknown.
+/// How long an entry may take to commit before its outcome is reported as unknown.
 const AGREE_DEADLINE: Duration = Duration::from_secs(2);
 
 /// The outcomes of commands that were submitted together, in order.
 pub type Agreed = Result<Logged<Vec<Outcome>>, Failure>;
 
-/// Commands that are never parted.
+/// Commands that must go into the same entry.
 struct Job {
     commands: Vec<Command>,
     size: Size,
@@ -94,7 +94,7 @@ impl Size {
         }
     }
 
-    /// Whether one entry holds as much.
+    /// Whether this much fits into one entry.
     pub const fn fits(self) -> bool {
         self.commands <= BATCH_COMMANDS_MAX && self.bytes <= COMMAND_BYTES_MAX - BATCH_OVERHEAD
     }
@@ -114,7 +114,6 @@ pub struct Batcher {
 }
 
 impl Batcher {
-    /// Starts the batcher.
     pub fn start(
         raft: Raft,
         shared: Arc<SharedState>,
@@ -136,12 +135,13 @@ impl Batcher {
             }
             .run(queue),
         );
+
         batcher
     }
 
-    /// A batcher, and the end at which its batches come out.
+    /// Creates a batcher, and the queue from which its batches are taken.
     pub fn new() -> (Self, Queue) {
-        // Unbounded in form only: every command holds one of `waiting`.
+        // The channel is bounded in effect: every queued command holds a semaphore permit.
         let (jobs, arrivals) = mpsc::unbounded_channel();
         let slots = Arc::new(Semaphore::new(SLOTS as usize));
         let line = Arc::new(Semaphore::new(1));
@@ -151,6 +151,7 @@ impl Batcher {
             arrivals,
             lanes: Lanes::default(),
         };
+
         let waiting = Arc::new(Semaphore::new(WAITING_MAX));
         (
             Self {
@@ -167,8 +168,8 @@ impl Batcher {
     /// they are.
     ///
     /// # Errors
-    /// [`Failure`]: nothing is known about their fate, except for `TooLarge`, `Overloaded` and
-    /// `Stopping`, which never reached the log.
+    /// After a [`Failure`] the outcome is unknown, except for `TooLarge`, `Overloaded` and
+    /// `Stopping`: those commands never reached the log.
     pub async fn submit(&self, commands: Vec<Command>) -> Agreed {
         let reply = self.enqueue(commands)?;
         reply.await.unwrap_or(Err(Failure::Stopping))
@@ -188,19 +189,20 @@ impl Batcher {
             .ok()
             .filter(|_| size.fits())
             .ok_or(Failure::TooLarge)?;
-        let line = if matches!(commands.first(), Some(Command::Sign(_))) {
+
+        let capacity = if matches!(commands.first(), Some(Command::Sign(_))) {
             &self.waiting
         } else {
             &self.others
         };
-        let waiting =
-            Arc::clone(line)
-                .try_acquire_many_owned(count)
-                .map_err(|error| match error {
-                    TryAcquireError::NoPermits => Failure::Overloaded,
-                    TryAcquireError::Closed => Failure::Stopping,
-                })?;
-        let (reply, replied) = oneshot::channel();
+        let waiting = Arc::clone(capacity)
+            .try_acquire_many_owned(count)
+            .map_err(|error| match error {
+                TryAcquireError::NoPermits => Failure::Overloaded,
+                TryAcquireError::Closed => Failure::Stopping,
+            })?;
+
+        let (reply, receiver) = oneshot::channel();
         self.jobs
             .send(Job {
                 commands,
@@ -209,7 +211,7 @@ impl Batcher {
                 _waiting: waiting,
             })
             .map_err(|_| Failure::Stopping)?;
-        Ok(replied)
+        Ok(receiver)
     }
 
     /// Waits until no entry is in flight, and proposes none until the permit is dropped. `None`
@@ -218,10 +220,11 @@ impl Batcher {
         Arc::clone(&self.slots).acquire_many_owned(SLOTS).await.ok()
     }
 
-    /// Takes nothing more and waits until no entry is in flight.
+    /// Stops accepting commands and waits until no entry is in flight.
     pub async fn drain(&self) {
         self.waiting.close();
         self.others.close();
+
         // All slots are free only when no entry is in flight; closing them stops the worker.
         if let Ok(slots) = self.slots.acquire_many(SLOTS).await {
             slots.forget();
@@ -234,9 +237,9 @@ impl Batcher {
 pub struct Batch {
     pub commands: Vec<Command>,
     pub replies: Replies,
-    /// Keeps the next entry waiting until this one is committed, or has taken longer than the disks
-    /// need: the rest is network latency. A second place would only make entries smaller, and so a
-    /// burst dearer and no faster.
+    /// Holds back the next entry until this one is committed, or has taken longer than the disks
+    /// need; any further wait is network latency. A second permit would only make entries smaller,
+    /// so that a burst would cost more without finishing sooner.
     pub place: OwnedSemaphorePermit,
     /// One of [`SLOTS`].
     pub slot: OwnedSemaphorePermit,
@@ -257,14 +260,17 @@ impl Queue {
             if self.lanes.is_empty() {
                 self.lanes.push(self.arrivals.recv().await?);
             }
+
             let slot = Arc::clone(&self.slots).acquire_owned().await.ok()?;
             let place = Arc::clone(&self.line).acquire_owned().await.ok()?;
-            // Requests that have reached this node join the entry, which costs far more than they
-            // do.
+
+            // Yield so that requests which have already arrived join this entry: an entry costs far
+            // more than a request.
             tokio::task::yield_now().await;
             while let Ok(job) = self.arrivals.try_recv() {
                 self.lanes.push(job);
             }
+
             let jobs = self.lanes.take();
             if !jobs.is_empty() {
                 let mut commands =
@@ -274,6 +280,7 @@ impl Queue {
                     commands.extend(job.commands);
                     replies.push((job.size.commands, job.reply));
                 }
+
                 return Some(Batch {
                     commands,
                     replies,
@@ -314,7 +321,7 @@ impl Worker {
         silence.is_some_and(|silence| silence > self.links.me().lease + self.turn())
     }
 
-    /// How long an entry keeps the next waiting at most.
+    /// The longest time for which an entry holds back the next one.
     fn turn(&self) -> Duration {
         let latencies = &self.links.latencies;
         let metrics = self.raft.metrics();
@@ -361,7 +368,8 @@ impl Worker {
             checkpoint,
             commands,
         };
-        let began = Instant::now();
+
+        let started = Instant::now();
         match self.raft.client_write_ff(Proposal(Arc::new(batch))).await {
             Err(_) => answer_all(replies, &Failure::Stopping),
             Ok(written) => {
@@ -369,18 +377,20 @@ impl Worker {
                 let turn = self.turn();
                 tokio::spawn(async move {
                     let mut agreed = pin!(agree(&raft, written));
-                    let soon = tokio::time::timeout(turn, &mut agreed).await;
+                    let within_turn = tokio::time::timeout(turn, &mut agreed).await;
                     drop(place);
-                    let agreed = match soon {
+                    let agreed = match within_turn {
                         Ok(agreed) => agreed,
                         Err(_) => agreed.await,
                     };
+
                     drop(slot);
                     metrics::histogram!("consigner_agreement_duration_seconds")
-                        .record(began.elapsed().as_secs_f64());
+                        .record(started.elapsed().as_secs_f64());
+
                     match agreed {
-                        // A machine that was reverted with its memory finishes an entry from before
-                        // the gap.
+                        // A machine that was restored from a memory snapshot may complete an entry
+                        // from before the gap.
                         Ok(_) if !clocks_agree(proposed_at_ms, now_ms()) => {
                             answer_all(replies, &Failure::Unknown)
                         }
@@ -393,19 +403,20 @@ impl Worker {
     }
 }
 
-/// Waits for openraft's answer, but not for ever: openraft 0.9 never answers a write whose leader
-/// was deposed and caught up by snapshot, so a change of term or leader frees the slot with an
+/// Waits for openraft's answer, but not forever. openraft 0.9 never answers a write whose leader
+/// was deposed and then caught up by snapshot, so a change of term or leader frees the slot with an
 /// unknown outcome.
 async fn agree(raft: &Raft, written: oneshot::Receiver<ClientWriteResult<TypeConfig>>) -> Agreed {
     let mut server = raft.server_metrics();
     let (leader_id, id) = {
-        let now = server.borrow_and_update();
-        (*now.vote.leader_id(), now.id)
+        let metrics = server.borrow_and_update();
+        (*metrics.vote.leader_id(), metrics.id)
     };
-    let deposed = server.wait_for(|now| *now.vote.leader_id() != leader_id);
+    let deposed = server.wait_for(|metrics| *metrics.vote.leader_id() != leader_id);
+
     tokio::select! {
         biased;
-        answer = written => match answer {
+        result = written => match result {
             // The answer for another leader's entry at the same index is not ours.
             Ok(Ok(response)) if response.log_id.leader_id == leader_id && leader_id.node_id == id => {
                 Ok(Logged { index: response.log_id.index, answer: response.data.0 })
@@ -429,6 +440,7 @@ pub fn answer_each(replies: Replies, outcomes: Logged<Vec<Outcome>>) {
         answer: outcomes,
     } = outcomes;
     let mut outcomes = outcomes.into_iter();
+
     for (count, reply) in replies {
         let answer: Vec<Outcome> = outcomes.by_ref().take(count).collect();
         let agreed = if answer.len() == count {
@@ -447,8 +459,7 @@ fn answer_all(replies: Replies, failure: &Failure) {
     }
 }
 
-/// Waiting commands by priority: a block is worth more than an attestation, both more than the
-/// rest.
+/// Queued commands by priority: blocks first, then attestations, then the rest.
 #[derive(Default)]
 struct Lanes {
     blocks: VecDeque<Job>,
@@ -463,6 +474,7 @@ impl Lanes {
         } else {
             None
         };
+
         let lane = match duty {
             Some(AgreedDuty::Block { .. }) => &mut self.blocks,
             Some(AgreedDuty::Attestation { .. }) => &mut self.attestations,
@@ -485,6 +497,7 @@ impl Lanes {
                     lane.pop_front();
                     continue;
                 }
+
                 size = size.plus(job.size);
                 if !size.fits() {
                     return taken;
@@ -492,6 +505,7 @@ impl Lanes {
                 taken.extend(lane.pop_front());
             }
         }
+
         taken
     }
 }

@@ -36,12 +36,13 @@ impl EntryClock {
             .applied
             .read(|state| (self.settings.rules(state), state.timeline().clone()));
         let membership = Arc::clone(&self.consensus.raft.metrics().borrow().membership_config);
-        let own = self.links.clocks.own_report();
+
+        let own_report = self.links.clocks.own_report();
         let mut reports = self.links.clocks.peer_reports();
-        reports.insert(self.links.me().node_id, own);
+        reports.insert(self.links.me().node_id, own_report);
 
         let view = LeaderView {
-            now_ms: own.clock_ms,
+            now_ms: own_report.clock_ms,
             term: self.consensus.disk_position().1,
             rules,
             timeline: &timeline,
@@ -49,7 +50,7 @@ impl EntryClock {
             reports: &reports,
         };
         let reason = match self.proposer.step(since_boot(), view) {
-            Ok(note) => return Ok((own.clock_ms, note)),
+            Ok(note) => return Ok((own_report.clock_ms, note)),
             Err(Delay::UnconfirmedClock) => "no quorum confirms its clock",
             Err(Delay::AbsentVoters) => "it is waiting for the other voters after an outage",
             Err(Delay::LowTerm) => {

@@ -1,8 +1,8 @@
 //! Sends a follower's intents to the leader, in batches.
 //!
 //! The leader only orders them: this node computed the signing root, and this node signs. A call
-//! never holds more than one entry does, and intents that are asked together share a call, so the
-//! leader need not part them.
+//! never holds more than fits one entry, and intents that are submitted together share a call, so
+//! the leader need not split them.
 
 use crate::peer::latency::{Work, turn};
 use crate::peer::link::Links;
@@ -27,7 +27,7 @@ const LINE: usize = 4;
 /// Calls in flight at once.
 const CALLS: usize = 32;
 
-/// Intents waiting at once; beyond, requests are shed.
+/// Limit on queued intents, above which requests are shed.
 const WAITING_MAX: usize = 16_384;
 
 struct Job {
@@ -48,9 +48,8 @@ pub struct Forwarder {
 }
 
 impl Forwarder {
-    /// Starts the forwarder.
     pub fn start(links: Arc<Links>, on_fatal: &OnFatal) -> Self {
-        // Unbounded in form only: every intent holds one of `waiting`.
+        // The channel is bounded in effect: every queued intent holds a permit of `waiting`.
         let (jobs, queue) = mpsc::unbounded_channel();
         supervise("forwarder", on_fatal, run(links, queue));
         Self {
@@ -59,7 +58,7 @@ impl Forwarder {
         }
     }
 
-    /// Asks the leader for a verdict on each intent; gives up on this try after `deadline`.
+    /// Asks the leader for a verdict on each intent. Gives up on this attempt after `timeout`.
     ///
     /// # Errors
     /// [`Failure`]; the outcome is unknown, the same intents may be sent again.
@@ -67,7 +66,7 @@ impl Forwarder {
         &self,
         (leader, member): (u64, Member),
         intents: Vec<SignIntent>,
-        deadline: Duration,
+        timeout: Duration,
     ) -> Result<wire::Authorized, Failure> {
         let size = intents
             .iter()
@@ -77,10 +76,12 @@ impl Forwarder {
             .ok()
             .filter(|_| size.fits())
             .ok_or(Failure::TooLarge)?;
+
         let waiting = Arc::clone(&self.waiting)
             .try_acquire_many_owned(count)
             .map_err(|_| Failure::Overloaded)?;
-        let (reply, replied) = oneshot::channel();
+
+        let (reply, receiver) = oneshot::channel();
         let mut span = Span::child("forward", Kind::Client);
         span.annotate(|record| record.text("consigner.leader", member.name.clone()));
         let job = Job {
@@ -89,13 +90,15 @@ impl Forwarder {
             intents,
             size,
             context: span.context(),
-            deadline,
+            deadline: timeout,
             reply,
             _waiting: waiting,
         };
+
         self.jobs.send(job).map_err(|_| Failure::Stopping)?;
-        let answer = replied.await.unwrap_or(Err(Failure::Stopping));
+        let answer = receiver.await.unwrap_or(Err(Failure::Stopping));
         span.end(|record| trace::tried(record, &answer));
+
         answer
     }
 }
@@ -104,29 +107,33 @@ async fn run(links: Arc<Links>, mut queue: mpsc::UnboundedReceiver<Job>) {
     let line = Arc::new(Semaphore::new(LINE));
     let calls = Arc::new(Semaphore::new(CALLS));
     let mut next = None;
+
     loop {
         if next.is_none() {
             next = queue.recv().await;
         }
         let Some(first) = next.take() else { return };
+
         let Ok(call) = Arc::clone(&calls).acquire_owned().await else {
             return;
         };
         let Ok(place) = Arc::clone(&line).acquire_owned().await else {
             return;
         };
-        // Requests that have reached this node join the call.
+
+        // Yield so that requests which have already arrived join this call.
         tokio::task::yield_now().await;
+
         let mut traced = usize::from(first.context.is_some());
         let mut size = first.size;
         let mut jobs = vec![first];
         while traced < TRACED_MAX {
             let Ok(job) = queue.try_recv() else { break };
-            let same = jobs
+            let is_same_leader = jobs
                 .first()
                 .is_some_and(|first| first.leader == job.leader && first.member == job.member);
             size = size.plus(job.size);
-            if same && size.fits() {
+            if is_same_leader && size.fits() {
                 traced += usize::from(job.context.is_some());
                 jobs.push(job);
             } else {
@@ -134,6 +141,7 @@ async fn run(links: Arc<Links>, mut queue: mpsc::UnboundedReceiver<Job>) {
                 break;
             }
         }
+
         jobs.retain(|job| !job.reply.is_closed());
         if !jobs.is_empty() {
             let links = Arc::clone(&links);
@@ -145,12 +153,14 @@ async fn run(links: Arc<Links>, mut queue: mpsc::UnboundedReceiver<Job>) {
                         .usual(leader, Work::None)
                         .unwrap_or_default(),
                 );
-                let mut sent = pin!(send(&links, jobs));
-                let answered = tokio::time::timeout(turn, &mut sent).await;
+
+                let mut sending = pin!(send(&links, jobs));
+                let within_turn = tokio::time::timeout(turn, &mut sending).await;
                 drop(place);
-                if answered.is_err() {
-                    sent.await;
+                if within_turn.is_err() {
+                    sending.await;
                 }
+
                 drop(call);
             });
         }
@@ -161,6 +171,7 @@ async fn send(links: &Arc<Links>, mut jobs: Vec<Job>) {
     let Some(first) = jobs.first() else { return };
     let leader = first.leader;
     let member = first.member.clone();
+
     let deadline = jobs
         .iter()
         .map(|job| job.deadline)
@@ -172,12 +183,14 @@ async fn send(links: &Arc<Links>, mut jobs: Vec<Job>) {
         .collect();
     metrics::histogram!("consigner_forward_intents")
         .record(f64::from(u32::try_from(intents.len()).unwrap_or(0)));
-    // The first intent of a job stands for all.
-    let contexts = jobs
-        .iter()
-        .flat_map(|job| (0..job.intents.len()).map(|place| job.context.filter(|_| place == 0)));
+
+    // Only the first intent of a job is traced.
+    let contexts = jobs.iter().flat_map(|job| {
+        (0..job.intents.len()).map(|position| job.context.filter(|_| position == 0))
+    });
     let traces = trace::header(contexts);
-    let called: Result<(wire::Authorized, _), _> = {
+
+    let response: Result<(wire::Authorized, _), _> = {
         let call = links.call_with(
             traces,
             links.next_number(),
@@ -188,12 +201,13 @@ async fn send(links: &Arc<Links>, mut jobs: Vec<Job>) {
         );
         let abandoned = futures::future::join_all(jobs.iter_mut().map(|job| job.reply.closed()));
         tokio::select! {
-            called = call => called,
+            response = call => response,
             // A call that all its requests have abandoned must not hold a slot.
             _ = abandoned => return,
         }
     };
-    let mut answers = called
+
+    let mut answers = response
         .map(|(answers, _server)| answers.into_iter())
         .map_err(|error| Failure::Unreachable(one_line(&error)));
     for job in jobs {

@@ -47,6 +47,7 @@ impl Proposals {
     ) -> Self {
         let applied = Arc::clone(&consensus.applied);
         let clock = EntryClock::new(consensus.clone(), Arc::clone(links), time);
+
         Self {
             batcher: Batcher::start(
                 consensus.raft.clone(),

@@ -16,7 +16,7 @@ use openraft::ServerState;
 use std::mem::discriminant;
 
 impl Cluster {
-    /// Submits intents to the local batcher, for one entry; only a leader has use for it.
+    /// Submits intents to the local batcher as one entry. Only useful on the leader.
     pub(super) async fn submit(
         &self,
         intents: Vec<SignIntent>,
@@ -24,7 +24,8 @@ impl Cluster {
         if self.floor.is_due() {
             return Err(Failure::Unreachable(FLOOR_IS_DUE.to_owned()));
         }
-        let handed = clock::Instant::now();
+
+        let submitted_at = clock::Instant::now();
         let Logged { index, answer } = order(
             &self.proposals.batcher,
             &self.liveness.lease,
@@ -32,15 +33,16 @@ impl Cluster {
             intents,
         )
         .await?;
-        self.liveness.elections.quorum_acked(handed);
-        let verdict = |outcome| {
+        self.liveness.elections.quorum_acked(submitted_at);
+
+        let to_verdict = |outcome| {
             if let Outcome::Judged(answer) = outcome {
                 Ok(Logged { index, answer })
             } else {
                 Err(Failure::Unknown)
             }
         };
-        Ok(answer.into_iter().map(verdict).collect())
+        Ok(answer.into_iter().map(to_verdict).collect())
     }
 
     /// Answers a follower's intents, in order.
@@ -57,13 +59,16 @@ impl Cluster {
                 intents.len()
             ];
         }
+
         if self.disk.is_starved() {
             return vec![Err(Failure::Unreachable("its disk is full".to_owned())); intents.len()];
         }
+
         let contexts = trace::contexts(headers).into_iter();
         let spans: Vec<_> = contexts
-            .map(|(position, from)| (position, Span::server("record", Some(from))))
+            .map(|(position, parent)| (position, Span::server("record", Some(parent))))
             .collect();
+
         let submit = async |run: Vec<SignIntent>| {
             let count = run.len();
             self.submit(run)
@@ -72,6 +77,7 @@ impl Cluster {
         };
         let answers = futures::future::join_all(runs(intents).into_iter().map(submit)).await;
         let answers: wire::Authorized = answers.into_iter().flatten().collect();
+
         for (position, span) in spans {
             if let Some(answer) = answers.get(position) {
                 span.end(|record| trace::describe(record, answer));
@@ -89,17 +95,21 @@ impl Cluster {
     }
 }
 
-/// A call does not tell which intents belong together, so neighbours of one kind stay together.
-/// Other kinds wait in other lanes, and only a call of an earlier release holds more than an entry.
+/// Splits a call into runs of intents of one kind that fit one entry.
+///
+/// A call does not say which intents belong together, so neighbours of one kind stay together.
+/// Other kinds wait in other lanes, and only a call from an earlier release holds more than an
+/// entry.
 fn runs(intents: Vec<SignIntent>) -> Vec<Vec<SignIntent>> {
     let mut runs: Vec<Vec<SignIntent>> = Vec::new();
     let mut size = Size::default();
     for intent in intents {
         size = size.plus(Size::of_intent(&intent));
-        let is_alike = |first: &SignIntent| discriminant(&first.duty) == discriminant(&intent.duty);
+        let is_same_kind =
+            |first: &SignIntent| discriminant(&first.duty) == discriminant(&intent.duty);
         if let Some(run) = runs
             .last_mut()
-            .filter(|run| size.fits() && run.first().is_some_and(is_alike))
+            .filter(|run| size.fits() && run.first().is_some_and(is_same_kind))
         {
             run.push(intent);
         } else {
@@ -110,18 +120,19 @@ fn runs(intents: Vec<SignIntent>) -> Vec<Vec<SignIntent>> {
     runs
 }
 
-/// Has intents agreed under the leader `me`. The agreement renews its lease; the lease never stands
-/// in for one.
+/// Commits intents under the leader `me`. The commit renews the lease; the lease never replaces a
+/// commit.
 pub async fn order(batcher: &Batcher, lease: &Lease, me: u64, intents: Vec<SignIntent>) -> Agreed {
-    let handed = clock::Instant::now();
+    let submitted_at = clock::Instant::now();
     let agreed = batcher
         .submit(intents.into_iter().map(Command::Sign).collect())
         .await?;
-    // A quorum has acknowledged an entry that was proposed after `handed`, which says as much as a
-    // confirmation that was asked for then. On slow disks the entries come through while
-    // confirmations, which wait behind them, do not; what was agreed must not wait for those before
-    // it may leave.
-    lease.renew(me, handed);
+
+    // A quorum has acknowledged an entry that was proposed after `submitted_at`, which proves as
+    // much as a lease confirmation requested at that time. On slow disks, entries get through while
+    // the confirmations queued behind them do not, and a committed signature must not have to wait
+    // for those before it is released.
+    lease.renew(me, submitted_at);
     Ok(agreed)
 }
 
@@ -151,6 +162,7 @@ mod tests {
         };
         let lengths =
             |call: &[Vec<SignIntent>]| runs(call.concat()).iter().map(Vec::len).collect::<Vec<_>>();
+
         let block = intents(AgreedDuty::Block { slot: 1 }, 9, 1);
         assert_eq!(
             lengths(&[

@@ -78,6 +78,7 @@ fn waiting(nodes: &[u64]) -> String {
     if nodes.is_empty() {
         return "all members do, and the leader is about to raise the version".to_owned();
     }
+
     let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
     format!("upgrade or start these nodes: {}", nodes.join(", "))
 }
@@ -85,11 +86,10 @@ fn waiting(nodes: &[u64]) -> String {
 /// Commands sent to the leader in one call: well below [`wire::BODY_BYTES_MAX`].
 const PROPOSE_BYTES: usize = 1024 * 1024;
 
-/// How long one try to propose at another node may take: a full chunk is agreed in far less, and a
+/// Timeout for one attempt to propose through another node. A full chunk commits in far less, and a
 /// frozen leader keeps its sockets open.
 const PROPOSE_TRY: Duration = Duration::from_secs(3);
 
-/// Pause between tries of a proposal.
 const RETRY_PAUSE: Duration = Duration::from_millis(20);
 
 impl Cluster {
@@ -116,8 +116,9 @@ impl Cluster {
     ) -> Result<Vec<Logged<Result<T, Rejection>>>, ProposeError> {
         let (commands, readers): (_, Vec<_>) = proposals
             .into_iter()
-            .map(|each| (each.command, each.answer))
+            .map(|proposal| (proposal.command, proposal.answer))
             .unzip();
+
         let mut answers = Vec::with_capacity(readers.len());
         for (Logged { index, answer }, read) in self
             .propose_logged(commands, deadline)
@@ -130,6 +131,7 @@ impl Cluster {
                 answer: read_outcome(answer, read)?,
             });
         }
+
         Ok(answers)
     }
 
@@ -158,6 +160,7 @@ impl Cluster {
     ) -> Result<Vec<Logged<Outcome>>, ProposeError> {
         let deadline = Instant::now() + deadline;
         self.await_rules_for(&commands, deadline).await?;
+
         let mut outcomes = Vec::with_capacity(commands.len());
         let mut chunk = Vec::new();
         let mut bytes = 0;
@@ -172,9 +175,11 @@ impl Cluster {
                 bytes = 0;
             }
         }
+
         if !chunk.is_empty() {
             outcomes.extend(self.propose_chunk(chunk, deadline).await?);
         }
+
         Ok(outcomes)
     }
 
@@ -187,11 +192,13 @@ impl Cluster {
         if !commands.iter().all(drains_the_outbox) {
             self.takes_proposals()?;
         }
+
         loop {
-            let left = deadline.saturating_duration_since(Instant::now());
-            let tried: wire::Proposed = match self.leadership() {
+            let remaining = deadline.saturating_duration_since(Instant::now());
+            let results: wire::Proposed = match self.leadership() {
                 Leadership::This => {
-                    match tokio::time::timeout(left, self.propose_here(commands.clone())).await {
+                    match tokio::time::timeout(remaining, self.propose_here(commands.clone())).await
+                    {
                         Ok(proposed) => proposed,
                         Err(_) => vec![Err(Failure::Unknown)],
                     }
@@ -201,7 +208,7 @@ impl Cluster {
                         (id, &member),
                         wire::PROPOSE,
                         &commands,
-                        left.min(PROPOSE_TRY),
+                        remaining.min(PROPOSE_TRY),
                     );
                     match self.consensus.unless_deposed(id, call).await {
                         Some(Ok(proposed)) => proposed,
@@ -213,7 +220,8 @@ impl Cluster {
                     vec![Err(Failure::Unreachable("no leader is known".to_owned()))]
                 }
             };
-            if tried.contains(&Err(Failure::TooLarge)) {
+
+            if results.contains(&Err(Failure::TooLarge)) {
                 let bytes = commands
                     .iter()
                     .map(|command| codec::encode(command).len())
@@ -224,25 +232,27 @@ impl Cluster {
                     limit: COMMAND_BYTES_MAX,
                 });
             }
-            match tried.into_iter().collect::<Result<Vec<_>, _>>() {
+
+            match results.into_iter().collect::<Result<Vec<_>, _>>() {
                 Ok(outcomes) if outcomes.len() == commands.len() => return Ok(outcomes),
-                Ok(_) if left.is_zero() => {
+                Ok(_) if remaining.is_zero() => {
                     return Err(Unavailable::because(
                         "the leader answered a different number of commands",
                     )
                     .into());
                 }
                 Ok(_) => {}
-                Err(failure) if left.is_zero() => {
+                Err(failure) if remaining.is_zero() => {
                     return Err(Unavailable::because(failure.to_string()).into());
                 }
                 Err(_) => {}
             }
+
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
 
-    /// Proposes in order on this node, which should lead.
+    /// Proposes the commands, in order, on this node. Fails unless it is the leader.
     pub(crate) async fn propose_here(&self, commands: wire::Propose) -> wire::Proposed {
         if self.leadership() != Leadership::This {
             return vec![Err(Failure::NotLeader {
@@ -255,6 +265,7 @@ impl Cluster {
         if let Err(failure) = self.check_rules_of(&commands) {
             return vec![Err(failure)];
         }
+
         let applied = self.applied_index();
         if commands
             .iter()
@@ -264,28 +275,31 @@ impl Cluster {
             let reason = "the archive cursor would pass its last applied entry";
             return vec![Err(Failure::Unreachable(reason.to_owned()))];
         }
-        let handed = clock::Instant::now();
-        let waiting: Vec<_> = commands
+
+        let submitted_at = clock::Instant::now();
+        let receivers: Vec<_> = commands
             .into_iter()
             .map(|command| self.proposals.batcher.enqueue(vec![command]))
             .collect();
-        let mut proposed = Vec::with_capacity(waiting.len());
-        for reply in waiting {
+
+        let mut results = Vec::with_capacity(receivers.len());
+        for reply in receivers {
             let agreed = match reply {
                 Ok(reply) => reply.await.unwrap_or(Err(Failure::Stopping)),
                 Err(failure) => Err(failure),
             };
-            proposed.push(agreed.and_then(|Logged { index, mut answer }| {
+            results.push(agreed.and_then(|Logged { index, mut answer }| {
                 answer
                     .pop()
                     .map(|answer| Logged { index, answer })
                     .ok_or(Failure::Unknown)
             }));
         }
-        if proposed.iter().any(Result::is_ok) {
-            self.liveness.elections.quorum_acked(handed);
+
+        if results.iter().any(Result::is_ok) {
+            self.liveness.elections.quorum_acked(submitted_at);
         }
-        proposed
+        results
     }
 }
 

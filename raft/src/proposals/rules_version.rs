@@ -12,9 +12,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Pauses after which a leader of a cluster under older rules asks again whether all members know
-/// newer ones. The first are short, because the members of a new cluster are admitted within
-/// moments.
+/// Backoff for a leader that polls whether all members support newer rules. The first pauses are
+/// short, because the members of a new cluster are admitted within moments.
 const ASK_AGAIN: Backoff = Backoff::new(Duration::from_millis(25), Duration::from_secs(1));
 
 /// Timeout for the command that raises the rules; it is proposed again after a failure.
@@ -67,17 +66,20 @@ async fn raise_as_leader(cluster: &Cluster) {
     }
 }
 
-/// Restored clusters get a new id too; they do not inherit the backup's.
+/// Sets a random instance id. A restored cluster gets a new one too; it does not inherit the
+/// backup's.
 async fn name_instance(cluster: &Cluster) {
     let mut random = [0; InstanceId::LENGTH];
     if let Err(error) = getrandom::fill(&mut random) {
         tracing::warn!(%error, "the cluster has no instance id yet: the system has no randomness");
         return;
     }
+
     let command = Command::SetInstance(InstanceId(random));
     if cluster.read(|state| state.rules_version()) < command.rules_needed() {
         return;
     }
+
     if let Err(error) = cluster.propose(vec![command], RAISE_DEADLINE).await {
         tracing::info!(
             error = one_line(&error),
@@ -115,7 +117,7 @@ fn known_to_all(members: &MemberRules) -> Option<u32> {
         .min()
 }
 
-/// The members that stand in the way of a version.
+/// The members that do not support the version, or did not answer.
 fn lacking(members: &MemberRules, needed: u32) -> Vec<u64> {
     members
         .iter()
@@ -163,10 +165,12 @@ impl Cluster {
     ) -> Result<(), ProposeError> {
         let needed = needed_by(commands);
         let current = || self.read(|state| state.rules_version());
+
         // Before the identity there are no rules to raise; the command is rejected for that reason.
         if current() >= needed || self.read(|state| state.identity().is_none()) {
             return Ok(());
         }
+
         let mut applied = self.consensus.applied.watch_index();
         let raised = applied.wait_for(|_| current() >= needed);
         let until = deadline.min(Instant::now() + RULES_WAIT);
@@ -176,6 +180,7 @@ impl Cluster {
         {
             return Ok(());
         }
+
         let waiting_for = self.members_lacking_rules(needed).await;
         Err(ProposeError::NeedsRules {
             needed,
@@ -191,6 +196,7 @@ impl Cluster {
         if needed > current {
             return Err(Failure::NeedsRules { needed, current });
         }
+
         for command in commands {
             if let Command::RaiseRules { version } = command
                 && *version > supported_rules()
@@ -201,6 +207,7 @@ impl Cluster {
                 });
             }
         }
+
         Ok(())
     }
 }
@@ -217,17 +224,20 @@ mod tests {
     fn rules_wait_for_the_last_member() {
         let all = cluster(&[Some(3), Some(3), Some(3)]);
         assert_eq!((known_to_all(&all), lacking(&all, 3)), (Some(3), vec![]));
+
         let one_old = cluster(&[Some(3), Some(2), Some(3)]);
         assert_eq!(
             (known_to_all(&one_old), lacking(&one_old, 3)),
             (Some(2), vec![2])
         );
+
         // A member that does not answer may be the one that was not upgraded.
         let one_down = cluster(&[Some(3), Some(3), None]);
         assert_eq!(
             (known_to_all(&one_down), lacking(&one_down, 2)),
             (None, vec![3])
         );
+
         assert_eq!(known_to_all(&MemberRules::new()), None);
     }
 }

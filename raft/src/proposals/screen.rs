@@ -1,5 +1,5 @@
-//! What a node decides about sign requests before it asks the log: policy, key and chain, in one
-//! look at the state.
+//! The checks that a node makes on sign requests before it uses the log: policy, key and chain, all
+//! in one read of the state.
 
 use crate::cluster::Cluster;
 use crate::proposals::authorization::{Admit, Authorization, AuthorizeError, awaited_resume};
@@ -22,9 +22,9 @@ impl Progress {
         matches!(self, Self::Open(_))
     }
 
-    /// "No" is said only by a node with a live lease: one that comes back may know an older policy
-    /// than the cluster's. So is a "yes" that no verdict follows: with a live lease this node knows
-    /// every change that was acknowledged.
+    /// Only a node with a live lease may deny a request: one that has just reconnected may have an
+    /// outdated policy. The same goes for allowing a request that gets no verdict. With a live
+    /// lease, this node knows every acknowledged change.
     const fn needs_lease(&self) -> bool {
         matches!(
             self,
@@ -40,22 +40,22 @@ impl Progress {
     }
 }
 
-/// Requests that came together, as one state judges them.
+/// The result of checking a group of requests against one state.
 pub struct Screened {
     /// One for each request, in order.
     pub progress: Vec<Progress>,
-    /// The version that the open ones are admitted under. It is read under the same lock: no policy
-    /// can come between.
+    /// The policy version under which the open requests were admitted. It is read under the same
+    /// lock, so no policy change can come in between.
     pub policy_version: u64,
 }
 
 impl Screened {
-    /// Gives this answer to the requests that `is_meant` picks.
-    pub fn fail(&mut self, is_meant: fn(&Progress) -> bool, error: &AuthorizeError) {
+    /// Fails the requests that `is_affected` selects.
+    pub fn fail(&mut self, is_affected: fn(&Progress) -> bool, error: &AuthorizeError) {
         for progress in self
             .progress
             .iter_mut()
-            .filter(|progress| is_meant(progress))
+            .filter(|progress| is_affected(progress))
         {
             *progress = Progress::Done(Err(error.clone()));
         }
@@ -63,15 +63,15 @@ impl Screened {
 }
 
 impl Cluster {
-    /// Looks at the state, and again after a wait if an answer needs the lease or a barrier. All
-    /// share each wait.
+    /// Checks the requests against the state. If an answer needs the lease or a barrier, waits for
+    /// it once for all requests, and checks again.
     pub(super) async fn screen(
         &self,
         requests: &[SignRequest],
         admit: Admit<'_>,
         deadline: Instant,
     ) -> Screened {
-        let mut no_lease = None;
+        let mut lease_error = None;
         let mut barrier = None;
         loop {
             let has_lease = self.liveness.lease.is_alive();
@@ -79,43 +79,46 @@ impl Cluster {
             let mut screened = self.read(|state| {
                 let judge = |request| {
                     look(state, request, admit, &network)
-                        .unwrap_or_else(|no| Progress::Done(Err(no)))
+                        .unwrap_or_else(|denial| Progress::Done(Err(denial)))
                 };
                 Screened {
                     progress: requests.iter().map(judge).collect(),
                     policy_version: state.cluster().policy_version,
                 }
             });
-            // Those that only lack a verdict keep most of their time, however long the others would
-            // wait.
+
+            // Requests that only need a verdict keep most of their time, however long the others
+            // could wait.
             let until = if screened.progress.iter().any(Progress::is_open) {
                 deadline - deadline.saturating_duration_since(Instant::now()) * 3 / 4
             } else {
                 deadline
             };
+
             if !has_lease
-                && no_lease.is_none()
+                && lease_error.is_none()
                 && screened.progress.iter().any(Progress::needs_lease)
             {
-                no_lease = self.liveness.await_lease(until).await.err();
+                lease_error = self.liveness.await_lease(until).await.err();
             } else if barrier.is_none() && screened.progress.iter().any(Progress::needs_barrier) {
                 barrier = Some(
                     self.barrier(until.saturating_duration_since(Instant::now()))
                         .await,
                 );
             } else {
-                if let Some(error) = no_lease {
+                if let Some(error) = lease_error {
                     screened.fail(Progress::needs_lease, &error.into());
                 }
                 if let Some(Err(error)) = barrier {
                     screened.fail(Progress::needs_barrier, &error.into());
                 }
+
                 return screened;
             }
         }
     }
 
-    /// Admits the open requests under the policy of now.
+    /// Checks the open requests again under the current policy.
     pub(super) fn readmit(
         &self,
         requests: &[SignRequest],
@@ -142,9 +145,11 @@ fn look(
     network: &Result<(), Unavailable>,
 ) -> Result<Progress, AuthorizeError> {
     admit(state, request).map_err(|reason| AuthorizeError::Denied { reason })?;
+
     if !state.holds(&request.public_key) {
         return Err(AuthorizeError::UnknownKey(request.public_key));
     }
+
     network.clone()?;
     let identity = state
         .identity()
@@ -156,9 +161,11 @@ fn look(
     {
         return Err(AuthorizeError::OtherChain { expected, got });
     }
+
     if let Some(reason) = awaited_resume(state) {
         return Err(reason.into());
     }
+
     match (&request.path, request.unslashable()) {
         (SignPath::Agreed(duty), _) => Ok(Progress::Open(*duty)),
         (SignPath::Local(_), Some(unslashable)) => {

@@ -1,14 +1,14 @@
 //! Lets concurrent callers share one answer.
 //!
-//! A caller joins the next round, never one that began before it came, so no answer is older than
-//! its call. The question must end by itself.
+//! A caller joins the next round, never one that began before it arrived, so no answer is older
+//! than its call. The query must have its own timeout.
 
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-/// Shares the answers to one question. At most one is being asked, and at most one is gathering
+/// Shares the answers to one query. At most one round is running, and at most one is gathering
 /// callers.
 pub struct SingleFlight<A> {
-    /// Held while a round is asked.
+    /// Held while a round is running.
     turn: tokio::sync::Mutex<()>,
     /// The round that newcomers join.
     gathering: Mutex<Option<Round<A>>>,
@@ -26,17 +26,18 @@ impl<A> Default for SingleFlight<A> {
 }
 
 impl<A: Clone> SingleFlight<A> {
-    /// The answer to a question that was asked after this call. `question` is asked only if no
-    /// other caller of the same round has asked its own; if that one gives up on the way, the next
-    /// of the round asks.
-    pub async fn ask(&self, question: impl Future<Output = A>) -> A {
+    /// Returns the answer to a query that started after this call. `query` runs only if no other
+    /// caller of the same round has run its own. If that caller is cancelled, the next one of the
+    /// round takes over.
+    pub async fn ask(&self, query: impl Future<Output = A>) -> A {
         let round = self.join();
         let _turn = self.turn.lock().await;
         if let Some(answer) = round.get() {
             return answer.clone();
         }
+
         self.close(&round);
-        let answer = question.await;
+        let answer = query.await;
         round.get_or_init(|| answer).clone()
     }
 

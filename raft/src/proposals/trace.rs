@@ -1,5 +1,5 @@
-//! The traces of intents. Their contexts travel in [`HEADER_TRACES`], beside the intents, so none
-//! can reach the log.
+//! Tracing of intents. Trace contexts travel in [`HEADER_TRACES`], outside the intents, so that
+//! none can reach the log.
 
 use crate::peer::wire::{Authorized, Failure, HEADER_TRACES};
 use crate::types::Logged;
@@ -23,6 +23,7 @@ pub fn header(
     if entries.is_empty() {
         return None;
     }
+
     let mut value = HeaderValue::try_from(entries.join(",")).ok()?;
     // It never repeats, and would only push the other headers out of HTTP/2's table.
     value.set_sensitive(true);
@@ -49,7 +50,7 @@ fn read(header: &HeaderValue) -> BTreeMap<usize, Context> {
         .collect()
 }
 
-/// Notes what became of an intent.
+/// Records the outcome of an intent in a span.
 pub fn describe(record: &mut Record, answer: &Result<Logged<Verdict>, Failure>) {
     match answer {
         Ok(logged) => {
@@ -60,7 +61,7 @@ pub fn describe(record: &mut Record, answer: &Result<Logged<Verdict>, Failure>) 
     }
 }
 
-/// Notes what became of intents that were sent together. The first stands for all.
+/// Records the outcome of intents that were sent together. The first represents them all.
 pub fn tried(record: &mut Record, answers: &Result<Authorized, Failure>) {
     match answers {
         Ok(answers) => answers
@@ -104,6 +105,7 @@ mod tests {
             read(&value),
             BTreeMap::from([(1, context(5)), (3, context(6))])
         );
+
         let damaged = HeaderValue::try_from(format!("x,0=y,-1={0},2={0}", context(7))).unwrap();
         assert_eq!(read(&damaged), BTreeMap::from([(2, context(7))]));
     }

@@ -47,20 +47,20 @@ impl AckedPositions {
 
     /// The newest committed position that a peer acknowledged to this process.
     pub fn committed(&self, node: u64) -> Option<LogPosition> {
-        self.lock().get(&node).and_then(|seen| seen.committed)
+        self.lock().get(&node).and_then(|acked| acked.committed)
     }
 
     /// What a peer acknowledged to this node as the leader of this term.
     pub fn matched(&self, node: u64, term: u64) -> Option<LogPosition> {
-        self.lock().get(&node).and_then(|seen| seen.matched(term))
+        self.lock().get(&node).and_then(|acked| acked.matched(term))
     }
 
     /// The position that a peer's disk must reach, from this process's observations and the
     /// recorded positions.
     pub fn behind(&self, node: u64, noted: Option<NodePosition>, term: u64) -> Behind {
-        let seen = self.lock().get(&node).copied().unwrap_or_default();
+        let acked = self.lock().get(&node).copied().unwrap_or_default();
         let noted = noted.max(self.noted.get(&node).copied());
-        seen.behind(noted.map(position), term)
+        acked.behind(noted.map(position), term)
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Acked>> {

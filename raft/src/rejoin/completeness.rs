@@ -19,6 +19,7 @@ pub fn voter_state(node: u64, answer: &PreVote, acked: &AckedPositions) -> Voter
     if answer.last.is_some() && answer.last < acked.matched(node, answer.term) {
         return VoterState::Refused;
     }
+
     if answer.agrees {
         VoterState::Idle
     } else {
@@ -35,7 +36,6 @@ pub struct Completeness {
 }
 
 impl Completeness {
-    /// Has seen nothing yet.
     pub fn new(lease: Duration) -> Self {
         Self {
             observations: Mutex::new(Observations::new(lease)),
@@ -58,12 +58,12 @@ impl Completeness {
         self.sees_quorum.load(Ordering::Relaxed)
     }
 
-    /// Records a poll of all other voters that began at `asked`.
+    /// Records a poll of all other voters that began at `started`.
     pub fn look(
         &self,
         voters: &[BTreeSet<u64>],
         me: u64,
-        asked: Instant,
+        started: Instant,
         states: &BTreeMap<u64, VoterState>,
     ) {
         let reached = states
@@ -74,7 +74,7 @@ impl Completeness {
             .store(is_quorum_with(voters, me, &reached), Ordering::Relaxed);
 
         self.lock()
-            .poll(voters, me, (asked.0, Instant::now().0), states);
+            .poll(voters, me, (started.0, Instant::now().0), states);
     }
 
     fn lock(&self) -> MutexGuard<'_, Observations> {

@@ -20,11 +20,13 @@ impl Cluster {
         let Some(member) = self.peers.guard.member(node) else {
             return Ok(Greeting::Welcome(self.welcome()));
         };
+
         self.rejoin.guard.hear(node, hello.last);
-        let known = self
+        let boot_order = self
             .rejoin
             .incarnations
             .judge(node, &from.boot, &member.incarnation)?;
+
         // Checked for a known start, too: a member that knew less may have reported it.
         let noted = self.read(|state| state.position_of(node));
         let behind = self.rejoin.acked.behind(node, noted, hello.term);
@@ -36,7 +38,7 @@ impl Cluster {
                 behind,
             }
             .to_string();
-            if known == BootOrder::Same && hello.term >= behind.term {
+            if boot_order == BootOrder::Same && hello.term >= behind.term {
                 // In a task of its own: the refusal must not wait for it.
                 tokio::spawn(self.clone().report_unless_overtaken(
                     (node, member),
@@ -46,15 +48,18 @@ impl Cluster {
             } else {
                 report_rollback(&reason);
             }
+
             return Ok(Greeting::Behind {
                 floor: behind.floor,
                 term: behind.term,
                 reason,
             });
         }
-        if known == BootOrder::Same {
+
+        if boot_order == BootOrder::Same {
             return Ok(Greeting::Welcome(self.welcome()));
         }
+
         if !hello.register {
             let deadline = WHO_DEADLINE + self.peers.links.probes.round_trip(node);
             let serving = self.peers.links.who((node, &member), deadline).await.ok();
@@ -66,15 +71,18 @@ impl Cluster {
                 None => Ok(Greeting::Welcome(self.welcome())),
             };
         }
-        let book = std::sync::Arc::clone(&self.rejoin.incarnations);
+
+        let incarnations = std::sync::Arc::clone(&self.rejoin.incarnations);
         let boot = from.boot;
-        let remembered =
-            tokio::task::spawn_blocking(move || book.let_in(node, &boot, &member.incarnation))
-                .await;
-        match remembered {
-            Ok(remembered) => remembered?,
+        let stored = tokio::task::spawn_blocking(move || {
+            incarnations.let_in(node, &boot, &member.incarnation)
+        })
+        .await;
+        match stored {
+            Ok(stored) => stored?,
             Err(error) => return Err(BootRefusal::Memory(std::io::Error::other(error)).into()),
         }
+
         tracing::info!(node, start = boot.counter, "peer admitted");
         // It may have forgotten this node's start, or never heard of it.
         self.rejoin.guard.reannounce_to(node);
@@ -122,6 +130,7 @@ impl Cluster {
         let is_floor_due = self.floor.is_due();
         let is_complete =
             self.rejoin.guard.is_open() && !is_floor_due && self.rejoin.completeness.is_complete();
+
         Holdings {
             last: self.consensus.disk_position().0,
             is_complete,

@@ -112,6 +112,7 @@ impl RejoinGuard {
         if self.is_open() {
             return None;
         }
+
         let waiting = self.lock();
         let reason = || match &waiting.claim {
             Some(claim) => format!("{}; {claim}", waiting.reason),
@@ -182,6 +183,7 @@ impl RejoinGuard {
             }
             None => {}
         }
+
         let accepted = (waiting.silent.clone(), waiting.claim.take());
         drop(waiting);
         if !is_open {
@@ -194,11 +196,11 @@ impl RejoinGuard {
     /// only once.
     pub fn reaches(&self, last: Option<LogPosition>) -> bool {
         let mut waiting = self.lock();
-        let is_there = waiting.reach.is_some_and(|reach| last >= Some(reach));
-        if is_there {
+        let has_reached = waiting.reach.is_some_and(|reach| last >= Some(reach));
+        if has_reached {
             waiting.reach = None;
         }
-        is_there
+        has_reached
     }
 
     /// Where the logs of the members that said hello end, and when they said so.
@@ -217,9 +219,9 @@ impl RejoinGuard {
     }
 
     /// Whether this node, whose log ends at `last`, may vote for or follow one whose log ends at
-    /// `theirs`.
-    pub fn may_back(&self, theirs: Option<LogPosition>, last: Option<LogPosition>) -> bool {
-        !self.lags(last) || !self.lags(theirs)
+    /// `other_last`.
+    pub fn may_back(&self, other_last: Option<LogPosition>, last: Option<LogPosition>) -> bool {
+        !self.lags(last) || !self.lags(other_last)
     }
 
     /// Keeps a stranger's claim, unless a newer one is held.

@@ -63,6 +63,7 @@ pub async fn run_handshake(cluster: Cluster, rejoin_quorum: RejoinQuorum) {
                 .await_admission(&mut handshake, &rejoin_quorum)
                 .await;
         }
+
         if cluster.rejoin.guard.is_open() {
             cluster.entered();
         }
@@ -83,6 +84,7 @@ impl Cluster {
             let round = self.ask_to_enter(rejoin_quorum, register).await;
             let action = handshake.step(&self.local_view(rejoin_quorum), &round);
             register = action == Action::Register;
+
             let wait = match action {
                 Action::Register => continue,
                 Action::Wait(wait) => wait,
@@ -99,6 +101,7 @@ impl Cluster {
             if pause >= PAUSE_MAX {
                 tracing::warn!(reason, "not admitted yet");
             }
+
             self.rejoin.guard.wait(
                 reason,
                 round.silent.into_keys().collect(),
@@ -150,8 +153,8 @@ impl Cluster {
 
     /// Opens the rejoin guard, unless the terms demand a floor that no quorum accepts.
     async fn enter(&self, rejoin_quorum: &RejoinQuorum, round: &Round, terms: Terms) -> bool {
-        if let Some(able) = &terms.floor_with
-            && !self.demand_floor_with(rejoin_quorum, able).await
+        if let Some(eligible) = &terms.floor_with
+            && !self.demand_floor_with(rejoin_quorum, eligible).await
         {
             return false;
         }
@@ -170,18 +173,25 @@ impl Cluster {
         if terms.is_complete {
             self.rejoin.completeness.complete(clock::Instant::now());
         }
+
         self.rejoin.guard.open(terms.reach);
         true
     }
 
     /// See [`Terms::floor_with`].
-    async fn demand_floor_with(&self, rejoin_quorum: &RejoinQuorum, able: &BTreeSet<u64>) -> bool {
+    async fn demand_floor_with(
+        &self,
+        rejoin_quorum: &RejoinQuorum,
+        eligible: &BTreeSet<u64>,
+    ) -> bool {
         if !self.demand_floor().await {
             return false;
         }
 
-        let asked = rejoin_quorum.others().filter(|(id, _)| able.contains(id));
-        let announced = asked
+        let members = rejoin_quorum
+            .others()
+            .filter(|(id, _)| eligible.contains(id));
+        let announced = members
             .map(|(id, member)| async move { self.announce_floor(id, member).await.then_some(id) });
         let announced = futures::future::join_all(announced)
             .await
@@ -193,12 +203,13 @@ impl Cluster {
 
     /// What a member's disk holds; `None` if it does not say.
     async fn ask_holdings(&self, node: u64, member: &Member) -> Option<Holdings> {
-        let called = self
+        let response = self
             .peers
             .links
             .call((node, member), wire::HOLDINGS, &(), HELLO_DEADLINE)
             .await;
-        match called {
+
+        match response {
             Ok(wire::Holdings {
                 last,
                 is_complete,
@@ -239,11 +250,13 @@ impl Cluster {
     /// voters by now.
     async fn nobody_objects(&self, rejoin_quorum: &RejoinQuorum) -> bool {
         let until = tokio::time::Instant::now() + LEARNERS_WAIT;
+
         loop {
             let round = self.round(rejoin_quorum, true).await;
             if round.is_expelled || self.rejoin.guard.is_expelled() {
                 return false;
             }
+
             let is_late = tokio::time::Instant::now() >= until;
             if round.held_back.is_empty() && (round.silent.is_empty() || is_late) {
                 return true;
@@ -262,30 +275,33 @@ impl Cluster {
 
     /// Asks all other members at once.
     async fn round(&self, rejoin_quorum: &RejoinQuorum, register: bool) -> Round {
-        let asked = rejoin_quorum
+        let calls = rejoin_quorum
             .others()
             .map(|(id, member)| async move { (id, self.hello(id, member, register).await) });
+
         let mut round = Round::default();
-        for (id, heard) in futures::future::join_all(asked).await {
-            round.add(id, heard);
+        for (id, answer) in futures::future::join_all(calls).await {
+            round.add(id, answer);
         }
         round
     }
 
     async fn hello(&self, node: u64, member: &Member, register: bool) -> Answer {
-        let (last, term_asked) = self.consensus.disk_position();
-        let question = Hello {
+        let (last, request_term) = self.consensus.disk_position();
+        let request = Hello {
             last,
-            term: term_asked,
+            term: request_term,
             register,
         };
+
         let deadline = HELLO_DEADLINE + self.peers.links.probes.round_trip(node) * 2;
-        let called = self
+        let response = self
             .peers
             .links
-            .call((node, member), wire::HELLO, &question, deadline)
+            .call((node, member), wire::HELLO, &request, deadline)
             .await;
-        match called {
+
+        match response {
             Ok(Greeting::Welcome(welcome)) => self.learn(node, welcome).await,
             Ok(Greeting::Behind { reason, .. }) if !self.peers.links.clocks.believes(node) => {
                 Answer::Silent(reason)
@@ -301,8 +317,9 @@ impl Cluster {
                     .flatten()
                     .unwrap_or_default();
                 let vote = (vote.leader_id().term, vote.leader_id().node_id);
+
                 let answer =
-                    Behind { floor, term }.judge(node, term_asked, last, vote, reason.clone());
+                    Behind { floor, term }.judge(node, request_term, last, vote, reason.clone());
                 if matches!(answer, Answer::Expelled) {
                     self.peers.links.expelled(node, &reason);
                 }
@@ -347,8 +364,9 @@ impl Cluster {
             .filter(|(node, ..)| *node != me && members.contains(node))
             .filter_map(|(node, incarnation, tag)| Some((*node, Boot::parse(incarnation, tag)?)))
             .collect();
-        let book = std::sync::Arc::clone(&self.rejoin.incarnations);
-        match tokio::task::spawn_blocking(move || book.learn(incarnations)).await {
+
+        let store = std::sync::Arc::clone(&self.rejoin.incarnations);
+        match tokio::task::spawn_blocking(move || store.learn(incarnations)).await {
             Ok(Ok(())) => Answer::Welcome,
             Ok(Err(error)) => {
                 self.tasks.stop_for(&error);
@@ -364,14 +382,17 @@ impl Cluster {
     /// cancelled.
     async fn keep_announcing(&self, handshake: &mut Handshake) {
         let mut announced = BTreeSet::new();
+
         loop {
             if self.rejoin.guard.is_expelled() {
                 return;
             }
+
             self.check_required_position(handshake).await;
             for node in self.rejoin.guard.take_to_reannounce() {
                 announced.remove(&node);
             }
+
             if self.liveness.lease.is_alive() {
                 // A leader has delivered its log, which supersedes claims and gossip.
                 self.rejoin.guard.forget_claim();
@@ -380,16 +401,17 @@ impl Cluster {
             if self.rejoin.guard.take_reannounce_all() {
                 announced.clear();
             }
+
             let mut members = self.peers.guard.gossiped_members();
             members.extend(self.consensus.members());
-            let away = members
+            let unannounced = members
                 .iter()
                 .filter(|(node, _)| **node != self.node_id() && !announced.contains(*node));
-            let asked = away.map(|(node, member)| async move {
+            let calls = unannounced.map(|(node, member)| async move {
                 let is_welcome = matches!(self.hello(*node, member, true).await, Answer::Welcome);
                 (is_welcome && self.send_membership(*node, member).await).then_some(*node)
             });
-            announced.extend(futures::future::join_all(asked).await.into_iter().flatten());
+            announced.extend(futures::future::join_all(calls).await.into_iter().flatten());
             drop(tokio::time::timeout(ANNOUNCE_EVERY, self.rejoin.guard.news.notified()).await);
         }
     }
@@ -412,6 +434,7 @@ impl Cluster {
         let rejoin_quorum =
             RejoinQuorum::from_membership(self.node_id(), &self.consensus.membership());
         let round = self.ask_to_enter(&rejoin_quorum, false).await;
+
         match handshake.give_up_reach(&self.local_view(&rejoin_quorum), &round) {
             Ok(terms) => {
                 if self.enter(&rejoin_quorum, &round, terms).await {
@@ -452,6 +475,7 @@ impl Cluster {
             // The next node to start may rely on this disk.
             self.rejoin.completeness.complete(clock::Instant::now());
         }
+
         let follows = claim.as_ref().map(|claim| claim.by);
         tracing::warn!(
             ?silent,

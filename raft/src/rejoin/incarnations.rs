@@ -33,7 +33,6 @@ pub enum BootRefusal {
         replacement_advice(*node)
     )]
     Wiped {
-        /// The node.
         node: u64,
         /// The incarnation that it named.
         claimed: String,
@@ -47,7 +46,6 @@ pub enum BootRefusal {
         replacement_advice(*node)
     )]
     Older {
-        /// The node.
         node: u64,
         /// Its counter.
         claimed: u64,
@@ -60,7 +58,6 @@ pub enum BootRefusal {
         replacement_advice(*node)
     )]
     Copied {
-        /// The node.
         node: u64,
         /// The counter of both.
         counter: u64,
@@ -68,7 +65,6 @@ pub enum BootRefusal {
     /// A later start that has not asked yet.
     #[error("start {claimed} of node {node} has not been let in yet")]
     NotLetIn {
-        /// The node.
         node: u64,
         /// Its counter.
         claimed: u64,
@@ -79,10 +75,7 @@ pub enum BootRefusal {
          memory; {}",
         replacement_advice(*node)
     )]
-    PutBack {
-        /// The node.
-        node: u64,
-    },
+    PutBack { node: u64 },
     /// This node's own disk failed.
     #[error("the start of a peer cannot be remembered")]
     Memory(#[source] io::Error),
@@ -154,6 +147,7 @@ impl PeerIncarnations {
     pub fn let_in(&self, node: u64, claimed: &Boot, admitted: &str) -> Result<(), BootRefusal> {
         let mut book = self.book.lock().unwrap_or_else(PoisonError::into_inner);
         judge(node, claimed, admitted, book.boots().get(&node))?;
+
         book.record([(node, *claimed)])
             .map_err(BootRefusal::Memory)?;
         self.publish(&book);
@@ -167,6 +161,7 @@ impl PeerIncarnations {
             .into_iter()
             .filter(|(node, boot)| is_news(*node, boot, book.boots().get(node)))
             .collect();
+
         book.record(newer).map_err(BootRefusal::Memory)?;
         self.publish(&book);
         Ok(())
@@ -198,20 +193,24 @@ pub fn judge(
         claimed: claimed.incarnation_hex(),
         known,
     };
+
     if !admitted.is_empty() && claimed.incarnation_hex() != admitted {
         return Err(wiped(admitted.to_owned()));
     }
+
     let Some(known) = known else {
         return Ok(BootOrder::First);
     };
+
     if known.incarnation != claimed.incarnation {
-        // The membership's word counts more than what was heard before there was one.
+        // The membership takes precedence over what was heard before there was one.
         return if admitted.is_empty() {
             Err(wiped(known.incarnation_hex()))
         } else {
             Ok(BootOrder::First)
         };
     }
+
     if claimed.counter < known.counter {
         return Err(BootRefusal::Older {
             node,
@@ -219,9 +218,11 @@ pub fn judge(
             known: known.counter,
         });
     }
+
     if claimed.counter > known.counter {
         return Ok(BootOrder::Newer);
     }
+
     if claimed.nonce == known.nonce {
         Ok(BootOrder::Same)
     } else {
@@ -232,8 +233,8 @@ pub fn judge(
     }
 }
 
-/// Whether it is later than what is known. Two starts of one number are both kept out by those who
-/// know the other.
+/// Whether a start is later than the known one. Of two starts with the same number, each is
+/// rejected by the nodes that know the other.
 pub fn is_news(node: u64, claimed: &Boot, known: Option<&Boot>) -> bool {
     let Some(known) = known else { return true };
     if known.incarnation == claimed.incarnation
@@ -246,11 +247,12 @@ pub fn is_news(node: u64, claimed: &Boot, known: Option<&Boot>) -> bool {
             "two starts of a node have one number: copies of one disk"
         );
     }
+
     known.incarnation == claimed.incarnation && known.counter < claimed.counter
 }
 
-/// Whether a start was seen to make a call that it has yet to make: its machine was put back with
-/// its memory.
+/// Whether a start was seen to make a call that it has yet to make, which means that its machine
+/// was rolled back with its memory.
 pub fn is_put_back<S: PartialEq>((seen_start, seen): (S, u64), (start, next): (S, u64)) -> bool {
     seen >= next && seen_start == start
 }

@@ -34,6 +34,7 @@ pub async fn note_positions(cluster: Cluster) {
     let mut due = Instant::now();
     let mut last_note = 0;
     let mut awaited = None;
+
     loop {
         tick.tick().await;
         // No gap is open in a stable cluster.
@@ -44,6 +45,7 @@ pub async fn note_positions(cluster: Cluster) {
         if now < due && cluster.open_gap().is_none() {
             continue;
         }
+
         due = now + NOTE_EVERY;
         if cluster.leadership() != Leadership::This
             || cluster.read(|state| state.rules_version()) < needed
@@ -51,14 +53,15 @@ pub async fn note_positions(cluster: Cluster) {
             continue;
         }
 
-        let seen = cluster.acknowledged_positions();
+        let acknowledged = cluster.acknowledged_positions();
         let (noted, needs_pulse) = cluster.read(|state| {
             (
                 state.positions().clone(),
                 cluster.local.time.rules(state).is_some(),
             )
         });
-        let news = news(&seen, &noted, last_note);
+
+        let news = news(&acknowledged, &noted, last_note);
         let returned = cluster.voters_returned(&mut awaited);
         if news.is_empty() && returned.is_none() && !needs_pulse {
             continue;
@@ -68,6 +71,7 @@ pub async fn note_positions(cluster: Cluster) {
             .into_iter()
             .chain(returned)
             .collect();
+
         match cluster.propose_logged(commands, NOTE_DEADLINE).await {
             Ok(outcomes) => last_note = outcomes.first().map_or(last_note, |outcome| outcome.index),
             Err(error) => tracing::debug!(
@@ -79,21 +83,27 @@ pub async fn note_positions(cluster: Cluster) {
 }
 
 /// The positions worth recording. Having received the last such record is not worth another.
-fn news(seen: &Positions, noted: &Positions, last_note: u64) -> Positions {
-    let rises = |(node, position): &(&u64, &NodePosition)| {
+fn news(acknowledged: &Positions, noted: &Positions, last_note: u64) -> Positions {
+    let has_advanced = |(node, position): &(&u64, &NodePosition)| {
         noted.get(node).is_none_or(|noted| noted < position)
     };
-    let risen: Positions = seen
+
+    let advanced: Positions = acknowledged
         .iter()
-        .filter(rises)
+        .filter(has_advanced)
         .map(|(node, position)| (*node, *position))
         .collect();
+
     let highest = noted.values().map(|position| position.index).max();
-    let is_worth_it = risen.iter().any(|(node, position)| {
+    let is_worth_it = advanced.iter().any(|(node, position)| {
         // Beyond the last note, or still behind what that note said of the others.
         position.index > last_note || noted.get(node).map(|noted| noted.index) < highest
     });
-    if is_worth_it { risen } else { Positions::new() }
+    if is_worth_it {
+        advanced
+    } else {
+        Positions::new()
+    }
 }
 
 impl Cluster {
@@ -121,11 +131,13 @@ impl Cluster {
         awaited.take_if(|(earlier, _)| *earlier != gap);
         let (_, index) = *awaited.get_or_insert((gap, applied));
 
-        let seen = self.acknowledged_positions();
+        let acknowledged = self.acknowledged_positions();
         let has_returned = |node: &u64| {
-            seen.get(node)
+            acknowledged
+                .get(node)
                 .is_some_and(|position| position.index >= index)
         };
+
         needed
             .iter()
             .all(has_returned)
@@ -137,16 +149,17 @@ impl Cluster {
     fn acknowledged_positions(&self) -> Positions {
         let me = self.node_id();
         let members = self.consensus.applied_members();
-        let of = |node: u64| {
+        let position_of = |node: u64| {
             if node == me {
                 self.consensus.wal.committed()
             } else {
                 self.rejoin.acked.committed(node)
             }
         };
+
         members
             .into_keys()
-            .filter_map(|node| Some((node, acked::noted(of(node)?))))
+            .filter_map(|node| Some((node, acked::noted(position_of(node)?))))
             .collect()
     }
 }

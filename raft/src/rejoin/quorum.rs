@@ -25,6 +25,7 @@ impl RejoinQuorum {
         let next = applied.log_id().map_or(0, |log_id| log_id.index + 1);
         let mut newest = Self::from_membership(me, applied.membership());
         let mut noted = BTreeMap::new();
+
         for (position, bytes) in wal.read(
             next.max(wal.first().map_or(0, |first| first.index))..,
             usize::MAX,
@@ -38,6 +39,7 @@ impl RejoinQuorum {
                 Ok(EntryPayload::Blank) | Err(_) => {}
             }
         }
+
         Ok(Self { noted, ..newest })
     }
 
@@ -95,8 +97,8 @@ fn note(noted: &mut BTreeMap<u64, NodePosition>, batch: &CommandBatch) {
             continue;
         };
         for (node, position) in positions {
-            let held = noted.entry(*node).or_insert(*position);
-            *held = (*held).max(*position);
+            let newest = noted.entry(*node).or_insert(*position);
+            *newest = (*newest).max(*position);
         }
     }
 }

@@ -38,17 +38,19 @@ impl Cluster {
             .guard
             .member(node)
             .filter(|known| known.peer_addr != *own_address);
-        let way_out = format!(
+        let remedy = format!(
             "when that one is gone for good, `consigner cluster accept-restart --id {node}`"
         );
-        let begun = Instant::now();
+
+        let started = Instant::now();
         let mut is_copy = self.floor.is_due();
         while !self.rejoin.guard.is_expelled() && !self.rejoin.guard.is_open() {
             let original = self.find_original(known.as_ref()).await;
             is_copy |= original != Original::Silent;
-            if !is_copy && (known.is_none() || begun.elapsed() >= RESTART_MAX) {
+            if !is_copy && (known.is_none() || started.elapsed() >= RESTART_MAX) {
                 return true;
             }
+
             if is_copy {
                 // In each round: the original may sign until its last moment.
                 let is_held_back =
@@ -57,15 +59,14 @@ impl Cluster {
                     Original::Serves(address) => Refusal::TwoStarts { node, address }.to_string(),
                     Original::May(address) => {
                         format!(
-                            "this disk comes from the node at {address}, where somebody answers; {way_out}"
+                            "this disk comes from the node at {address}, where somebody answers; {remedy}"
                         )
                     }
                     Original::Silent => {
-                        format!(
-                            "this disk is a copy, and another machine signed with it; {way_out}"
-                        )
+                        format!("this disk is a copy, and another machine signed with it; {remedy}")
                     }
                 };
+
                 if self.rejoin.guard.waits_for().as_ref() != Some(&reason) {
                     tracing::error!(reason, "this node takes no part");
                 }
@@ -73,8 +74,10 @@ impl Cluster {
                     .guard
                     .wait(reason, BTreeSet::new(), is_held_back);
             }
+
             drop(tokio::time::timeout(ANNOUNCE_EVERY, self.rejoin.guard.news.notified()).await);
         }
+
         self.rejoin.guard.is_open()
     }
 
@@ -91,6 +94,7 @@ impl Cluster {
         if serving.is_some_and(|serving| serving != me.boot) {
             return Original::Serves(member.peer_addr.clone());
         }
+
         let Some(known) = known else {
             return Original::Silent;
         };

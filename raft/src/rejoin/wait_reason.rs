@@ -21,6 +21,7 @@ pub fn wait_reason(round: &Round, wait: &Wait) -> String {
             "none of the members that answer can know whether records are lost: {way_out}"
         ));
     }
+
     parts.join("; ")
 }
 
@@ -30,9 +31,9 @@ fn way_out(wait: &Wait) -> Option<String> {
 
     Some(match wait {
         Wait::Members => return None,
-        Wait::Countdown(left) => format!(
+        Wait::Countdown(remaining) => format!(
             "it continues in {} s, and validators sign from the next epoch on; start the silent members to end the wait",
-            left.as_secs()
+            remaining.as_secs()
         ),
         Wait::Clocks(nodes) => {
             format!(

@@ -24,20 +24,22 @@ pub async fn watch_voters(cluster: Cluster) {
             tokio::time::sleep(pause).await;
             continue;
         }
+
         let membership = cluster.consensus.membership();
         let me = cluster.node_id();
-        let asked = Instant::now();
+        let started = Instant::now();
         let others: BTreeSet<u64> = membership.voter_ids().filter(|node| *node != me).collect();
-        let looks = others.into_iter().filter_map(|node| {
+        let polls = others.into_iter().filter_map(|node| {
             let member = membership.get_node(&node)?.clone();
             let cluster = &cluster;
             Some(async move { (node, cluster.poll_voter(node, &member, pause).await) })
         });
-        let voter_states = futures::future::join_all(looks).await.into_iter().collect();
+        let voter_states = futures::future::join_all(polls).await.into_iter().collect();
+
         cluster
             .rejoin
             .completeness
-            .look(membership.get_joint_config(), me, asked, &voter_states);
+            .look(membership.get_joint_config(), me, started, &voter_states);
 
         // What another voter hears raises no event here, so it must be polled.
         if cluster.is_stable() {
@@ -47,13 +49,13 @@ pub async fn watch_voters(cluster: Cluster) {
                 .rest(cluster.liveness.timing.renewal_interval() * 2)
                 .await;
         } else {
-            tokio::time::sleep(pause.saturating_sub(asked.elapsed())).await;
+            tokio::time::sleep(pause.saturating_sub(started.elapsed())).await;
         }
     }
 }
 
 impl Cluster {
-    async fn poll_voter(&self, node: u64, member: &Member, least: Duration) -> VoterState {
+    async fn poll_voter(&self, node: u64, member: &Member, min_timeout: Duration) -> VoterState {
         // Leader and follower call each other anyway. `Active` is the safe answer: it proves
         // nothing.
         let leader = self.consensus.raft.metrics().borrow().current_leader;
@@ -64,18 +66,19 @@ impl Cluster {
         }
 
         // Two polls must fit into the time that this node may go without news.
-        let deadline = self
+        let timeout = self
             .peers
             .links
             .latencies
-            .time_limit(node, Work::None, least)
-            .min(least * 2);
-        let answered: Result<PreVote, _> = self
+            .time_limit(node, Work::None, min_timeout)
+            .min(min_timeout * 2);
+        let response: Result<PreVote, _> = self
             .peers
             .links
-            .call((node, member), wire::PRE_VOTE, &(), deadline)
+            .call((node, member), wire::PRE_VOTE, &(), timeout)
             .await;
-        match answered {
+
+        match response {
             Ok(answer) => voter_state(node, &answer, &self.rejoin.acked),
             Err(error) if error.is_refused() => VoterState::Closed,
             Err(CallError::Refused {

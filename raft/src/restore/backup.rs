@@ -97,6 +97,7 @@ pub fn read_backup(content: &[u8]) -> Result<(BackupSummary, State), Error> {
             summary.records
         );
     }
+
     let state = State::from_records(content.records)
         .context("a record in the backup cannot be read by this version")?;
     if state.digest() != summary.digest {
@@ -112,5 +113,6 @@ pub fn read_backup(content: &[u8]) -> Result<(BackupSummary, State), Error> {
     if Maxima::of(&state) != summary.maxima {
         bail!("{MISMATCH}: its greatest slots and epochs differ");
     }
+
     Ok((summary, state))
 }

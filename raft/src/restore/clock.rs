@@ -20,6 +20,7 @@ pub fn check_clock(restored: &Restored, now_ms: u64) -> Result<(), Error> {
     if newest_ms.saturating_sub(now_ms) <= CLOCKS_APART_MS {
         return Ok(());
     }
+
     bail!(
         "the clock of this machine is behind: it shows {}, but {newest_of} dates from {}; set the clock and repeat (if \
          it is right and the other one was ahead, wait until then)",

@@ -134,6 +134,7 @@ impl std::fmt::Display for Wait {
         } else {
             format!("{} h ", minutes / 60)
         };
+
         write!(
             formatter,
             "{epochs} epochs after the clock's {current_epoch}: at {until}, in {hours}{} min",
@@ -219,6 +220,7 @@ pub fn check_ahead<'h>(
             });
         }
     }
+
     Ok(())
 }
 
@@ -275,49 +277,53 @@ pub fn resume_floor(
     let current = network
         .epoch_at_time(now_ms)
         .ok_or(FloorError::NoGenesisTime)?;
+
     // With very short epochs, the ceiling reaches further than the margin.
     let covered = Floor::covering(network.clock().ok_or(FloorError::NoGenesisTime)?, now_ms).target;
-    let least = current
+    let earliest = current
         .saturating_add(RESUME_MARGIN)
         .max(covered.saturating_add(1));
-    let asked = match at {
-        ResumeAt::Now => least,
+    let requested = match at {
+        ResumeAt::Now => earliest,
         ResumeAt::Epoch(epoch) => epoch,
     };
+
     let begins_ms = network
-        .epoch_start_ms(asked)
+        .epoch_start_ms(requested)
         .ok_or(FloorError::NoGenesisTime)?;
-    if asked < least {
+    if requested < earliest {
         return Err(FloorError::TooEarly {
-            asked,
+            asked: requested,
             current,
-            least,
+            least: earliest,
         });
     }
-    if asked - least > AHEAD_MAX {
+    if requested - earliest > AHEAD_MAX {
         return Err(FloorError::TooLate {
-            asked,
+            asked: requested,
             begins: format_ms(begins_ms),
-            least,
+            least: earliest,
         });
     }
+
     let ahead: Vec<Ahead> = state
         .histories()
-        .filter_map(|history| ahead(network, &history, asked))
+        .filter_map(|history| ahead(network, &history, requested))
         .collect();
     if !allow_future {
-        check_clock_by_records(state, &ahead, asked, least, now_ms)?;
+        check_clock_by_records(state, &ahead, requested, earliest, now_ms)?;
     }
+
     let seconds = begins_ms.saturating_sub(now_ms) / 1000;
     let wait = Wait {
         current_epoch: current,
-        epochs: asked - current,
+        epochs: requested - current,
         seconds,
         until: format_ms(begins_ms),
     };
     Ok(Resumption {
-        epoch: asked,
-        floor: floor_before(network, asked),
+        epoch: requested,
+        floor: floor_before(network, requested),
         wait,
         ahead,
     })
@@ -330,38 +336,41 @@ pub fn resume_floor(
 fn check_clock_by_records(
     state: &State,
     ahead: &[Ahead],
-    asked: Epoch,
-    least: Epoch,
+    requested: Epoch,
+    earliest: Epoch,
     now_ms: u64,
 ) -> Result<(), FloorError> {
     // Deleted validators signed nothing lately. Where only histories are restored, all count.
-    let held = state.keys().count();
-    let validators = if held > 0 {
-        held
+    let key_count = state.keys().count();
+    let validators = if key_count > 0 {
+        key_count
     } else {
         state.validators().len()
     };
+
     let counted = ahead
         .iter()
-        .filter(|one| held == 0 || state.holds(&one.pubkey));
+        .filter(|validator| key_count == 0 || state.holds(&validator.pubkey));
     let mut epochs: Vec<Epoch> = counted
-        .map(|one| one.epoch)
-        .filter(|epoch| epoch - least < CLOCK_ERROR_MAX)
+        .map(|validator| validator.epoch)
+        .filter(|epoch| epoch - earliest < CLOCK_ERROR_MAX)
         .collect();
     epochs.sort_unstable();
+
     let mut majorities = epochs
         .windows(validators / 2 + 1)
-        .filter_map(|most| most.first().zip(most.last()));
+        .filter_map(|majority| majority.first().zip(majority.last()));
     let Some((_, newest)) = majorities.rfind(|(oldest, newest)| *newest - *oldest < AHEAD_MAX)
     else {
         return Ok(());
     };
-    let least = Some(newest + 1).filter(|above| above - least <= AHEAD_MAX);
+
+    let earliest = Some(newest + 1).filter(|above| above - earliest <= AHEAD_MAX);
     Err(FloorError::SlowClock {
-        asked,
+        asked: requested,
         now: format_ms(now_ms),
         ahead: epochs.len(),
         validators,
-        least,
+        least: earliest,
     })
 }

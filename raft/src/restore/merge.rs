@@ -99,6 +99,7 @@ pub struct SourceReport {
 /// Puts all sources together. Without a backup or a survivor there are histories, and no keys.
 pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combined, Error> {
     check_alike(&sources)?;
+
     // In log order; a diverged source ranks last, and a survivor before a backup at the same
     // position.
     sources.sort_by_key(|source| {
@@ -112,6 +113,7 @@ pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combin
         .first()
         .and_then(|base| base.position)
         .map(|position| position.index);
+
     let mut restored = Restored::default();
     let mut rest = sources.into_iter();
     let (mut state, identity, mut reports) = match rest.next() {
@@ -130,23 +132,26 @@ pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combin
             (without_keys(identity.clone()), identity, Vec::new())
         }
     };
+
     let mut removed = Vec::new();
     for source in rest {
-        let saw_it_go = |key: &PublicKey| {
+        let saw_deletion = |key: &PublicKey| {
             source.state.deletions(key) > state.deletions(key) && !source.state.holds(key)
         };
-        let gone: Vec<PublicKey> = source
+        let deleted: Vec<PublicKey> = source
             .state
             .validators()
             .map(|(key, _)| *key)
-            .filter(saw_it_go)
+            .filter(saw_deletion)
             .collect();
-        removed.extend(gone.iter().filter(|key| state.holds(key)));
-        delete_keys(&mut state, &gone);
+
+        removed.extend(deleted.iter().filter(|key| state.holds(key)));
+        delete_keys(&mut state, &deleted);
         let raised = merge(&mut state, &source.name, source.state.histories().collect())?;
         reports.push(report(&source, false, raised));
         restored.merge(source.restored);
     }
+
     let mut missing = Vec::new();
     for Records {
         name,
@@ -162,11 +167,13 @@ pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combin
         missing.extend(held.into_iter().filter(|key| !state.holds(key)));
         let maxima = maxima_of(&histories);
         let raised = merge(&mut state, &name, histories)?;
+
         restored.merge(Restored {
             newest_ms,
             newest_of: name.clone(),
             ..Restored::default()
         });
+
         let kind = match kind {
             RecordsKind::Interchange => "interchange",
             RecordsKind::Archive => "archive",
@@ -183,6 +190,7 @@ pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combin
             raised,
         });
     }
+
     let maxima = Maxima::of(&state);
     Ok(Combined {
         identity,
@@ -198,12 +206,13 @@ pub fn combine(mut sources: Vec<Source>, records: Vec<Records>) -> Result<Combin
 /// An empty state that accepts histories. Its identity does not matter: it is replaced by the new
 /// cluster's.
 fn without_keys(identity: Option<ClusterIdentity>) -> State {
-    let nobody = || ClusterIdentity {
+    let placeholder = || ClusterIdentity {
         cluster_id: ClusterId([0; 16]),
         network: String::new(),
         genesis_validators_root: Root([0; 32]),
     };
-    let commands = vec![Command::Initialise(identity.unwrap_or_else(nobody))];
+    let commands = vec![Command::Initialise(identity.unwrap_or_else(placeholder))];
+
     let mut state = State::default();
     state.apply(&CommandBatch {
         proposed_at_ms: 0,
@@ -217,6 +226,7 @@ fn check_alike(sources: &[Source]) -> Result<(), Error> {
     let Some((first, others)) = sources.split_first() else {
         return Ok(());
     };
+
     let Source {
         name: first,
         identity: expected,
@@ -243,6 +253,7 @@ fn check_alike(sources: &[Source]) -> Result<(), Error> {
             );
         }
     }
+
     Ok(())
 }
 
@@ -254,15 +265,17 @@ fn remove(state: &mut State, base_index: Option<u64>, removals: &[Removal]) -> V
         .iter()
         .filter(is_later)
         .map(|removal| removal.public_key);
-    let gone: Vec<PublicKey> = later
+    let deleted: Vec<PublicKey> = later
         .filter(|key| state.holds(key) || state.deletions(key) == 0)
         .collect();
-    let held = gone
+
+    let held = deleted
         .iter()
         .filter(|key| state.holds(key))
         .copied()
         .collect();
-    delete_keys(state, &gone);
+
+    delete_keys(state, &deleted);
     held
 }
 
@@ -275,7 +288,8 @@ pub fn delete_keys(state: &mut State, keys: &[PublicKey]) {
         sealer: String::new(),
         wrapped: Vec::new(),
     };
-    let stand_in = |key: &PublicKey| Command::ImportKey {
+
+    let import_placeholder = |key: &PublicKey| Command::ImportKey {
         sealed: SealedKey {
             format: 1,
             public_key: *key,
@@ -290,8 +304,13 @@ pub fn delete_keys(state: &mut State, keys: &[PublicKey]) {
         public_key: *key,
         deletions_seen: state.deletions(key),
     };
+
     let mut commands = vec![Command::AddDataKey(data_key.clone())];
-    commands.extend(keys.iter().filter(|key| !state.holds(key)).map(stand_in));
+    commands.extend(
+        keys.iter()
+            .filter(|key| !state.holds(key))
+            .map(import_placeholder),
+    );
     commands.extend(keys.iter().map(delete));
     commands.push(Command::RemoveDataKey(data_key.id));
     state.apply(&CommandBatch {
@@ -309,13 +328,18 @@ fn merge(state: &mut State, name: &str, histories: Vec<HistoryImport>) -> Result
         checkpoint: None,
         commands,
     });
+
     let mut raised = 0;
     for outcome in &applied.outcomes {
-        let Outcome::HistoryMerged { raised: rose, .. } = outcome else {
+        let Outcome::HistoryMerged {
+            raised: was_raised, ..
+        } = outcome
+        else {
             bail!("the history of {name} was not merged: {outcome:?}");
         };
-        raised += u64::from(*rose);
+        raised += u64::from(*was_raised);
     }
+
     Ok(raised)
 }
 

@@ -47,25 +47,27 @@ pub async fn ask_old_members(
     new: ClusterId,
     tls: &Arc<ClientConfig>,
 ) -> Result<(), Error> {
-    let asked = members.iter().map(|member| ask(member, new, tls));
+    let probes = members.iter().map(|member| ask(member, new, tls));
+
     let mut old = Vec::new();
     let mut unclear = Vec::new();
-    for found in futures::future::join_all(asked).await {
+    for found in futures::future::join_all(probes).await {
         match found {
             Found::Nobody => {}
-            Found::OldCluster(who) => old.push(who),
-            Found::ThirdCluster(who) => bail!(
-                "a node of another cluster runs in the place of {who}. If it comes from an earlier restore, it holds the \
+            Found::OldCluster(description) => old.push(description),
+            Found::ThirdCluster(description) => bail!(
+                "a node of another cluster runs in the place of {description}. If it comes from an earlier restore, it holds the \
                  same keys: stop that cluster for good, and name its newest backup or disk as the source. If it has \
                  other keys, keep this machine from reaching that address. Then repeat"
             ),
-            Found::Unclear(who) => unclear.push(who),
-            Found::Unresolved(who) => bail!(
-                "cannot check that the old cluster has stopped: {who}. Repair DNS, or put that name with its last \
+            Found::Unclear(description) => unclear.push(description),
+            Found::Unresolved(description) => bail!(
+                "cannot check that the old cluster has stopped: {description}. Repair DNS, or put that name with its last \
                  address into /etc/hosts; then repeat"
             ),
         }
     }
+
     if !old.is_empty() {
         bail!(
             "the old cluster still runs: {}. It holds the same keys: stop it for good, revoke its access to the sealer, and \
@@ -73,6 +75,7 @@ pub async fn ask_old_members(
             old.join(", ")
         );
     }
+
     if !unclear.is_empty() {
         bail!(
             "somebody answers where the old cluster was, and cannot be identified: {}. Stop a node of the old cluster \
@@ -80,6 +83,7 @@ pub async fn ask_old_members(
             unclear.join(", ")
         );
     }
+
     Ok(())
 }
 
@@ -89,19 +93,21 @@ async fn ask(member: &OldMember, new: ClusterId, tls: &Arc<ClientConfig>) -> Fou
         node,
         peer_addr,
     } = member;
-    let who = format!("node {node} of cluster {cluster} at {peer_addr}");
+    let description = format!("node {node} of cluster {cluster} at {peer_addr}");
+
     let Ok(channel) = channel_to(peer_addr, tls) else {
         return Found::Nobody;
     };
-    let Ok(mine) = HeaderValue::from_str(&new.to_string()) else {
+    let Ok(own_cluster) = HeaderValue::from_str(&new.to_string()) else {
         return Found::Nobody;
     };
+
     let headers = [
         (
             HeaderName::from_static(wire::HEADER_PROTOCOL),
             HeaderValue::from_static(wire::PROTOCOL),
         ),
-        (HeaderName::from_static(wire::HEADER_CLUSTER), mine),
+        (HeaderName::from_static(wire::HEADER_CLUSTER), own_cluster),
     ];
     let body = Bytes::from(codec::encode(&()));
 
@@ -110,7 +116,7 @@ async fn ask(member: &OldMember, new: ClusterId, tls: &Arc<ClientConfig>) -> Fou
     match dial::prepare(peer_addr).await {
         Ok(()) => {}
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Found::Nobody,
-        Err(error) => return Found::Unresolved(format!("{who}: {error}")),
+        Err(error) => return Found::Unresolved(format!("{description}: {error}")),
     }
 
     match channel
@@ -118,12 +124,12 @@ async fn ask(member: &OldMember, new: ClusterId, tls: &Arc<ClientConfig>) -> Fou
         .await
     {
         Ok((_, answer)) => match String::from_utf8_lossy(&answer) {
-            text if text.contains(&cluster.to_string()) => Found::OldCluster(who),
-            text if text.contains(OTHER_CLUSTER) => Found::ThirdCluster(who),
+            text if text.contains(&cluster.to_string()) => Found::OldCluster(description),
+            text if text.contains(OTHER_CLUSTER) => Found::ThirdCluster(description),
             _ => Found::Nobody,
         },
         Err(error) if is_anybody_at(peer_addr).await => {
-            Found::Unclear(format!("{who}: {}", one_line(&error)))
+            Found::Unclear(format!("{description}: {}", one_line(&error)))
         }
         Err(_) => Found::Nobody,
     }
@@ -140,7 +146,7 @@ pub async fn is_other_machine_at(address: &str) -> bool {
     let ends = connect(address)
         .await
         .and_then(|stream| Some((stream.local_addr().ok()?, stream.peer_addr().ok()?)));
-    ends.is_some_and(|(here, there)| here.ip() != there.ip())
+    ends.is_some_and(|(local, remote)| local.ip() != remote.ip())
 }
 
 async fn connect(address: &str) -> Option<TcpStream> {
@@ -154,6 +160,7 @@ impl Cluster {
         let Some(restored) = self.restored().await? else {
             return Ok(());
         };
+
         check_clock(&restored, now_ms)?;
         let links = &self.peers.links;
         ask_old_members(&restored.old_members, links.me().cluster_id, links.tls()).await
@@ -168,6 +175,7 @@ impl Cluster {
                 .as_ref()
                 .is_ok_and(|status| status.description.network.is_some())
         });
+
         let Some((node, _)) = old else { return Ok(()) };
         bail!(
             "some validators have records above the floor, and node {node} does not answer or runs a version that cannot \
@@ -188,15 +196,16 @@ impl Cluster {
 
     /// The restore's note, from the node that the restore created: this one or another member.
     async fn restored(&self) -> Result<Option<Restored>, Error> {
-        let here = self.restored_here().await;
-        if let Some(restored) = here
+        let local = self.restored_here().await;
+        if let Some(restored) = local
             .context("what the restore noted in the data directory (`restored`) cannot be read")?
         {
             return Ok(Some(restored));
         }
+
         let mut members = self.consensus.applied_members();
         members.remove(&self.node_id());
-        let asked = members.iter().map(|(id, member)| async move {
+        let calls = members.iter().map(|(id, member)| async move {
             (
                 *id,
                 self.peers
@@ -205,8 +214,9 @@ impl Cluster {
                     .await,
             )
         });
+
         let mut silent = None;
-        for (node, answer) in futures::future::join_all(asked).await {
+        for (node, answer) in futures::future::join_all(calls).await {
             match answer {
                 Ok(Some(restored)) => return Ok(Some(restored)),
                 // An older binary does not know the call, and has no note.
@@ -218,6 +228,7 @@ impl Cluster {
                 Err(error) => silent = Some((node, error)),
             }
         }
+
         let Some((node, error)) = silent else {
             return Ok(None);
         };

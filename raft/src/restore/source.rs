@@ -63,6 +63,7 @@ impl Source {
             .map(|(node, member)| (*node, member.peer_addr.clone()));
         let restored = note(&name, identity.cluster_id, summary.taken_at_ms, members);
         let kind = SourceKind::Backup;
+
         Ok((
             Self {
                 name,
@@ -84,6 +85,7 @@ impl Source {
         let Some(diverged) = source.diverged else {
             return Ok(source);
         };
+
         bail!(
             "{diverged}: snapshot or log was altered, or that leader was wrong. If its last records are nowhere else, name \
              it with --accept-digest-of, too: its histories count then"
@@ -100,6 +102,7 @@ impl Source {
             newest_ms,
             diverged,
         } = replay(&survivor)?;
+
         let identity = state
             .identity()
             .cloned()
@@ -111,12 +114,14 @@ impl Source {
                 identity.cluster_id
             );
         }
+
         let committed = survivor
             .wal
             .committed()
             .map_or(0, |committed| committed.index);
         let uncommitted = position.map_or(0, |last| last.index.saturating_sub(committed));
         let name = dir.display().to_string();
+
         let newest_ms = match state.timeline().rules().and(state.timeline().newest_ms()) {
             // Unlike entries and files, this forgets a wrong time when the operator corrects it.
             Some(agreed_ms) => agreed_ms,
@@ -124,6 +129,7 @@ impl Source {
             // later.
             None => newest_ms.max(survivor.last_written_ms()?),
         };
+
         let mut restored = note(&name, marker, newest_ms, members);
         if state.awaits_first_resume() {
             // It was restored and never signed, so nobody has checked that the cluster before it is
@@ -132,6 +138,7 @@ impl Source {
                 .context("its note of that restore (`restored`) cannot be read")?;
             restored.merge(earlier.unwrap_or_default());
         }
+
         Ok(Self {
             name,
             kind: SourceKind::Survivor,
@@ -177,12 +184,14 @@ impl Replayed {
         else {
             return Ok(Self::default());
         };
+
         let records =
             snapshot_body::decode(&snapshot.body).context("the snapshot cannot be decoded")?;
         let state = State::from_records(records)
             .context("the snapshot holds a record that this version cannot read")?;
         let meta: SnapshotMeta = codec::decode(&snapshot.meta).context(UNREADABLE_ENTRY)?;
         let members = addresses(meta.last_membership.membership());
+
         Ok(Self {
             state,
             position: snapshot.info.position,
@@ -200,16 +209,18 @@ impl Replayed {
     }
 }
 
-/// Snapshot, then the whole log.
+/// Loads the snapshot, then applies the whole log.
 fn replay(survivor: &Survivor) -> Result<Replayed, Error> {
     let mut replayed = Replayed::of_snapshot(survivor)?;
     let covered = replayed.position;
     let snapshot = covered.map(|position| position.index);
+
     let gap = |first: u64| {
         Error::new(format!(
             "the log begins at index {first}, and no sound snapshot leads there (the newest ends at {snapshot:?})"
         ))
     };
+
     if let Some(first) = survivor.wal.first().map(|first| first.index)
         && first > snapshot.map_or(0, |snapshot| snapshot.saturating_add(1))
     {
@@ -223,6 +234,7 @@ fn replay(survivor: &Survivor) -> Result<Replayed, Error> {
     {
         return Err(gap(purged.index.saturating_add(1)));
     }
+
     let mut digests = RecentDigests::default();
     let mut next = snapshot.map_or(0, |snapshot| snapshot.saturating_add(1));
     loop {
@@ -234,12 +246,13 @@ fn replay(survivor: &Survivor) -> Result<Replayed, Error> {
             return Ok(replayed);
         };
         next = last.index.saturating_add(1);
+
         // Entries that lost an election may remain after an installed snapshot. Their leader is
         // older than the committed position, so they never were and never will be committed.
-        let lost = |at: &LogPosition| {
+        let is_superseded = |at: &LogPosition| {
             covered.is_some_and(|covered| (at.term, at.node) < (covered.term, covered.node))
         };
-        for (at, bytes) in entries.iter().filter(|(at, _)| !lost(at)) {
+        for (at, bytes) in entries.iter().filter(|(at, _)| !is_superseded(at)) {
             match raft_types::decode_entry(at, bytes)
                 .context(UNREADABLE_ENTRY)?
                 .payload

@@ -39,6 +39,7 @@ impl Cluster {
             .identity()
             .cloned()
             .ok_or(BackupError::NotInitialised)?;
+
         let membership = applied_meta.membership.membership();
         let voters: Vec<u64> = membership.voter_ids().collect();
         let members = membership.nodes().map(|(id, member)| {
@@ -50,6 +51,7 @@ impl Cluster {
             };
             (*id, member)
         });
+
         let mut summary = BackupSummary {
             identity,
             position: applied_meta.applied.as_ref().map(raft_types::position),
@@ -63,6 +65,7 @@ impl Cluster {
             keys: state.key_count(),
             maxima: Maxima::default(),
         };
+
         let encoded = tokio::task::spawn_blocking(move || {
             summary.records = state.records().count() as u64;
             summary.maxima = Maxima::of(&state);

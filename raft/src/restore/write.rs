@@ -55,6 +55,7 @@ pub fn check_vacant(dir: &Path) -> Result<(), Error> {
     {
         return Ok(());
     }
+
     let names = RealDisk.list(dir).with_context(failed(dir, "listing it"))?;
     if names.iter().any(|name| name == LOCK)
         && RealDisk
@@ -67,6 +68,7 @@ pub fn check_vacant(dir: &Path) -> Result<(), Error> {
             dir.display()
         );
     }
+
     check_no_unfinished_restore(&RealDisk, dir)?;
     let Some(found) = names.into_iter().find(|name| name != LOST_AND_FOUND) else {
         return Ok(());
@@ -82,18 +84,20 @@ pub fn check_vacant(dir: &Path) -> Result<(), Error> {
 pub fn write(node: &NewNode, state: &State, restored: &Restored) -> Result<(), Error> {
     let dir = &node.data_dir;
     check_vacant(dir)?;
+
     let restoring = dir.join(RESTORING);
-    let made = fill(&restoring, node, state).and_then(|()| {
+    let result = fill(&restoring, node, state).and_then(|()| {
         restored
             .write(&restoring)
             .with_context(failed(dir, "noting its sources"))
     });
-    if made.is_err() {
+    if result.is_err() {
         // Safe to remove: the directory was empty a moment ago. The first error matters more than
         // this one.
         let _best_effort = std::fs::remove_dir_all(&restoring);
     }
-    made?;
+    result?;
+
     let names = RealDisk
         .list(&restoring)
         .with_context(failed(dir, "listing what was made"))?;
@@ -101,6 +105,7 @@ pub fn write(node: &NewNode, state: &State, restored: &Restored) -> Result<(), E
         .into_iter()
         .filter(|name| name != LOCK)
         .partition(|name| name == INITIALIZED);
+
     for name in others.iter().chain(&marker) {
         if name == INITIALIZED {
             // The marker is moved only after everything else, including the names, is durable.
@@ -112,6 +117,7 @@ pub fn write(node: &NewNode, state: &State, restored: &Restored) -> Result<(), E
             .rename(&restoring.join(name), &dir.join(name))
             .with_context(failed(dir, "moving what was made"))?;
     }
+
     RealDisk
         .sync_dir(dir)
         .with_context(failed(dir, "syncing it"))?;
@@ -126,6 +132,7 @@ fn fill(dir: &Path, node: &NewNode, state: &State) -> Result<(), Error> {
         cluster_id: node.cluster_id.0,
     };
     let data = DataDir::open(Arc::new(RealDisk), dir, identity)?;
+
     let position = beginning(node.node_id);
     let member = Member {
         incarnation: hex::encode(data.incarnation()),
@@ -141,12 +148,14 @@ fn fill(dir: &Path, node: &NewNode, state: &State) -> Result<(), Error> {
         last_membership: StoredMembership::new(Some(log_id), membership),
         snapshot_id: "restored".to_owned(),
     };
+
     let body = snapshot_body::encode(state.records());
     data.open_snapshots()?
         .write(Some(position), &codec::encode(&meta), &body)?;
     data.past()?
         .write()
         .with_context(failed(dir, "writing the file `past`"))?;
+
     let wal = data
         .open_wal(WalOptions::default())
         .context("the new log")?;
@@ -159,10 +168,10 @@ fn fill(dir: &Path, node: &NewNode, state: &State) -> Result<(), Error> {
 
 /// Waits until the log's writer has completed one request.
 fn written(request: impl FnOnce(Done)) -> Result<(), Error> {
-    let (report, reported) = std::sync::mpsc::channel();
+    let (sender, receiver) = std::sync::mpsc::channel();
     // The receiver is gone only when this thread is.
-    request(Box::new(move |result| drop(report.send(result))));
-    reported
+    request(Box::new(move |result| drop(sender.send(result))));
+    receiver
         .recv()
         .unwrap_or(Err(WalError::Closed))
         .context("the new log")

@@ -12,7 +12,7 @@ use std::time::Duration;
 /// How often the members are asked: one may have been started with another fork schedule.
 const ASK_EVERY: Duration = Duration::from_secs(10);
 
-/// As [`ASK_EVERY`], until enough have answered for the network to be noted.
+/// Replaces [`POLL_INTERVAL`] until enough members have answered for the network to be recorded.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 
 impl Cluster {
@@ -23,8 +23,9 @@ impl Cluster {
         if network.is_noted() {
             return Ok(());
         }
+
         self.read(|state| network.check_state(state))
-            .map_err(|wrong| Unavailable::because(wrong.to_string()))
+            .map_err(|error| Unavailable::because(error.to_string()))
     }
 
     /// Asks the other members before this node rejoins with a network that its disk has not
@@ -44,9 +45,11 @@ impl Cluster {
                 return;
             }
         }
-        if let Err(wrong) = self.read(|state| self.network.check_state(state)) {
-            return self.leave_for(&wrong);
+
+        if let Err(error) = self.read(|state| self.network.check_state(state)) {
+            return self.leave_for(&error);
         }
+
         while !self.rejoin.guard.is_expelled() {
             if self.compare_networks().await && !self.network.is_noted() {
                 self.note_network().await;
@@ -68,36 +71,41 @@ impl Cluster {
         let Some(own) = &network.own else {
             return false;
         };
+
         let voters: Vec<u64> = self.consensus.membership().voter_ids().collect();
         let mut agreeing = 0;
         let mut against = Vec::new();
         let mut differing = BTreeMap::new();
+
         for (node, status) in self.status_of(self.consensus.members()).await {
             let Ok(status) = status else { continue };
+
             // An older version does not say, and has no objection.
-            let theirs = status.description.network.as_ref().unwrap_or(own);
-            let differences = own.differences(theirs).join(", ");
-            let fits = own.check(theirs, now_ms());
-            if let Err(other) = &fits {
+            let peer_network = status.description.network.as_ref().unwrap_or(own);
+            let differences = own.differences(peer_network).join(", ");
+            let compatibility = own.check(peer_network, now_ms());
+            if let Err(other) = &compatibility {
                 differing.insert(
                     node,
                     format!("node {node} has another network than this node: {other}"),
                 );
             } else if !differences.is_empty() {
-                let cure = "give all nodes the same version and network settings";
+                let remedy = "give all nodes the same version and network settings";
                 differing.insert(
                     node,
-                    format!("the network of node {node} differs: {differences}; {cure}"),
+                    format!("the network of node {node} differs: {differences}; {remedy}"),
                 );
             }
-            match fits {
+
+            match compatibility {
                 _ if !voters.contains(&node) => {}
                 // A member that lacks a past fork does not object, but does not share it either.
                 // While most lack it, the note stays one that their version can start with.
-                Ok(()) => agreeing += usize::from(theirs.shares_past_with(own, now_ms())),
+                Ok(()) => agreeing += usize::from(peer_network.shares_past_with(own, now_ms())),
                 Err(other) => against.push(other),
             }
         }
+
         *network.differing() = differing;
         if against.len() * 2 > voters.len()
             && !network.is_noted()
@@ -105,6 +113,7 @@ impl Cluster {
         {
             self.leave_for(&WrongNetwork::Cluster(Box::new(other)));
         }
+
         agreeing * 2 > voters.len()
     }
 
@@ -123,11 +132,12 @@ impl Cluster {
                 }
             }
         };
-        let _tried_again = tokio::task::spawn_blocking(write).await;
+
+        let _retried_later = tokio::task::spawn_blocking(write).await;
     }
 
-    fn leave_for(&self, wrong: &WrongNetwork) {
-        self.rejoin.guard.expel(&wrong.to_string());
-        self.tasks.stop_for(wrong);
+    fn leave_for(&self, error: &WrongNetwork) {
+        self.rejoin.guard.expel(&error.to_string());
+        self.tasks.stop_for(error);
     }
 }

@@ -41,6 +41,7 @@ pub fn check_noted_network(dir: &Path, network: &NetworkSpec) -> Result<bool, Wr
     let Ok(Some(noted)) = note::read(dir) else {
         return Ok(false);
     };
+
     let wrong = |other| WrongNetwork::Disk {
         dir: dir.to_owned(),
         other: Box::new(other),
@@ -69,6 +70,7 @@ impl SameNetwork {
             is_noted: AtomicBool::new(false),
             differing: Mutex::default(),
         };
+
         same.check_state(state)?;
         same.is_noted = same
             .own
@@ -99,12 +101,12 @@ impl SameNetwork {
 
     /// Whether a node may become a member beside this one. An older version does not say which
     /// network it has.
-    pub fn check_newcomer(&self, theirs: Option<&NetworkSpec>) -> Result<(), Box<OtherNetwork>> {
-        let Some((own, theirs)) = self.own.as_ref().zip(theirs) else {
+    pub fn check_newcomer(&self, newcomer: Option<&NetworkSpec>) -> Result<(), Box<OtherNetwork>> {
+        let Some((own, newcomer)) = self.own.as_ref().zip(newcomer) else {
             return Ok(());
         };
-        Ok(theirs
+        Ok(newcomer
             .check(own, now_ms())
-            .and_then(|()| own.check(theirs, now_ms()))?)
+            .and_then(|()| own.check(newcomer, now_ms()))?)
     }
 }

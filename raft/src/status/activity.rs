@@ -1,4 +1,4 @@
-//! What this node did lately, kept in memory for the status page: answers by minute, refusals,
+//! This node's recent activity, kept in memory for the status page: answers by minute, refusals and
 //! elections.
 
 use crate::disk::guard::DiskLevel;
@@ -41,7 +41,7 @@ impl std::iter::Sum for Counts {
     }
 }
 
-/// The last of a series of like sign requests that got no signature.
+/// The last of a series of similar sign requests that got no signature.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Refusal {
     /// Unix time in milliseconds.
@@ -119,6 +119,7 @@ impl Ring {
                 minute << 32 | 1
             })
         };
+
         let _always = self
             .cell(minute)
             .fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
@@ -147,7 +148,7 @@ pub struct ActivityLog {
     signed: Ring,
     refused: Ring,
     failed: Ring,
-    /// A list of their own, so that an outage does not push them out.
+    /// Kept in a separate list, so that an outage does not push them out.
     slashable: Mutex<VecDeque<Refusal>>,
     other_refusals: Mutex<VecDeque<Refusal>>,
     elections: Mutex<VecDeque<Elected>>,
@@ -182,8 +183,10 @@ impl ActivityLog {
             &self.refused
         };
         ring.add(refusal.time_ms / MINUTE_MS);
+
         refusal.client = refusal.client.map(shortened);
         refusal.reason = refusal.reason.map(shortened);
+
         let mut list = lock(if refusal.slashable {
             &self.slashable
         } else {
@@ -194,6 +197,7 @@ impl ActivityLog {
                 && (!refusal.slashable || last.pubkey == refusal.pubkey)
                 && refusal.time_ms.saturating_sub(last.time_ms) < MINUTES * MINUTE_MS
         });
+
         refusal.times = series
             .and_then(|found| list.remove(found))
             .map_or(1, |last| last.times + 1);
@@ -209,21 +213,22 @@ impl ActivityLog {
         }
     }
 
-    /// Sets who knows [`Activity::export_trouble`]; only the first call counts. `trouble` must not
-    /// block.
+    /// Sets the source of [`Activity::export_trouble`]; only the first call counts. `trouble` must
+    /// not block.
     pub fn watch_export(&self, trouble: impl Fn() -> Option<String> + Send + Sync + 'static) {
         self.export_trouble.get_or_init(|| Box::new(trouble));
     }
 
     pub(crate) fn read(&self, now_ms: u64, disk: DiskLevel) -> Activity {
-        let running = now_ms / MINUTE_MS;
+        let current_minute = now_ms / MINUTE_MS;
         let counts = |minute| Counts {
             signed: self.signed.get(minute),
             refused: self.refused.get(minute),
             failed: self.failed.get(minute),
         };
-        let hour =
-            (running.saturating_sub(MINUTES - 1)..=running).map(|minute| (minute, counts(minute)));
+        let hour = (current_minute.saturating_sub(MINUTES - 1)..=current_minute)
+            .map(|minute| (minute, counts(minute)));
+
         Activity {
             now_ms,
             since_ms: self.since_ms,
@@ -268,11 +273,13 @@ mod tests {
                 .map(|(minute, counts)| (minute - START, counts.signed))
                 .collect()
         };
+
         for minute in [0, 0, 1] {
             log.signed((START + minute) * MINUTE_MS + 59_999);
         }
         assert_eq!(signed(START + 59), [(0, 2), (1, 1)]);
         assert_eq!(signed(START + 60), [(1, 1)]);
+
         log.signed((START + 60) * MINUTE_MS);
         assert_eq!(signed(START + 60), [(1, 1), (60, 1)]);
         assert_eq!(signed(START + 121), []);
@@ -285,6 +292,7 @@ mod tests {
             time_ms: START * MINUTE_MS,
             ..Refusal::default()
         };
+
         for _ in 0..3 {
             log.not_signed(Refusal {
                 slashable: true,
@@ -300,9 +308,10 @@ mod tests {
                 ..refusal.clone()
             });
         }
-        let read = log.read(refusal.time_ms, DiskLevel::Fine);
+
+        let activity = log.read(refusal.time_ms, DiskLevel::Fine);
         assert_eq!(
-            read.minutes[&START],
+            activity.minutes[&START],
             Counts {
                 signed: 0,
                 refused: 3,
@@ -311,14 +320,19 @@ mod tests {
         );
         assert_eq!(
             (
-                read.refusals.len(),
-                read.refusals[0].slashable,
-                read.refusals[0].times
+                activity.refusals.len(),
+                activity.refusals[0].slashable,
+                activity.refusals[0].times
             ),
             (1 + EVENTS_MAX, true, 3)
         );
         assert_eq!(
-            read.refusals[1].reason.as_ref().unwrap().chars().count(),
+            activity.refusals[1]
+                .reason
+                .as_ref()
+                .unwrap()
+                .chars()
+                .count(),
             TEXT_CHARS_MAX + 1
         );
     }

@@ -1,4 +1,4 @@
-//! Carries searches of the members' audit logs. This crate does not read them.
+//! Relays searches of the members' audit logs. This crate does not interpret them.
 
 use crate::cluster::Cluster;
 use crate::peer::error::CallError;
@@ -19,11 +19,11 @@ impl Cluster {
         self.on_audit_search.get_or_init(|| search);
     }
 
-    /// Puts a question to every member, this node included. `Err` holds why a member gave no
+    /// Sends a search request to every member, this node included. `Err` holds why a member gave no
     /// answer.
     pub async fn search_audit_logs(
         &self,
-        question: &[u8],
+        request: &[u8],
         timeout: Duration,
     ) -> BTreeMap<u64, Result<Vec<u8>, String>> {
         let calls = self
@@ -31,30 +31,31 @@ impl Cluster {
             .applied_members()
             .into_iter()
             .map(|(id, member)| async move {
-                let question = ByteBuf::from(question);
+                let request = ByteBuf::from(request);
                 let answer = if id == self.node_id() {
-                    self.search_audit_here(question).await
-                } else if let Err(silent) = self.status_within(id, &member, ALIVE_WITHIN).await {
-                    Err(silent)
+                    self.search_audit_here(request).await
+                } else if let Err(reason) = self.status_within(id, &member, ALIVE_WITHIN).await {
+                    Err(reason)
                 } else {
                     let call = self
                         .peers
                         .links
-                        .call((id, &member), wire::AUDIT_SEARCH, &question, timeout)
+                        .call((id, &member), wire::AUDIT_SEARCH, &request, timeout)
                         .await;
                     call.unwrap_or_else(|error| Err(describe(&error)))
                 };
                 (id, answer.map(ByteBuf::into_vec))
             });
+
         futures::future::join_all(calls).await.into_iter().collect()
     }
 
-    pub(crate) async fn search_audit_here(&self, question: ByteBuf) -> Result<ByteBuf, String> {
+    pub(crate) async fn search_audit_here(&self, request: ByteBuf) -> Result<ByteBuf, String> {
         let search = self
             .on_audit_search
             .get()
             .ok_or("the node is still starting")?;
-        search(question.into_vec()).await.map(ByteBuf::from)
+        search(request.into_vec()).await.map(ByteBuf::from)
     }
 }
 
@@ -69,5 +70,6 @@ fn describe(error: &CallError) -> String {
         return "the node runs an earlier version; use `consigner audit show` on its host"
             .to_owned();
     }
+
     one_line(error)
 }

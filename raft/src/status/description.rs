@@ -132,6 +132,7 @@ impl Sealing {
         let disagree = nodes
             .iter()
             .any(|(_, one)| nodes.iter().any(|(_, other)| differ(one, other)));
+
         let each = nodes.iter().map(|(id, node)| {
             format!(
                 "node {id} has {} {}",
@@ -201,6 +202,7 @@ mod tests {
             sealing,
             ..common.clone()
         };
+
         assert_eq!(decode::<Description>(&encode_named(&now)).unwrap(), now);
         assert!(decode::<First>(&encode(&now)).is_err());
         let first: First = decode(&encode_named(&now)).unwrap();

@@ -36,6 +36,7 @@ impl Cluster {
             free_bytes: disk.free_bytes,
             total_bytes: disk.total_bytes,
         });
+
         let latencies = &self.peers.links.latencies;
         let micros = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
         let links = self.link_qualities();
@@ -55,6 +56,7 @@ impl Cluster {
             time: Some(self.time_status()),
             ..(self.local.describe)()
         };
+
         let (digest, keys, rules, applied) =
             self.consensus
                 .applied
@@ -67,28 +69,33 @@ impl Cluster {
                         applied,
                     )
                 });
+
         let metrics = self.consensus.raft.metrics();
-        let now = metrics.borrow();
+        let current = metrics.borrow();
         NodeStatus {
             id: self.node_id(),
             member: self.local.member.clone(),
-            role: role(&now),
-            term: now.current_term,
-            leader: now.current_leader,
-            last_log_index: now.last_log_index,
+            role: role(&current),
+            term: current.current_term,
+            leader: current.current_leader,
+            last_log_index: current.last_log_index,
             commit_index: self.consensus.commit_index(),
             applied_index: applied,
-            snapshot_index: now.snapshot.map(|snapshot| snapshot.index),
+            snapshot_index: current.snapshot.map(|snapshot| snapshot.index),
             digest: digest.to_string(),
             keys,
             ready: ready.is_ok(),
             not_ready: ready.err().map(|error| error.reason),
             version: self.local.version.to_owned(),
-            voters: now.membership_config.voter_ids().collect(),
+            voters: current.membership_config.voter_ids().collect(),
             rules,
             rules_max: self.local.rules_max,
             boot_counter: self.peers.links.me().boot.counter,
-            learners: now.membership_config.membership().learner_ids().collect(),
+            learners: current
+                .membership_config
+                .membership()
+                .learner_ids()
+                .collect(),
             outbox_rows: self.outbox_rows(),
             agrees_to_nothing: self.rejoin_waits_for().or_else(|| {
                 self.disk
@@ -128,6 +135,7 @@ impl Cluster {
                     leader: leader.node_id,
                 });
             }
+
             if server.changed().await.is_err() {
                 return;
             }
@@ -159,14 +167,15 @@ impl Cluster {
         form: u32,
         members: impl IntoIterator<Item = (u64, Member)>,
     ) -> BTreeMap<u64, Result<NodeStatus, String>> {
-        let asked = members.into_iter().map(|(id, member)| async move {
+        let calls = members.into_iter().map(|(id, member)| async move {
             (
                 id,
                 self.ask_status(form, (id, &member), STATUS_DEADLINE).await,
             )
         });
         let mut answers: BTreeMap<_, _> =
-            futures::future::join_all(asked).await.into_iter().collect();
+            futures::future::join_all(calls).await.into_iter().collect();
+
         answers
             .entry(self.node_id())
             .or_insert_with(|| Ok(self.status_in(form)));
@@ -193,17 +202,18 @@ impl Cluster {
         if member.0 == self.node_id() {
             return Ok(self.status_in(form));
         }
-        let called = self
+
+        let response = self
             .peers
             .links
             .call(member, wire::STATUS, &form, timeout)
             .await;
-        called.map_err(|error| one_line(&error))
+        response.map_err(|error| one_line(&error))
     }
 }
 
-const fn role(now: &Metrics) -> Role {
-    match now.state {
+const fn role(metrics: &Metrics) -> Role {
+    match metrics.state {
         ServerState::Leader => Role::Leader,
         ServerState::Follower => Role::Follower,
         ServerState::Candidate => Role::Candidate,

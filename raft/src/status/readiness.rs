@@ -15,10 +15,12 @@ impl Cluster {
         if self.read(|state| state.identity().is_none()) {
             return Err(Unavailable::because("the cluster is not initialised"));
         }
+
         self.signs_for_its_network()?;
         if let Some(reason) = self.rejoin.guard.waits_for() {
             return Err(Unavailable::because(reason));
         }
+
         if self.floor.is_due() {
             return Err(Unavailable::because(FLOOR_IS_DUE));
         }
@@ -27,6 +29,7 @@ impl Cluster {
                 "this node leads, but no quorum has answered it lately",
             ));
         }
+
         if !self.liveness.lease.is_alive() {
             let hints = self
                 .rejoin
@@ -39,6 +42,7 @@ impl Cluster {
                 "this node has not heard of a leader with a quorum lately{hints}"
             )));
         }
+
         self.takes_proposals()
     }
 

@@ -22,6 +22,7 @@ pub fn start_at_zero() {
     ] {
         metrics::counter!("consigner_peer_boot_refusals_total", "reason" => reason).increment(0);
     }
+
     for name in [
         "consigner_raft_lost_log_refusals_total",
         "consigner_outbox_conflicts_total",
@@ -39,6 +40,7 @@ pub fn changes(changes: &[Change]) {
             metrics::counter!("consigner_recorded_total", "duty" => duty_name(&record.duty))
                 .increment(1);
         }
+
         if let Some(record) = change.refused() {
             metrics::counter!("consigner_refused_total", "duty" => duty_name(&record.duty))
                 .increment(1);
@@ -52,6 +54,7 @@ pub fn changes(changes: &[Change]) {
             } = record;
             tracing::debug!(%public_key, ?duty, %signing_root, peer, %violation, node, "refused");
         }
+
         if let Change::RulesRaised(version) = change {
             tracing::info!(version, "the cluster moved to newer rules");
         } else if let Change::NodeAdmitted { node, name, .. } = change {
@@ -106,6 +109,7 @@ pub fn publish(status: &NodeStatus, wal: &WalStats) {
         status.description.floor_alert().is_some().into(),
     );
     gauge("consigner_raft_voters", status.voters.len() as u64);
+
     for (name, index) in [
         ("consigner_raft_commit_index", status.commit_index),
         ("consigner_raft_applied_index", status.applied_index),
@@ -116,6 +120,7 @@ pub fn publish(status: &NodeStatus, wal: &WalStats) {
             gauge(name, index);
         }
     }
+
     for role in [
         Role::Leader,
         Role::Follower,
@@ -127,6 +132,7 @@ pub fn publish(status: &NodeStatus, wal: &WalStats) {
         metrics::gauge!("consigner_raft_role", "role" => format!("{role:?}").to_lowercase())
             .set(value);
     }
+
     metrics::counter!("consigner_log_fsyncs_total").absolute(wal.fsyncs);
     metrics::counter!("consigner_log_frames_total").absolute(wal.fsyncs);
     metrics::counter!("consigner_log_entries_total").absolute(wal.entries);
@@ -176,6 +182,7 @@ mod tests {
         wal.fsync_buckets[0] = 1;
         wal.fsync_buckets[3] = 3;
         wal.fsync_buckets[FSYNC_BUCKETS_US.len()] = 2;
+
         let buckets: Vec<_> = cumulative(&wal).collect();
         assert_eq!(buckets.first(), Some(&("50".to_owned(), 1)));
         assert_eq!(buckets.get(3), Some(&("500".to_owned(), 4)));

@@ -52,6 +52,7 @@ impl Cluster {
         if earlier_epoch > Some(target.saturating_add(1)) {
             return None;
         }
+
         Some(format!(
             "attestations with source epoch {source} are refused only because of a floor. If your beacon nodes are synced and \
              the chain is not justifying, run `consigner cluster resume --justified-epoch EPOCH` with the highest epoch \

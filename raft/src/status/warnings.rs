@@ -52,15 +52,16 @@ fn warnings(
 ) -> BTreeMap<WarningKind, String> {
     let too_long = |time: Option<Duration>| {
         let millis = time?.as_millis();
-        let most = DELAY_MAX.as_millis();
-        (millis > most).then(|| format!("takes {millis} ms; beyond {most} ms requests may fail"))
+        let max = DELAY_MAX.as_millis();
+        (millis > max).then(|| format!("takes {millis} ms; beyond {max} ms requests may fail"))
     };
+
     let mut warnings = BTreeMap::new();
     for (node, link) in links {
-        if let Some(takes) = too_long(link.round_trip) {
+        if let Some(slowness) = too_long(link.round_trip) {
             warnings.insert(
                 WarningKind::Far(*node),
-                format!("the round trip to node {node} {takes}"),
+                format!("the round trip to node {node} {slowness}"),
             );
         }
         if link.is_lossy() {
@@ -72,12 +73,14 @@ fn warnings(
             warnings.insert(WarningKind::Lossy(*node), warning);
         }
     }
-    if let Some(takes) = too_long(write) {
+
+    if let Some(slowness) = too_long(write) {
         warnings.insert(
             WarningKind::SlowDisk,
-            format!("a write to the disk {takes}"),
+            format!("a write to the disk {slowness}"),
         );
     }
+
     warnings
 }
 
@@ -103,12 +106,14 @@ impl Cluster {
                 .latencies
                 .usual(self.node_id(), Work::Write),
         );
+
         all.extend(
             self.network
                 .differing()
                 .iter()
                 .map(|(node, how)| (WarningKind::OtherNetwork(*node), how.clone())),
         );
+
         let clocks = self.peers.links.clocks.disagreements();
         all.extend(
             clocks
@@ -125,6 +130,7 @@ impl Cluster {
         let mut published = BTreeMap::new();
         let mut logged = BTreeMap::new();
         let mut presence = Presence::default();
+
         while !self.rejoin.guard.is_expelled() {
             let next_round = async {
                 tick.tick().await;
@@ -137,12 +143,14 @@ impl Cluster {
                 }
                 () = next_round => {}
             }
+
             let others = self
                 .consensus
                 .members()
                 .into_iter()
                 .filter(|(node, _)| *node != self.node_id());
             probes.extend(others.map(|(node, member)| self.probe_link(node, member)));
+
             // A gauge cannot be removed: those of a member that has left go to zero, so that its
             // alerts end.
             published
@@ -150,6 +158,7 @@ impl Cluster {
                 .for_each(|quality| *quality = Quality::default());
             published.extend(self.link_qualities());
             crate::status::telemetry::links(&published);
+
             // A peer that is gone was logged already, and its link looks lossy for a while after
             // its return.
             let gone = published.keys().filter(|node| presence.is_gone(**node));
@@ -166,10 +175,12 @@ impl Cluster {
                 // The handshakes are not part of the round trip.
                 links.who((node, &member), PROBE_DEADLINE).await?;
             }
+
             let sent = Instant::now();
             links.who((node, &member), PROBE_DEADLINE).await?;
             Ok(sent.elapsed())
         };
+
         let round_trip = probe.await;
         Probe {
             node,
@@ -190,6 +201,7 @@ impl Cluster {
             .links
             .probes
             .note(node, round_trip.as_ref().ok().copied());
+
         match presence.note(node, began, round_trip.as_ref().err()) {
             Some(PresenceChange::Gone(reason)) => {
                 tracing::warn!(reason, "node {node} ({name}) does not answer")
@@ -223,6 +235,7 @@ mod tests {
             round_trip,
             loss_percent,
         };
+
         assert_eq!(
             warnings(
                 &[(2, link(ms(300), 25)), (3, link(None, 0))].into(),
@@ -230,6 +243,7 @@ mod tests {
             ),
             BTreeMap::new()
         );
+
         let found = warnings(
             &[(2, link(ms(700), 0)), (3, link(ms(1), 60))].into(),
             ms(450),
