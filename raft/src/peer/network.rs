@@ -14,7 +14,7 @@ use crate::peer::error::CallError;
 use crate::peer::latency::Work;
 use crate::peer::link::Links;
 use crate::peer::overlap;
-use crate::peer::wire::{self, Holdings};
+use crate::peer::wire::{self, LogStatusReply};
 use crate::rejoin::acked::AckedPositions;
 use crate::rejoin::incarnations::BootRefusal;
 use crate::types::Member;
@@ -198,7 +198,7 @@ impl Peer {
             .links
             .call((self.target, &self.member), wire::HOLDINGS, &(), time_limit)
             .await;
-        let Ok(Holdings {
+        let Ok(LogStatusReply {
             last: Some(follower_last),
             ..
         }) = response
@@ -395,7 +395,7 @@ impl Peer {
                     .call((self.target, &self.member), wire::HOLDINGS, &(), time_limit)
                     .await
                 {
-                    Ok(Holdings { last, .. }) => last.as_ref().map(raft_types::log_id),
+                    Ok(LogStatusReply { last, .. }) => last.as_ref().map(raft_types::log_id),
                     // Earlier versions do not know the call.
                     Err(CallError::Refused { .. }) => None,
                     Err(error) => return Err(transport_error(&error)),

@@ -181,7 +181,7 @@ pub struct Welcome {
 
 /// A node's report of what its disk holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Holdings {
+pub struct LogStatusReply {
     /// The end of its log.
     pub last: Option<LogPosition>,
     /// Whether it has run without a break and holds every record that was agreed.

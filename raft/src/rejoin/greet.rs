@@ -4,7 +4,7 @@ use crate::cluster::Cluster;
 use crate::peer::error::CallError;
 use crate::peer::guard::Admitted;
 use crate::peer::refusal::Refusal;
-use crate::peer::wire::{self, Greeting, Hello, Holdings, Welcome};
+use crate::peer::wire::{self, Greeting, Hello, LogStatusReply, Welcome};
 use crate::rejoin::handshake::{HELLO_DEADLINE, WHO_DEADLINE};
 use crate::rejoin::incarnations::{BootOrder, BootRefusal};
 use crate::types::Member;
@@ -103,7 +103,7 @@ impl Cluster {
             .call((node, &member), wire::HOLDINGS, &(), HELLO_DEADLINE)
             .await
         {
-            Ok(Holdings { last, .. }) => last < floor,
+            Ok(LogStatusReply { last, .. }) => last < floor,
             // A node that was rolled back ends its process, which closes the connection. This one
             // is only slow.
             Err(CallError::Channel {
@@ -126,12 +126,12 @@ impl Cluster {
     }
 
     /// What this node's disk holds, for a peer that has started.
-    pub(crate) fn holdings(&self) -> Holdings {
+    pub(crate) fn holdings(&self) -> LogStatusReply {
         let is_floor_due = self.floor.is_due();
         let is_complete =
             self.rejoin.guard.is_open() && !is_floor_due && self.rejoin.completeness.is_complete();
 
-        Holdings {
+        LogStatusReply {
             last: self.consensus.disk_position().0,
             is_complete,
             is_floor_due,

@@ -13,7 +13,7 @@ use crate::types::{Election, Member};
 use consigner_base::backoff::Backoff;
 use consigner_base::error::one_line;
 use consigner_base::time::now_ms;
-use consigner_safety::admission::Holdings;
+use consigner_safety::admission::LogStatus;
 use consigner_safety::admission::acked::Behind;
 use consigner_safety::admission::handshake::{
     Action, Answer, Handshake, LocalView, Round, Terms, Wait,
@@ -202,7 +202,7 @@ impl Cluster {
     }
 
     /// What a member's disk holds; `None` if it does not say.
-    async fn ask_holdings(&self, node: u64, member: &Member) -> Option<Holdings> {
+    async fn ask_holdings(&self, node: u64, member: &Member) -> Option<LogStatus> {
         let response = self
             .peers
             .links
@@ -210,7 +210,7 @@ impl Cluster {
             .await;
 
         match response {
-            Ok(wire::Holdings {
+            Ok(wire::LogStatusReply {
                 last,
                 is_complete,
                 is_floor_due,
@@ -218,7 +218,7 @@ impl Cluster {
             }) => {
                 let ahead_ms =
                     i64::try_from(clock_ms).unwrap_or(0) - i64::try_from(now_ms()).unwrap_or(0);
-                Some(Holdings {
+                Some(LogStatus {
                     last,
                     is_complete,
                     is_floor_due,
@@ -236,10 +236,10 @@ impl Cluster {
                     .status_within(node, member, HELLO_DEADLINE)
                     .await
                     .ok()?;
-                Some(Holdings {
+                Some(LogStatus {
                     is_complete: status.ready,
                     is_legacy: true,
-                    ..Holdings::default()
+                    ..LogStatus::default()
                 })
             }
             Err(_) => None,

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// What a voter's disk holds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Holdings {
+pub struct LogStatus {
     /// The end of its log.
     pub last: Option<LogPosition>,
     /// Whether it has run without a break and holds every record that was agreed.
@@ -36,14 +36,14 @@ pub struct Responses {
     pub is_refused: bool,
     /// The holdings that each voter has reported since this node started, including voters that are
     /// silent now.
-    pub holdings: BTreeMap<u64, Holdings>,
+    pub holdings: BTreeMap<u64, LogStatus>,
 }
 
 impl Responses {
     /// Whether a voter that answers reports that it holds every committed record. Older versions do
     /// not report this.
     pub fn is_nothing_lost(&self) -> bool {
-        let holds_all = |(id, status): (&u64, &Holdings)| {
+        let holds_all = |(id, status): (&u64, &LogStatus)| {
             status.is_complete && status.last.is_some() && self.welcomed.contains(id)
         };
         self.holdings.iter().any(holds_all)

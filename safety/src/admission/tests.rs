@@ -107,7 +107,7 @@ struct Course<'a> {
     config: BTreeSet<u64>,
     up: BTreeMap<u64, Up>,
     /// What each start has heard since it began.
-    heard: BTreeMap<u64, BTreeMap<u64, Holdings>>,
+    heard: BTreeMap<u64, BTreeMap<u64, LogStatus>>,
 }
 
 impl Course<'_> {
@@ -153,10 +153,10 @@ impl Course<'_> {
             .collect();
         for me in waiting {
             let others = || self.up.iter().filter(|(id, _)| **id != me);
-            let said = |up: &Up| Holdings {
+            let said = |up: &Up| LogStatus {
                 last: at(up.has),
                 is_complete: up.is_complete,
-                ..Holdings::default()
+                ..LogStatus::default()
             };
             let holdings = self.heard.entry(me).or_default();
             holdings.extend(others().map(|(id, up)| (*id, said(up))));
@@ -295,10 +295,10 @@ fn no_order_of_starts_brings_a_leader_that_lacks_an_agreed_record() {
 #[test]
 fn a_restart_is_let_in_at_once_by_one_that_knows() {
     let config = [BTreeSet::from([1, 2, 3])];
-    let said = |is_complete| Holdings {
+    let said = |is_complete| LogStatus {
         last: at(true),
         is_complete,
-        ..Holdings::default()
+        ..LogStatus::default()
     };
     let heard = |is_complete| Responses {
         welcomed: BTreeSet::from([2]),
@@ -352,10 +352,10 @@ fn only_a_complete_voter_that_answers_and_names_its_log_shows_that_nothing_is_lo
     ] {
         let holdings = [(
             2,
-            Holdings {
+            LogStatus {
                 last,
                 is_complete,
-                ..Holdings::default()
+                ..LogStatus::default()
             },
         )]
         .into();

@@ -6,7 +6,7 @@
 //! their leader stores.
 
 use crate::{Fault, Limit, OldRule, Scenario};
-use consigner_safety::admission::{self, Admission, Holdings, Responses};
+use consigner_safety::admission::{self, Admission, LogStatus, Responses};
 use consigner_safety::clock::{SlotClock, clocks_agree};
 use consigner_safety::lineage::must_believe;
 use consigner_safety::primitives::{Epoch, Root};
@@ -404,9 +404,9 @@ impl World {
             let is_complete = self.nodes[peer].complete_at_ms.is_some_and(still_holds);
             (
                 peer as u64,
-                Holdings {
+                LogStatus {
                     is_complete,
-                    ..Holdings::default()
+                    ..LogStatus::default()
                 },
             )
         });

@@ -11,7 +11,7 @@ use crate::peer::wire::Hello;
 use crate::rejoin::completeness::{LOOKS_PER_LEASE, voter_state};
 use crate::rejoin::handshake::{ANNOUNCE_EVERY, HELLO_DEADLINE, PAUSE_MAX, PAUSE_MIN};
 use crate::rejoin::incarnations::is_news;
-use consigner_safety::admission::Holdings;
+use consigner_safety::admission::LogStatus;
 use consigner_safety::admission::acked::Behind;
 use consigner_safety::admission::completeness::VoterState;
 use consigner_safety::admission::handshake::{Action, Answer, LocalView, Round, Terms};
@@ -23,7 +23,7 @@ use std::time::Duration;
 pub struct Greeting {
     /// The starts that the member knows, or why the caller is not welcome.
     welcome: Result<[Option<Boot>; IDS], Behind>,
-    holdings: Holdings,
+    holdings: LogStatus,
 }
 
 /// A round of hellos before the rejoin guard opens.
@@ -90,10 +90,10 @@ impl Node {
             self.call(node, self.hello(true));
         }
         let is_complete = self.entry.is_open() && self.completeness.is_complete();
-        let holdings = Holdings {
+        let holdings = LogStatus {
             last: self.disk.last(),
             is_complete,
-            ..Holdings::default()
+            ..LogStatus::default()
         };
         Reply::Greeting(Box::new(Greeting { welcome, holdings }))
     }

@@ -7,7 +7,7 @@
 #[cfg(test)]
 mod tests;
 
-use super::{Admission, Holdings, Responses, is_quorum_with, judge};
+use super::{Admission, LogStatus, Responses, is_quorum_with, judge};
 use crate::primitives::LogPosition;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -53,7 +53,7 @@ pub struct Round {
     /// Whether this node must stop.
     pub is_expelled: bool,
     /// What the members reported about their disks.
-    pub holdings: BTreeMap<u64, Holdings>,
+    pub holdings: BTreeMap<u64, LogStatus>,
 }
 
 impl Round {
@@ -131,7 +131,7 @@ pub struct Handshake {
     was_floor_due: bool,
     is_registering: bool,
     /// Each member's last report, and its time.
-    reports: BTreeMap<u64, (Duration, Holdings)>,
+    reports: BTreeMap<u64, (Duration, LogStatus)>,
     /// The members that did not answer in the last round.
     silent: BTreeSet<u64>,
     /// The first and the latest round with the result [`Admission::Unknown`].
@@ -286,9 +286,9 @@ impl Handshake {
         for (node, (at, last)) in &local.hellos {
             self.reports.entry(*node).or_insert((
                 *at,
-                Holdings {
+                LogStatus {
                     last: *last,
-                    ..Holdings::default()
+                    ..LogStatus::default()
                 },
             ));
         }
@@ -312,7 +312,7 @@ impl Handshake {
 
             holdings.insert(
                 *node,
-                Holdings {
+                LogStatus {
                     is_complete: report.is_complete && is_confirmed,
                     ..*report
                 },

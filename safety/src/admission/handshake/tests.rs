@@ -7,14 +7,14 @@ const AHEAD: Option<LogPosition> = Some(LogPosition {
     node: 2,
     index: 9,
 });
-const RESTARTED: Holdings = Holdings {
+const RESTARTED: LogStatus = LogStatus {
     last: None,
     is_complete: false,
     is_floor_due: false,
     is_legacy: false,
     ahead_ms: 0,
 };
-const COMPLETE: Holdings = Holdings {
+const COMPLETE: LogStatus = LogStatus {
     last: AHEAD,
     is_complete: true,
     ..RESTARTED
@@ -31,7 +31,7 @@ fn at(second: u64) -> LocalView {
 }
 
 /// Nodes 2 and 3 answer with these holdings. A node without any is silent.
-fn round(holdings: &[Holdings]) -> Round {
+fn round(holdings: &[LogStatus]) -> Round {
     let mut round = Round {
         holdings: (2..).zip(holdings.iter().copied()).collect(),
         ..Round::default()
@@ -47,7 +47,7 @@ fn round(holdings: &[Holdings]) -> Round {
     round
 }
 
-fn first_terms(local: &LocalView, holdings: &[Holdings]) -> Result<Terms, Wait> {
+fn first_terms(local: &LocalView, holdings: &[LogStatus]) -> Result<Terms, Wait> {
     Handshake::new(1, local.is_floor_due).terms(local, &round(holdings))
 }
 
@@ -108,7 +108,7 @@ fn one_objection_outweighs_a_quorum_and_the_registration_starts_over() {
 fn the_countdown_survives_a_few_lost_answers_and_ends_in_a_branch() {
     let mut handshake = Handshake::new(1, false);
     let mut terms_at =
-        |second, holdings: &[Holdings]| handshake.terms(&at(second), &round(holdings));
+        |second, holdings: &[LogStatus]| handshake.terms(&at(second), &round(holdings));
 
     for (second, left) in [(0, 30), (10, 30), (19, 21), (28, 12), (37, 3)] {
         assert_eq!(terms_at(second, &[RESTARTED]), countdown(left));
@@ -153,7 +153,7 @@ fn a_due_floor_is_renewed_unless_a_peer_held_every_record() {
             &at(0),
             &[
                 RESTARTED,
-                Holdings {
+                LogStatus {
                     is_floor_due: true,
                     ..RESTARTED
                 }
@@ -166,11 +166,11 @@ fn a_due_floor_is_renewed_unless_a_peer_held_every_record() {
 
 #[test]
 fn a_wrong_clock_or_an_old_version_counts_as_one_absent_member() {
-    let wrong_clock = Holdings {
+    let wrong_clock = LogStatus {
         ahead_ms: -12_001,
         ..RESTARTED
     };
-    let legacy = Holdings {
+    let legacy = LogStatus {
         is_legacy: true,
         ..RESTARTED
     };
@@ -178,7 +178,7 @@ fn a_wrong_clock_or_an_old_version_counts_as_one_absent_member() {
     assert_eq!(
         first_terms(
             &at(0),
-            &[Holdings {
+            &[LogStatus {
                 ahead_ms: 12_000,
                 ..RESTARTED
             }]
@@ -209,7 +209,7 @@ fn a_wrong_clock_or_an_old_version_counts_as_one_absent_member() {
 
 #[test]
 fn a_member_vouches_only_if_another_clock_confirms_its_own() {
-    let slow = Holdings {
+    let slow = LogStatus {
         ahead_ms: -2_601,
         ..COMPLETE
     };
