@@ -49,6 +49,7 @@ impl AccessArgs {
         if let Some(deployment) = self.deployment()? {
             return Ok(deployment.admin()?);
         }
+
         let (endpoints, tls) = self.remote(true)?;
         Ok(ClusterClient::new(endpoints, &tls, 1)?)
     }
@@ -140,12 +141,14 @@ impl AccessArgs {
             key,
             ..Profile::default()
         };
+
         let profile = self
             .dir
             .as_deref()
             .map(init::admin_profile)
             .transpose()?
             .or(profile);
+
         flags
             .complete(profile.as_deref(), use_default, &|name| {
                 std::env::var(name).ok()
@@ -163,14 +166,15 @@ impl AccessArgs {
 }
 
 fn missing(keys: &[&str]) -> String {
-    let ways = keys.iter().map(|key| {
+    let options = keys.iter().map(|key| {
         format!(
             "--{key} (or CONSIGNER_{}, or `{key}` in the profile)",
             key.to_uppercase()
         )
     });
+
     format!(
         "an endpoint needs certificates; missing: {}",
-        ways.collect::<Vec<_>>().join(", ")
+        options.collect::<Vec<_>>().join(", ")
     )
 }

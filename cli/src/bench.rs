@@ -103,6 +103,7 @@ async fn measure(args: BenchArgs) -> CommandResult {
         connections: args.connections.into(),
         kills: args.kills,
     };
+
     if args.compare_postgres
         || args.compare_keyholder
         || args.against.is_some()
@@ -122,6 +123,7 @@ async fn measure(args: BenchArgs) -> CommandResult {
         }
         return Ok(exit(comparison.report.signatures, comparison.errors()));
     }
+
     let report = bench::run(&options).await?;
     if args.json {
         output::json(&report);

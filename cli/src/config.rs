@@ -84,8 +84,10 @@ pub(super) fn check(settings: &Settings, user: &User, strict: bool, json: bool) 
             Vec::new(),
         ),
     };
+
     let file = settings.origin("").to_string();
     let starts = problems.is_empty();
+
     // Remarks do not count as warnings: other commands, and Kubernetes, set CONSIGNER_ variables of
     // their own.
     settings
@@ -93,6 +95,7 @@ pub(super) fn check(settings: &Settings, user: &User, strict: bool, json: bool) 
         .iter()
         .filter(|_| starts)
         .for_each(|remark| output::complain(remark));
+
     if json {
         let report = serde_json::json!({
             "file": file, "user": user.name(), "starts": starts, "problems": problems, "warnings": warnings,
@@ -113,6 +116,7 @@ pub(super) fn check(settings: &Settings, user: &User, strict: bool, json: bool) 
             )),
         }
     }
+
     let is_clean = warnings
         .iter()
         .all(|warning| warning.ends_with(config::Diagnostics::NOT_STRICT));

@@ -14,6 +14,7 @@ pub(crate) fn confirmed(yes: bool, question: &str) -> CommandResult<()> {
     if yes {
         return Ok(());
     }
+
     output::complain(&format!("{question} Type \"yes\" to go on:"));
     match answer() {
         Some(word) if word.trim() == "yes" => Ok(()),
@@ -34,7 +35,8 @@ fn answer() -> Option<String> {
     if std::io::stdin().is_terminal() {
         return read();
     }
-    let (sender, answered) = mpsc::channel();
+
+    let (sender, receiver) = mpsc::channel();
     std::thread::spawn(move || sender.send(read()));
-    answered.recv_timeout(PIPE_TIMEOUT).ok().flatten()
+    receiver.recv_timeout(PIPE_TIMEOUT).ok().flatten()
 }

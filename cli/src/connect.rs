@@ -192,6 +192,7 @@ impl ConnectArgs {
         let Some(deployment) = access.deployment()? else {
             return access.remote(false);
         };
+
         let endpoints = deployment.endpoints();
         let Deployment {
             ca,
@@ -211,6 +212,7 @@ impl ConnectArgs {
         let Some(listen) = args.keymanager_listen.clone() else {
             return Ok(None);
         };
+
         let token = args.keymanager_token_file.clone();
         let mut identity = args
             .keymanager_cert
@@ -226,6 +228,7 @@ impl ConnectArgs {
             let deployment = Deployment::read(dir)?;
             identity = Some((deployment.admin_cert, deployment.admin_key));
         }
+
         let ca = args
             .keymanager_ca
             .clone()
@@ -241,6 +244,7 @@ impl ConnectArgs {
             token,
             read_token,
         };
+
         Ok(Some(KeyManagerOptions {
             listen,
             endpoints: endpoints.to_vec(),
@@ -269,6 +273,7 @@ impl ConnectArgs {
             // The allowlist accepts an IPv6 address without brackets.
             hosts.extend(addresses.map(|addr| addr.ip().to_string()));
         }
+
         HostAllowlist::parse(&hosts).map_err(usage)
     }
 }
@@ -279,11 +284,13 @@ pub async fn main(args: ConnectArgs) -> CommandResult {
         level: args.log_level.clone(),
         format: LogFormat::Text,
     });
+
     // The process holds the client's private key.
     let hardening = consigner_keys::harden_process();
     if !hardening.complete() {
         tracing::warn!("{hardening}");
     }
+
     let options = args.options()?;
     let announce = |sidecar: &connect::Sidecar| {
         let mut text = format!(
@@ -302,15 +309,17 @@ pub async fn main(args: ConnectArgs) -> CommandResult {
                 .as_ref()
                 .map(|listen| format!("\nconnect: key manager on {listen}")),
         );
+
         // Standard output may be the same stalled pipe as the log, and this task must keep handling
         // signals.
         if let Err(error) = std::thread::Builder::new().spawn(move || output::line(&text)) {
             tracing::warn!(%error, "the address is not announced on standard output");
         }
     };
+
     match connect::until_stopped(options, announce).await {
         Ok(()) => Ok(Exit::Done),
-        Err(ConnectError::Usage(why)) => Err(usage(why)),
+        Err(ConnectError::Usage(reason)) => Err(usage(reason)),
         Err(ConnectError::Failed(error)) => Err(error.into()),
     }
 }

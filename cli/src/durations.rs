@@ -39,10 +39,11 @@ pub(crate) fn days(text: &str) -> Result<u16, String> {
 /// Parses [`seconds`], or a date as the time from now until then.
 pub(crate) fn lifetime(text: &str) -> Result<Duration, String> {
     let Some(end_ms) = time::parse(text) else {
-        return seconds(text).map_err(|why| {
-            format!("{why}, nor a date such as 2026-01-31 or 2026-01-31T12:00:00Z")
+        return seconds(text).map_err(|error| {
+            format!("{error}, nor a date such as 2026-01-31 or 2026-01-31T12:00:00Z")
         });
     };
+
     let left_ms = end_ms
         .checked_sub(time::now_ms())
         .ok_or("that date (UTC) has passed")?;
@@ -65,6 +66,7 @@ mod tests {
         ] {
             assert_eq!(seconds(text), Ok(Duration::from_secs(expected)), "{text}");
         }
+
         for text in [
             "",
             "5",

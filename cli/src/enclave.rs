@@ -1,5 +1,5 @@
-//! Which enclave an operator trusts with secrets, and the verdict on what a node shows. Nothing
-//! that a node merely says lowers what is asked of it.
+//! Decides which enclave an operator trusts with secrets, and checks the evidence that a node
+//! presents. Nothing that a node merely claims lowers the requirements.
 
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, usage};
@@ -29,7 +29,7 @@ pub struct EnclaveArgs {
 }
 
 impl EnclaveArgs {
-    /// What the flags alone say.
+    /// The measurements given by flags alone.
     pub fn flags(&self) -> Measurements {
         Measurements {
             pcr0: self.pcr0.clone(),
@@ -50,7 +50,7 @@ impl EnclaveArgs {
         }))
     }
 
-    /// The judge for a command that sends secrets.
+    /// The trust policy of a command that sends secrets.
     pub fn trust(&self, access: &AccessArgs) -> CommandResult<Trust> {
         let measurements = self.measurements(access)?;
         if measurements.pcr8.is_some() && measurements.pcr0.is_empty() {
@@ -59,6 +59,7 @@ impl EnclaveArgs {
                  image with --pcr0",
             ));
         }
+
         Trust::new(&measurements)
     }
 }
@@ -76,7 +77,7 @@ pub enum Encryption {
 }
 
 impl Encryption {
-    /// Prints a line for people.
+    /// Prints a human-readable line.
     pub fn print(self) {
         output::line(match self {
             Self::None => "secrets went inside TLS to a node without a keyholder",
@@ -88,7 +89,7 @@ impl Encryption {
     }
 }
 
-/// What a node has that is accepted.
+/// The accepted kind of keyholder of a node.
 #[derive(Debug, Clone)]
 pub enum Accepted {
     /// No keyholder.
@@ -118,14 +119,14 @@ impl Accepted {
     }
 }
 
-/// Why a node gets no secret.
+/// Why a node must not be sent secrets.
 #[derive(Debug, Clone)]
 pub enum Doubt {
     /// Its keyholder does not answer, for this reason.
     Down(String),
     /// An enclave is expected, and it has no keyholder.
     NoKeyholder,
-    /// It shows this document, and the operator has named no measurement.
+    /// It presents this document, but the operator has named no measurement.
     Unnamed(Box<Document>),
     /// It is not the expected enclave.
     Distrusted(Distrust),
@@ -134,7 +135,7 @@ pub enum Doubt {
 impl std::fmt::Display for Doubt {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Down(why) => formatter.write_str(why),
+            Self::Down(reason) => formatter.write_str(reason),
             Self::NoKeyholder => formatter.write_str(
                 "an enclave is expected, but the node has no keyholder; set keys.keyholder.address there, or expect none",
             ),
@@ -144,7 +145,7 @@ impl std::fmt::Display for Doubt {
                  `consigner keyholder image` prints for your image, and name it with --pcr0",
                 measured(document)
             ),
-            Self::Distrusted(why) => why.fmt(formatter),
+            Self::Distrusted(reason) => reason.fmt(formatter),
         }
     }
 }
@@ -161,7 +162,7 @@ pub fn measured(document: &Document) -> String {
     )
 }
 
-/// Judges what nodes show.
+/// Verifies the evidence that nodes present.
 #[derive(Debug, Clone)]
 pub struct Trust {
     expected: Expected,
@@ -174,14 +175,14 @@ impl Trust {
     pub fn new(measurements: &Measurements) -> CommandResult<Self> {
         let expected = measurements
             .expected()
-            .map_err(|why| usage(format!("--root-ca: {why}")))?;
+            .map_err(|error| usage(format!("--root-ca: {error}")))?;
         Ok(Self {
             expected,
             wants_enclave: *measurements != Measurements::default(),
         })
     }
 
-    /// Whether the node that shows this may be given secrets, and how.
+    /// Decides whether a node that presents this evidence may be sent secrets, and how.
     pub fn judge(&self, Shown { nonce, report }: &Shown) -> Result<Accepted, Doubt> {
         let Some(report) = report.as_ref().filter(|report| report.configured) else {
             return if self.wants_enclave {
@@ -190,6 +191,7 @@ impl Trust {
                 Ok(Accepted::Node)
             };
         };
+
         let down = || {
             Doubt::Down(
                 report
@@ -200,6 +202,7 @@ impl Trust {
         };
         let identity = Identity::from(report.identity.as_ref().ok_or_else(down)?);
         let is_measured = !self.expected.pcr0.is_empty() || self.expected.pcr8.is_some();
+
         match identity::verify(&identity, &self.expected, nonce) {
             Ok(document) if is_measured => {
                 Ok(Accepted::Enclave(identity.recipient, Box::new(document)))
@@ -212,7 +215,7 @@ impl Trust {
             Err(Distrust::Document(AttestationError::ForeignChain)) if !self.wants_enclave => {
                 Err(unnamed(&identity))
             }
-            Err(why) => Err(Doubt::Distrusted(why)),
+            Err(reason) => Err(Doubt::Distrusted(reason)),
         }
     }
 }
@@ -228,6 +231,6 @@ fn unnamed(identity: &Identity) -> Doubt {
             Doubt::Distrusted(AttestationError::DebugEnclave.into())
         }
         Ok(document) => Doubt::Unnamed(Box::new(document)),
-        Err(why) => Doubt::Distrusted(why.into()),
+        Err(error) => Doubt::Distrusted(error.into()),
     }
 }

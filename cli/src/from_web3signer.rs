@@ -94,6 +94,7 @@ pub(super) fn main(args: &FromArgs) -> CommandResult {
         &environment,
     );
     let converted = converted.map_err(usage)?;
+
     let dir = args.to.as_deref();
     let file = dir.unwrap_or(Path::new("DIR")).join(CONFIG);
     // The file may be this command's own output, saved earlier.
@@ -104,18 +105,20 @@ pub(super) fn main(args: &FromArgs) -> CommandResult {
         Some(id) => id,
         None => random_id().context("no random bytes")?,
     };
+
     let node = Node::new(converted, &cluster_id);
     config::resolve(&node.settings).map_err(usage)?;
     if saved
         .as_ref()
         .is_some_and(|saved| tree(saved) != tree(&node.settings))
     {
-        let what = format!(
+        let message = format!(
             "{} is there already and says something else: name another directory in --to",
             file.display()
         );
-        return Err(usage(what));
+        return Err(usage(message));
     }
+
     let notes = node.notes(dir);
     let yaml = serde_saphyr::to_string(&tree(&node.settings)).with_context(unwritten(&file))?;
     let comments: String = notes
@@ -123,19 +126,23 @@ pub(super) fn main(args: &FromArgs) -> CommandResult {
         .map(|note| format!("# {}\n", note.replace(char::is_control, " ")))
         .collect();
     let text = format!("# Written by `consigner config from-web3signer`.\n{comments}{yaml}");
+
     if let Some(dir) = dir {
         node.make_files(dir, &text)?;
     }
+
     output::line(text.trim_end());
     notes.iter().for_each(|note| output::complain(note));
+
     if dir.is_some() {
         // Web3Signer's own files may be on another machine, or in a container.
-        let checked = preflight::check(&config::gather(&file, [], &[]), &User::this_process());
-        let problems = checked.err().into_iter().flat_map(|error| error.0);
+        let result = preflight::check(&config::gather(&file, [], &[]), &User::this_process());
+        let problems = result.err().into_iter().flat_map(|error| error.0);
         problems.for_each(|problem| {
             output::complain(&format!("before the node starts, mend this: {problem}"))
         });
     }
+
     Ok(Exit::Done)
 }
 
@@ -190,6 +197,7 @@ impl Node {
         } else {
             listen
         };
+
         let metrics = address("metrics.listen").map(|metrics| metrics.port());
         // Skips the two ports after the API's, where Web3Signer's metrics and ours are expected.
         let first = listen
@@ -201,12 +209,14 @@ impl Node {
             .filter(|port| Some(*port) != metrics)
             .map(loopback);
         let peer = free.next().unwrap_or(api);
+
         let mut node = Self {
             settings,
             admin: api,
             api,
             take_over,
         };
+
         node.fill("node.id", "1");
         node.fill("node.name", NODE);
         node.fill("node.data-dir", DATA);
@@ -219,6 +229,7 @@ impl Node {
         node.fill("peer.tls.ca", &format!("{CERTS}/ca.pem"));
         node.fill("metrics.enabled", "false");
         node.fill("keys.sealer.local.key-file", MASTER_KEY);
+
         if node.settings.is_set("api.tls.known-clients") {
             node.fill("api.clients", "*");
             // Otherwise a known client could become an administrator through its name.
@@ -230,6 +241,7 @@ impl Node {
         if !node.has_keystore() {
             node.fill_certificate("api");
         }
+
         let is_served = HostAllowlist::parse(&node.settings.texts("api.host-allowlist"))
             .is_ok_and(|hosts| hosts.allows(&api.to_string()));
         if node.has_keystore() || !is_served {
@@ -237,9 +249,11 @@ impl Node {
             node.fill("admin.listen", &node.admin.to_string());
             node.fill_certificate("admin");
         }
+
         if node.has_key_files() {
             node.fill("keys.source.allow-loose-permissions", "true");
         }
+
         node
     }
 
@@ -272,11 +286,12 @@ impl Node {
     }
 
     /// Lists options without a counterpart, differences in behaviour, and the next steps.
-    fn notes(&self, made: Option<&Path>) -> Vec<String> {
+    fn notes(&self, target_dir: Option<&Path>) -> Vec<String> {
         let mut notes = [self.settings.remarks.as_slice(), &self.settings.warnings].concat();
         if self.settings.origin("network") == Origin::COMMAND_LINE {
             notes.push("no network is named, so it is mainnet, as in Web3Signer".to_owned());
         }
+
         let network = self
             .settings
             .text("network")
@@ -287,16 +302,19 @@ impl Node {
                 "the network is the file {file}: add genesis-validators-root and genesis-time if it lacks them"
             ));
         }
+
         if self.has_key_files() {
             let note = "key files that other users can read are taken, as in Web3Signer: `chmod 600` them, then remove \
                         keys.source.allow-loose-permissions";
             notes.push(note.to_owned());
         }
+
         if self.take_over.is_none() && !self.settings.is_set("keys.source.key-config-path") {
             let note = "key files are not looked for in the working directory: if Web3Signer has some there, name it in \
                         keys.source.key-config-path";
             notes.push(note.to_owned());
         }
+
         if self
             .settings
             .text("keymanager.enabled")
@@ -306,17 +324,19 @@ impl Node {
                         see `consigner connect --keymanager-listen`";
             notes.push(note.to_owned());
         }
-        let steps = self.steps(made).into_iter().enumerate();
+
+        let steps = self.steps(target_dir).into_iter().enumerate();
         notes.extend(steps.map(|(index, step)| format!("step {}: {step}", index + 1)));
         notes
     }
 
-    fn steps(&self, made: Option<&Path>) -> Vec<String> {
-        let dir = made.unwrap_or(Path::new("DIR"));
+    fn steps(&self, target_dir: Option<&Path>) -> Vec<String> {
+        let dir = target_dir.unwrap_or(Path::new("DIR"));
         let path = |name: &str| dir.join(name).display().to_string();
         let profile = format!("--profile {}", path(PROFILE));
         let peer = self.settings.text("peer.listen").unwrap_or_default();
         let api = self.api;
+
         let clients = if self.settings.is_set("api.tls.known-clients") {
             format!(
                 "point the validator clients at https://{api}, with the certificates that they have"
@@ -335,7 +355,8 @@ impl Node {
                  host of api.host-allowlist, and point them at http://127.0.0.1:9900"
             )
         };
-        let files = match made {
+
+        let files = match target_dir {
             Some(_) => {
                 format!(
                     "keep a copy of {}: without it the keys in {} do not open",
@@ -372,6 +393,7 @@ impl Node {
                 vec![files, stop, run, init, history]
             }
         };
+
         steps.push(clients);
         steps.push(
             "this is a cluster of one node on loopback; docs/getting-started/install.md says how to run three"
@@ -387,40 +409,46 @@ impl Node {
         if !master_key.exists()
             && std::fs::read_dir(dir.join(DATA)).is_ok_and(|mut files| files.next().is_some())
         {
-            let what = format!(
+            let message = format!(
                 "{} is not empty, and a new master key would not open it",
                 dir.join(DATA).display()
             );
-            return Err(usage(format!("{what}: name another directory in --to")));
+            return Err(usage(format!("{message}: name another directory in --to")));
         }
+
         std::fs::create_dir_all(dir).with_context(unwritten(dir))?;
         let certs = dir.join(CERTS);
         if !certs.exists() {
-            let making = dir.join(format!("{CERTS}.{}.tmp", std::process::id()));
+            let temporary = dir.join(format!("{CERTS}.{}.tmp", std::process::id()));
             let mut hosts = self.settings.texts("api.host-allowlist");
             hosts
                 .retain(|host| !["*", "all", "none"].contains(&host.to_ascii_lowercase().as_str()));
             hosts.push(self.api.ip().to_string());
+
             let names = Names {
                 authority: "Consigner CA",
                 client: CLIENT,
                 admin: ADMIN,
                 hosts: &hosts,
             };
-            let made = CertificateDir::new(making.clone()).ensure_named(&names, [NODE].into_iter());
-            made.with_context(unwritten(&certs))?;
-            std::fs::rename(&making, &certs).with_context(unwritten(&certs))?;
+
+            let result =
+                CertificateDir::new(temporary.clone()).ensure_named(&names, [NODE].into_iter());
+            result.with_context(unwritten(&certs))?;
+            std::fs::rename(&temporary, &certs).with_context(unwritten(&certs))?;
         }
+
         if !master_key.exists() {
-            let making = dir.join(format!("{MASTER_KEY}.{}.tmp", std::process::id()));
-            LocalSealer::create_key_file(&making).with_context(unwritten(&master_key))?;
+            let temporary = dir.join(format!("{MASTER_KEY}.{}.tmp", std::process::id()));
+            LocalSealer::create_key_file(&temporary).with_context(unwritten(&master_key))?;
             // A link never replaces a master key that has appeared meanwhile.
             let placed =
-                std::fs::hard_link(&making, &master_key).and(std::fs::remove_file(&making));
+                std::fs::hard_link(&temporary, &master_key).and(std::fs::remove_file(&temporary));
             placed
                 .and_then(|()| std::fs::File::open(dir)?.sync_all())
                 .with_context(unwritten(&master_key))?;
         }
+
         let endpoint = self.admin;
         let profile = format!(
             "endpoint: https://{endpoint}\nca: {CERTS}/ca.pem\ncert: {CERTS}/{ADMIN}.pem\nkey: {CERTS}/{ADMIN}-key.pem\n"
@@ -434,6 +462,7 @@ impl Node {
                     .with_context(unwritten(&file))?;
             }
         }
+
         Ok(())
     }
 }

@@ -46,22 +46,26 @@ pub async fn main(args: HealthArgs) -> CommandResult {
         (None, None) => DEFAULT_URL.to_owned(),
     };
     let listener = listener.trim_end_matches('/').trim_end_matches("/metrics");
+
     let (path, state) = if args.live {
         ("upcheck", "live")
     } else {
         ("ready", "ready")
     };
     let url = format!("{listener}/{path}");
-    let answer = HttpsClient::plain(0)?
+
+    let response = HttpsClient::plain(0)?
         .request(Method::GET, &url, &[], Bytes::new(), DEADLINE)
         .await?;
-    if answer.status != StatusCode::OK {
-        let body: serde_json::Value = serde_json::from_slice(&answer.body).unwrap_or_default();
-        let reason = body["error"]
-            .as_str()
-            .map_or_else(|| format!("{url} answers {}", answer.status), str::to_owned);
+    if response.status != StatusCode::OK {
+        let body: serde_json::Value = serde_json::from_slice(&response.body).unwrap_or_default();
+        let reason = body["error"].as_str().map_or_else(
+            || format!("{url} answers {}", response.status),
+            str::to_owned,
+        );
         return Err(failed(format!("not {state}: {reason}")));
     }
+
     output::line(state);
     Ok(Exit::Done)
 }
@@ -75,6 +79,7 @@ fn metrics_address(file: &Path) -> CommandResult<SocketAddr> {
             file.display()
         ))
     })?;
+
     let mut address = metrics.listen;
     if address.ip().is_unspecified() {
         address.set_ip(if address.is_ipv4() {

@@ -115,6 +115,7 @@ impl Cli {
         if web3signer::begins_command_line(words.get(1..).unwrap_or_default()) {
             words.insert(1, "run".into());
         }
+
         let command = Self::command();
         let Some(run) = command
             .find_subcommand("run")
@@ -122,6 +123,7 @@ impl Cli {
         else {
             return Self::try_parse_from(words);
         };
+
         let is_ours = |name: &str| {
             let arg = run.get_arguments().find(|arg| arg.get_long() == Some(name));
             arg.map(|arg| arg.get_action().takes_values())
@@ -129,10 +131,12 @@ impl Cli {
         };
         let (line, ours) = CommandLine::split(&words.split_off(2), is_ours);
         words.extend(ours);
+
         let needs_file = !line.replaces_config();
         let command = command.mut_subcommand("run", |run| {
             run.mut_arg("config", |arg| arg.required(needs_file))
         });
+
         let mut cli = Self::from_arg_matches(&command.try_get_matches_from(words)?)?;
         if let Command::Run(args) = &mut cli.command {
             args.web3signer = line;
@@ -145,6 +149,7 @@ impl Cli {
 pub fn main() -> ! {
     let _last_lines = FinishLog;
     let cli = Cli::read(std::env::args_os().collect()).unwrap_or_else(|error| error.exit());
+
     let result = match cli.command {
         Command::Init(args) => init::main(&args),
         Command::Run(args) => run::main(&args),
@@ -166,7 +171,7 @@ pub fn main() -> ! {
     };
     let exit = result.unwrap_or_else(|error| error.report());
 
-    // Whoever writes to standard output flushes it. Doing so here would hang if nobody reads it.
+    // Code that writes to standard output flushes it. Flushing here would hang if nobody reads it.
     consigner_node::serve::exit_process(exit as u8)
 }
 

@@ -42,6 +42,7 @@ pub(crate) fn completions(args: &CompletionsArgs, mut program: Command) -> Exit 
 pub(crate) fn man(args: &ManArgs, program: Command) -> CommandResult {
     let mut program = program.disable_help_subcommand(true);
     program.build();
+
     let written = std::fs::create_dir_all(&args.to).and_then(|()| write_pages(&program, &args.to));
     let pages = written.with_context(|| {
         format!(
@@ -49,6 +50,7 @@ pub(crate) fn man(args: &ManArgs, program: Command) -> CommandResult {
             args.to.display()
         )
     })?;
+
     output::line(&format!("{pages} pages are in {}", args.to.display()));
     Ok(Exit::Done)
 }
@@ -61,8 +63,10 @@ fn write_pages(command: &Command, dir: &Path) -> io::Result<usize> {
         // An empty date is left out of the title line, and the source would take its place.
         .date("\"\"")
         .manual("Consigner Manual");
+
     let mut page = Vec::new();
     man.render(&mut page)?;
+
     // Flags and paths must not be hyphenated, and then no line can be justified.
     let mut page = String::from_utf8_lossy(&page)
         .replacen(".SH NAME", ".nh\n.ad l\n.SH NAME", 1)
@@ -73,12 +77,14 @@ fn write_pages(command: &Command, dir: &Path) -> io::Result<usize> {
     {
         examples(&text.to_string()).to_writer(&mut page)?;
     }
+
     std::fs::write(dir.join(man.get_filename()), page)?;
-    let below = command
+
+    let subcommand = command
         .get_subcommands()
-        .filter(|below| !below.is_hide_set());
-    Ok(1 + below
-        .map(|below| write_pages(below, dir))
+        .filter(|subcommand| !subcommand.is_hide_set());
+    Ok(1 + subcommand
+        .map(|subcommand| write_pages(subcommand, dir))
         .sum::<io::Result<usize>>()?)
 }
 
@@ -86,6 +92,7 @@ fn write_pages(command: &Command, dir: &Path) -> io::Result<usize> {
 fn examples(text: &str) -> Roff {
     let mut roff = Roff::new();
     roff.control("SH", ["EXAMPLES"]);
+
     for line in text
         .lines()
         .filter(|line| !matches!(*line, "Example:" | "Examples:"))
@@ -98,5 +105,6 @@ fn examples(text: &str) -> Roff {
             roff.text([roman(line)]);
         }
     }
+
     roff
 }

@@ -18,6 +18,7 @@ pub fn verdict(overview: &Overview) -> String {
         verdict.headline,
         verdict.summary
     )];
+
     for Finding {
         level,
         what,
@@ -30,6 +31,7 @@ pub fn verdict(overview: &Overview) -> String {
             format!("    {cure}"),
         ]);
     }
+
     printable(&lines)
 }
 
@@ -43,6 +45,7 @@ pub fn facts(overview: &Overview) -> String {
             sparkline(overview, pick),
         ]
     };
+
     let rows = [
         row("signed", |sum| sum.signed),
         row("refused", |sum| sum.refused),
@@ -52,6 +55,7 @@ pub fn facts(overview: &Overview) -> String {
         &["LAST HOUR", "TOTAL", "BY MINUTE (. none, ? incomplete)"],
         &rows,
     );
+
     let validators = &overview.validators;
     let mut lines = overview.missing.clone();
     lines.push(String::new());
@@ -64,6 +68,7 @@ pub fn facts(overview: &Overview) -> String {
         validators.unused
     ));
     lines.extend(validators.idle.iter().take(ROWS_MAX).map(idle));
+
     lines.extend([
         section("keys", &overview.keys),
         section("archive", &overview.archive),
@@ -76,6 +81,7 @@ pub fn facts(overview: &Overview) -> String {
             format_ms(first.not_after_ms)
         )
     }));
+
     let elections = overview.elections.iter().take(ROWS_MAX).map(|elected| {
         format!(
             "{} at {} (term {})",
@@ -93,6 +99,7 @@ pub fn facts(overview: &Overview) -> String {
             elections.join(", ")
         }
     ));
+
     lines.push(format!(
         "last refusals:{}",
         if overview.refusals.is_empty() {
@@ -108,6 +115,7 @@ pub fn facts(overview: &Overview) -> String {
             .take(ROWS_MAX)
             .map(|each| refusal(each, overview)),
     );
+
     lines.extend(overview.withheld.clone());
     format!("{hour}\n{}", printable(&lines))
 }
@@ -119,6 +127,7 @@ fn sparkline(overview: &Overview, pick: fn(&Counts) -> u64) -> String {
         .map(|minute| pick(&minute.counts))
         .max()
         .unwrap_or(0);
+
     let bars = overview
         .minutes
         .iter()
@@ -165,6 +174,7 @@ fn refusal(refusal: &Refusal, overview: &Overview) -> String {
         .map(|reason| format!(": {reason}"))
         .unwrap_or_default();
     let node = overview.name_of(refusal.node);
+
     format!(
         "  {} {}{times}{key}{client} at {node}{reason}",
         format_ms(refusal.time_ms),

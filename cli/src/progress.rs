@@ -60,6 +60,7 @@ impl Progress {
         if self.shown.elapsed() < every {
             return;
         }
+
         self.shown = Instant::now();
         let text = text();
         let mut stderr = std::io::stderr().lock();
@@ -98,6 +99,7 @@ fn text(verb: &str, noun: &str, done: u64, total: u64, elapsed: Duration) -> Str
     if done == 0 || seconds <= 0.0 {
         return head;
     }
+
     let rate = done as f64 / seconds;
     let left = total.saturating_sub(done) as f64 / rate;
     format!(
@@ -123,15 +125,15 @@ mod tests {
 
     #[test]
     fn rate_and_remaining_time_are_told() {
-        let told =
+        let render =
             |done, seconds| text("imported", "keys", done, 1000, Duration::from_secs(seconds));
-        assert_eq!(told(0, 5), "imported 0 of 1000 keys");
+        assert_eq!(render(0, 5), "imported 0 of 1000 keys");
         assert_eq!(
-            told(100, 50),
+            render(100, 50),
             "imported 100 of 1000 keys, 2.0/s, 7 min 30 s left"
         );
         assert_eq!(
-            told(1000, 500),
+            render(1000, 500),
             "imported 1000 of 1000 keys, 2.0/s, 0 s left"
         );
         assert_eq!(human(Duration::from_secs(7_500)), "2 h 5 min");

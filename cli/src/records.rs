@@ -100,6 +100,7 @@ mod tests {
         assert_eq!(time_or_age("2026-01-01"), Ok(1_767_225_600_000));
         assert_eq!(time_or_age("2025-12-31T23:00:00Z"), Ok(1_767_222_000_000));
         assert_eq!(time_or_age("99999999999d"), Ok(0));
+
         for (text, age) in [
             ("90s", 90_000),
             ("15min", 900_000),
@@ -114,6 +115,7 @@ mod tests {
                 "{text}"
             );
         }
+
         for wrong in [
             "",
             "h",
@@ -133,6 +135,7 @@ mod tests {
             escaped(evil),
             "a\\u{1b}[31m\\u{9b}2J\\u{202e}b\\u{2066}c\\u{7f}é"
         );
+
         let json = serde_json::to_string(evil).unwrap();
         let shown = escaped_json(&json);
         assert_eq!(shown, "\"a\\u001b[31m\\u009b2J\\u202eb\\u2066c\\u007fé\"");

@@ -50,7 +50,7 @@ struct Overrides {
 
 impl FromArgMatches for Overrides {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let given = |key: &'static Key| {
+        let flag_value = |key: &'static Key| {
             Some(FlagValue {
                 key,
                 text: matches.get_one::<String>(key.path)?.clone(),
@@ -58,7 +58,7 @@ impl FromArgMatches for Overrides {
         };
         let is_config_flag = matches.value_source("config") == Some(ValueSource::CommandLine);
         Ok(Self {
-            flags: KEYS.iter().filter_map(given).collect(),
+            flags: KEYS.iter().filter_map(flag_value).collect(),
             is_config_flag,
         })
     }
@@ -121,6 +121,7 @@ fn refuse(settings: &Settings, error: &ConfigError) -> Exit {
     let is_json = settings
         .text("log.format")
         .is_some_and(|format| format.eq_ignore_ascii_case("json"));
+
     // Both formats go through the log's queue: a process that hangs in a write is never restarted.
     let format = if is_json {
         LogFormat::Json
@@ -131,11 +132,13 @@ fn refuse(settings: &Settings, error: &ConfigError) -> Exit {
         level: "error".to_owned(),
         format,
     });
+
     if is_json {
         problems.for_each(|error| tracing::error!(error, "the node cannot run"));
     } else {
         problems.for_each(|problem| output::complain(&problem));
     }
+
     if error.is_transient() {
         Exit::Failed
     } else {
@@ -145,9 +148,10 @@ fn refuse(settings: &Settings, error: &ConfigError) -> Exit {
 
 /// Runs the command.
 pub fn main(args: &RunArgs) -> CommandResult {
-    if let Some(why) = &args.web3signer.other_command {
-        return Err(usage(why));
+    if let Some(reason) = &args.web3signer.other_command {
+        return Err(usage(reason));
     }
+
     let settings = {
         let environment: Vec<_> = config::environment().collect();
         let Overrides {
@@ -162,6 +166,7 @@ pub fn main(args: &RunArgs) -> CommandResult {
             &args.web3signer,
         )
     };
+
     let user = User::this_process();
     if args.dry_run {
         return Ok(super::config::check(&settings, &user, false, false));
@@ -172,6 +177,7 @@ pub fn main(args: &RunArgs) -> CommandResult {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()?;
+
     // Needed before any file is read; the preflight reports what is wrong with it.
     let early = config::resolve(&settings).ok().map(|loaded| loaded.config);
     // Installed first, because loaders set gauges. Without it nothing is recorded.
@@ -181,6 +187,7 @@ pub fn main(args: &RunArgs) -> CommandResult {
     {
         consigner_net::prometheus::recorder();
     }
+
     let watchdog = early.as_ref().map(serve::watch_start).transpose()?;
     let loading = async {
         // A SIGHUP during startup must not end the process.
@@ -191,11 +198,13 @@ pub fn main(args: &RunArgs) -> CommandResult {
         Ok(prepared) => prepared,
         Err(error) => return Ok(refuse(&settings, &error)),
     };
+
     prepared.config.accept_digest = args.accept_digest;
     serve::logging::start(&prepared.config.log);
     for warning in settings.remarks.iter().chain(&prepared.warnings) {
         tracing::warn!("{warning}");
     }
+
     // These warnings concern slashing protection, so a quiet log level must not hide them.
     match prepared.config.log.level.as_str() {
         "error" => settings
@@ -208,14 +217,16 @@ pub fn main(args: &RunArgs) -> CommandResult {
             .for_each(|warning| output::complain(warning)),
         _ => {}
     }
+
     // Boxed for the same reason as other commands.
-    let ended = runtime.block_on(
+    let result = runtime.block_on(
         serve::until_stopped(prepared, VERSION, watchdog, args.stop_with_stdin).boxed_local(),
     );
     // Blocking tasks (a read of stdin, a pool) must not delay the exit.
     runtime.shutdown_background();
+
     // Reported in the node's log format, not as a command's error.
-    let Err(error) = ended else {
+    let Err(error) = result else {
         return Ok(Exit::Done);
     };
     tracing::error!(%error, "the node cannot run");

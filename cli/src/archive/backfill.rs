@@ -34,34 +34,38 @@ gap was written.";
 
 pub(super) async fn main(args: &BackfillArgs) -> CommandResult {
     let client = args.access.admin()?;
-    let done = archive::backfill(&client, args.accept_gap).await?;
+    let report = archive::backfill(&client, args.accept_gap).await?;
+
     if !printed_json(
         args.access.json,
-        &json!({"complete": done.gaps.is_empty(), "done": done}),
+        &json!({"complete": report.gaps.is_empty(), "done": report}),
     ) {
-        print(&done);
+        print(&report);
     }
-    Ok(if done.gaps.is_empty() {
+
+    Ok(if report.gaps.is_empty() {
         Exit::Done
     } else {
         Exit::Partly
     })
 }
 
-fn print(done: &BackfillReport) {
-    let index = |mark: Option<&consigner_api::wire::CursorView>| {
+fn print(report: &BackfillReport) {
+    let describe = |mark: Option<&consigner_api::wire::CursorView>| {
         mark.map_or_else(
             || "nothing".to_owned(),
             |mark| format!("log index {} ({} rows)", mark.index, mark.rows),
         )
     };
+
     output::line(&format!(
         "the archive had {}, and has {} now; {} rows were written again, and the export goes on from there",
-        index(done.before.as_ref()),
-        index(done.after.as_ref()),
-        done.rows
+        describe(report.before.as_ref()),
+        describe(report.after.as_ref()),
+        report.rows
     ));
-    for part in &done.given {
+
+    for part in &report.given {
         let nodes: Vec<String> = part.nodes.iter().map(ToString::to_string).collect();
         let range = format!("{} to {}", part.after.saturating_add(1), part.upto);
         output::line(&format!(
@@ -70,17 +74,19 @@ fn print(done: &BackfillReport) {
             nodes.join(", ")
         ));
     }
-    for (node, why) in &done.unheard {
+
+    for (node, reason) in &report.unheard {
         output::line(&format!(
-            "node {node} was not heard, and may have rows of the gaps: {why}"
+            "node {node} was not heard, and may have rows of the gaps: {reason}"
         ));
     }
-    for (after, upto) in &done.gaps {
+
+    for (after, upto) in &report.gaps {
         output::line(&format!(
             "GAP: the rows of the log indexes {} to {upto} are lost; in their place stand the greatest numbers of {} \
              validators",
             after.saturating_add(1),
-            done.baseline
+            report.baseline
         ));
     }
 }

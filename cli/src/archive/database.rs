@@ -21,8 +21,10 @@ impl Database {
     pub(super) async fn open(options: &ArchiveDb, only: Option<ClusterId>) -> Result<Self> {
         let mut archive = options.connect().await?;
         archive.check_schema().await?;
+
         let mut clusters = archive.clusters().await?;
         clusters.retain(|cluster| only.is_none_or(|only| cluster.cluster_id == only));
+
         match only {
             _ if !clusters.is_empty() => Ok(Self { archive, clusters }),
             Some(cluster) => bail!("the archive holds nothing of cluster {cluster}"),
@@ -31,18 +33,20 @@ impl Database {
     }
 }
 
-/// Passes every row of a cluster to `take`, in log order, and returns its gaps.
+/// Passes every row of a cluster to `visit`, in log order, and returns its gaps.
 pub(super) async fn read_rows(
     archive: &mut Archive,
     cluster: &ArchivedCluster,
-    mut take: impl FnMut(ArchiveRow) -> Result<()>,
+    mut visit: impl FnMut(ArchiveRow) -> Result<()>,
 ) -> Result<Vec<Gap>> {
     let Some(head) = archive.head(cluster).await? else {
         return Ok(Vec::new());
     };
+
     let mut progress = Progress::new("read", "rows", head.rows);
     let mut after = 0;
-    let mut done = 0;
+    let mut rows_read = 0;
+
     loop {
         let rows = archive
             .rows_after(cluster, after, head.index, PAGE_ROWS)
@@ -50,9 +54,10 @@ pub(super) async fn read_rows(
         let Some(last) = rows.last() else {
             return Ok(archive.gaps(cluster).await?);
         };
+
         after = last.index;
-        done += rows.len() as u64;
-        rows.into_iter().try_for_each(&mut take)?;
-        progress.reached(done);
+        rows_read += rows.len() as u64;
+        rows.into_iter().try_for_each(&mut visit)?;
+        progress.reached(rows_read);
     }
 }

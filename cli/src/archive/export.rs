@@ -70,7 +70,7 @@ struct Export {
     sink: Sink,
     only: Selection,
     root: Root,
-    /// Records that are not written yet, and how many they are.
+    /// Records not yet written, and their count.
     waiting: Interchange,
     count: usize,
     written: u64,
@@ -88,12 +88,14 @@ pub(super) async fn main(args: &ExportArgs) -> CommandResult {
         KeySelection::All => None,
         KeySelection::These(keys) => Some(keys.into_iter().collect()),
     };
+
     let mut export = match source {
         #[cfg(feature = "postgres")]
         Source::Database(config) => export_database(args, &config, only).await?,
         Source::Local(archive) => export_local(args, &archive, only)?,
     };
     export.write()?;
+
     let Export {
         sink,
         known,
@@ -103,10 +105,12 @@ pub(super) async fn main(args: &ExportArgs) -> CommandResult {
         ..
     } = export;
     sink.finish().context(UNWRITABLE)?;
+
     notes
         .iter()
         .chain(&missing)
         .for_each(|text| output::complain(text));
+
     let complete = missing.is_empty();
     if let Some(file) = &args.to {
         let validators = known.len();
@@ -119,6 +123,7 @@ pub(super) async fn main(args: &ExportArgs) -> CommandResult {
             ));
         }
     }
+
     Ok(if complete { Exit::Done } else { Exit::Partly })
 }
 
@@ -128,6 +133,7 @@ impl Export {
         let empty: File = serde_json::from_str(&waiting.to_json())?;
         let sink = Sink::new(args.to.as_deref(), &empty.metadata).context(UNWRITABLE)?;
         let known = Maxima::default();
+
         Ok(Self {
             sink,
             only,
@@ -147,18 +153,21 @@ impl Export {
     }
 
     fn change(&mut self, change: &Change) -> Result<()> {
-        let mut whose = change.signed().map(|signed| signed.public_key);
+        let mut validator = change.signed().map(|signed| signed.public_key);
         if let Change::HistoryMerged(HistoryImport { public_key, .. })
         | Change::KeyAdded(public_key) = change
         {
-            whose = Some(*public_key);
+            validator = Some(*public_key);
         }
-        if whose.is_some_and(|key| !self.wants(&key)) {
+
+        if validator.is_some_and(|key| !self.wants(&key)) {
             return Ok(());
         }
+
         self.known.add_change(change);
         self.floors.add(change);
         self.count += add_change(&mut self.waiting, change);
+
         if self.count > GATHERED_MAX {
             self.write()
         } else {
@@ -171,18 +180,22 @@ impl Export {
         if !self.wants(&history.public_key) {
             return Ok(());
         }
+
         let [slot, source, target] = self.known.get(&history.public_key);
-        let is_news = |votes: &ImportedAttestation| {
-            Some(votes.max_source_epoch) > source || Some(votes.max_target_epoch) > target
+        let is_newer = |attestation: &ImportedAttestation| {
+            Some(attestation.max_source_epoch) > source
+                || Some(attestation.max_target_epoch) > target
         };
         // Some signers reject a second record for a slot or target.
         let missing = HistoryImport {
             public_key: history.public_key,
             block: history.block.filter(|block| Some(block.slot) > slot),
-            attestation: history.attestation.filter(is_news),
+            attestation: history.attestation.filter(is_newer),
         };
+
         self.known.add_history(&missing);
         self.count += add_history(&mut self.waiting, &for_other_signers(missing));
+
         if self.count > GATHERED_MAX {
             self.write()
         } else {
@@ -193,8 +206,10 @@ impl Export {
     fn write(&mut self) -> Result<()> {
         let part = std::mem::replace(&mut self.waiting, Interchange::new(self.root));
         let file: File = serde_json::from_str(&part.to_json())?;
+
         self.written += self.count as u64;
         self.count = 0;
+
         file.data
             .iter()
             .try_for_each(|validator| self.sink.add(validator))
@@ -219,6 +234,7 @@ impl Export {
             self.cover(&floor)?;
             raised += usize::from(self.known.get(&floor.public_key) != before);
         }
+
         self.notes.extend(
             (raised > 0).then(|| floor_note(raised, "after an import, an outage or a restore")),
         );
@@ -233,6 +249,7 @@ impl Export {
             .iter()
             .map(|(key, marks)| history(key, marks))
             .collect();
+
         self.known = std::mem::take(&mut self.known).without_floor();
         histories.iter().try_for_each(|history| self.cover(history))
     }
@@ -266,11 +283,13 @@ async fn export_database(
         mut archive,
         clusters,
     } = Database::open(config, args.source.lineage).await?;
+
     let mut export = Export::new(
         args,
         clusters.first().context(NO_ROOT)?.genesis_validators_root,
         only,
     )?;
+
     let mut origins = super::origin::Origins::default();
     for archived in &clusters {
         let cluster = &archived.cluster_id;
@@ -281,6 +300,7 @@ async fn export_database(
             export.change(&row.change)
         })
         .await?;
+
         export.missing.extend(gaps.iter().map(|gap| {
             let from = gap.after.saturating_add(1);
             format!(
@@ -288,11 +308,13 @@ async fn export_database(
                 gap.upto, gap.reason
             )
         }));
+
         // After a gap, validators may be known only from its baselines.
         if export.missing.is_empty() {
             let unknown = origins.missing(cluster, |key| export.wants(key));
             export.missing.extend(unknown);
         }
+
         export.notes.extend(last_ms.map(|ms| {
             format!(
                 "cluster {cluster}: the newest row is of {}; what it signed later is not here",
@@ -300,11 +322,13 @@ async fn export_database(
             )
         }));
     }
+
     export.merged_floor()?;
-    let whose = clusters.first().filter(|_| args.source.lineage.is_some());
-    for history in archive.maxima(whose).await? {
+    let only_cluster = clusters.first().filter(|_| args.source.lineage.is_some());
+    for history in archive.maxima(only_cluster).await? {
         export.cover(&history)?;
     }
+
     export.cover_floors(None)?;
     Ok(export)
 }
@@ -316,24 +340,31 @@ fn export_local(args: &ExportArgs, archive: &LocalArchive, only: Selection) -> R
         }
         None => Err("a copy of segments alone has none".to_owned()),
     };
-    let known = disk
+
+    let disk_root = disk
         .as_ref()
         .ok()
         .map(|disk| disk.identity.genesis_validators_root);
-    let root = match known.or(args.genesis_validators_root).or(archive.genesis) {
+    let root = match disk_root
+        .or(args.genesis_validators_root)
+        .or(archive.genesis)
+    {
         Some(root) => root,
         None => root_of(archive)?,
     };
+
     let mut export = Export::new(args, root, only)?;
+
     // Failing to write is fatal, whereas the node's state can stand in for rows that cannot be
     // read.
-    let mut written = Ok(());
+    let mut write_result = Ok(());
     let read = read_rows(archive, |row| {
-        written = export.change(&row.change);
-        written.clone()
+        write_result = export.change(&row.change);
+        write_result.clone()
     });
-    written?;
+    write_result?;
     export.merged_floor()?;
+
     match read {
         Ok(read) => {
             let has_newest = read.tail == Tail::Read || disk.is_ok() && read.tail == Tail::Absent;
@@ -343,6 +374,7 @@ fn export_local(args: &ExportArgs, archive: &LocalArchive, only: Selection) -> R
         Err(error) if disk.is_ok() => export.missing.push(error.to_string()),
         Err(error) => return Err(error),
     }
+
     match &disk {
         Ok(disk) => {
             disk.state.histories().try_for_each(|history| export.cover(&history))?;
@@ -359,6 +391,7 @@ fn export_local(args: &ExportArgs, archive: &LocalArchive, only: Selection) -> R
              has it, cannot be read: {reason}"
         )),
     }
+
     export.cover_floors(disk.as_ref().ok().map(|disk| &disk.state))?;
     Ok(export)
 }
@@ -375,6 +408,7 @@ fn doubts(disk: &restore::Source) -> Vec<String> {
             disk.name
         )
     });
+
     diverged.into_iter().chain(awaits).collect()
 }
 
@@ -387,5 +421,6 @@ fn root_of(archive: &LocalArchive) -> Result<Root> {
         }
         Ok(())
     })?;
+
     root.context(NO_ROOT)
 }

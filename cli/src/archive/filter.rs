@@ -76,17 +76,18 @@ impl FilterArgs {
     /// The filter for rows of this network. An epoch selects the blocks in it too, and its length
     /// depends on the network.
     pub(super) fn on(&self, network: Option<&str>) -> RowFilter {
-        let length = network
+        let slots_per_epoch = network
             .and_then(Network::by_name)
             .map_or(SLOTS_PER_EPOCH, |network| network.slots_per_epoch());
         let slots_of_epochs = self.epoch.as_ref().map(|epochs| {
-            epochs.start().saturating_mul(length)
+            epochs.start().saturating_mul(slots_per_epoch)
                 ..=epochs
                     .end()
-                    .saturating_mul(length)
-                    .saturating_add(length - 1)
+                    .saturating_mul(slots_per_epoch)
+                    .saturating_add(slots_per_epoch - 1)
         });
         let tables: BTreeSet<Table> = self.kind.iter().map(|kind| kind.table()).collect();
+
         RowFilter {
             public_key: self.pubkey,
             epochs: self.epoch.clone(),
@@ -106,6 +107,7 @@ fn range(text: &str) -> Result<RangeInclusive<u64>, String> {
         text.parse::<u64>()
             .map_err(|_| "a number, or FROM-TO, is expected".to_owned())
     };
+
     match text.split_once('-') {
         None => number(text).map(|number| number..=number),
         Some((from, to)) => {
@@ -146,6 +148,7 @@ mod tests {
             node: 2,
         };
         let columns = Projection::of(&change);
+
         (
             ArchiveRow {
                 index: 5,
@@ -159,30 +162,35 @@ mod tests {
 
     #[test]
     fn rows_are_chosen_as_the_database_does() {
-        let (vote, votes) = row(AgreedDuty::Attestation {
+        let (vote, vote_columns) = row(AgreedDuty::Attestation {
             source_epoch: 3,
             target_epoch: 4,
         });
-        let (block, blocks) = row(AgreedDuty::Block { slot: 130 });
+        let (block, block_columns) = row(AgreedDuty::Block { slot: 130 });
+
         let all = RowFilter::default();
-        assert!(all.selects(&vote, &votes) && all.selects(&block, &blocks));
+        assert!(all.selects(&vote, &vote_columns) && all.selects(&block, &block_columns));
+
         let epoch = CommandLine::parse_from(["x", "--epoch", "4"]).filter;
         let on_mainnet = epoch.on(Some("mainnet"));
         assert!(
-            on_mainnet.selects(&vote, &votes) && on_mainnet.selects(&block, &blocks),
+            on_mainnet.selects(&vote, &vote_columns) && on_mainnet.selects(&block, &block_columns),
             "slot 130 lies in epoch 4"
         );
+
         let on_gnosis = epoch.on(Some("gnosis"));
         assert!(
-            on_gnosis.selects(&vote, &votes) && !on_gnosis.selects(&block, &blocks),
+            on_gnosis.selects(&vote, &vote_columns) && !on_gnosis.selects(&block, &block_columns),
             "and on gnosis in epoch 8"
         );
+
         let slot = RowFilter {
             slots: Some(131..=140),
             ..all.clone()
         };
-        assert!(!slot.selects(&vote, &votes) && !slot.selects(&block, &blocks));
-        for (wanted, fits) in [
+        assert!(!slot.selects(&vote, &vote_columns) && !slot.selects(&block, &block_columns));
+
+        for (filter, expected) in [
             (
                 RowFilter {
                     node: Some(2),
@@ -233,7 +241,7 @@ mod tests {
                 false,
             ),
         ] {
-            assert_eq!(wanted.selects(&vote, &votes), fits, "{wanted:?}");
+            assert_eq!(filter.selects(&vote, &vote_columns), expected, "{filter:?}");
         }
     }
 

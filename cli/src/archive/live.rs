@@ -62,6 +62,7 @@ impl Live {
             }),
             None => None,
         };
+
         let before = watermarks(&client).await?;
         Ok(Self {
             #[cfg(feature = "postgres")]
@@ -79,7 +80,7 @@ impl Live {
     /// cluster's first row.
     pub(super) async fn compare(
         &self,
-        mut read: Maxima,
+        mut archived: Maxima,
         after: u64,
         is_whole: bool,
     ) -> Result<Compared> {
@@ -87,13 +88,15 @@ impl Live {
             mark: self.mark.map(|mark| mark.index),
             ..Compared::default()
         };
-        let since = self.add_newer_rows(after, &mut read).await?;
+
+        let since = self.add_newer_rows(after, &mut archived).await?;
         let now = watermarks(&self.client).await?;
         compared.validators = now.len();
-        compared.invented = read
+        compared.invented = archived
             .beyond(&now, "in the archive, in the cluster")
             .take(NAMED_MAX)
             .collect();
+
         if !is_whole {
             compared.notes.push(
                 "what the archive does not begin with was not compared with the cluster".to_owned(),
@@ -107,18 +110,20 @@ impl Live {
         } else {
             compared.missing = self
                 .before
-                .beyond(&read, "in the cluster, in the archive")
+                .beyond(&archived, "in the cluster, in the archive")
                 .take(NAMED_MAX)
                 .collect();
         }
+
         Ok(compared)
     }
 
     /// Adds the rows after `after` from the most complete node. Returns the log index from which
     /// that node has all rows.
-    async fn add_newer_rows(&self, after: u64, read: &mut Maxima) -> Result<u64> {
+    async fn add_newer_rows(&self, after: u64, archived: &mut Maxima) -> Result<u64> {
         let mut best = None;
         let mut failure = CallError::NoEndpoint;
+
         for endpoint in self.client.endpoints() {
             match recorded_after(&self.client.only(endpoint), after).await {
                 Ok((starts, files)) => {
@@ -127,7 +132,10 @@ impl Live {
                     let since = starts.iter().try_fold(0, |since: u64, start| {
                         parse(start).map(|start| since.max(start))
                     })?;
-                    if best.as_ref().is_none_or(|(known, _)| since < *known) {
+                    if best
+                        .as_ref()
+                        .is_none_or(|(best_since, _)| since < *best_since)
+                    {
                         best = Some((since, files));
                     }
                     if since <= after.saturating_add(1) {
@@ -137,8 +145,9 @@ impl Live {
                 Err(error) => failure = failure.or(error),
             }
         }
+
         let (since, files) = best.ok_or(failure).context(UNREACHABLE)?;
-        files.iter().try_for_each(|file| read.add_file(file))?;
+        files.iter().try_for_each(|file| archived.add_file(file))?;
         Ok(since)
     }
 }
@@ -153,6 +162,7 @@ async fn recorded_after(
     let mut files = Vec::new();
     let mut next = Some(after.to_string());
     let mut upto = None;
+
     while let Some(after) = next {
         let page = records::recorded(client, &after, upto.as_deref(), &KeySelection::All).await?;
         starts.push(page.complete_from_log_index);
@@ -160,6 +170,7 @@ async fn recorded_after(
         upto = Some(page.upto);
         next = page.next;
     }
+
     Ok((starts, files))
 }
 

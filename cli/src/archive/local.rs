@@ -53,11 +53,11 @@ pub(super) struct ReadSummary {
 
 type Visitor<'a> = &'a mut dyn FnMut(ArchiveRow) -> Result<()>;
 
-/// Passes every row to `take`, in log order. Rows that a running node removes meanwhile do not
+/// Passes every row to `visit`, in log order. Rows that a running node removes meanwhile do not
 /// count as faults.
 pub(super) fn read_rows(
     archive: &LocalArchive,
-    mut take: impl FnMut(ArchiveRow) -> Result<()>,
+    mut visit: impl FnMut(ArchiveRow) -> Result<()>,
 ) -> Result<ReadSummary> {
     let mut summary = ReadSummary::default();
     let mut copy = None;
@@ -73,6 +73,7 @@ pub(super) fn read_rows(
             Tail::Running
         };
     }
+
     let opened = copy
         .as_ref()
         .map(|copy| StateStore::open(&copy.0))
@@ -84,10 +85,11 @@ pub(super) fn read_rows(
     }
 
     let segments_end = if archive.dir.is_dir() {
-        summary.read_segments(archive, store, &mut take)?
+        summary.read_segments(archive, store, &mut visit)?
     } else {
         0
     };
+
     if let Some(store) = store {
         // Without a segment the first row is unknown: retention or a snapshot may have removed
         // some.
@@ -102,8 +104,9 @@ pub(super) fn read_rows(
                     .map(missing_rows),
             );
         }
-        summary.read_store(store, (summary.last, u64::MAX), &mut take)?;
+        summary.read_store(store, (summary.last, u64::MAX), &mut visit)?;
     }
+
     Ok(summary)
 }
 
@@ -139,21 +142,23 @@ impl ReadSummary {
         &mut self,
         archive: &LocalArchive,
         store: Option<&StateStore>,
-        take: Visitor<'_>,
+        visit: Visitor<'_>,
     ) -> Result<u64> {
         let mut reader = SegmentReader::open(&archive.dir, &archive.cluster_id)?;
         let mut holes = reader.holes();
         let mut unread_holes = holes.as_slice().iter().peekable();
         let mut progress = Progress::new("read", "entries", reader.entries());
-        for (done, row) in (1..).zip(&mut reader) {
+
+        for (entries_read, row) in (1..).zip(&mut reader) {
             let (index, bytes) = row?;
             while let Some((store, hole)) =
                 store.zip(unread_holes.next_if(|(_, upto)| *upto < index))
             {
-                self.read_store(store, *hole, take)?;
+                self.read_store(store, *hole, visit)?;
             }
-            self.add_entry(index, &bytes, take)?;
-            progress.reached(done);
+
+            self.add_entry(index, &bytes, visit)?;
+            progress.reached(entries_read);
         }
 
         holes.remove_all(&self.in_store);
@@ -165,6 +170,7 @@ impl ReadSummary {
         );
         self.faults
             .extend(holes.as_slice().iter().map(missing_rows));
+
         Ok(reader.end())
     }
 
@@ -172,7 +178,7 @@ impl ReadSummary {
         &mut self,
         store: &StateStore,
         (mut after, upto): (u64, u64),
-        take: Visitor<'_>,
+        visit: Visitor<'_>,
     ) -> Result<()> {
         loop {
             let page = store
@@ -181,10 +187,11 @@ impl ReadSummary {
             let Some((last, _)) = page.last() else {
                 return Ok(());
             };
+
             after = *last;
             for (index, row) in page {
                 match row {
-                    Some(bytes) => self.add_entry(index, &bytes, take)?,
+                    Some(bytes) => self.add_entry(index, &bytes, visit)?,
                     None => self.faults.push(format!(
                         "the store's row of log index {index} is not what was written"
                     )),
@@ -193,12 +200,12 @@ impl ReadSummary {
         }
     }
 
-    fn add_entry(&mut self, index: u64, bytes: &[u8], take: Visitor<'_>) -> Result<()> {
+    fn add_entry(&mut self, index: u64, bytes: &[u8], visit: Visitor<'_>) -> Result<()> {
         match codec::decode::<(u64, Vec<Change>)>(bytes) {
             Ok((proposed_at_ms, changes)) => {
                 self.last = self.last.max(index);
                 self.rows += changes.len() as u64;
-                archive_rows(index, proposed_at_ms, changes).try_for_each(take)?;
+                archive_rows(index, proposed_at_ms, changes).try_for_each(visit)?;
             }
             Err(error) => self.faults.push(format!(
                 "the row of log index {index} cannot be read: {error}"
@@ -208,7 +215,7 @@ impl ReadSummary {
     }
 }
 
-/// Gives each copy of this process a name of its own.
+/// Makes the name of each copy unique within this process.
 static COPIES: AtomicU64 = AtomicU64::new(0);
 
 /// A temporary copy of a store.
@@ -219,11 +226,12 @@ impl StoreCopy {
     fn of(data_dir: &Path) -> Result<Option<Self>> {
         // A directory without a lock file is a copy; no node runs on it.
         let lock = data_dir.join(LOCK);
-        let held = lock.is_file().then(|| RealDisk.lock(&lock)).transpose();
-        let held = held.with_context(|| format!("locking {}", lock.display()))?;
-        if matches!(held, Some(None)) {
+        let guard = lock.is_file().then(|| RealDisk.lock(&lock)).transpose();
+        let guard = guard.with_context(|| format!("locking {}", lock.display()))?;
+        if matches!(guard, Some(None)) {
             return Ok(None);
         }
+
         let number = COPIES.fetch_add(1, Ordering::Relaxed);
         let path =
             std::env::temp_dir().join(format!("consigner-archive-{}-{number}", std::process::id()));
@@ -231,6 +239,7 @@ impl StoreCopy {
             .mode(OWNER_ONLY)
             .create(&path)
             .with_context(|| format!("making {}", path.display()))?;
+
         let copied = Self(path);
         let state = data_dir.join(STATE);
         copy(&state, &copied.0).with_context(|| format!("copying {}", state.display()))?;
@@ -281,16 +290,19 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let data_dir = dir.path().to_owned();
         let segments = archive_in(&data_dir);
-        let none = read_rows(&segments, |_| Ok(())).unwrap();
-        assert_eq!((none.rows, none.tail), (0, Tail::Absent));
+
+        let empty = read_rows(&segments, |_| Ok(())).unwrap();
+        assert_eq!((empty.rows, empty.tail), (0, Tail::Absent));
+
         let (store, _) = StateStore::open(&data_dir.join(STATE)).unwrap();
         store.close().unwrap();
-        let held = RealDisk.lock(&data_dir.join(LOCK)).unwrap().unwrap();
+        let guard = RealDisk.lock(&data_dir.join(LOCK)).unwrap().unwrap();
         assert_eq!(
             read_rows(&segments, |_| Ok(())).unwrap().tail,
             Tail::Running
         );
-        drop(held);
+
+        drop(guard);
         assert_eq!(read_rows(&segments, |_| Ok(())).unwrap().tail, Tail::Read);
 
         let copy = StoreCopy::of(&data_dir).unwrap().unwrap();

@@ -67,6 +67,7 @@ pub(super) async fn main(args: &MigrateArgs) -> CommandResult {
         .database()?
         .ok_or_else(|| usage("name a database: --url, or --config of a node"))?;
     let mut archive = database.connect().await?;
+
     if let Some(cluster) = &args.adopt {
         // Two clusters that sign with the same keys get them slashed, so name the one that wrote
         // last.
@@ -80,6 +81,7 @@ pub(super) async fn main(args: &MigrateArgs) -> CommandResult {
             Err(error) => return Err(error.into()),
         }
     }
+
     let roles = Roles {
         writer: args.writer.clone(),
         reader: args.reader.clone(),
@@ -89,14 +91,16 @@ pub(super) async fn main(args: &MigrateArgs) -> CommandResult {
     } else {
         migrate::apply(&mut archive, &roles).await?
     };
+
     if let Some(cluster) = &args.adopt {
         migrate::adopt(&mut archive, cluster).await?;
     }
+
     let steps = plan
         .steps
         .iter()
         .map(|step| json!({"version": step.version, "name": step.name, "sql": step.sql}));
-    let answer = json!({
+    let report = json!({
         "dry_run": args.dry_run,
         "found": plan.found,
         "needed": plan.needed,
@@ -104,9 +108,10 @@ pub(super) async fn main(args: &MigrateArgs) -> CommandResult {
         "grants": plan.grants,
         "adopted": args.adopt.map(|cluster| cluster.to_string()),
     });
-    if printed_json(args.json, &answer) {
+    if printed_json(args.json, &report) {
         return Ok(Exit::Done);
     }
+
     if args.dry_run {
         output::line(&format!(
             "-- found schema version {}, needed {}; nothing was changed",
@@ -125,20 +130,22 @@ pub(super) async fn main(args: &MigrateArgs) -> CommandResult {
         }
         return Ok(Exit::Done);
     }
+
     let steps: Vec<String> = plan
         .steps
         .iter()
         .map(|step| format!("{} ({})", step.version, step.name))
         .collect();
-    let what = if steps.is_empty() {
+    let summary = if steps.is_empty() {
         "nothing was missing".to_owned()
     } else {
         format!("applied {}", steps.join(", "))
     };
     output::line(&format!(
-        "the archive has schema version {}: {what}",
+        "the archive has schema version {}: {summary}",
         plan.needed
     ));
+
     for (role, writes) in &plan.roles {
         output::line(&format!(
             "role {role}: {}",
@@ -152,5 +159,6 @@ pub(super) async fn main(args: &MigrateArgs) -> CommandResult {
     if let Some(cluster) = args.adopt {
         output::line(&format!("cluster {cluster} may write here"));
     }
+
     Ok(Exit::Done)
 }

@@ -35,6 +35,7 @@ impl Origins {
         } else {
             return;
         };
+
         if self.seen.insert(key) && !has_history {
             self.unknown.insert(key);
         }
@@ -51,16 +52,18 @@ impl Origins {
         if self.has_first_cluster && unknown.is_empty() {
             return None;
         }
-        let named = match unknown.len() {
+
+        let listed = match unknown.len() {
             0 => String::new(),
             count => format!(
                 ", and for those with rows: {count} ({})",
                 first_few(unknown)
             ),
         };
+
         Some(format!(
             "cluster {cluster} was restored, or has written nothing yet: what was signed before its first row is \
-             missing for all validators without a row{named}; export the cluster before it, too (without --lineage, \
+             missing for all validators without a row{listed}; export the cluster before it, too (without --lineage, \
              from its own database, or from the disk of a node), or raise the watermarks of the next signer"
         ))
     }
@@ -127,6 +130,7 @@ mod tests {
             signed(8),
         ])
         .unwrap();
+
         assert!(
             alone.contains("with rows: 2 (0x0101") && alone.contains(", 0x0202"),
             "{alone}"
@@ -136,8 +140,9 @@ mod tests {
             "told, or not asked for: {alone}"
         );
         assert!(missing(&[]).unwrap().contains("without a row; export"));
+
         // The preceding rows belong to an unrelated cluster.
-        let strange = missing(&[born(), added(1), signed(1), signed(5)]).unwrap();
-        assert!(strange.contains("with rows: 1 (0x0505"), "{strange}");
+        let unrelated = missing(&[born(), added(1), signed(1), signed(5)]).unwrap();
+        assert!(unrelated.contains("with rows: 1 (0x0505"), "{unrelated}");
     }
 }

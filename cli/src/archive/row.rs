@@ -48,7 +48,8 @@ impl ShownRow {
             source_epoch,
             target_epoch,
         } = columns.shown_marks();
-        let asked = columns.request();
+        let request = columns.request();
+
         let (what, note) = match columns {
             Projection::Signed(_) => ("signed", None),
             Projection::Refused(refused) => ("refused", Some(refused.reason.clone())),
@@ -60,6 +61,7 @@ impl ShownRow {
                 )
             }
         };
+
         Self {
             lineage: lineage.to_owned(),
             log_index: row.index,
@@ -67,13 +69,14 @@ impl ShownRow {
             time: consigner_base::time::format_with_millis(row.proposed_at_ms),
             time_ms: row.proposed_at_ms,
             what: what.to_owned(),
-            duty: asked.map(|asked| duty(asked.duty)),
+            duty: request.map(|request| duty(request.duty)),
             pubkey: columns.public_key().map(ToString::to_string),
             slot: text(slot),
             source_epoch: text(source_epoch),
             target_epoch: text(target_epoch),
-            signing_root: asked.map(|asked| asked.signing_root.to_string()),
-            client: asked.map(|asked| unescape(&asked.peer).unwrap_or_else(|| asked.peer.clone())),
+            signing_root: request.map(|request| request.signing_root.to_string()),
+            client: request
+                .map(|request| unescape(&request.peer).unwrap_or_else(|| request.peer.clone())),
             node: columns.node(),
             note,
         }
@@ -85,6 +88,7 @@ impl ShownRow {
             Some(duty) => format!("{} {duty}", self.what),
             None => self.what.clone(),
         };
+
         let numbers = match (&self.slot, &self.source_epoch, &self.target_epoch) {
             (None, Some(source), Some(target)) => format!("{source} -> {target}"),
             (None, None, Some(epoch)) => format!("epoch {epoch}"),
@@ -96,6 +100,7 @@ impl ShownRow {
                 known.collect::<Vec<_>>().join(" ")
             }
         };
+
         let note = self
             .note
             .clone()
@@ -103,6 +108,7 @@ impl ShownRow {
         let node = self.node.map(|node| node.to_string()).unwrap_or_default();
         let key = self.pubkey.as_deref().map(short).unwrap_or_default();
         let client = self.client.clone().unwrap_or_default();
+
         let cells = [
             self.time.clone(),
             self.log_index.to_string(),
@@ -171,8 +177,10 @@ mod tests {
             proposed_at_ms: 0,
             change,
         };
+
         let line = ShownRow::of("c", &row);
         let cells = line.cells();
+
         assert_eq!(
             cells[2..5],
             ["signed attestation", "0x070707070707..", "3 -> 4"]
@@ -182,6 +190,7 @@ mod tests {
             ("vc\\u{1b}\\u{0}", "2"),
             "nothing steers the terminal"
         );
+
         let json = serde_json::to_value(&line).unwrap();
         assert_eq!(
             (&json["target_epoch"], &json["client"]),
@@ -198,6 +207,7 @@ mod tests {
             proposed_at_ms: 0,
             change,
         };
+
         let cells = ShownRow::of("c", &row).cells();
         assert_eq!(
             (cells[2].as_str(), cells[7].as_str()),

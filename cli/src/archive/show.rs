@@ -37,17 +37,18 @@ Exit codes: 0 done (also when nothing fits), 1 failed, 2 usage, 3 some rows coul
 pub(super) async fn main(args: &ShowArgs) -> CommandResult {
     let mut rows = VecDeque::new();
     let mut keep = |row| keep_newest(&mut rows, row, args.filter.last.into());
+
     let summary = match args.source.find()? {
         #[cfg(feature = "postgres")]
         Source::Database(config) => {
             let mut database =
                 super::database::Database::open(&config, args.source.lineage).await?;
             for cluster in &database.clusters {
-                let found = database
+                let matching = database
                     .archive
                     .show(cluster, &args.filter.on(Some(&cluster.network)))
                     .await;
-                found?
+                matching?
                     .iter()
                     .for_each(|row| keep(ShownRow::of(&cluster.cluster_id.to_string(), row)));
             }
@@ -56,7 +57,7 @@ pub(super) async fn main(args: &ShowArgs) -> CommandResult {
         Source::Local(archive) => {
             let cluster_id = archive.cluster_id.to_string();
             let mut filter = args.filter.on(archive.network.as_deref());
-            let read = read_rows(&archive, |row| {
+            let result = read_rows(&archive, |row| {
                 if let Change::ClusterInitialised(identity) = &row.change {
                     filter = args.filter.on(Some(&identity.network));
                 }
@@ -65,9 +66,10 @@ pub(super) async fn main(args: &ShowArgs) -> CommandResult {
                 }
                 Ok(())
             });
-            read?
+            result?
         }
     };
+
     if args.json {
         rows.iter()
             .for_each(|row| print_json(serde_json::to_string(row)));
@@ -79,6 +81,7 @@ pub(super) async fn main(args: &ShowArgs) -> CommandResult {
             &rows.iter().map(ShownRow::cells).collect::<Vec<_>>(),
         ));
     }
+
     summary
         .faults
         .iter()
@@ -86,6 +89,7 @@ pub(super) async fn main(args: &ShowArgs) -> CommandResult {
     if summary.tail == Tail::Running {
         output::complain(&summary.tail_note());
     }
+
     Ok(if summary.faults.is_empty() {
         Exit::Done
     } else {

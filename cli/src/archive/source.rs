@@ -120,9 +120,11 @@ impl DbArgs {
                 ..postgres.database
             }));
         }
+
         let Some(url) = self.url.clone() else {
             return Ok(None);
         };
+
         let server = match (&self.db_ca, self.db_insecure_no_tls) {
             (Some(ca), _) => {
                 let identity = self.db_cert.clone().zip(self.db_key.clone());
@@ -141,16 +143,19 @@ impl DbArgs {
                 ));
             }
         };
+
         let password = match (&self.db_password_file, &self.db_password_env) {
             (Some(file), _) => PasswordSource::File(file.clone()),
             (None, Some(name)) => PasswordSource::Env(name.clone()),
             (None, None) => PasswordSource::None,
         };
+
         let channel_binding = match self.db_channel_binding {
             Some(Binding::Require) => ChannelBinding::Require,
             Some(Binding::Prefer) => ChannelBinding::Prefer,
             None => ChannelBinding::strictest(&server, &password),
         };
+
         Ok(Some(ArchiveDb {
             url,
             password,
@@ -174,17 +179,20 @@ impl SourceArgs {
         if let Some(dir) = &self.data_dir {
             return in_directory(dir, self.lineage).map(Source::Local);
         }
+
         if let Some(config) = self.db.database()? {
             #[cfg(feature = "postgres")]
             return Ok(Source::Database(Box::new(config)));
             #[cfg(not(feature = "postgres"))]
             return Err(usage(format!("{}: {NOT_COMPILED}", config.address())));
         }
+
         let Some(config) = self.db.configured()? else {
             return Err(usage(
                 "name an archive: --url or --config for a database, --data-dir for a node's own",
             ));
         };
+
         let loaded = consigner_node::serve::network::load(&config.network);
         let (network, genesis) = loaded.map_err(|error| usage(one_line(&error)))?;
         Ok(Source::Local(LocalArchive {
@@ -198,28 +206,33 @@ impl SourceArgs {
 }
 
 /// A data directory names its cluster; a copy of segments does not.
-fn in_directory(dir: &Path, wanted: Option<ClusterId>) -> CommandResult<LocalArchive> {
-    let copy = |cluster_id| LocalArchive {
+fn in_directory(dir: &Path, expected: Option<ClusterId>) -> CommandResult<LocalArchive> {
+    let segments_only = |cluster_id| LocalArchive {
         data_dir: None,
         dir: dir.to_owned(),
         cluster_id,
         genesis: None,
         network: None,
     };
+
     match consigner_storage::identity_of(dir).map(|identity| ClusterId(identity.cluster_id)) {
-        Ok(own) if wanted.is_some_and(|wanted| wanted != own) => {
-            Err(usage(format!("{} belongs to cluster {own}", dir.display())))
-        }
-        Ok(own) => Ok(LocalArchive {
+        Ok(owner) if expected.is_some_and(|expected| expected != owner) => Err(usage(format!(
+            "{} belongs to cluster {owner}",
+            dir.display()
+        ))),
+        Ok(owner) => Ok(LocalArchive {
             data_dir: Some(dir.to_owned()),
             dir: dir.join(SEGMENTS),
-            ..copy(own)
+            ..segments_only(owner)
         }),
-        Err(error) => wanted.filter(|_| dir.is_dir()).map(copy).ok_or_else(|| {
-            usage(format!(
-                "{error}; for a copy of segments, name their cluster: --lineage CLUSTER_ID"
-            ))
-        }),
+        Err(error) => expected
+            .filter(|_| dir.is_dir())
+            .map(segments_only)
+            .ok_or_else(|| {
+                usage(format!(
+                    "{error}; for a copy of segments, name their cluster: --lineage CLUSTER_ID"
+                ))
+            }),
     }
 }
 
@@ -247,6 +260,7 @@ mod tests {
                 .database()
         };
         assert_eq!(named("").unwrap_err().report(), Exit::Usage);
+
         let strict = named(" --db-ca ca.pem --db-password-file p")
             .unwrap()
             .unwrap();
@@ -258,6 +272,7 @@ mod tests {
                 identity: None
             }
         );
+
         let pooled = named(" --db-ca ca.pem --db-password-env P --db-channel-binding prefer")
             .unwrap()
             .unwrap();
@@ -265,6 +280,7 @@ mod tests {
             (pooled.channel_binding, pooled.password),
             (ChannelBinding::Prefer, PasswordSource::Env("P".to_owned()))
         );
+
         let open = named(" --db-insecure-no-tls").unwrap().unwrap();
         assert_eq!(
             (open.server, open.channel_binding),
@@ -286,6 +302,7 @@ mod tests {
             Exit::Usage
         );
         assert_eq!(parsed("x").find().err().unwrap().report(), Exit::Usage);
+
         let id = "00112233445566778899aabbccddeeff";
         let Ok(Source::Local(found)) =
             parsed(&format!("x --data-dir {path} --lineage {id}")).find()

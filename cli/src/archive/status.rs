@@ -38,38 +38,41 @@ struct NodeStatus {
 
 pub(super) async fn main(args: &StatusArgs) -> CommandResult {
     let client = args.access.admin()?;
-    let looks = archive::looks(&client).await;
-    let exit = judge(&looks);
-    let of_json = |look: &Look| match &look.view {
-        Ok(view) => json!({"endpoint": look.endpoint, "archive": view}),
-        Err(error) => json!({"endpoint": look.endpoint, "error": one_line(error)}),
+    let replies = archive::looks(&client).await;
+    let exit = judge(&replies);
+
+    let to_json = |reply: &Look| match &reply.view {
+        Ok(view) => json!({"endpoint": reply.endpoint, "archive": view}),
+        Err(error) => json!({"endpoint": reply.endpoint, "error": one_line(error)}),
     };
-    let all: Vec<_> = looks.iter().map(of_json).collect();
+    let nodes: Vec<_> = replies.iter().map(to_json).collect();
     if !printed_json(
         args.access.json,
-        &json!({"ok": exit == Exit::Done, "nodes": all}),
+        &json!({"ok": exit == Exit::Done, "nodes": nodes}),
     ) {
-        print(&looks);
+        print(&replies);
     }
+
     Ok(exit)
 }
 
-fn judge(looks: &[Look]) -> Exit {
-    let fine = |look: &Look| look.view.as_ref().is_ok_and(|view| row(view).is_fine);
-    if looks.iter().all(|look| look.view.is_err()) {
+fn judge(replies: &[Look]) -> Exit {
+    let is_healthy = |reply: &Look| reply.view.as_ref().is_ok_and(|view| row(view).is_fine);
+    if replies.iter().all(|reply| reply.view.is_err()) {
         Exit::Failed
-    } else if looks.iter().all(fine) {
+    } else if replies.iter().all(is_healthy) {
         Exit::Done
     } else {
         Exit::Partly
     }
 }
 
-fn print(looks: &[Look]) {
+fn print(replies: &[Look]) {
     let mut rows = Vec::new();
     let mut notes = Vec::new();
-    for look in looks {
-        match &look.view {
+
+    for reply in replies {
+        match &reply.view {
             Ok(view) => {
                 let row = row(view);
                 rows.push(row.cells);
@@ -79,9 +82,10 @@ fn print(looks: &[Look]) {
                         .map(|note| format!("node {}: {note}", view.node)),
                 );
             }
-            Err(error) => notes.push(format!("{}: {}", look.endpoint, one_line(error))),
+            Err(error) => notes.push(format!("{}: {}", reply.endpoint, one_line(error))),
         }
     }
+
     if !rows.is_empty() {
         output::line(&output::table(
             &["NODE", "ARCHIVE", "STATE", "MARK", "ROWS", "LAG", "OUTBOX"],
@@ -99,6 +103,7 @@ fn row(view: &ArchiveView) -> NodeStatus {
     let mut is_fine = true;
     let mut state = "keeps its own".to_owned();
     let mut lag = "-".to_owned();
+
     if let Some(exporter) = &view.exporter {
         state = state_text(exporter.state).to_owned();
         lag = format!("{} entries", exporter.lag_entries);
@@ -108,6 +113,7 @@ fn row(view: &ArchiveView) -> NodeStatus {
                 human(Duration::from_secs(exporter.lag_seconds))
             );
         }
+
         is_fine &= exporter.state != ExporterState::Paused && exporter.trouble.is_none();
         notes.extend(
             exporter
@@ -127,6 +133,7 @@ fn row(view: &ArchiveView) -> NodeStatus {
                 .as_ref()
                 .map(|trouble| trouble_text("over", trouble)),
         );
+
         let gap = |(after, upto): &(u64, u64)| {
             format!(
                 "GAP: the rows of the log indexes {} to {upto} are lost for good",
@@ -139,6 +146,7 @@ fn row(view: &ArchiveView) -> NodeStatus {
                 .push("the connection to the database is in the clear, and the server is not authenticated".to_owned());
         }
     }
+
     for (after, upto) in &outbox.holes {
         is_fine = false;
         notes.push(format!(
@@ -146,13 +154,15 @@ fn row(view: &ArchiveView) -> NodeStatus {
             after.saturating_add(1)
         ));
     }
+
     if matches!(outbox.level, OutboxLevel::High | OutboxLevel::Full) {
         is_fine = false;
         notes.push(
             "its outbox takes 80 % of archive.outbox-share-percent or more; it signs until the disk is full".to_owned(),
         );
     }
-    let of = if outbox.limit_bytes == 0 {
+
+    let limit = if outbox.limit_bytes == 0 {
         String::new()
     } else {
         format!(" of {}", size(outbox.limit_bytes))
@@ -162,17 +172,19 @@ fn row(view: &ArchiveView) -> NodeStatus {
     } else {
         format!("; {} kept", size(outbox.kept_bytes))
     };
-    let leads = if view.leader { " (leads)" } else { "" };
+    let leader_suffix = if view.leader { " (leads)" } else { "" };
     let mark = view.mark.as_ref();
+
     let cells = vec![
-        format!("{}{leads}", view.node),
+        format!("{}{leader_suffix}", view.node),
         view.mode.clone(),
         state,
         mark.map_or_else(|| "-".to_owned(), |mark| mark.index.to_string()),
         mark.map_or_else(|| outbox.rows.to_string(), |mark| mark.rows.to_string()),
         lag,
-        format!("{} rows, {}{of}{kept}", outbox.rows, size(outbox.bytes)),
+        format!("{} rows, {}{limit}{kept}", outbox.rows, size(outbox.bytes)),
     ];
+
     NodeStatus {
         cells,
         notes,
@@ -288,10 +300,12 @@ mod tests {
             row(paused.view.as_ref().unwrap()).notes,
             ["PAUSED: the disk is full"]
         );
+
         assert_eq!(judge(&[fine(), fine()]), Exit::Done);
         assert_eq!(judge(&[fine(), paused]), Exit::Partly);
         assert_eq!(judge(&[fine(), look(None)]), Exit::Partly);
         assert_eq!(judge(&[look(None)]), Exit::Failed);
+
         let mut holed = view(ExporterState::Following);
         holed.outbox.holes = vec![(3, 5)];
         assert!(row(&holed).notes[0].contains("4 to 5"));

@@ -66,29 +66,34 @@ struct Verified {
 
 pub(super) async fn main(args: &VerifyArgs) -> CommandResult {
     let source = args.source.find()?;
+
     let mut live = None;
     if !args.offline && args.access.flags_name_cluster() {
         let client = args.access.admin()?;
         live = Some(Live::before(client).await?);
     }
+
     let verified = match source {
         #[cfg(feature = "postgres")]
         Source::Database(config) => verify_database(&config, args, live.as_ref()).await?,
         Source::Local(archive) => vec![verify_local(&archive, live.as_ref()).await?],
     };
-    let holds = |one: &Verified| {
-        one.faults.is_empty()
-            && one.replaced_by.is_none()
-            && one.live.as_ref().is_none_or(Compared::agrees)
+
+    let is_intact = |result: &Verified| {
+        result.faults.is_empty()
+            && result.replaced_by.is_none()
+            && result.live.as_ref().is_none_or(Compared::agrees)
     };
-    let ok = verified.iter().all(holds);
-    let complete = verified.iter().all(|one| one.gaps.is_empty());
+    let ok = verified.iter().all(is_intact);
+    let complete = verified.iter().all(|result| result.gaps.is_empty());
+
     if !printed_json(
         args.access.json,
         &json!({"ok": ok, "complete": ok && complete, "lineages": verified}),
     ) {
         verified.iter().for_each(print);
     }
+
     Ok(match (ok, complete) {
         (false, _) => Exit::Failed,
         (true, false) => Exit::Partly,
@@ -104,33 +109,36 @@ fn listed(faults: &[impl ToString], more: u64) -> Vec<String> {
         .collect()
 }
 
-fn print(one: &Verified) {
+fn print(result: &Verified) {
     let Verified {
         lineage,
         rows,
         upto,
         ..
-    } = one;
+    } = result;
     let list = |label: &str, items: &[String]| {
         items
             .iter()
             .for_each(|item| print_line(&format!("{label}: {item}")))
     };
-    list("BROKEN", &one.faults);
-    list("GAP", &one.gaps);
-    if let Some(newer) = &one.replaced_by {
+
+    list("BROKEN", &result.faults);
+    list("GAP", &result.gaps);
+    if let Some(newer) = &result.replaced_by {
         print_line(&format!(
             "REPLACED: cluster {lineage} still runs, though cluster {newer} was adopted in its place and writes to this \
              archive: stop one of the two at once, or their keys get slashed"
         ));
     }
-    list("note", &one.notes);
-    if let Some(live) = &one.live {
+    list("note", &result.notes);
+
+    if let Some(live) = &result.live {
         list("MISSING", &live.missing);
         list("INVENTED", &live.invented);
         list("note", &live.notes);
     }
-    let compared = match &one.live {
+
+    let compared = match &result.live {
         Some(live) if live.agrees() && live.notes.is_empty() => {
             let mark = live.mark.map_or_else(String::new, |mark| {
                 format!(", its mark is at log index {mark}")
@@ -143,7 +151,8 @@ fn print(one: &Verified) {
         Some(_) => String::new(),
         None => "; not compared with a live cluster".to_owned(),
     };
-    let chain = if one.faults.is_empty() {
+
+    let chain = if result.faults.is_empty() {
         "the chain holds"
     } else {
         "the archive does NOT hold"
@@ -164,16 +173,20 @@ async fn verify_database(
         mut archive,
         clusters,
     } = Database::open(config, args.source.lineage).await?;
+
     let mut verified = Vec::new();
     // A live cluster that does not report its id is assumed to be the newest.
     let live_id = live.and_then(|live| live.cluster_id.as_ref());
-    let named = clusters
+    let live_position = clusters
         .iter()
         .position(|cluster| Some(&cluster.cluster_id.to_string()) == live_id);
+
     for (position, cluster) in clusters.iter().enumerate() {
         let is_newest = position + 1 == clusters.len();
-        let live = live.filter(|_| named.map_or(is_newest, |named| named == position));
+        let live = live
+            .filter(|_| live_position.map_or(is_newest, |live_position| live_position == position));
         let mark = live.and_then(|live| live.mark);
+
         let report = consigner_storage::archive::verify(
             &mut archive,
             cluster,
@@ -181,6 +194,7 @@ async fn verify_database(
             verify_progress("rows", 1),
         )
         .await?;
+
         let gaps = report.gaps.iter().map(|gap| {
             format!(
                 "the rows of log indexes {} to {} are lost ({}); the greatest numbers of {} validators stand for them",
@@ -190,7 +204,8 @@ async fn verify_database(
                 gap.baseline
             )
         });
-        let mut one = Verified {
+
+        let mut result = Verified {
             lineage: report.lineage.to_string(),
             rows: report.rows,
             upto: report.head.map_or(0, |head| head.index),
@@ -200,32 +215,37 @@ async fn verify_database(
             details: serde_json::to_value(&report)?,
             ..Verified::default()
         };
+
         if let Some(live) = live {
             // A restored cluster also knows what its predecessors signed.
             let knows_all = args.source.lineage.is_none() && is_newest;
-            let known = if knows_all {
+            let scopes = if knows_all {
                 vec![None]
             } else {
                 clusters[..=position].iter().map(Some).collect()
             };
+
             let mut maxima = Maxima::default();
-            for whose in known {
+            for only_cluster in scopes {
                 archive
-                    .maxima(whose)
+                    .maxima(only_cluster)
                     .await?
                     .iter()
                     .for_each(|history| maxima.add_history(history));
             }
-            one.live = Some(live.compare(maxima, one.upto, true).await?);
+            result.live = Some(live.compare(maxima, result.upto, true).await?);
         }
-        if named == Some(position) {
+
+        if live_position == Some(position) {
             let newer = archive
                 .successor(cluster, consigner_node::archive::SUCCESSOR_SILENT)
                 .await?;
-            one.replaced_by = newer.map(|newer| newer.to_string());
+            result.replaced_by = newer.map(|newer| newer.to_string());
         }
-        verified.push(one);
+
+        verified.push(result);
     }
+
     Ok(verified)
 }
 
@@ -238,6 +258,7 @@ async fn verify_local(archive: &LocalArchive, live: Option<&Live>) -> Result<Ver
         )
     };
     let mut report = archive.dir.is_dir().then(verify).transpose()?;
+
     let mut maxima = Maxima::default();
     let read = read_rows(archive, |row| {
         maxima.add_change(&row.change);
@@ -247,7 +268,7 @@ async fn verify_local(archive: &LocalArchive, live: Option<&Live>) -> Result<Ver
         report.holes.remove_all(&read.in_store);
     }
 
-    let mut one = Verified {
+    let mut result = Verified {
         lineage: archive.cluster_id.to_string(),
         rows: read.rows,
         upto: read.last,
@@ -255,31 +276,37 @@ async fn verify_local(archive: &LocalArchive, live: Option<&Live>) -> Result<Ver
         details: serde_json::to_value(&report)?,
         ..Verified::default()
     };
+
     let mut more_faults = read.faults;
     if let Some(report) = &report {
-        one.chain = Some(report.mark.chain.to_string());
-        one.faults = listed(&report.damaged, report.more_faults);
-        one.faults
+        result.chain = Some(report.mark.chain.to_string());
+        result.faults = listed(&report.damaged, report.more_faults);
+        result
+            .faults
             .extend(report.holes.as_slice().iter().map(missing_rows));
+
         // Reading finds some of the same faults again.
         let names_damaged_file = |fault: &str| {
             report
                 .damaged
                 .iter()
-                .any(|known| fault.contains(&known.name))
+                .any(|damaged| fault.contains(&damaged.name))
         };
-        more_faults.retain(|fault| !one.faults.contains(fault) && !names_damaged_file(fault));
+        more_faults.retain(|fault| !result.faults.contains(fault) && !names_damaged_file(fault));
+
         if report.floor > 0 {
             let floor = report.floor;
-            one.notes.push(format!(
+            result.notes.push(format!(
                 "rows up to log index {floor} were removed on purpose (retention, or an archive)"
             ));
         }
     }
-    one.faults.extend(more_faults);
+    result.faults.extend(more_faults);
+
     if let Some(live) = live {
         let is_whole = report.is_none_or(|report| report.base.is_none());
-        one.live = Some(live.compare(maxima, read.last, is_whole).await?);
+        result.live = Some(live.compare(maxima, read.last, is_whole).await?);
     }
-    Ok(one)
+
+    Ok(result)
 }

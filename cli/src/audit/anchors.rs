@@ -18,15 +18,16 @@ pub struct Anchors {
 /// newest anchor wins. Fails if no endpoint answers, or if two report different hashes for one
 /// line.
 pub async fn anchors(client: &ClusterClient) -> Result<Anchors, CallError> {
-    let mut found = Anchors::default();
+    let mut merged = Anchors::default();
     let mut newest: BTreeMap<(u64, [u8; 32]), AuditAnchor> = BTreeMap::new();
     let mut failure = CallError::NoEndpoint;
     let mut answered = false;
+
     for endpoint in client.endpoints() {
         let anchors = match ask(&client.only(endpoint)).await {
             Ok(anchors) => anchors,
             Err(error) => {
-                found.silent.push(format!(
+                merged.silent.push(format!(
                     "{endpoint}: {}",
                     consigner_base::error::one_line(&error)
                 ));
@@ -34,12 +35,13 @@ pub async fn anchors(client: &ClusterClient) -> Result<Anchors, CallError> {
                 continue;
             }
         };
+
         answered = true;
         for anchor in anchors {
-            let held = newest
+            let existing = newest
                 .entry((anchor.node, anchor.public_key))
                 .or_insert(anchor.clone());
-            if held.sequence == anchor.sequence && held.hash != anchor.hash {
+            if existing.sequence == anchor.sequence && existing.hash != anchor.hash {
                 let reason = format!(
                     "it remembers another line {} of node {}",
                     anchor.sequence, anchor.node
@@ -49,18 +51,21 @@ pub async fn anchors(client: &ClusterClient) -> Result<Anchors, CallError> {
                     reason,
                 });
             }
-            if anchor.sequence > held.sequence {
-                *held = anchor;
+
+            if anchor.sequence > existing.sequence {
+                *existing = anchor;
             }
         }
     }
-    found.anchors = newest.into_values().collect();
-    if answered { Ok(found) } else { Err(failure) }
+
+    merged.anchors = newest.into_values().collect();
+    if answered { Ok(merged) } else { Err(failure) }
 }
 
 async fn ask(client: &ClusterClient) -> Result<Vec<AuditAnchor>, CallError> {
-    let answer = client.get_json(path::AUDIT_ANCHORS, QUICK_TIMEOUT).await?;
-    let list: Data<AnchorEntry> = answer.json()?;
+    let response = client.get_json(path::AUDIT_ANCHORS, QUICK_TIMEOUT).await?;
+    let list: Data<AnchorEntry> = response.json()?;
+
     let parse = |entry: AnchorEntry| {
         let public_key = bytes(&entry.public_key)?;
         let hash = bytes(&entry.hash)?;
@@ -71,13 +76,14 @@ async fn ask(client: &ClusterClient) -> Result<Vec<AuditAnchor>, CallError> {
             hash,
         })
     };
-    let wrong = || CallError::Answer {
-        url: answer.url.clone(),
+    let malformed = || CallError::Answer {
+        url: response.url.clone(),
         reason: "an anchor is not one".to_owned(),
     };
+
     list.data
         .into_iter()
-        .map(|entry| parse(entry).ok_or_else(wrong))
+        .map(|entry| parse(entry).ok_or_else(malformed))
         .collect()
 }
 

@@ -102,22 +102,25 @@ pub(super) fn main(args: &ShowArgs) -> CommandResult {
     let mut exit = Exit::Done;
     let mut lines = Vec::new();
     let mut selected = 0;
+
     for source in args.source.find(args.dir.as_deref())? {
         let mut newest = VecDeque::new();
-        let read = read_lines(&source.dir, args.since, |line: FilterFields, text| {
+        let result = read_lines(&source.dir, args.since, |line: FilterFields, text| {
             if args.selects(&line) {
                 selected += 1;
                 keep_newest(&mut newest, (line.time_ms, text.to_owned()), args.last);
             }
             ControlFlow::Continue(())
         });
-        let withheld = read.map_err(|error| {
+
+        let withheld = result.map_err(|error| {
             if matches!(error, AuditError::Nothing(_)) {
                 usage(error)
             } else {
                 failed(error)
             }
         })?;
+
         if withheld > 0 {
             output::complain(&format!(
                 "{}: {withheld} lines are not shown: they cannot be read, or do not match their own hash; see \
@@ -128,41 +131,47 @@ pub(super) fn main(args: &ShowArgs) -> CommandResult {
         }
         lines.extend(newest);
     }
+
     // The sort is stable: lines of one log with the same time keep their order.
     lines.sort_by_key(|(time, _)| *time);
     if args.last > 0 {
         lines.drain(..lines.len().saturating_sub(args.last));
     }
+
     for (_, text) in &lines {
         output::line(&if args.json {
             escaped_json(text)
         } else {
-            sentence(text)
+            format_line(text)
         });
     }
+
     if selected > lines.len() {
         output::complain(&format!(
             "{} older lines match too; --last {selected} shows them",
             selected - lines.len()
         ));
     }
+
     Ok(exit)
 }
 
 /// Formats a line for reading.
-pub(super) fn sentence(text: &str) -> String {
+pub(super) fn format_line(text: &str) -> String {
     let Ok(line) = serde_json::from_str::<Value>(text) else {
         return escaped(text);
     };
-    let word = |name: &str| escaped(line[name].as_str().unwrap_or_default());
+
+    let field = |name: &str| escaped(line[name].as_str().unwrap_or_default());
     let value = |value: &Value| escaped_json(&value.to_string());
     let head = format!(
         "{} node {} seq {}",
-        word("time"),
+        field("time"),
         value(&line["node"]),
         value(&line["seq"])
     );
-    let kind = word("kind");
+
+    let kind = field("kind");
     if kind != "event" {
         let rest = ["why", "reason", "count", "file", "upto", "bytes", "kept"];
         let rest = rest
@@ -173,15 +182,17 @@ pub(super) fn sentence(text: &str) -> String {
             .collect();
         return format!("{head} [{kind}] {}", rest.join(" "));
     }
-    let mut parts = vec![head, word("operation"), word("outcome").to_uppercase()];
-    let mut who = format!("by {} ({})", word("identity"), word("proof"));
+
+    let mut parts = vec![head, field("operation"), field("outcome").to_uppercase()];
+    let mut caller = format!("by {} ({})", field("identity"), field("proof"));
     if let Some(address) = line["address"].as_str() {
-        who.push_str(&format!(" from {}", escaped(address)));
+        caller.push_str(&format!(" from {}", escaped(address)));
     }
-    if let Some(door) = line["door"].as_str() {
-        who.push_str(&format!(" at {}", escaped(door)));
+    if let Some(listener) = line["door"].as_str() {
+        caller.push_str(&format!(" at {}", escaped(listener)));
     }
-    parts.push(who);
+    parts.push(caller);
+
     parts.extend(
         line["key"]
             .as_str()
@@ -197,7 +208,8 @@ pub(super) fn sentence(text: &str) -> String {
             .as_u64()
             .map(|index| format!("log {index}")),
     );
-    let reason = word("reason");
+
+    let reason = field("reason");
     let reason = if reason.is_empty() {
         reason
     } else {
@@ -209,8 +221,8 @@ pub(super) fn sentence(text: &str) -> String {
 /// Normalises a public key to the form that lines have.
 pub(super) fn validator(text: &str) -> Result<String, String> {
     let digits = text.strip_prefix("0x").unwrap_or(text).to_ascii_lowercase();
-    let fits = digits.len() == 96 && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
-    if fits {
+    let is_valid = digits.len() == 96 && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
+    if is_valid {
         Ok(format!("0x{digits}"))
     } else {
         Err("96 hexadecimal digits are expected".to_owned())

@@ -41,6 +41,7 @@ impl SourceArgs {
                 ..Source::default()
             }]);
         }
+
         if let Some(file) = &self.config {
             let config = load(file)?.config;
             let Some(audit) = config.audit else {
@@ -49,6 +50,7 @@ impl SourceArgs {
                     file.display()
                 )));
             };
+
             let expect = Expect {
                 node: Some(config.node.id),
                 cluster: Some(config.cluster_id.0),
@@ -61,6 +63,7 @@ impl SourceArgs {
                 expect,
             }]);
         }
+
         let dev = dev.ok_or_else(|| {
             usage("name a log: --data-dir DIR, --config FILE, or --dir of `consigner dev`")
         })?;

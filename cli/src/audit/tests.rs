@@ -1,4 +1,4 @@
-use super::show::{sentence, validator};
+use super::show::{format_line, validator};
 use super::source::SourceArgs;
 use crate::Exit;
 
@@ -17,13 +17,13 @@ fn public_keys_are_taken_in_any_case_and_with_or_without_their_prefix() {
 fn a_line_is_a_sentence_that_says_why() {
     let line = r#"{"seq":7,"prev":"","time_ms":1,"time":"1970-01-01T00:00:00.001Z","node":2,"kind":"event","door":"api","identity":"vc\u001b[31m","proof":"certificate","address":"10.0.0.1:5","operation":"BLOCK_V2","key":"0xab","log_index":9,"outcome":"refused","reason":"double proposal","hash":""}"#;
     assert_eq!(
-        sentence(line),
+        format_line(line),
         "1970-01-01T00:00:00.001Z node 2 seq 7 BLOCK_V2 REFUSED by vc\\u{1b}[31m (certificate) from 10.0.0.1:5 at api key \
          0xab log 9: double proposal"
     );
     let note = r#"{"seq":8,"time":"t","node":2,"kind":"left-out","count":3,"reason":"the queue was full"}"#;
     assert_eq!(
-        sentence(note),
+        format_line(note),
         "t node 2 seq 8 [left-out] reason=\"the queue was full\" count=3"
     );
 }

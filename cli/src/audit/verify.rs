@@ -44,11 +44,12 @@ type Verified = (Source, Result<VerifyReport, AuditError>);
 
 pub(super) async fn main(args: &VerifyArgs) -> CommandResult {
     let sources = args.source.find(args.access.dir.as_deref())?;
-    let (anchors, silent) = ask_anchors(args)
+    let (anchors, unreachable) = ask_anchors(args)
         .await?
         .map(|found| (found.anchors, found.silent))
         .unzip();
-    let silent = silent.unwrap_or_default();
+    let unreachable = unreachable.unwrap_or_default();
+
     let mut logs = Vec::new();
     for source in sources {
         let expect = Expect {
@@ -60,17 +61,19 @@ pub(super) async fn main(args: &VerifyArgs) -> CommandResult {
         let result = verify(&source.dir, &expect, &mut verify_progress("KiB", 1024));
         logs.push((source, result));
     }
+
     let exit = exit(&logs);
     let objects: Vec<Value> = logs.iter().map(to_json).collect();
     if !printed_json(
         args.access.json,
-        &json!({"ok": exit == Exit::Done, "silent": silent, "logs": objects}),
+        &json!({"ok": exit == Exit::Done, "silent": unreachable, "logs": objects}),
     ) {
-        for endpoint in &silent {
+        for endpoint in &unreachable {
             output::complain(&escaped(&format!("not asked for anchors: {endpoint}")));
         }
         logs.iter().for_each(print);
     }
+
     Ok(exit)
 }
 
@@ -80,6 +83,7 @@ fn exit(logs: &[Verified]) -> Exit {
     if errors().any(|error| !matches!(error, AuditError::Nothing(_) | AuditError::Options(_))) {
         return Exit::Failed;
     }
+
     if errors().next().is_some() {
         Exit::Usage
     } else {
@@ -93,19 +97,21 @@ async fn ask_anchors(args: &VerifyArgs) -> CommandResult<Option<Anchors>> {
     if is_implied && (args.offline || !args.access.flags_name_cluster()) {
         return Ok(None);
     }
+
     let client = args.access.admin()?;
     let hint = if is_implied {
         "; --offline verifies the logs without it"
     } else {
         ""
     };
-    let unasked = |error| {
+
+    let to_error = |error| {
         failed(format!(
             "the cluster cannot be asked for its anchors: {}{hint}",
             one_line(&error)
         ))
     };
-    anchors::anchors(&client).await.map(Some).map_err(unasked)
+    anchors::anchors(&client).await.map(Some).map_err(to_error)
 }
 
 fn to_json((source, result): &Verified) -> Value {
@@ -127,6 +133,7 @@ fn print((source, result): &Verified) {
         .as_ref()
         .map(|name| format!("{name}: "))
         .unwrap_or_default();
+
     match result {
         Ok(report) => {
             print_line(&format!("{name}{}", summary(report)));
@@ -162,6 +169,7 @@ fn summary(report: &VerifyReport) -> String {
     } else {
         String::new()
     };
+
     format!(
         "the chain holds: node {node}, lines {first_seq} to {last_seq} ({lines} lines, {checkpoints} checkpoints, {files} \
          files), {from} to {to}{unsigned}{anchor}; key {}",
@@ -188,6 +196,7 @@ mod tests {
             location: Default::default(),
             what: String::new(),
         };
+
         assert_eq!(exit(&[good(), good()]), Exit::Done);
         assert_eq!(exit(&[good(), absent()]), Exit::Usage);
         assert_eq!(

@@ -31,6 +31,7 @@ pub(super) async fn main(args: &AcceptRestartArgs) -> CommandResult {
     let accepted: RestartAccepted = client
         .post(path::ACCEPT_RESTART, &MemberId { id: args.id })
         .await?;
+
     if !args.access.printed_json(&accepted) {
         output::line(&format!(
             "node {} takes part; nodes that did not vouch for it: {}",
@@ -50,6 +51,7 @@ pub(super) async fn main(args: &AcceptRestartArgs) -> CommandResult {
             ));
         }
     }
+
     Ok(Exit::Done)
 }
 

@@ -122,20 +122,24 @@ async fn make(
             passphrase_file.display()
         ));
     }
+
     if to.exists() {
         bail!("{} exists; a backup never overwrites a file", to.display());
     }
-    let answer = client
+
+    let response = client
         .call(Method::GET, path::BACKUP, &[], Bytes::new(), LONG_TIMEOUT)
         .await?
         .ok()?;
-    let content = answer.response.body;
-    let backup = read_backup(&content).context(&answer.url)?;
+    let content = response.response.body;
+    let backup = read_backup(&content).context(&response.url)?;
+
     let encrypted = tokio::task::spawn_blocking(move || encrypt(&passphrase, &content)).await;
     let Ok(encrypted) = encrypted else {
         bail!("the encryption of the backup panicked")
     };
     let file = encrypted.with_context(|| to.display().to_string())?;
+
     let written = files::create(to, &file, files::SECRET);
     if written
         .as_ref()
@@ -145,6 +149,7 @@ async fn make(
         let _best_effort = std::fs::remove_file(to);
     }
     written.with_context(|| format!("{} cannot be written", to.display()))?;
+
     if read_file(to)? != file {
         bail!(
             "{} does not hold what was written to it; it is no backup",
@@ -169,10 +174,10 @@ async fn verify(args: &VerifyArgs) -> CommandResult {
 
 /// Reads and decrypts a backup file.
 pub(super) fn open(file: &Path, passphrase: &BackupPassphrase) -> Result<Zeroizing<Vec<u8>>> {
-    let (content, reading) =
+    let (content, variant) =
         decrypt(passphrase, &read_file(file)?).with_context(|| file.display().to_string())?;
-    if reading != SecretVariant::Plain {
-        output::complain(&format!("warning: {} opens with {reading}", file.display()));
+    if variant != SecretVariant::Plain {
+        output::complain(&format!("warning: {} opens with {variant}", file.display()));
     }
     Ok(content)
 }
@@ -209,10 +214,12 @@ fn print(file: &Path, summary: &BackupSummary, state: &State, keys_opened: bool,
         version,
         ..
     } = summary;
+
     let at = position.map_or_else(
         || "nothing".to_owned(),
         |at| format!("index {} of term {}", at.index, at.term),
     );
+
     output::line(&format!("{}: the backup is good", file.display()));
     output::line(&format!(
         "  cluster   {} of {} members, network {}",
@@ -229,6 +236,7 @@ fn print(file: &Path, summary: &BackupSummary, state: &State, keys_opened: bool,
         format_ms(*taken_at_ms)
     ));
     output::line(&format!("  keys      {keys} sealed"));
+
     for NeededKey { sealer, name } in master_keys {
         let name = name.unwrap_or_else(|| "unknown to this build".to_owned());
         let tried = if keys_opened {

@@ -67,6 +67,7 @@ impl MasterKeyArgs {
             keys,
         )
         .await;
+
         checked.context("the backup is whole, but its keys do not open with this master key")?;
         Ok(true)
     }

@@ -62,6 +62,7 @@ pub(super) async fn main(args: &InitArgs) -> CommandResult {
     if members.is_empty() {
         return Err(usage(NO_MEMBERS));
     }
+
     let policy_file = args.policy.clone().or(args.access.first_policy()?);
     let policy = policy_file.map(FirstPolicy::read).transpose()?;
 
@@ -129,14 +130,15 @@ async fn form_within(
     client: &ClusterClient,
     members: &[InitMember],
 ) -> CommandResult<Outcome> {
-    let said = RefCell::new(String::new());
+    let last_reason = RefCell::new(String::new());
     let is_transient = |error: &CallError| {
-        let why = one_line(error);
-        if error.may_pass() && said.replace(why.clone()) != why {
-            output::complain(&format!("waiting: {why}"));
+        let reason = one_line(error);
+        if error.may_pass() && last_reason.replace(reason.clone()) != reason {
+            output::complain(&format!("waiting: {reason}"));
         }
         error.may_pass()
     };
+
     client::retry(wait, is_transient, || try_to_form(client, members))
         .await
         .map_err(|error| {
@@ -155,6 +157,7 @@ async fn try_to_form(client: &ClusterClient, members: &[InitMember]) -> Result<O
     if let Some(found) = existing(client, members).await? {
         return Ok(found);
     }
+
     // Always the same node: only it can finish an attempt that was interrupted.
     let first = client.only(client.endpoints().first().ok_or(CallError::NoEndpoint)?);
     match admin::initialise(&first, members).await {
@@ -180,36 +183,38 @@ async fn existing(
         .iter()
         .map(|member| &member.api_url)
         .filter(|url| !url.is_empty() && !endpoints.contains(url));
-    let asked = endpoints
+    let requests = endpoints
         .iter()
         .chain(others)
         .map(async |url| (url, cluster_at(&client.only(url)).await));
-    let mut unknown = None;
-    for (url, answer) in futures::future::join_all(asked).await {
-        match answer {
+
+    let mut first_error = None;
+    for (url, result) in futures::future::join_all(requests).await {
+        match result {
             Ok(Some(status)) => {
                 return Ok(Some(Outcome::Found {
                     url: url.clone(),
                     status,
                 }));
             }
-            Err(error) if endpoints.contains(url) => unknown = unknown.or(Some(error)),
+            Err(error) if endpoints.contains(url) => first_error = first_error.or(Some(error)),
             Ok(None) | Err(_) => {}
         }
     }
-    unknown.map_or(Ok(None), Err)
+
+    first_error.map_or(Ok(None), Err)
 }
 
 async fn cluster_at(node: &ClusterClient) -> Result<Option<ClusterStatus>, CallError> {
-    let answer = node.get_json(path::CLUSTER_STATUS, QUICK_TIMEOUT).await?;
-    let status: ClusterStatus = answer.json()?;
+    let response = node.get_json(path::CLUSTER_STATUS, QUICK_TIMEOUT).await?;
+    let status: ClusterStatus = response.json()?;
     // Nodes of the first release do not say that they are empty.
     let has_voters = status
         .nodes
         .iter()
         .filter_map(|node| node.status.as_ref())
         .any(|node| !node.voters.is_empty());
-    Ok((has_voters && !answer.is_from_empty_node()).then_some(status))
+    Ok((has_voters && !response.is_from_empty_node()).then_some(status))
 }
 
 /// The cluster that was found, if it is the only one and has all of `members`. It may have grown
@@ -228,30 +233,33 @@ async fn same_cluster(
             .filter(|endpoint| endpoint.url != url),
     );
     if !admin::are_one_cluster(&endpoints) {
-        let each = endpoints
+        let lines = endpoints
             .iter()
             .filter_map(|endpoint| Some(format!("\n{}: {}", endpoint.url, endpoint.ids()?)));
         return Err(failed(format!(
             "the nodes belong to several clusters; keep only one:{}",
-            String::from_iter(each)
+            String::from_iter(lines)
         )));
     }
+
     let ids: Vec<u64> = status.nodes.iter().map(|node| node.id).collect();
-    if let Some(stranger) = members
+    if let Some(non_member) = members
         .iter()
         .find(|member| !status.nodes.iter().any(|node| is_member(node, member)))
     {
         return Err(failed(format!(
             "{url} already belongs to an initialised cluster of the nodes {ids:?}, and {} at {} is not among them. No \
              other is formed; `consigner cluster add` adds a node",
-            stranger.name, stranger.peer_addr
+            non_member.name, non_member.peer_addr
         )));
     }
+
     for MemberStatus { id, error, .. } in &status.nodes {
-        if let Some(why) = error {
-            output::complain(&format!("warning: node {id} takes no part: {why}"));
+        if let Some(reason) = error {
+            output::complain(&format!("warning: node {id} takes no part: {reason}"));
         }
     }
+
     let cluster_id = endpoints
         .into_iter()
         .find_map(|endpoint| endpoint.cluster)

@@ -53,6 +53,7 @@ pub(super) async fn main(args: &JoinTokenArgs) -> CommandResult {
     if let Some(node) = args.id {
         return create(args, &client, node).await;
     }
+
     if let Some(id) = &args.revoke {
         let status = revoke(&client, id).await?.status;
         if !args
@@ -67,6 +68,7 @@ pub(super) async fn main(args: &JoinTokenArgs) -> CommandResult {
             Exit::Partly
         });
     }
+
     let tokens: Data<JoinTokenEntry> = client.get(path::JOIN_TOKENS).await?;
     if !args.access.printed_json(&tokens) {
         output::print_table(
@@ -83,31 +85,35 @@ async fn create(args: &JoinTokenArgs, client: &ClusterClient, node: u64) -> Comm
         expires_in_s: args.expires.as_secs(),
     };
     let created: NewJoinToken = client.post(path::JOIN_TOKENS, &request).await?;
+
     let NewJoinToken {
         id,
         token,
         expires_ms,
         ..
     } = &created;
+
     let Some(file) = &args.to else {
         if !args.access.printed_json(&created) {
             output::line(&token.0);
         }
         return Ok(Exit::Done);
     };
+
     if let Err(error) = files::create(file, format!("{}\n", token.0).as_bytes(), files::SECRET) {
         output::complain(&format!("{}: {error}", file.display()));
         // The token's secret is lost, so nobody can use it.
         revoke(client, id).await?;
         return Ok(Exit::Failed);
     }
+
     if !args
         .access
         .printed_json(&json!({"id": id, "node": node, "expires_ms": expires_ms, "file": file}))
     {
-        let ends = format_ms(*expires_ms);
+        let expires = format_ms(*expires_ms);
         output::line(&format!(
-            "join token {id} for node {node} is in {}; it ends {ends}",
+            "join token {id} for node {node} is in {}; it ends {expires}",
             file.display()
         ));
     }
@@ -121,11 +127,11 @@ async fn revoke(client: &ClusterClient, id: &str) -> Result<TokenRevoked, CallEr
 }
 
 fn row(token: &JoinTokenEntry) -> Vec<String> {
-    let lives = Duration::from_millis(token.expires_ms.saturating_sub(token.created_ms));
+    let valid_for = Duration::from_millis(token.expires_ms.saturating_sub(token.created_ms));
     let state = if token.expired {
         "expired".to_owned()
     } else {
-        format!("made for {}", human(lives))
+        format!("made for {}", human(valid_for))
     };
     vec![
         token.id.clone(),

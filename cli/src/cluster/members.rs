@@ -182,7 +182,7 @@ pub(super) async fn add(args: &AddArgs) -> CommandResult {
     let request = args
         .new
         .member(args.id, Some(args.peer_addr.clone()), !args.no_promote);
-    let done = format!(
+    let summary = format!(
         "node {} {}",
         args.id,
         if args.no_promote {
@@ -191,12 +191,13 @@ pub(super) async fn add(args: &AddArgs) -> CommandResult {
             "votes"
         }
     );
+
     change_within(
         args.new.wait,
         &args.access,
         path::MEMBERS_ADD,
         &request,
-        &done,
+        &summary,
     )
     .await
 }
@@ -206,30 +207,32 @@ pub(super) async fn replace(args: &ReplaceArgs) -> CommandResult {
         id: args.id,
         with: args.new.member(args.with, args.peer_addr.clone(), true),
     };
-    let done = format!("node {} votes, node {} is out", args.with, args.id);
+    let summary = format!("node {} votes, node {} is out", args.with, args.id);
+
     change_within(
         args.new.wait,
         &args.access,
         path::MEMBERS_REPLACE,
         &request,
-        &done,
+        &summary,
     )
     .await
 }
 
 pub(super) async fn promote(args: &PromoteArgs) -> CommandResult {
-    let (id, done) = match &args.id[..] {
+    let (id, summary) = match &args.id[..] {
         [id] => (MemberIds::One(*id), format!("node {id} votes")),
         ids => (
             MemberIds::Many(ids.iter().copied().collect()),
             format!("nodes {} vote", list(ids)),
         ),
     };
+
     let request = PromoteMembers {
         id,
         catch_up_s: args.catch_up.as_secs(),
     };
-    change(&args.access, path::MEMBERS_PROMOTE, &request, &done).await
+    change(&args.access, path::MEMBERS_PROMOTE, &request, &summary).await
 }
 
 pub(super) async fn move_to(args: &MoveArgs) -> CommandResult {
@@ -237,17 +240,17 @@ pub(super) async fn move_to(args: &MoveArgs) -> CommandResult {
         id: args.id,
         peer_addr: args.peer_addr.clone(),
     };
-    let done = format!("node {} is reached at {}", args.id, args.peer_addr);
-    change(&args.access, path::MEMBERS_MOVE, &request, &done).await
+    let summary = format!("node {} is reached at {}", args.id, args.peer_addr);
+    change(&args.access, path::MEMBERS_MOVE, &request, &summary).await
 }
 
 pub(super) async fn remove(args: &RemoveArgs) -> CommandResult {
-    let done = format!("node {} is out; its id is never used again", args.id);
+    let summary = format!("node {} is out; its id is never used again", args.id);
     change(
         &args.access,
         path::MEMBERS_REMOVE,
         &MemberId { id: args.id },
-        &done,
+        &summary,
     )
     .await
 }
@@ -262,23 +265,23 @@ pub(super) async fn transfer_leader(args: &TransferArgs) -> CommandResult {
     .await
 }
 
-/// Requests a change, then prints `done` and the new membership.
+/// Requests a change, then prints `summary` and the new membership.
 async fn change(
     access: &AccessArgs,
     path: &str,
     request: &impl Serialize,
-    done: &str,
+    summary: &str,
 ) -> CommandResult {
-    change_within(None, access, path, request, done).await
+    change_within(None, access, path, request, summary).await
 }
 
-/// Like [`change`], but repeats the request for as long as `wait` while its error may pass.
+/// Like [`change`], but retries transient errors for up to `wait`.
 async fn change_within(
     wait: Option<Duration>,
     access: &AccessArgs,
     path: &str,
     request: &impl Serialize,
-    done: &str,
+    summary: &str,
 ) -> CommandResult {
     let client = access.admin()?;
     let membership: MembershipChange = retry(wait.unwrap_or_default(), CallError::may_pass, || {
@@ -287,7 +290,7 @@ async fn change_within(
     .await?;
 
     if !access.printed_json(&membership) {
-        output::line(&format!("{done}: {}", describe(&membership)));
+        output::line(&format!("{summary}: {}", describe(&membership)));
         for warning in &membership.warnings {
             output::line(&format!("warning: {warning}"));
         }
@@ -306,6 +309,7 @@ fn describe(membership: &MembershipChange) -> String {
     } else {
         format!("node {} leads", membership.leader)
     };
+
     format!("voters {}{learners}; {leader}", list(&membership.voters))
 }
 

@@ -51,10 +51,12 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
         allow_future: args.allow_future,
         justified_epoch: args.justified_epoch,
     };
+
     let resumed: Resumed = args.access.admin()?.post(path::RESUME, &request).await?;
     if args.access.printed_json(&resumed) {
         return Ok(Exit::Done);
     }
+
     let Resumed {
         epoch,
         floor,
@@ -66,11 +68,13 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
         "the cluster signs from epoch {epoch} on: {raised} validators have a floor at slot {}, source epoch {}, target epoch {}",
         floor.slot, floor.source_epoch, floor.target_epoch
     ));
+
     if let Some(wait) = wait {
         output::line(&format!("epoch {epoch} is {wait}"));
     }
     for validator in ahead {
         output::line(&format!("warning: {validator}"));
     }
+
     Ok(Exit::Done)
 }

@@ -47,7 +47,7 @@ needs `cluster resume`, or the endpoints belong to different clusters.";
 /// The interval of `--watch` and `--wait`.
 const WATCH_EVERY: Duration = Duration::from_secs(1);
 
-/// The pause after a refusal, of which the node's audit log records each.
+/// The pause after a refused request, because the node's audit log records every refusal.
 const REFUSED_PAUSE: Duration = Duration::from_secs(10);
 
 /// Moves the cursor home and clears the screen.
@@ -61,7 +61,7 @@ struct Status {
     /// Which cluster answers at each endpoint.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     endpoints: Vec<Endpoint>,
-    /// Not from an older node, and in JSON only with `--watch`.
+    /// Absent if the node is older; included in JSON only with `--watch`.
     #[serde(flatten)]
     overview: Option<Overview>,
 }
@@ -79,6 +79,7 @@ pub(super) async fn main(args: &StatusArgs) -> CommandResult {
         }
         output::line(&rendered(&status, time::now_secs().cast_signed()));
     }
+
     Ok(if is_healthy(&status) {
         Exit::Done
     } else {
@@ -100,7 +101,7 @@ fn is_healthy(status: &Status) -> bool {
     all_ready && admin::are_one_cluster(&status.endpoints)
 }
 
-/// Asks until the status is healthy, the time is over, or an error comes that waiting will not end.
+/// Polls until the status is healthy, the deadline passes, or a permanent error occurs.
 async fn until_healthy(
     client: &ClusterClient,
     json: bool,
@@ -157,28 +158,29 @@ async fn fetch_overview(client: &ClusterClient) -> Result<Status, CallError> {
 
 /// Runs until ctrl-c. A failed request is shown and does not end it.
 async fn watch(args: &StatusArgs, client: &ClusterClient) -> CommandResult {
-    let terminal = std::io::stdout().is_terminal();
-    let looks = async {
+    let is_terminal = std::io::stdout().is_terminal();
+    let refresh = async {
         let mut tick = tokio::time::interval(WATCH_EVERY);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             tick.tick().await;
-            let looked = fetch_overview(client).await;
-            output::line(&frame(&looked, args.access.json, terminal));
-            if matches!(&looked, Err(error) if !error.may_pass()) {
+            let result = fetch_overview(client).await;
+            output::line(&frame(&result, args.access.json, is_terminal));
+            if matches!(&result, Err(error) if !error.may_pass()) {
                 tick.reset_after(REFUSED_PAUSE);
             }
         }
     };
+
     tokio::select! {
-        () = looks => {}
-        caught = tokio::signal::ctrl_c() => caught?,
+        () = refresh => {}
+        signal = tokio::signal::ctrl_c() => signal?,
     }
     Ok(Exit::Done)
 }
 
-fn frame(looked: &Result<Status, CallError>, json: bool, terminal: bool) -> String {
-    let text = match looked {
+fn frame(result: &Result<Status, CallError>, json: bool, is_terminal: bool) -> String {
+    let text = match result {
         Ok(status) if json => serde_json::to_string(status).unwrap_or_default(),
         Ok(status) => watched(status, time::now_secs().cast_signed()),
         Err(error) if json => serde_json::json!({"error": one_line(error)}).to_string(),
@@ -188,7 +190,8 @@ fn frame(looked: &Result<Status, CallError>, json: bool, terminal: bool) -> Stri
             one_line(error)
         )]),
     };
-    if terminal && !json {
+
+    if is_terminal && !json {
         format!("{CLEAR}{text}")
     } else {
         text
@@ -199,14 +202,15 @@ fn frame(looked: &Result<Status, CallError>, json: bool, terminal: bool) -> Stri
 /// terminal that is too short.
 fn watched(status: &Status, now: i64) -> String {
     let tables = overview::printable(&rendered(status, now).lines().collect::<Vec<_>>());
-    let seen = format!(
+    let origin = format!(
         "{} from node {}",
         time::format_secs(now),
         status.cluster.node
     );
+
     match &status.overview {
         Some(facts) => {
-            let last = overview::printable(&[format!("{seen}: {}", facts.verdict.headline)]);
+            let last = overview::printable(&[format!("{origin}: {}", facts.verdict.headline)]);
             format!(
                 "{}\n\n{tables}\n\n{}\n{last}\n",
                 overview::verdict(facts),
@@ -214,7 +218,7 @@ fn watched(status: &Status, now: i64) -> String {
             )
         }
         None => {
-            format!("{tables}\n{seen}, which runs an older version and tells no more than this\n")
+            format!("{tables}\n{origin}, which runs an older version and tells no more than this\n")
         }
     }
 }
@@ -236,6 +240,7 @@ fn rendered(status: &Status, now: i64) -> String {
         "DISK",
     ];
     let timing = ["NODE", "LEASE", "WRITE", "ROUND TRIPS", "TIMEOUTS"];
+
     let answered: Vec<&NodeStatus> = status
         .cluster
         .nodes
@@ -243,6 +248,7 @@ fn rendered(status: &Status, now: i64) -> String {
         .filter_map(|node| node.status.as_ref())
         .collect();
     let newest = answered.iter().filter_map(|node| node.commit_index).max();
+
     let mut parts = vec![
         output::table(
             &raft,
@@ -272,6 +278,7 @@ fn rendered(status: &Status, now: i64) -> String {
                 .collect::<Vec<_>>(),
         ),
     ];
+
     parts.extend(answered.iter().flat_map(|node| reasons(node)));
     parts.extend(warnings(&answered));
     parts.extend(
@@ -282,6 +289,7 @@ fn rendered(status: &Status, now: i64) -> String {
             .filter_map(|node| Some(format!("node {}: {}", node.id, node.error.as_ref()?))),
     );
     parts.extend(clusters(&status.endpoints));
+
     parts.join("\n")
 }
 
@@ -296,19 +304,21 @@ fn clusters(endpoints: &[Endpoint]) -> Vec<String> {
             .into_iter()
             .collect();
     }
-    let each = endpoints
+
+    let lines = endpoints
         .iter()
         .filter_map(|endpoint| Some(format!("  {}: {}", endpoint.url, endpoint.ids()?)));
     let warning =
         "THE ENDPOINTS BELONG TO DIFFERENT CLUSTERS, each of which may sign: stop all but one"
             .to_owned();
-    std::iter::once(warning).chain(each).collect()
+    std::iter::once(warning).chain(lines).collect()
 }
 
 fn raft_row(node: &MemberStatus, newest: Option<u64>) -> Vec<String> {
     let Some(status) = &node.status else {
         return vec![node.id.to_string(), "no answer".to_owned()];
     };
+
     let lag = newest.map(|newest| newest.saturating_sub(status.applied_index.unwrap_or(0)));
     vec![
         status.id.to_string(),
@@ -340,7 +350,8 @@ fn not_ready(status: &NodeStatus) -> Option<&String> {
 
 /// The reasons that are too long for a table cell.
 fn reasons(node: &NodeStatus) -> Vec<String> {
-    let not_ready = not_ready(node).map(|why| format!("node {} is not ready: {why}", node.id));
+    let not_ready =
+        not_ready(node).map(|reason| format!("node {} is not ready: {reason}", node.id));
     let sealers = node.description.sealers.iter();
     let failed = sealers.filter_map(|sealer| {
         Some(format!(
@@ -362,6 +373,7 @@ fn process_row(node: &MemberStatus, now: i64) -> Vec<String> {
         disk_used_percent,
         ..
     } = &status.description;
+
     let certificate = certificate.as_ref().map(|end| {
         format!(
             "{}, {} d ({})",
@@ -371,6 +383,7 @@ fn process_row(node: &MemberStatus, now: i64) -> Vec<String> {
         )
     });
     let disk = disk_used_percent.map(|percent| format!("{percent} %"));
+
     vec![
         status.id.to_string(),
         status.version.clone(),
@@ -399,6 +412,7 @@ fn timing_row(status: &NodeStatus) -> Vec<String> {
             .collect();
         (!each.is_empty()).then(|| each.join(", "))
     };
+
     let id = Some(status.id.to_string());
     let cells = [
         id,
@@ -413,6 +427,7 @@ fn timing_row(status: &NodeStatus) -> Vec<String> {
 fn warnings(nodes: &[&NodeStatus]) -> Vec<String> {
     let floor_alert = nodes.iter().find_map(|node| node.description.floor_alert());
     let mut lines = Vec::from_iter(floor_alert.map(|alert| format!("critical: {alert}")));
+
     for node in nodes {
         lines.extend(
             node.description
@@ -421,6 +436,7 @@ fn warnings(nodes: &[&NodeStatus]) -> Vec<String> {
                 .map(|warning| format!("warning: node {}: {warning}", node.id)),
         );
     }
+
     for node in nodes
         .iter()
         .filter(|node| node.description.keys_waiting > 0)
@@ -432,6 +448,7 @@ fn warnings(nodes: &[&NodeStatus]) -> Vec<String> {
             "warning: node {id}: {closed} of {all} keys are closed; it answers 503 for them"
         ));
     }
+
     let sealings = nodes
         .iter()
         .filter_map(|node| Some((node.id, node.description.sealing.as_ref()?)));
@@ -439,6 +456,7 @@ fn warnings(nodes: &[&NodeStatus]) -> Vec<String> {
         Sealing::disagreement(sealings)
             .map(|what| format!("warning: {what}; give all the same keys.sealer")),
     );
+
     let versions: BTreeSet<&str> = nodes.iter().map(|node| node.version.as_str()).collect();
     if versions.len() > 1 {
         lines.push(format!(
@@ -446,6 +464,7 @@ fn warnings(nodes: &[&NodeStatus]) -> Vec<String> {
             Vec::from_iter(versions).join(", ")
         ));
     }
+
     let leases: BTreeSet<u64> = nodes
         .iter()
         .filter_map(|node| node.description.lease_us)
@@ -453,6 +472,7 @@ fn warnings(nodes: &[&NodeStatus]) -> Vec<String> {
     if leases.len() > 1 {
         lines.push("warning: the leases differ: give all nodes the same raft.lease".to_owned());
     }
+
     lines
 }
 

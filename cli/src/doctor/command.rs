@@ -59,6 +59,7 @@ pub async fn main(args: DoctorArgs) -> CommandResult {
             std::io::stdout().is_terminal(),
         ));
     }
+
     Ok(if report.is_good(args.strict) {
         Exit::Done
     } else {
@@ -93,17 +94,19 @@ async fn examine(args: &DoctorArgs) -> CommandResult<DoctorReport> {
         .await
         .map_err(usage);
     }
+
     if !args.access.names_cluster() {
         return Err(usage(
             "say what to examine: --config FILE, --dir DIR, --profile, or --endpoint with --ca, --cert and --key",
         ));
     }
+
     let client = args.access.admin()?;
-    let named = args.enclave.measurements(&args.access)?;
+    let expected = args.enclave.measurements(&args.access)?;
     match args.access.dir.as_ref().zip(args.access.deployment()?) {
         Some((dir, deployment)) => {
-            doctor::directory(dir, &deployment, &client, &named, &host).await
+            doctor::directory(dir, &deployment, &client, &expected, &host).await
         }
-        None => Ok(doctor::endpoints(&client, &Trust::new(&named)?).await),
+        None => Ok(doctor::endpoints(&client, &Trust::new(&expected)?).await),
     }
 }

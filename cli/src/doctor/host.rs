@@ -56,6 +56,7 @@ impl Host {
         let limits = self.text(&format!("proc/{pid}/limits")).unwrap_or_default();
         let status = self.text(&format!("proc/{pid}/status"))?;
         let mut process = process::parse(&limits, &status);
+
         // The kernel gives the directory of an undumpable process to root. For a process of root,
         // that shows nothing.
         let owner = std::fs::metadata(self.at(&format!("proc/{pid}")))
@@ -66,6 +67,7 @@ impl Host {
             (Some(owner), Some(uid)) if uid != 0 => Some(owner != uid),
             (Some(_) | None, _) => None,
         };
+
         Some(process)
     }
 
@@ -83,16 +85,18 @@ impl Host {
     /// The volume that holds a directory.
     pub fn volume(&self, directory: &Path) -> Option<Volume> {
         // A directory that does not exist yet will be on its parent's volume.
-        let there = directory
+        let existing = directory
             .ancestors()
             .find_map(|path| std::fs::canonicalize(path).ok())?;
+
         let mounts = self.text("proc/self/mountinfo")?;
         let mount = mounts
             .lines()
             .filter_map(Mount::parse)
-            .filter(|mount| there.starts_with(&mount.point));
+            .filter(|mount| existing.starts_with(&mount.point));
         // Of the deepest mounts, the last one hides the others.
         let mount = mount.max_by_key(|mount| mount.point.components().count())?;
+
         let device = match mount.source.strip_prefix("/dev/") {
             Some(name) if mount.device.starts_with("0:") => self.device_of(name)?,
             Some(_) | None => mount.device.clone(),
@@ -134,13 +138,15 @@ impl Host {
     fn uuids(&self, device: &str) -> Vec<String> {
         let mut uuids = Vec::new();
         let mut seen = BTreeSet::new();
-        let mut left = vec![self.at(&format!("sys/dev/block/{device}"))];
-        while let Some(path) = left.pop() {
+        let mut pending = vec![self.at(&format!("sys/dev/block/{device}"))];
+
+        while let Some(path) = pending.pop() {
             if seen.len() >= DEVICES_MAX
                 || !seen.insert(std::fs::canonicalize(&path).unwrap_or(path.clone()))
             {
                 continue;
             }
+
             uuids.extend(
                 std::fs::read_to_string(path.join("dm/uuid"))
                     .ok()
@@ -150,8 +156,9 @@ impl Host {
                 .into_iter()
                 .flatten()
                 .flatten();
-            left.extend(slaves.map(|slave| slave.path()));
+            pending.extend(slaves.map(|slave| slave.path()));
         }
+
         uuids
     }
 
@@ -163,12 +170,13 @@ impl Host {
         if let Some(text) = run("chronyc", &["-n", "tracking"]).await {
             return chrony(&text);
         }
-        let asked = run(
+
+        let output = run(
             "timedatectl",
             &["show", "--property=NTPSynchronized", "--value"],
         )
         .await;
-        match asked.as_deref().map(str::trim) {
+        match output.as_deref().map(str::trim) {
             Some("yes") => ClockSync::Yes("timedatectl".to_owned()),
             Some("no") => ClockSync::No("timedatectl".to_owned()),
             Some(_) | None => ClockSync::Unknown,
@@ -195,6 +203,7 @@ async fn run(program: &str, arguments: &[&str]) -> Option<String> {
         .args(arguments)
         .stdin(std::process::Stdio::null())
         .kill_on_drop(true);
+
     let output = tokio::time::timeout(PROGRAM_DEADLINE, command.output())
         .await
         .ok()?
@@ -220,9 +229,11 @@ impl Mount {
         let device = fields.next()?;
         let _root = fields.next()?;
         let point = fields.next()?;
+
         let mut tail = tail.split(' ');
         let file_system = tail.next()?;
         let source = tail.next()?;
+
         // Spaces are written in octal.
         let point = PathBuf::from(point.replace("\\040", " "));
         Some(Self {
@@ -249,6 +260,7 @@ mod tests {
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, text).unwrap();
         };
+
         let plain = dir.path().canonicalize().unwrap().join("plain");
         fs::create_dir_all(&plain).unwrap();
         let mounts = format!(
@@ -260,6 +272,7 @@ mod tests {
             "proc/swaps",
             "Filename Type Size Used Priority\n/dev/mapper/vg-swap partition 1 0 -2\n",
         );
+
         for (device, uuid, below) in [
             ("253:1", Some("LVM-root"), Some("253:0")),
             ("253:2", Some("LVM-swap"), Some("253:0")),
@@ -277,10 +290,12 @@ mod tests {
                 symlink(to, dir.path().join(&base).join("slaves/x")).unwrap();
             }
         }
+
         write("sys/class/block/dm-2/dev", "253:2\n");
         write("dev/dm-2", "");
         fs::create_dir_all(dir.path().join("dev/mapper")).unwrap();
         symlink("../dm-2", dir.path().join("dev/mapper/vg-swap")).unwrap();
+
         let host = Host::below(dir.path());
         (dir, host)
     }
@@ -294,6 +309,7 @@ mod tests {
             (root.file_system.as_str(), root.source.as_str()),
             ("ext4", "/dev/mapper/vg-root")
         );
+
         let plain = host.volume(&dir.path().join("plain/data")).unwrap();
         assert_eq!(
             (plain.source.as_str(), plain.dm_uuids.len()),

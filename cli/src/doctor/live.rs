@@ -59,20 +59,24 @@ pub async fn examine(client: &ClusterClient) -> ClusterFindings {
             };
         }
     };
+
     findings.extend(members(&status));
     findings.push(cluster::one(&admin::endpoints(client).await).on(&catalog::ONE_CLUSTER, CLUSTER));
+
     let policy = policy(client).await;
     findings.push(match &policy {
         Ok(version) => access::policy(*version).on(&catalog::POLICY, CLUSTER),
-        Err(why) => Verdict::skip(why.clone()).on(&catalog::POLICY, CLUSTER),
+        Err(reason) => Verdict::skip(reason.clone()).on(&catalog::POLICY, CLUSTER),
     });
     findings.push(tokens(client).await.on(&catalog::TOKENS, CLUSTER));
     findings.push(data_keys(client).await.on(&catalog::ROTATION, CLUSTER));
     findings.push(clocks(client, &status).await.on(&catalog::CLOCKS, CLUSTER));
     findings.extend(archives(client, &status).await);
+
     for listener in targets(client, &status) {
         findings.extend(look(&listener).await);
     }
+
     ClusterFindings {
         policy: policy.ok(),
         findings,
@@ -82,7 +86,7 @@ pub async fn examine(client: &ClusterClient) -> ClusterFindings {
 /// Has each node's keyholder attest itself.
 pub async fn keyholders(client: &ClusterClient, trust: &Trust) -> Vec<Finding> {
     let finding = |Visit { node, url, outcome }| {
-        let verdict = Result::unwrap_or_else(outcome, |why: String| unasked(&why, trust));
+        let verdict = Result::unwrap_or_else(outcome, |error: String| unasked(&error, trust));
         verdict.on(
             &catalog::KEYHOLDER,
             node.map(|id| format!("node {id}"))
@@ -90,24 +94,27 @@ pub async fn keyholders(client: &ClusterClient, trust: &Trust) -> Vec<Finding> {
                 .unwrap_or_default(),
         )
     };
-    visit_all(client, async |_, shown| keyholder::running(trust, &shown))
-        .await
-        .into_iter()
-        .map(finding)
-        .collect()
+
+    visit_all(client, async |_, evidence| {
+        keyholder::running(trust, &evidence)
+    })
+    .await
+    .into_iter()
+    .map(finding)
+    .collect()
 }
 
 /// Has one node's keyholder attest itself.
 pub async fn keyholder_of(node: &ClusterClient, trust: &Trust) -> Verdict {
     show(node).await.map_or_else(
         |error| unasked(&one_line(&error), trust),
-        |shown| keyholder::running(trust, &shown),
+        |evidence| keyholder::running(trust, &evidence),
     )
 }
 
 /// A node that cannot be asked must not pass for the expected enclave.
-fn unasked(why: &str, trust: &Trust) -> Verdict {
-    let reason = format!("the node cannot be asked for its keyholder: {why}");
+fn unasked(error: &str, trust: &Trust) -> Verdict {
+    let reason = format!("the node cannot be asked for its keyholder: {error}");
     if trust.wants_enclave {
         Verdict::fail(reason, "name its admin port with --endpoint")
     } else {
@@ -116,34 +123,36 @@ fn unasked(why: &str, trust: &Trust) -> Verdict {
 }
 
 fn members(status: &ClusterStatus) -> Vec<Finding> {
-    let known: Vec<_> = status
+    let answering: Vec<_> = status
         .nodes
         .iter()
         .filter_map(|node| node.status.as_ref())
         .collect();
-    let voters = known
+
+    let voters = answering
         .iter()
         .find(|node| node.id == status.node)
         .map_or(0, |node| node.voters.len());
-    let versions = known
+    let versions = answering
         .iter()
         .map(|node| (node.member.name.clone(), node.version.clone()))
         .collect();
     let reached = format!(
         "{} of {} nodes report their status",
-        known.len(),
+        answering.len(),
         status.nodes.len()
     );
     let fix = "the same program on all: old and new rules in one cluster could judge differently";
+
     vec![
         Verdict::pass(reached).on(&catalog::REACHED, CLUSTER),
-        cluster::size(voters, known.len()).on(&catalog::SIZE, CLUSTER),
+        cluster::size(voters, answering.len()).on(&catalog::SIZE, CLUSTER),
         cluster::ready(&status.nodes).on(&catalog::READY, CLUSTER),
-        keys::opening(&known).on(&catalog::OPENING, CLUSTER),
-        keys::master_key(&known).on(&catalog::MASTER_KEY, CLUSTER),
+        keys::opening(&answering).on(&catalog::OPENING, CLUSTER),
+        keys::master_key(&answering).on(&catalog::MASTER_KEY, CLUSTER),
         cluster::equal("version", &versions, fix).on(&catalog::VERSIONS, CLUSTER),
         cluster::clock_protection(
-            known
+            answering
                 .iter()
                 .filter_map(|node| node.description.time.clone()),
         )
@@ -161,9 +170,9 @@ async fn get<T: DeserializeOwned>(
     match client
         .get_json(path, QUICK_TIMEOUT)
         .await
-        .and_then(|answer| answer.json())
+        .and_then(|response| response.json())
     {
-        Ok(answer) => Ok(answer),
+        Ok(response) => Ok(response),
         Err(CallError::Status {
             status: StatusCode::NOT_FOUND,
             ..
@@ -185,7 +194,7 @@ async fn policy(client: &ClusterClient) -> Result<u64, String> {
 async fn tokens(client: &ClusterClient) -> Verdict {
     match get::<Data<TokenEntry>>(client, path::TOKENS, "tokens").await {
         Ok(list) => access::tokens(&list.data, SystemTime::now()),
-        Err(why) => Verdict::skip(why),
+        Err(reason) => Verdict::skip(reason),
     }
 }
 
@@ -197,21 +206,23 @@ async fn data_keys(client: &ClusterClient) -> Verdict {
             data,
         }) => match sealers.iter().find(|sealer| sealer.kind == in_use) {
             Some(SealerEntry {
-                error: Some(why), ..
+                error: Some(reason),
+                ..
             }) => Verdict::fail(
-                format!("sealer {in_use} fails: {why}"),
+                format!("sealer {in_use} fails: {reason}"),
                 "mend it before a node restarts",
             ),
             Some(_) | None => keys::data_keys(&in_use, &data),
         },
-        Err(why) => Verdict::skip(why),
+        Err(reason) => Verdict::skip(reason),
     }
 }
 
 /// Checks that all nodes have the same archive, and that it keeps up.
 async fn archives(client: &ClusterClient, status: &ClusterStatus) -> [Finding; 2] {
     let mut views = Vec::new();
-    let mut places = BTreeMap::new();
+    let mut locations = BTreeMap::new();
+
     for (node, url) in api_urls(client, status) {
         let view = consigner_api::client::archive::look(&client.only(&url))
             .await
@@ -221,13 +232,14 @@ async fn archives(client: &ClusterClient, status: &ClusterStatus) -> [Finding; 2
                 .exporter
                 .as_ref()
                 .map(|exporter| exporter.database.clone());
-            places.insert(node.clone(), database.unwrap_or_else(|| view.mode.clone()));
+            locations.insert(node.clone(), database.unwrap_or_else(|| view.mode.clone()));
         }
         views.push((node, view));
     }
+
     let fix = "the same archive.postgres.url on all nodes: whoever leads writes";
     [
-        cluster::equal("archive", &places, fix).on(&catalog::ARCHIVE_EQUAL, CLUSTER),
+        cluster::equal("archive", &locations, fix).on(&catalog::ARCHIVE_EQUAL, CLUSTER),
         archive::keeps_up(&views).on(&catalog::ARCHIVE_LAG, CLUSTER),
     ]
 }
@@ -245,8 +257,8 @@ async fn clocks(client: &ClusterClient, status: &ClusterStatus) -> Verdict {
         let node_client = client.only(&url);
         // The second request reuses the connection, so that no handshake is timed.
         for _ in 0..2 {
-            let asked = seconds(SystemTime::now());
-            let Ok(answer) = node_client
+            let sent_at = seconds(SystemTime::now());
+            let Ok(response) = node_client
                 .call(
                     Method::GET,
                     UPCHECK,
@@ -258,7 +270,8 @@ async fn clocks(client: &ClusterClient, status: &ClusterStatus) -> Verdict {
             else {
                 continue;
             };
-            let date = answer
+
+            let date = response
                 .response
                 .headers
                 .get(DATE)
@@ -266,11 +279,12 @@ async fn clocks(client: &ClusterClient, status: &ClusterStatus) -> Verdict {
             if let Some(date) = date {
                 offsets.insert(
                     node.clone(),
-                    ClockOffset::seen(seconds(date), asked, seconds(SystemTime::now())),
+                    ClockOffset::seen(seconds(date), sent_at, seconds(SystemTime::now())),
                 );
             }
         }
     }
+
     cluster::clocks(&offsets)
 }
 
@@ -311,6 +325,7 @@ fn targets(client: &ClusterClient, status: &ClusterStatus) -> Vec<Target> {
                 address,
             })
         });
+
     let peers = status
         .nodes
         .iter()
@@ -333,22 +348,24 @@ async fn look(target: &Target) -> Vec<Finding> {
         .rsplit_once(':')
         .map_or(address.as_str(), |(host, _)| host);
     let name = format!("{listener} listener (from outside)");
-    let seen = match probe::look(address, host.trim_start_matches('[').trim_end_matches(']')).await
-    {
-        Ok(seen) => seen,
-        Err(error) => {
-            let verdict = Verdict::skip(format!(
-                "{name}: {address} cannot be reached from here: {error}"
-            ));
-            return vec![verdict.on(&catalog::MUTUAL_TLS, node)];
-        }
-    };
+
+    let result =
+        match probe::look(address, host.trim_start_matches('[').trim_end_matches(']')).await {
+            Ok(result) => result,
+            Err(error) => {
+                let verdict = Verdict::skip(format!(
+                    "{name}: {address} cannot be reached from here: {error}"
+                ));
+                return vec![verdict.on(&catalog::MUTUAL_TLS, node)];
+            }
+        };
+
     let mut findings = vec![
-        judge::mutual_tls(&name, &seen).on(&catalog::MUTUAL_TLS, node),
-        judge::versions(&name, &seen).on(&catalog::TLS_VERSIONS, node),
-        judge::plain_http(&name, &seen).on(&catalog::PLAIN_HTTP, node),
+        judge::mutual_tls(&name, &result).on(&catalog::MUTUAL_TLS, node),
+        judge::versions(&name, &result).on(&catalog::TLS_VERSIONS, node),
+        judge::plain_http(&name, &result).on(&catalog::PLAIN_HTTP, node),
     ];
-    if let Some(certificate) = &seen.certificate {
+    if let Some(certificate) = &result.certificate {
         findings.push(certificates::presented(&name, certificate).on(&catalog::LIFETIMES, node));
     }
     findings

@@ -32,6 +32,7 @@ pub fn node_on(host: &Host, node: &NodeSetup, pid: Option<u32>) -> Vec<Finding> 
         Some(dir) => machine::volume(&dir.display().to_string(), host.volume(dir).as_ref()),
         None => Verdict::skip("node.data-dir is not set"),
     };
+
     let mut findings = process_of(host, &node.name, pid);
     findings.push(volume.on(&catalog::VOLUME, &node.name));
     findings
@@ -43,23 +44,24 @@ fn process_of(host: &Host, node: &str, pid: Option<u32>) -> Vec<Finding> {
         host.command(*pid)
             .is_some_and(|name| name.starts_with("consigner"))
     });
-    let seen = running.and_then(|pid| host.process(pid));
+    let info = running.and_then(|pid| host.process(pid));
     let pattern = host.core_pattern();
-    match (seen, pid) {
-        (Some(seen), _) => vec![
-            process::core_dumps(seen, pattern.as_deref()).on(&catalog::CORE_DUMPS, node),
-            process::memory_lock(seen, true).on(&catalog::MEMORY_LOCK, node),
+
+    match (info, pid) {
+        (Some(info), _) => vec![
+            process::core_dumps(info, pattern.as_deref()).on(&catalog::CORE_DUMPS, node),
+            process::memory_lock(info, true).on(&catalog::MEMORY_LOCK, node),
         ],
         (None, Some(pid)) => {
-            let why = format!("process {pid} of {node} is not running");
+            let reason = format!("process {pid} of {node} is not running");
             [&catalog::CORE_DUMPS, &catalog::MEMORY_LOCK]
-                .map(|check| Verdict::skip(why.clone()).on(check, node))
+                .map(|check| Verdict::skip(reason.clone()).on(check, node))
                 .into()
         }
         (None, None) => {
-            let why = "no process is named; a node sets its core limit to 0 and makes itself undumpable at its start";
+            let reason = "no process is named; a node sets its core limit to 0 and makes itself undumpable at its start";
             vec![
-                Verdict::skip(why).on(&catalog::CORE_DUMPS, node),
+                Verdict::skip(reason).on(&catalog::CORE_DUMPS, node),
                 process::memory_lock(host.own_limits(), false).on(&catalog::MEMORY_LOCK, node),
             ]
         }

@@ -38,7 +38,7 @@ async fn configuration(
     file: &Path,
     variables: &[(String, String)],
     user: Option<User>,
-    named: &Measurements,
+    expected: &Measurements,
     host: &Host,
 ) -> Result<DoctorReport, ConfigError> {
     let node = NodeSetup::read(file, variables, user)?;
@@ -48,8 +48,10 @@ async fn configuration(
         .pid_file
         .as_ref()
         .and_then(|file| std::fs::read_to_string(file).ok()?.trim().parse().ok());
+
     let mut findings = offline::examine(&node, None);
-    findings.push(keyholder::configured(&node.config, named).on(&catalog::KEYHOLDER, &node.name));
+    findings
+        .push(keyholder::configured(&node.config, expected).on(&catalog::KEYHOLDER, &node.name));
     findings.extend(local::node_on(host, &node, pid));
     findings.extend(local::machine_of(host).await);
     findings.push(lease(std::slice::from_ref(&node)));
@@ -62,12 +64,16 @@ async fn configuration(
             .await
             .on(&catalog::AUDIT_VERIFIED, &node.name),
     );
-    let why = "the policy is stored in the cluster: ask it with --dir or --endpoint";
+
+    let reason = "the policy is stored in the cluster: ask it with --dir or --endpoint";
     findings.extend(
-        [catalog::POLICY, catalog::TOKENS].map(|check| Verdict::skip(why).on(&check, &node.name)),
+        [catalog::POLICY, catalog::TOKENS]
+            .map(|check| Verdict::skip(reason).on(&check, &node.name)),
     );
-    let why = "one configuration shows no cluster: ask it with --endpoint or --dir";
-    skip_unseen(&mut findings, |group| group == Group::Cluster, why);
+
+    let reason = "one configuration shows no cluster: ask it with --endpoint or --dir";
+    skip_unseen(&mut findings, |group| group == Group::Cluster, reason);
+
     Ok(DoctorReport::new(file.display().to_string(), findings))
 }
 
@@ -75,8 +81,9 @@ async fn configuration(
 async fn endpoints(client: &ClusterClient, trust: &Trust) -> DoctorReport {
     let mut findings = live::examine(client).await.findings;
     findings.extend(live::keyholders(client, trust).await);
-    let why = "machines and configurations are not seen through endpoints: run doctor on each node with --config";
-    skip_unseen(&mut findings, |_| true, why);
+
+    let reason = "machines and configurations are not seen through endpoints: run doctor on each node with --config";
+    skip_unseen(&mut findings, |_| true, reason);
     DoctorReport::new(client.endpoints().join(","), findings)
 }
 
@@ -86,7 +93,7 @@ async fn directory(
     dir: &Path,
     deployment: &Deployment,
     client: &ClusterClient,
-    named: &Measurements,
+    expected: &Measurements,
     host: &Host,
 ) -> CommandResult<DoctorReport> {
     let live::ClusterFindings {
@@ -95,19 +102,22 @@ async fn directory(
     } = live::examine(client).await;
     // The certificate files show more than the probes of the listeners.
     findings.retain(|finding| finding.id != catalog::LIFETIMES.id);
+
     let anchors = crate::audit::anchors::anchors(client)
         .await
         .ok()
         .map(|found| found.anchors);
+
     let mut nodes = Vec::new();
     for entry in &deployment.nodes {
         let node = NodeSetup::read(&entry.data_dir.with_file_name(DEV_CONFIG), &[], None)
             .map_err(usage)?;
-        findings
-            .push(keyholder::configured(&node.config, named).on(&catalog::KEYHOLDER, &node.name));
+        findings.push(
+            keyholder::configured(&node.config, expected).on(&catalog::KEYHOLDER, &node.name),
+        );
         if let Some(configured) = &node.config.keys.keyholder {
             let trust = Trust::new(
-                &named
+                &expected
                     .clone()
                     .or(configured.enclave.clone().unwrap_or_default()),
             )?;
@@ -117,6 +127,7 @@ async fn directory(
                     .on(&catalog::KEYHOLDER, &node.name),
             );
         }
+
         findings.extend(offline::examine(&node, policy));
         findings.extend(local::node_on(host, &node, Some(entry.pid)));
         findings.push(
@@ -126,16 +137,17 @@ async fn directory(
         );
         nodes.push(node);
     }
+
     findings.extend(local::machine_of(host).await);
     findings.push(lease(&nodes));
     Ok(DoctorReport::new(dir.display().to_string(), findings))
 }
 
 /// Adds a SKIP for each check of these groups that has no finding.
-fn skip_unseen(findings: &mut Vec<Finding>, is_wanted: fn(Group) -> bool, why: &str) {
+fn skip_unseen(findings: &mut Vec<Finding>, is_wanted: fn(Group) -> bool, reason: &str) {
     for check in CHECKS.iter().filter(|check| is_wanted(check.group)) {
         if findings.iter().all(|finding| finding.id != check.id) {
-            findings.push(Verdict::skip(why).on(check, live::CLUSTER));
+            findings.push(Verdict::skip(reason).on(check, live::CLUSTER));
         }
     }
 }
@@ -147,6 +159,7 @@ fn lease(nodes: &[NodeSetup]) -> Finding {
         .iter()
         .map(|node| (node.name.clone(), format!("{:?}", node.config.raft.lease)))
         .collect();
+
     let mut verdict = cluster::equal("raft.lease", &leases, "the same raft.lease on all nodes");
     if verdict.status == Status::Pass && nodes.len() < 2 {
         verdict = Verdict::skip(format!(

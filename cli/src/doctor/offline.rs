@@ -12,6 +12,7 @@ pub fn examine(node: &NodeSetup, policy: Option<u64>) -> Vec<Finding> {
     let config = &node.config;
     let (tls_files, lifetimes) = certificates::files_and_lifetimes(config);
     let source_files = files::SourceFiles::of(&config.keys.source);
+
     let verdicts = [
         (CONFIG_VALID, valid(node)),
         (GENERATION, keys::generation(config)),
@@ -47,6 +48,7 @@ pub fn examine(node: &NodeSetup, policy: Option<u64>) -> Vec<Finding> {
         (DATA_DIR, files::data_dir(node)),
         (OWNERS, files::owners(node, &source_files)),
     ];
+
     verdicts
         .into_iter()
         .map(|(check, verdict)| verdict.on(&check, &node.name))
@@ -66,6 +68,7 @@ fn valid(node: &NodeSetup) -> Verdict {
             .map(|problem| Verdict::fail(problem.to_string(), fix))
             .collect(),
     };
+
     Verdict::worst(
         verdicts,
         format!(

@@ -23,6 +23,7 @@ pub fn text(report: &DoctorReport, all: bool, colour: bool) -> String {
         }
         lines.extend(lines_of(finding, &scopes, colour));
     }
+
     let summary = report.summary;
     lines.push(String::new());
     lines.push(format!(
@@ -32,6 +33,7 @@ pub fn text(report: &DoctorReport, all: bool, colour: bool) -> String {
     if !all {
         lines.push("--all shows every check.".to_owned());
     }
+
     lines.join("\n").trim_start().to_owned()
 }
 
@@ -58,6 +60,7 @@ fn lines_of(finding: &Finding, scopes: &[&str], colour: bool) -> Vec<String> {
     } else {
         word.to_owned()
     };
+
     let mut lines = vec![format!(
         "{word}  {} ({}) [{}]",
         finding.title,

@@ -32,7 +32,6 @@ impl Status {
 /// The result of one check.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Verdict {
-    /// The outcome.
     pub status: Status,
     /// The observation behind the status.
     pub reason: String,
@@ -77,8 +76,8 @@ impl Verdict {
         }
     }
 
-    /// Joins the verdicts that have the worst status; if all pass, the reason is `good`.
-    pub fn worst(verdicts: impl IntoIterator<Item = Self>, good: impl Into<String>) -> Self {
+    /// Joins the verdicts that have the worst status; if all pass, the reason is `pass_reason`.
+    pub fn worst(verdicts: impl IntoIterator<Item = Self>, pass_reason: impl Into<String>) -> Self {
         let verdicts: Vec<Self> = verdicts.into_iter().collect();
         let status = verdicts
             .iter()
@@ -86,8 +85,9 @@ impl Verdict {
             .max()
             .unwrap_or(Status::Pass);
         if status == Status::Pass {
-            return Self::pass(good);
+            return Self::pass(pass_reason);
         }
+
         let mut reasons = Vec::new();
         let mut fixes = Vec::new();
         for verdict in verdicts
@@ -99,6 +99,7 @@ impl Verdict {
             }
             fixes.extend(verdict.fix.filter(|fix| !fixes.contains(fix)));
         }
+
         let fix = (!fixes.is_empty()).then(|| fixes.join("; "));
         Self {
             status,
@@ -110,12 +111,12 @@ impl Verdict {
     /// Like [`Self::worst`], but if all pass, their reasons are joined.
     pub fn all(verdicts: impl IntoIterator<Item = Self>) -> Self {
         let verdicts: Vec<Self> = verdicts.into_iter().collect();
-        let good = verdicts
+        let pass_reason = verdicts
             .iter()
             .map(|verdict| verdict.reason.as_str())
             .collect::<Vec<_>>()
             .join("; ");
-        Self::worst(verdicts, good)
+        Self::worst(verdicts, pass_reason)
     }
 
     /// The verdict as a finding about a check.
@@ -145,11 +146,9 @@ pub struct Finding {
     pub id: &'static str,
     /// Which part of the guidelines.
     pub group: Group,
-    /// Title of the check.
     pub title: &'static str,
     /// The subject: a node's name, `cluster` or `machine`.
     pub scope: String,
-    /// The outcome.
     pub status: Status,
     /// The observation behind the status.
     pub reason: String,
@@ -193,6 +192,7 @@ impl DoctorReport {
                 CHECKS.iter().position(|check| check.id == finding.id),
             )
         });
+
         let count = |status| {
             findings
                 .iter()
@@ -205,6 +205,7 @@ impl DoctorReport {
             fail: count(Status::Fail),
             skip: count(Status::Skip),
         };
+
         Self {
             subject,
             version: crate::version::VERSION,
@@ -226,14 +227,15 @@ mod tests {
 
     #[test]
     fn the_worst_of_several_looks_counts_with_all_that_it_says() {
-        let looks = [
+        let verdicts = [
             Verdict::pass("fine"),
             Verdict::fail("a is open", "close it"),
             Verdict::warn("meh", "better"),
             Verdict::fail("b is open", "close it"),
         ];
+
         assert_eq!(
-            Verdict::worst(looks, "good"),
+            Verdict::worst(verdicts, "good"),
             Verdict::fail("a is open; b is open", "close it")
         );
         assert_eq!(
@@ -269,6 +271,7 @@ mod tests {
             Verdict::fail("r", "f").on(&catalog::SWAP, "machine"),
             Verdict::pass("fine").on(&catalog::SEALER, "node1"),
         ];
+
         let json =
             serde_json::to_value(DoctorReport::new("consigner.yaml".into(), findings)).unwrap();
         let expected = serde_json::json!({
@@ -282,6 +285,7 @@ mod tests {
                  "status": "FAIL", "reason": "r", "fix": "f"},
             ],
         });
+
         assert_eq!(json, expected);
     }
 }

@@ -47,6 +47,7 @@ impl NodeSetup {
         if let Some(problem) = &settings.unread {
             return Err(ConfigError(vec![problem.clone()]));
         }
+
         let user = user.unwrap_or_else(|| User::of_node(&settings));
         Ok(Self {
             name: settings
@@ -63,6 +64,7 @@ impl NodeSetup {
     /// the same.
     pub fn secrets(&self) -> Vec<SecretFile> {
         let mut secrets = self.config.secret_files();
+
         for key in KEYS
             .iter()
             .filter(|key| UNUSED_SECRETS.iter().any(|end| key.path.ends_with(*end)))
@@ -79,6 +81,7 @@ impl NodeSetup {
                 }
             }
         }
+
         secrets
     }
 

@@ -38,11 +38,12 @@ impl KeysArgs {
     pub(crate) fn which(&self) -> Result<KeySelection, String> {
         let mut named: BTreeSet<PublicKey> = self.keys.iter().copied().collect();
         if let Some(file) = &self.keys_file {
-            named.extend(listed(file)?);
+            named.extend(read_key_list(file)?);
             if named.is_empty() {
                 return Err(format!("{} names no public key", file.display()));
             }
         }
+
         Ok(if named.is_empty() {
             KeySelection::All
         } else {
@@ -52,11 +53,12 @@ impl KeysArgs {
 }
 
 /// The public keys that a file lists.
-pub(crate) fn listed(file: &Path) -> Result<Vec<PublicKey>, String> {
+pub(crate) fn read_key_list(file: &Path) -> Result<Vec<PublicKey>, String> {
     let text = text::read(file, LIST_BYTES_MAX)
         .map_err(|error| format!("{} cannot be read: {error}", file.display()))?;
     // Also accepts a spreadsheet column, or the JSON array of `publicKeys`.
     let is_separator = |character: char| character.is_whitespace() || ",;\"'[]".contains(character);
+
     let mut keys = Vec::new();
     for (line, number) in text.lines().flat_map(|line| line.split('\r')).zip(1..) {
         let words = line
@@ -74,6 +76,7 @@ pub(crate) fn listed(file: &Path) -> Result<Vec<PublicKey>, String> {
             })?);
         }
     }
+
     Ok(keys)
 }
 
@@ -89,10 +92,13 @@ mod tests {
             keys: Vec::new(),
             keys_file: Some(file.clone()),
         };
+
         assert_eq!(KeysArgs::default().which(), Ok(KeySelection::All));
         assert!(args.which().unwrap_err().contains("cannot be read"));
+
         std::fs::write(&file, "# none\n").unwrap();
         assert!(args.which().unwrap_err().contains("no public key"));
+
         let key = PublicKey([7; 48]);
         std::fs::write(&file, format!("\u{feff}{key} # one\r\n{key}\r\n")).unwrap();
         assert_eq!(args.which(), Ok(KeySelection::These(vec![key])));
@@ -112,9 +118,10 @@ mod tests {
             format!("{one} # a\r{two}"),
             format!("[\"{one}\",\"{two}\"]"),
         ];
+
         for content in texts.map(String::into_bytes).into_iter().chain([utf16]) {
             std::fs::write(&file, content).unwrap();
-            assert_eq!(listed(file.path()), Ok(keys.to_vec()));
+            assert_eq!(read_key_list(file.path()), Ok(keys.to_vec()));
         }
     }
 }

@@ -17,7 +17,7 @@ use std::path::Path;
 /// The context for errors of the output file.
 pub(super) const CANNOT_WRITE: &str = "the file cannot be written";
 
-/// Records gathered before they are written: some 60 MB in memory.
+/// Records buffered before they are written: about 60 MB in memory.
 const GATHERED_MAX: usize = 250_000;
 
 /// What was exported.
@@ -57,19 +57,21 @@ struct Gathered {
 /// Writes all records that one node has, and the maxima that cover the rest.
 pub(super) async fn export(
     client: &ClusterClient,
-    which: &KeySelection,
+    selection: &KeySelection,
     to: Option<&Path>,
 ) -> Result<Exported> {
-    // One node gives all pages, because each has its own outbox.
+    // All pages must come from one node, because each node has its own outbox.
     let (client, first) = client
-        .first_to_answer(async |node| records::recorded(node, "0", None, which).await)
+        .first_to_answer(async |node| records::recorded(node, "0", None, selection).await)
         .await?;
+
     let mut sink = Sink::new(to, &first.interchange.metadata).context(CANNOT_WRITE)?;
-    let mut gathered = Gathered::default();
+    let mut buffer = Gathered::default();
     let node = first.node;
     let upto = first.upto.clone();
     let mut page = first;
     let mut complete_from = 0;
+
     loop {
         if page.node != node {
             bail!(
@@ -77,22 +79,25 @@ pub(super) async fn export(
                 page.node
             );
         }
+
         // A gap may be filled between two pages; its records are still missing from the earlier
         // page.
         complete_from = parse::<u64>(&page.complete_from_log_index)?.max(complete_from);
-        gathered.take(page.interchange)?;
-        gathered.write(&mut sink, GATHERED_MAX)?;
+        buffer.take(page.interchange)?;
+        buffer.write(&mut sink, GATHERED_MAX)?;
         let Some(next) = page.next else { break };
-        page = records::recorded(&client, &next, Some(&upto), which).await?;
+        page = records::recorded(&client, &next, Some(&upto), selection).await?;
     }
+
     // Last, so that it covers what was signed while the pages were read.
-    let minimal = records::minimal(&client, which).await?;
-    gathered.cover(minimal)?;
-    gathered.write(&mut sink, 0)?;
+    let minimal = records::minimal(&client, selection).await?;
+    buffer.cover(minimal)?;
+    buffer.write(&mut sink, 0)?;
     sink.finish().context(CANNOT_WRITE)?;
+
     Ok(Exported {
-        validators: gathered.maxima.len(),
-        records: gathered.written,
+        validators: buffer.maxima.len(),
+        records: buffer.written,
         complete_from: Some(complete_from.to_string()),
         node,
     })
@@ -103,15 +108,15 @@ impl Gathered {
         self.maxima.add_file(&file)?;
         for mut validator in file.data {
             self.count += validator.signed_blocks.len() + validator.signed_attestations.len();
-            let known = self
+            let entry = self
                 .waiting
                 .entry(validator.pubkey.clone())
                 .or_insert_with(|| Validator {
                     pubkey: validator.pubkey.clone(),
                     ..Validator::default()
                 });
-            known.signed_blocks.append(&mut validator.signed_blocks);
-            known
+            entry.signed_blocks.append(&mut validator.signed_blocks);
+            entry
                 .signed_attestations
                 .append(&mut validator.signed_attestations);
         }
@@ -133,13 +138,15 @@ impl Gathered {
             validator
                 .signed_blocks
                 .retain(|block| is_above(&block.slot, slot));
-            validator.signed_attestations.retain(|vote| {
-                is_above(&vote.source_epoch, source) || is_above(&vote.target_epoch, target)
+            validator.signed_attestations.retain(|attestation| {
+                is_above(&attestation.source_epoch, source)
+                    || is_above(&attestation.target_epoch, target)
             });
             if !(validator.signed_blocks.is_empty() && validator.signed_attestations.is_empty()) {
                 missing.push(validator);
             }
         }
+
         self.take(File {
             metadata: minimal.metadata,
             data: missing,
@@ -151,6 +158,7 @@ impl Gathered {
         if self.count <= limit {
             return Ok(());
         }
+
         self.written += self.count as u64;
         self.count = 0;
         std::mem::take(&mut self.waiting)

@@ -12,7 +12,7 @@ use consigner_rules::PublicKey;
 use http::StatusCode;
 use std::time::Duration;
 
-/// The nodes search for less than that.
+/// Longer than the time for which the nodes search.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -71,12 +71,13 @@ async fn ask(client: &ClusterClient, path: &str) -> Result<Answer, CallError> {
     for (url, _) in nodes {
         match client.only(url).get_json(path, TIMEOUT).await {
             Err(error) if error.is_unknown_path() => last_error = Some(error),
-            answer => return answer,
+            result => return result,
         }
     }
+
     match last_error {
         Some(error) => Err(error),
-        // For the reason why each is silent.
+        // Ask anyway, so that the error says why each node is unreachable.
         None => client.get_json(path, PROBE_TIMEOUT).await,
     }
 }
@@ -89,6 +90,7 @@ fn with_advice(error: CallError) -> CommandError {
     } else {
         return error.into();
     };
+
     failed(format!("{}\n{advice}", one_line(&error)))
 }
 

@@ -41,30 +41,34 @@ pub(super) struct ExportArgs {
 }
 
 pub(super) async fn main(args: &ExportArgs) -> CommandResult {
-    let which = args.keys.which().map_err(usage)?;
+    let selection = args.keys.which().map_err(usage)?;
     let client = args.access.admin()?;
     let to = args.to.as_deref();
+
     let exported = if args.complete {
-        complete::export(&client, &which, to).await
+        complete::export(&client, &selection, to).await
     } else {
-        minimal(&client, &which, to).await
+        minimal(&client, &selection, to).await
     };
+
     let exit = report(args, &exported?);
-    super::report_floors(&client, &which).await;
+    super::report_floors(&client, &selection).await;
     Ok(exit)
 }
 
 async fn minimal(
     client: &ClusterClient,
-    which: &KeySelection,
+    selection: &KeySelection,
     to: Option<&Path>,
 ) -> Result<Exported> {
-    let file = records::minimal(client, which).await?;
+    let file = records::minimal(client, selection).await?;
+
     let mut sink = Sink::new(to, &file.metadata).context(CANNOT_WRITE)?;
     for validator in &file.data {
         sink.add(validator).context(CANNOT_WRITE)?;
     }
     sink.finish().context(CANNOT_WRITE)?;
+
     Ok(Exported {
         validators: file.data.len(),
         ..Exported::default()
@@ -76,6 +80,7 @@ fn report(args: &ExportArgs, exported: &Exported) -> Exit {
     if let Some(gap) = &gap {
         output::complain(gap);
     }
+
     if let Some(file) = &args.to {
         let mut report = json!({ "file": file, "validators": exported.validators });
         if let Some(from) = &exported.complete_from {
@@ -84,6 +89,7 @@ fn report(args: &ExportArgs, exported: &Exported) -> Exit {
             report["records"] = json!(exported.records);
             report["node"] = json!(exported.node);
         }
+
         if !args.access.printed_json(&report) {
             let what = if args.complete {
                 "everything recorded"
@@ -97,6 +103,7 @@ fn report(args: &ExportArgs, exported: &Exported) -> Exit {
             ));
         }
     }
+
     if gap.is_some() {
         Exit::Partly
     } else {

@@ -20,32 +20,34 @@ const OTHER_NAMES: &[&str] = &["lock", "journal", "wal", "shm", "log", "pass", "
 ///
 /// One unusable file fails all of them, because a missing history permits signing.
 pub(crate) fn read_histories(paths: &[PathBuf]) -> CommandResult<Interchange> {
-    let mut all: Option<Interchange> = None;
-    for named in paths {
+    let mut merged: Option<Interchange> = None;
+    for root in paths {
         let mut found = false;
-        for path in files_of(named, 0)? {
-            let Some(history) = read_history(&path, path == *named)? else {
+        for path in files_of(root, 0)? {
+            let Some(history) = read_history(&path, path == *root)? else {
                 continue;
             };
-            match &mut all {
-                Some(all) => all.merge(history).map_err(|_| {
+            match &mut merged {
+                Some(merged) => merged.merge(history).map_err(|_| {
                     let path = path.display();
                     failed(format!(
                         "{path} is for another chain than the files before it: leave out those of other networks"
                     ))
                 })?,
-                None => all = Some(history),
+                None => merged = Some(history),
             }
             found = true;
         }
+
         if !found {
             return Err(usage(format!(
                 "no interchange file (EIP-3076) in {}",
-                named.display()
+                root.display()
             )));
         }
     }
-    all.ok_or_else(|| usage("no interchange file (EIP-3076) in the command line"))
+
+    merged.ok_or_else(|| usage("no interchange file (EIP-3076) in the command line"))
 }
 
 /// The path itself, or all files below a directory that are not hidden.
@@ -53,12 +55,14 @@ fn files_of(path: &Path, depth: usize) -> CommandResult<Vec<PathBuf>> {
     if !path.is_dir() {
         return Ok(vec![path.to_owned()]);
     }
+
     if depth > DEPTH_MAX {
         return Err(unreadable(
             path,
             format!("more than {DEPTH_MAX} folders deep"),
         ));
     }
+
     let mut files = Vec::new();
     for entry in std::fs::read_dir(path).map_err(|error| unreadable(path, error))? {
         let entry = entry.map_err(|error| unreadable(path, error))?;
@@ -66,6 +70,7 @@ fn files_of(path: &Path, depth: usize) -> CommandResult<Vec<PathBuf>> {
             files.extend(files_of(&entry.path(), depth + 1)?);
         }
     }
+
     files.sort();
     Ok(files)
 }
@@ -76,13 +81,14 @@ fn read_history(path: &Path, is_named: bool) -> CommandResult<Option<Interchange
         return Ok(None);
     }
 
-    let way_out = if is_named {
+    let hint = if is_named {
         ""
     } else {
         "; to go on without this file, move it out of the directory"
     };
     let text = text::read(path, FILE_BYTES_MAX as u64)
-        .map_err(|error| unreadable(path, format!("{error}{way_out}")))?;
+        .map_err(|error| unreadable(path, format!("{error}{hint}")))?;
+
     let parsed = Interchange::parse(text.as_bytes());
     if parsed.is_err() && belongs_to_keys(&text) {
         if is_named {
@@ -97,7 +103,7 @@ fn read_history(path: &Path, is_named: bool) -> CommandResult<Option<Interchange
     parsed.map(Some).map_err(|error| {
         let path = path.display();
         failed(format!(
-            "{path} is no history (EIP-3076) that can be used: {error}; correct it or export it again{way_out}"
+            "{path} is no history (EIP-3076) that can be used: {error}; correct it or export it again{hint}"
         ))
     })
 }
@@ -113,6 +119,7 @@ fn may_be_history(path: &Path) -> io::Result<bool> {
     if name.contains(".json") && !name.ends_with(".lock") {
         return Ok(true);
     }
+
     // Opening a pipe would block.
     if !path.metadata()?.is_file() {
         return Ok(false);
@@ -140,6 +147,7 @@ fn may_be_history(path: &Path) -> io::Result<bool> {
             .split(['.', '-', '_'])
             .any(|word| OTHER_NAMES.contains(&word)));
     }
+
     // An export may have ended before its first field.
     let is_unfinished = text.starts_with('{')
         && serde_json::from_str::<IgnoredAny>(text).is_err_and(|error| error.is_eof());
@@ -154,12 +162,13 @@ fn belongs_to_keys(text: &str) -> bool {
         #[serde(rename = "deposit_data_root")]
         _root: IgnoredAny,
     }
+
     (looks_like_keystore(text) && !looks_like_history(text))
         || serde_json::from_str::<Vec<Deposit>>(text).is_ok()
 }
 
-fn unreadable(path: &Path, why: impl std::fmt::Display) -> CommandError {
-    usage(format!("{} cannot be read: {why}", path.display()))
+fn unreadable(path: &Path, reason: impl std::fmt::Display) -> CommandError {
+    usage(format!("{} cannot be read: {reason}", path.display()))
 }
 
 #[cfg(test)]
@@ -192,6 +201,7 @@ mod tests {
             .encode_utf16()
             .flat_map(u16::to_le_bytes)
             .collect();
+
         write("a.json", history(7, 1, 11).as_bytes());
         write("b.JSON", &utf16);
         write(
@@ -212,11 +222,13 @@ mod tests {
         write("slashing.sqlite", b"SQLite format 3\0\xff");
         std::fs::create_dir(dir.path().join("newer")).unwrap();
         write("newer/export", history(7, 3, 30).as_bytes());
+
         assert_eq!(slots(&[dir.path().into()]), Ok(vec![11, 20, 30]));
         assert_eq!(
             slots(&[dir.path().join("c.json"), dir.path().join("newer")]),
             Ok(vec![10, 30])
         );
+
         let named = slots(&[dir.path().join("keystore-m_12381_3600_0_0_0.json")]).unwrap_err();
         assert!(
             named.ends_with(
@@ -232,11 +244,13 @@ mod tests {
         let export = dir.path().join("export");
         std::fs::write(dir.path().join("a.json"), history(7, 1, 10)).unwrap();
         std::os::unix::fs::symlink(dir.path().join("gone"), &export).unwrap();
+
         assert!(
             slots(&[dir.path().into()])
                 .unwrap_err()
                 .contains("export cannot be read")
         );
+
         std::fs::remove_file(&export).unwrap();
         std::fs::write(&export, [history(7, 2, 20).as_bytes(), b"\xff"].concat()).unwrap();
         assert!(
@@ -251,8 +265,11 @@ mod tests {
             (b"{\"meta", "truncated"),
         ] {
             std::fs::write(&export, content).unwrap();
-            let said = slots(&[dir.path().into()]).unwrap_err();
-            assert!(said.contains("/export ") && said.contains(cause), "{said}");
+            let error = slots(&[dir.path().into()]).unwrap_err();
+            assert!(
+                error.contains("/export ") && error.contains(cause),
+                "{error}"
+            );
         }
     }
 
@@ -265,8 +282,9 @@ mod tests {
                 .unwrap_err()
                 .starts_with("no interchange file")
         );
+
         std::fs::write(dir.path().join("a.json"), history(7, 1, 10)).unwrap();
-        for (content, why) in [
+        for (content, expected) in [
             ("", "the interchange file is empty"),
             (
                 &history(7, 2, 20)[..100],
@@ -280,8 +298,11 @@ mod tests {
             (&history(8, 2, 20), "for another chain"),
         ] {
             std::fs::write(dir.path().join("b.json"), content).unwrap();
-            let said = slots(&paths).unwrap_err();
-            assert!(said.contains("b.json is ") && said.contains(why), "{said}");
+            let error = slots(&paths).unwrap_err();
+            assert!(
+                error.contains("b.json is ") && error.contains(expected),
+                "{error}"
+            );
         }
     }
 }

@@ -63,12 +63,15 @@ pub(super) async fn main(args: ImportArgs) -> CommandResult {
     if args.db.given() {
         return web3signer::main(&args.access, &args.db, args.high_watermark, &client).await;
     }
+
     let file = read_histories(&args.from)?;
     let mut report = admin::import(&client, to_send(&file).into(), args.allow_future).await?;
     warn_of_unusable_roots(&mut report, &file);
+
     if !args.access.printed_json(&report) {
         print(&report);
     }
+
     if report.data.is_empty() {
         output::complain(
             "WARNING: the file names no validator: nothing is known of what any has signed",
@@ -81,6 +84,7 @@ pub(super) async fn main(args: ImportArgs) -> CommandResult {
              (--web3signer-db)"
         ));
     }
+
     Ok(exit_code(&report))
 }
 
@@ -91,18 +95,20 @@ fn to_send(file: &Interchange) -> String {
     if text.len() <= SENT_BYTES_MAX {
         return text;
     }
+
     output::complain(
         "the file is large: only the newest records of each validator are sent, which is what is kept",
     );
     let mut reduced = Interchange::minimal(*file.genesis_validators_root(), file.reduce());
     // The node must still see validators without records, and any proof of two signers.
-    let is_doubtful =
+    let needs_all_records =
         |report: &ValidatorReport| report.two_signers || report.blocks + report.attestations == 0;
     for (report, (key, records)) in file.report().iter().zip(file.validators()) {
-        if is_doubtful(report) {
+        if needs_all_records(report) {
             reduced.records_mut(*key).clone_from(records);
         }
     }
+
     reduced.to_json()
 }
 

@@ -19,6 +19,7 @@ pub(super) fn print(report: &Data<ImportedHistory>) {
         &["VALIDATOR", "STATUS", "SLOT", "SOURCE", "TARGET", "MESSAGE"],
         report.data.iter().map(row),
     );
+
     let failed = report
         .data
         .iter()
@@ -68,6 +69,7 @@ mod tests {
         let report = |statuses: &[&str]| Data {
             data: statuses.iter().map(line).collect(),
         };
+
         assert_eq!(exit_code(&report(&[])), Exit::Partly, "no validator");
         assert_eq!(exit_code(&report(&["merged", "unchanged"])), Exit::Done);
         assert_eq!(

@@ -87,10 +87,12 @@ impl Maxima {
                 .floor
                 .as_ref()
                 .map_or(&line.marks, |floor| &floor.recorded);
+
             let numbers = [&marks.slot, &marks.source_epoch, &marks.target_epoch];
             let [slot, source, target] = numbers.map(|text| text.as_deref().map(parse).transpose());
             maxima.raise(key, [slot?, source?, target?]);
         }
+
         Ok(maxima)
     }
 
@@ -129,16 +131,23 @@ impl Maxima {
         lacking: &'a str,
     ) -> impl Iterator<Item = String> + 'a {
         self.iter().flat_map(move |(key, marks)| {
-            let theirs = other.get(&key);
-            let named = NAMES
-                .into_iter()
-                .zip(marks.into_iter().zip(theirs.into_iter().zip(other.floor)));
-            let beyond = named.filter(|(_, (own, (theirs, floor)))| *own > (*theirs).max(*floor));
-            beyond.map(move |(name, (own, (theirs, _)))| {
+            let other_marks = other.get(&key);
+            let columns = NAMES.into_iter().zip(
+                marks
+                    .into_iter()
+                    .zip(other_marks.into_iter().zip(other.floor)),
+            );
+            let beyond = columns
+                .filter(|(_, (own, (other_marks, floor)))| *own > (*other_marks).max(*floor));
+            beyond.map(move |(name, (own, (other_marks, _)))| {
                 let text = |number: Option<u64>| {
                     number.map_or_else(|| "none".to_owned(), |number| number.to_string())
                 };
-                format!("{key}: {name} {} {lacking} {}", text(own), text(theirs))
+                format!(
+                    "{key}: {name} {} {lacking} {}",
+                    text(own),
+                    text(other_marks)
+                )
             })
         })
     }
@@ -191,10 +200,12 @@ mod tests {
             },
         ));
         live.clone_from(&archive);
+
         assert_eq!(
             archive.beyond(&live, "-").count() + live.beyond(&archive, "-").count(),
             0
         );
+
         live.add_change(&signed(1, AgreedDuty::Block { slot: 8 }));
         live.add_change(&signed(2, AgreedDuty::Block { slot: 1 }));
         let missing: Vec<String> = live.beyond(&archive, "live, in the archive").collect();
@@ -227,6 +238,7 @@ mod tests {
             },
         }];
         live.clone_from(&Maxima::of_lines(&lines).unwrap());
+
         assert_eq!(
             archive.beyond(&live, "-").count() + live.beyond(&archive, "-").count(),
             0

@@ -14,12 +14,12 @@ mod watermark;
 #[cfg(feature = "postgres")]
 mod web3signer;
 
-pub(crate) use chosen::{KeysArgs, listed};
+pub(crate) use chosen::{KeysArgs, read_key_list};
 pub(crate) use files::read_histories;
 pub(crate) use sink::Sink;
 pub(crate) use watermark::{floor_note, report_floors};
 #[cfg(feature = "postgres")]
-pub(crate) use web3signer::{DbArgs, doubts, validators};
+pub(crate) use web3signer::{DbArgs, database_warnings, validators};
 
 use crate::exit::CommandResult;
 use clap::{Args, Subcommand};

@@ -55,6 +55,7 @@ impl Sink {
                 )
             }
         };
+
         write!(out, "{{\n  \"metadata\": {metadata},\n  \"data\": [")?;
         Ok(Self {
             out,
@@ -79,9 +80,11 @@ impl Sink {
     pub(crate) fn finish(mut self) -> io::Result<()> {
         self.out.write_all(b"\n  ]\n}\n")?;
         self.out.flush()?;
+
         let Some(partial) = &mut self.file else {
             return Ok(());
         };
+
         partial.handle.sync_all()?;
         std::fs::rename(&partial.temporary, &partial.path)?;
         partial.done = true;
@@ -104,6 +107,7 @@ mod tests {
             pubkey: key.into(),
             ..Validator::default()
         };
+
         sink.add(&one("0x01")).unwrap();
         drop(sink);
         assert_eq!(
@@ -111,6 +115,7 @@ mod tests {
             0,
             "an export that broke off leaves nothing"
         );
+
         for count in 0..3 {
             let mut sink = Sink::new(Some(&path), &metadata).unwrap();
             (0..count).for_each(|_| sink.add(&one("0x01")).unwrap());

@@ -132,15 +132,16 @@ pub(super) async fn main(args: WatermarkArgs) -> CommandResult {
 }
 
 async fn show(args: &ShowArgs) -> CommandResult {
-    let which = args.keys.which().map_err(usage)?;
-    let found = records::watermarks(&args.access.admin()?, &which).await?;
-    if !args.access.printed_json(&found) {
-        print_marks(&found);
+    let selection = args.keys.which().map_err(usage)?;
+    let watermarks = records::watermarks(&args.access.admin()?, &selection).await?;
+
+    if !args.access.printed_json(&watermarks) {
+        print_marks(&watermarks);
     }
     Ok(Exit::Done)
 }
 
-fn print_marks(found: &Watermarks) {
+fn print_marks(watermarks: &Watermarks) {
     let row = |line: &ValidatorWatermarks| {
         let [slot, source, target] = cells(&line.marks);
         vec![
@@ -153,23 +154,29 @@ fn print_marks(found: &Watermarks) {
     };
     output::print_table(
         &["VALIDATOR", "SLOT", "SOURCE", "TARGET", "KEY HELD"],
-        found.data.iter().map(row),
+        watermarks.data.iter().map(row),
     );
-    floor_notes(found).for_each(|note| output::line(&note));
+
+    floor_notes(watermarks).for_each(|note| output::line(&note));
     output::line(&format!(
         "high watermark: {}",
-        high_text(found.high_watermark.as_ref())
+        high_text(watermarks.high_watermark.as_ref())
     ));
 }
 
 /// One line for each cause of a floor that is part of these watermarks.
-fn floor_notes(found: &Watermarks) -> impl Iterator<Item = String> {
+fn floor_notes(watermarks: &Watermarks) -> impl Iterator<Item = String> {
     let mut by_cause: BTreeMap<&str, (usize, &str)> = BTreeMap::new();
-    for floor in found.data.iter().filter_map(|line| line.floor.as_ref()) {
+    for floor in watermarks
+        .data
+        .iter()
+        .filter_map(|line| line.floor.as_ref())
+    {
         let (count, latest) = by_cause.entry(&floor.cause).or_default();
         *count += 1;
         *latest = (*latest).max(&floor.set_at);
     }
+
     by_cause
         .into_iter()
         .map(|(cause, (count, latest))| floor_note(count, &format!("{cause} ({latest})")))
@@ -184,9 +191,9 @@ pub(crate) fn floor_note(validators: usize, when: &str) -> String {
 
 /// Tells the operator about the floors in an export. The export is complete without that, so a
 /// failure is ignored.
-pub(crate) async fn report_floors(client: &ClusterClient, which: &KeySelection) {
-    if let Ok(found) = records::watermarks(client, which).await {
-        floor_notes(&found).for_each(|note| output::complain(&note));
+pub(crate) async fn report_floors(client: &ClusterClient, selection: &KeySelection) {
+    if let Ok(watermarks) = records::watermarks(client, selection).await {
+        floor_notes(&watermarks).for_each(|note| output::complain(&note));
     }
 }
 
@@ -207,7 +214,8 @@ async fn raise(args: &RaiseArgs) -> CommandResult {
             "say which validators: --pubkey, --pubkey-file, or --all",
         ));
     }
-    let which = args.keys.which().map_err(usage)?;
+
+    let selection = args.keys.which().map_err(usage)?;
     let client = args.access.admin()?;
     let text = |number: Option<u64>| number.map(|number| number.to_string());
     let to = Marks {
@@ -215,13 +223,15 @@ async fn raise(args: &RaiseArgs) -> CommandResult {
         source_epoch: text(args.source),
         target_epoch: text(args.target),
     };
-    let plan = records::raise(&client, &to, &which, true, args.allow_future).await?;
+
+    let plan = records::raise(&client, &to, &selection, true, args.allow_future).await?;
     let rising = plan
         .data
         .iter()
         .filter(|line| line.status == "raised")
         .count();
-    let done = if args.guard.dry_run {
+
+    let result = if args.guard.dry_run {
         plan
     } else {
         if rising > 0 {
@@ -234,6 +244,7 @@ async fn raise(args: &RaiseArgs) -> CommandResult {
             if let Some(warning) = future {
                 output::complain(warning);
             }
+
             let question = format!(
                 "{rising} of {} validators would never again sign a block at or below slot {slot}, nor an attestation \
                  below source epoch {source}, nor one at or below target epoch {target}.",
@@ -241,15 +252,16 @@ async fn raise(args: &RaiseArgs) -> CommandResult {
             );
             confirmed(args.guard.yes, &question)?;
         }
-        records::raise(&client, &to, &which, false, args.allow_future).await?
+        records::raise(&client, &to, &selection, false, args.allow_future).await?
     };
-    if !args.access.printed_json(&done) {
-        print_raised(&done);
+
+    if !args.access.printed_json(&result) {
+        print_raised(&result);
     }
-    Ok(exit_code(&done))
+    Ok(exit_code(&result))
 }
 
-fn print_raised(done: &Raised) {
+fn print_raised(result: &Raised) {
     let row = |line: &RaisedValidator| {
         let mut row = vec![line.pubkey.clone(), line.status.clone()];
         for (before, after) in cells(&line.before).into_iter().zip(cells(&line.after)) {
@@ -262,30 +274,32 @@ fn print_raised(done: &Raised) {
         row.push(line.message.clone());
         row
     };
+
     output::print_table(
         &["VALIDATOR", "STATUS", "SLOT", "SOURCE", "TARGET", "MESSAGE"],
-        done.data.iter().map(row),
+        result.data.iter().map(row),
     );
-    if done.dry_run {
+    if result.dry_run {
         output::line("nothing was changed: --dry-run");
     }
 }
 
-fn exit_code(done: &Raised) -> Exit {
-    let failed = done
+fn exit_code(result: &Raised) -> Exit {
+    let failed = result
         .data
         .iter()
         .filter(|line| line.status == "error")
         .count();
-    Exit::from_failures(failed, done.data.len())
+    Exit::from_failures(failed, result.data.len())
 }
 
 async fn change_high(access: &AccessArgs, guard: &Guard, to: Option<&HighMark>) -> CommandResult {
     let client = access.admin()?;
     // A dry run first, so that nobody is asked to confirm what would be refused.
-    let mut done: HighWatermarkChanged = records::set_high(&client, to, true).await?;
+    let mut change: HighWatermarkChanged = records::set_high(&client, to, true).await?;
+
     if !guard.dry_run {
-        let before = high_text(done.before.as_ref());
+        let before = high_text(change.before.as_ref());
         let question = match to {
             Some(to) => {
                 format!(
@@ -298,12 +312,13 @@ async fn change_high(access: &AccessArgs, guard: &Guard, to: Option<&HighMark>) 
             ),
         };
         confirmed(guard.yes, &question)?;
-        done = records::set_high(&client, to, false).await?;
+        change = records::set_high(&client, to, false).await?;
     }
-    if !access.printed_json(&done) {
-        let before = high_text(done.before.as_ref());
-        let after = high_text(done.after.as_ref());
-        let note = if done.dry_run {
+
+    if !access.printed_json(&change) {
+        let before = high_text(change.before.as_ref());
+        let after = high_text(change.after.as_ref());
+        let note = if change.dry_run {
             " (nothing was changed: --dry-run)"
         } else {
             ""
@@ -332,6 +347,7 @@ mod tests {
                 data: statuses.iter().map(line).collect(),
             })
         };
+
         assert_eq!(judged(&["raised", "unchanged"]), Exit::Done);
         assert_eq!(judged(&["raised", "error"]), Exit::Partly);
         assert_eq!(judged(&["error"]), Exit::Failed);

@@ -29,8 +29,8 @@ use serde_json::json;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// A database whose newest record is more epochs old than this may be a copy. Five hours on
-/// mainnet.
+/// If a database's newest record is older than this many epochs (five hours on mainnet), it may be
+/// a copy.
 const AGE_MAX: u64 = 50;
 
 /// Where the database is.
@@ -97,6 +97,7 @@ impl DbArgs {
                 )
             }
         };
+
         for secret in self.db_password_file.iter().chain(&self.db_key) {
             files::open_private(secret)?;
         }
@@ -104,6 +105,7 @@ impl DbArgs {
             .db_password_file
             .clone()
             .map_or(PasswordSource::None, PasswordSource::File);
+
         Ok(Web3SignerDb {
             url,
             password,
@@ -119,16 +121,18 @@ pub(super) async fn main(
     high_watermark: bool,
     client: &ClusterClient,
 ) -> CommandResult {
-    let found = web3signer::read(&args.database()?).await?;
-    let warnings = warnings(&found);
+    let records = web3signer::read(&args.database()?).await?;
+    let warnings = warnings(&records);
     for warning in &warnings {
         output::complain(&format!("WARNING: {warning}"));
     }
-    let report = import(client, &found).await?;
-    let high = match found.high_watermark {
-        Some(theirs) => Some(adopt_high_watermark(client, theirs, high_watermark).await),
+
+    let report = import(client, &records).await?;
+    let high = match records.high_watermark {
+        Some(source) => Some(adopt_high_watermark(client, source, high_watermark).await),
         None => None,
     };
+
     print_all(access, &report, high.as_ref(), &warnings);
     Ok(match (exit_code(&report), &high) {
         (Exit::Done, Some(Err(_))) => Exit::Partly,
@@ -136,15 +140,16 @@ pub(super) async fn main(
     })
 }
 
-fn warnings(found: &SignerRecords) -> Vec<String> {
-    let mut warnings = doubts(found, AGE_MAX);
-    if found.other_sessions > 0 {
+fn warnings(records: &SignerRecords) -> Vec<String> {
+    let mut warnings = database_warnings(records, AGE_MAX);
+    if records.other_sessions > 0 {
         warnings.push(format!(
             "{} other sessions are connected to this database: if one is Web3Signer, stop it and import again",
-            found.other_sessions
+            records.other_sessions
         ));
     }
-    let disabled = found
+
+    let disabled = records
         .validators
         .iter()
         .filter(|validator| !validator.enabled);
@@ -155,7 +160,8 @@ fn warnings(found: &SignerRecords) -> Vec<String> {
             validators(&disabled)
         ));
     }
-    let unrecorded = found
+
+    let unrecorded = records
         .validators
         .iter()
         .filter(|validator| validator.history.is_none())
@@ -165,38 +171,42 @@ fn warnings(found: &SignerRecords) -> Vec<String> {
             "{unrecorded} validators have no record at all: nothing is known of what they signed"
         ));
     }
+
     warnings
 }
 
 /// Warnings about the database itself, for every command that reads it.
-pub(crate) fn doubts(found: &SignerRecords, epochs_max: u64) -> Vec<String> {
-    let mut doubts = Vec::new();
-    if found.unowned_attestations {
-        doubts.push(
+pub(crate) fn database_warnings(records: &SignerRecords, epochs_max: u64) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if records.unowned_attestations {
+        warnings.push(
             "the database has attestations of no validator; nobody can say whose they are"
                 .to_owned(),
         );
     }
+
     if let Some(epochs) =
-        epochs_behind(found, time::now_secs()).filter(|epochs| *epochs > epochs_max)
+        epochs_behind(records, time::now_secs()).filter(|epochs| *epochs > epochs_max)
     {
-        doubts.push(format!(
+        warnings.push(format!(
             "the newest attestation in the database is {epochs} epochs old: if this is a copy or a restored backup, \
              what was signed since is not in it"
         ));
     }
-    doubts
+
+    warnings
 }
 
 /// The age in epochs of the newest attestation of any validator; `None` without an attestation or a
 /// clock.
-fn epochs_behind(found: &SignerRecords, now_s: u64) -> Option<u64> {
-    let network = Network::by_root(&found.genesis_validators_root?)?;
-    let votes = found
+fn epochs_behind(records: &SignerRecords, now_s: u64) -> Option<u64> {
+    let network = Network::by_root(&records.genesis_validators_root?)?;
+    let votes = records
         .validators
         .iter()
         .filter_map(|validator| validator.history.as_ref()?.attestation);
     let current = network.epoch_at_time(now_s.saturating_mul(1000))?;
+
     // One vote in the future must not hide how old all others are.
     let newest = votes
         .map(|votes| votes.max_target_epoch)
@@ -212,10 +222,10 @@ pub(crate) fn validators(keys: &[PublicKey]) -> String {
 
 /// Uses the same call as a file import, so that authorization, audit and the chain check are the
 /// same.
-async fn import(client: &ClusterClient, found: &SignerRecords) -> Result<Data<ImportedHistory>> {
-    let mut report = match &found.genesis_validators_root {
+async fn import(client: &ClusterClient, records: &SignerRecords) -> Result<Data<ImportedHistory>> {
+    let mut report = match &records.genesis_validators_root {
         Some(root) => {
-            let histories = found
+            let histories = records
                 .validators
                 .iter()
                 .filter_map(|validator| validator.history.clone());
@@ -224,13 +234,15 @@ async fn import(client: &ClusterClient, found: &SignerRecords) -> Result<Data<Im
         }
         None => Data::default(),
     };
+
     let line = |pubkey: String, status: &str, message: &str| ImportedHistory {
         pubkey,
         status: status.to_owned(),
         message: message.to_owned(),
         ..ImportedHistory::default()
     };
-    let rows: std::collections::HashMap<String, (i64, i64)> = found
+
+    let rows: std::collections::HashMap<String, (i64, i64)> = records
         .validators
         .iter()
         .map(|known| {
@@ -249,7 +261,8 @@ async fn import(client: &ClusterClient, found: &SignerRecords) -> Result<Data<Im
         imported.message =
             format!("blocks {blocks}, attestations {attestations}, and low watermarks");
     }
-    let empty = found
+
+    let empty = records
         .validators
         .iter()
         .filter(|validator| validator.history.is_none());
@@ -257,11 +270,12 @@ async fn import(client: &ClusterClient, found: &SignerRecords) -> Result<Data<Im
         .data
         .extend(empty.map(|empty| line(empty.public_key.to_string(), "unchanged", "no records")));
     report.data.extend(
-        found
+        records
             .unreadable
             .iter()
-            .map(|why| line("-".to_owned(), "error", why)),
+            .map(|reason| line("-".to_owned(), "error", reason)),
     );
+
     Ok(report)
 }
 
@@ -269,25 +283,28 @@ async fn import(client: &ClusterClient, found: &SignerRecords) -> Result<Data<Im
 /// own.
 async fn adopt_high_watermark(
     client: &ClusterClient,
-    theirs: HighWatermark,
-    asked_for: bool,
+    source: HighWatermark,
+    is_requested: bool,
 ) -> Result<HighMark> {
-    let now = records::watermarks(client, &KeySelection::All).await?;
-    let ours = now.high_watermark;
+    let watermarks = records::watermarks(client, &KeySelection::All).await?;
+    let current = watermarks.high_watermark;
+
     let number = |text: &str| text.parse::<u64>().unwrap_or(u64::MAX);
-    let lower = |ours: Option<&String>, theirs: u64| {
-        ours.map_or(theirs, |ours| number(ours).min(theirs))
+    let lower = |current: Option<&String>, source: u64| {
+        current
+            .map_or(source, |current| number(current).min(source))
             .to_string()
     };
-    let epoch = lower(ours.as_ref().map(|ours| &ours.epoch), theirs.epoch);
+    let epoch = lower(current.as_ref().map(|current| &current.epoch), source.epoch);
     let wanted = HighMark {
         epoch,
-        slot: lower(ours.as_ref().map(|ours| &ours.slot), theirs.slot),
+        slot: lower(current.as_ref().map(|current| &current.slot), source.slot),
     };
-    if ours.as_ref() == Some(&wanted) {
+
+    if current.as_ref() == Some(&wanted) {
         return Ok(wanted);
     }
-    if !asked_for && now.data.iter().any(|line| line.held) {
+    if !is_requested && watermarks.data.iter().any(|line| line.held) {
         bail!(
             "the cluster holds keys, and would stop signing with them at epoch {} and slot {}; if that is wanted, \
              repeat the command with --high-watermark",
@@ -295,6 +312,7 @@ async fn adopt_high_watermark(
             wanted.slot
         );
     }
+
     records::set_high(client, Some(&wanted), false).await?;
     Ok(wanted)
 }
@@ -305,15 +323,17 @@ fn print_all(
     high: Option<&Result<HighMark>>,
     warnings: &[String],
 ) {
-    let of_high = match high {
+    let high_json = match high {
         Some(Ok(limit)) => json!({"status": "set", "epoch": limit.epoch, "slot": limit.slot}),
-        Some(Err(why)) => json!({"status": "error", "message": why.to_string()}),
+        Some(Err(error)) => json!({"status": "error", "message": error.to_string()}),
         None => serde_json::Value::Null,
     };
-    let all = json!({"data": report.data, "high_watermark": of_high, "warnings": warnings});
+
+    let all = json!({"data": report.data, "high_watermark": high_json, "warnings": warnings});
     if access.printed_json(&all) {
         return;
     }
+
     print(report);
     match high {
         Some(Ok(limit)) => {
@@ -322,8 +342,8 @@ fn print_all(
                 limit.epoch, limit.slot
             ));
         }
-        Some(Err(why)) => {
-            output::complain(&format!("the high watermark was not taken over: {why}"))
+        Some(Err(error)) => {
+            output::complain(&format!("the high watermark was not taken over: {error}"))
         }
         None => {}
     }
@@ -397,6 +417,7 @@ mod tests {
                 history,
             }
         };
+
         let mut found = SignerRecords {
             genesis_validators_root: mainnet.genesis_validators_root(),
             high_watermark: None,
@@ -405,6 +426,7 @@ mod tests {
             unowned_attestations: false,
             other_sessions: 0,
         };
+
         assert_eq!(epochs_behind(&found, now_s), Some(60));
         found.genesis_validators_root = Some(Root([1; 32]));
         assert_eq!(
@@ -428,6 +450,7 @@ mod tests {
             }
             .parse()
         };
+
         mode(0o644);
         assert!(parse().err().unwrap().to_string().contains("chmod 600"));
         mode(0o600);

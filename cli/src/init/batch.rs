@@ -76,6 +76,7 @@ impl Batch {
         {
             files.insert(path.clone(), read_bytes(&path)?);
         }
+
         for entry in self
             .created
             .iter()
@@ -84,6 +85,7 @@ impl Batch {
         {
             files.insert(entry.path.clone(), entry.content.clone());
         }
+
         Ok(files)
     }
 
@@ -99,6 +101,7 @@ impl Batch {
         for earlier in [&mut self.created, &mut self.replaced] {
             earlier.retain(|earlier| earlier.path != entry.path);
         }
+
         if entry.path.exists() {
             self.replaced.push(entry)
         } else {
@@ -117,30 +120,32 @@ impl Batch {
     /// Writes the new files, then replaces the others one by one. After a failure the new ones are
     /// removed again.
     pub fn write(self) -> Result<()> {
-        let mut made = Vec::new();
-        let written = self.write_noting(&mut made);
-        if written.is_err() {
-            for path in made.iter().rev() {
+        let mut created_paths = Vec::new();
+        let result = self.write_noting(&mut created_paths);
+        if result.is_err() {
+            for path in created_paths.iter().rev() {
                 let _gone_or_not_empty =
                     std::fs::remove_file(path).or_else(|_| std::fs::remove_dir(path));
             }
         }
-        written
+        result
     }
 
-    fn write_noting(&self, made: &mut Vec<PathBuf>) -> Result<()> {
-        let unwritten = |path: &Path| format!("{} cannot be written", path.display());
+    fn write_noting(&self, created_paths: &mut Vec<PathBuf>) -> Result<()> {
+        let write_failed = |path: &Path| format!("{} cannot be written", path.display());
         for entry in &self.created {
-            create(entry, made).with_context(|| unwritten(&entry.path))?;
+            create(entry, created_paths).with_context(|| write_failed(&entry.path))?;
         }
+
         for Entry {
             path,
             content,
             mode,
         } in &self.replaced
         {
-            files::replace(path, content, *mode).with_context(|| unwritten(path))?;
+            files::replace(path, content, *mode).with_context(|| write_failed(path))?;
         }
+
         Ok(())
     }
 }
@@ -184,24 +189,26 @@ fn create(
         content,
         mode,
     }: &Entry,
-    made: &mut Vec<PathBuf>,
+    created_paths: &mut Vec<PathBuf>,
 ) -> io::Result<()> {
     let folders: Vec<&Path> = path
         .ancestors()
         .skip(1)
         .filter(|folder| *folder != Path::new(""))
         .collect();
+
     for folder in folders.into_iter().rev().filter(|folder| !folder.exists()) {
         DirBuilder::new().mode(FOLDER_MODE).create(folder)?;
-        made.push(folder.to_owned());
+        created_paths.push(folder.to_owned());
     }
-    let written = files::create(path, content, *mode);
-    // A file that was there is somebody else's; one that is written in part is ours.
-    if !written
+
+    let result = files::create(path, content, *mode);
+    // A file that already existed is someone else's; a partly written one is ours to remove.
+    if !result
         .as_ref()
         .is_err_and(|error| error.kind() == io::ErrorKind::AlreadyExists)
     {
-        made.push(path.clone());
+        created_paths.push(path.clone());
     }
-    written
+    result
 }

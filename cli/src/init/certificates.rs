@@ -39,6 +39,7 @@ impl Issuers {
     pub fn open(holders: &[Holder], days: u16, batch: &Batch) -> Result<Self> {
         let validity = Validity::days(days);
         let mut authorities = BTreeMap::new();
+
         for ca in Ca::ALL
             .into_iter()
             .filter(|ca| holders.iter().any(|holder| holder.issuer == *ca))
@@ -51,18 +52,22 @@ impl Issuers {
             .with_context(|| {
                 format!("the {name}' CA cannot sign; bring back the folder ca as `init` wrote it")
             })?;
+
             let end = time::format_secs(authority.until());
-            let cure = format!("replace it, starting with `consigner init renew --add-ca {name}`");
+            let advice =
+                format!("replace it, starting with `consigner init renew --add-ca {name}`");
             if authority.until() <= time::now_secs() {
-                bail!("the {name}' CA ended at {end}: {cure}");
+                bail!("the {name}' CA ended at {end}: {advice}");
             }
             if authority.until() < validity.until {
                 output::complain(&format!(
-                    "warning: the {name}' CA ends at {end}, and its certificates too: {cure}"
+                    "warning: the {name}' CA ends at {end}, and its certificates too: {advice}"
                 ));
             }
+
             authorities.insert(ca, authority);
         }
+
         Ok(Self {
             authorities,
             validity,
@@ -137,6 +142,7 @@ pub(super) fn enroll(
         let key = Key::generate()?;
         batch.create(&holder.key_file, key.pem(), SECRET);
         add_password(holder, batch)?;
+
         match issuers {
             Some(issuers) => issuers.issue(holder, &key, batch)?,
             None => batch.create(
@@ -176,6 +182,7 @@ pub(super) fn place(holder: &Holder, key: &Key, chain: &str, batch: &mut Batch) 
         .iter()
         .map(|(ca, copy)| Ok((copy, trusted_certificates(*ca, batch)?)));
     let trusted = trusted.collect::<Result<Vec<_>>>()?;
+
     match &holder.bundle {
         Some(Bundle::Pem { file }) => {
             batch.replace(
@@ -197,6 +204,7 @@ pub(super) fn place(holder: &Holder, key: &Key, chain: &str, batch: &mut Batch) 
         }
         None => {}
     }
+
     for (copy, certificates) in trusted {
         batch.replace(copy, certificates, PUBLIC);
     }

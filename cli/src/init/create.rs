@@ -131,6 +131,7 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
         return Err(usage("--to and --network are needed"));
     };
     check_empty(dir)?;
+
     let mut batch = Batch::new(dir);
     let mut plan = Plan {
         cluster_id: random_hex::<16>()?.to_string(),
@@ -157,7 +158,8 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
         has_revocation_lists: false,
     };
     allowlist("--metrics-from", &plan.metrics_from)?;
-    // A balancer on a node's machine steps aside, unless it was given a port.
+
+    // A balancer on a node's machine moves to a free port, unless its port was given explicitly.
     while args.balancer.port.is_none() && plan.node_at(&plan.balancer).is_some() {
         plan.balancer.port = Some(plan.balancer.port() + 10);
     }
@@ -167,11 +169,13 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
         .days
         .map(|days| Issuers::create(&plan, days, &mut batch))
         .transpose()?;
+
     let holders = Holder::all(&plan);
     enroll(&holders, issuers.as_ref(), &mut batch)?;
     for node in &plan.nodes {
         derive::add_common_files(&plan, node, &mut batch)?;
     }
+
     derive::refresh(None, &plan, &mut batch)?;
     batch.create(shared::SETTINGS_FILE, include_str!("shared.yaml"), PUBLIC);
     if args.requests {
@@ -181,6 +185,7 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
             PUBLIC,
         );
     }
+
     batch.write()?;
 
     let steps = Steps { plan: &plan, dir };
@@ -194,19 +199,17 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
 }
 
 pub(super) fn check_empty(dir: &Path) -> CommandResult<()> {
-    let shown = dir.display();
+    let path = dir.display();
     match std::fs::read_dir(dir).map(|mut entries| entries.next().is_none()) {
         Ok(true) => Ok(()),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(usage(format!(
-            "--to {shown}: {error}; name a new directory"
-        ))),
+        Err(error) => Err(usage(format!("--to {path}: {error}; name a new directory"))),
         Ok(false) if dir.join(PLAN_FILE).exists() => Err(usage(format!(
-            "--to {shown} holds a cluster's keys already, and nothing is overwritten. The subcommands of `consigner \
+            "--to {path} holds a cluster's keys already, and nothing is overwritten. The subcommands of `consigner \
              init` work on it; another cluster needs another directory"
         ))),
         Ok(false) => Err(usage(format!(
-            "--to {shown} is not empty, and nothing is overwritten: name a new directory"
+            "--to {path} is not empty, and nothing is overwritten: name a new directory"
         ))),
     }
 }
@@ -220,6 +223,7 @@ fn add_network(args: &CreateArgs, name_or_file: &str, batch: &mut Batch) -> Comm
         genesis_validators_root: args.genesis_validators_root,
         genesis_time: args.genesis_time,
     };
+
     let (network, _) = network::load(&config)
         .map_err(|error| usage(format!("--network: {}", one_line(&error))))?;
     if network.genesis_time().is_none() {
@@ -228,6 +232,7 @@ fn add_network(args: &CreateArgs, name_or_file: &str, batch: &mut Batch) -> Comm
              --genesis-time (`curl BEACON-NODE/eth/v1/beacon/genesis`)"
         )));
     }
+
     if built_in.is_none() {
         batch.create(
             NETWORK_FILE,
@@ -246,6 +251,7 @@ fn nodes(hosts: &[Host]) -> CommandResult<Vec<Node>> {
             hosts.len()
         )));
     }
+
     let node = |(id, host): (u64, &Host)| {
         let runs_in_folder = hosts
             .iter()
@@ -270,6 +276,7 @@ fn allowed(args: &CreateArgs) -> CommandResult<Vec<String>> {
         .chain([args.proxy_from])
         .flatten();
     let known: Vec<IpAddr> = known.filter(|address| !address.is_unspecified()).collect();
+
     let mut allow = args.allow.clone();
     if allow.is_empty() {
         allow.extend(PRIVATE_NETWORKS.map(str::to_owned));
@@ -280,26 +287,28 @@ fn allowed(args: &CreateArgs) -> CommandResult<Vec<String>> {
                 .then(|| PRIVATE_IPV6.to_owned()),
         );
     }
+
     for address in known {
         if !allowlist("--allow", &allow)?.allows(address) {
             allow.push(address.to_string());
         }
     }
+
     allowlist("--allow", &allow)?;
     Ok(allow)
 }
 
 fn allowlist(flag: &str, networks: &[String]) -> CommandResult<IpAllowlist> {
-    IpAllowlist::parse(networks).map_err(|why| usage(format!("{flag}: {why}")))
+    IpAllowlist::parse(networks).map_err(|error| usage(format!("{flag}: {error}")))
 }
 
 fn add_sealer(args: &SealerArgs, batch: &mut Batch) -> CommandResult<Sealer> {
     if let Some(key_id) = args.aws_kms.clone() {
-        let of_arn = key_id
+        let arn_region = key_id
             .strip_prefix("arn:")
             .and_then(|rest| rest.split(':').nth(2))
             .and_then(values::text);
-        let region = args.aws_region.clone().or(of_arn);
+        let region = args.aws_region.clone().or(arn_region);
         let region = region.ok_or_else(|| {
             usage(format!(
                 "--aws-kms {key_id} names no region: give --aws-region"
@@ -307,10 +316,12 @@ fn add_sealer(args: &SealerArgs, batch: &mut Batch) -> CommandResult<Sealer> {
         })?;
         return Ok(Sealer::AwsKms { key_id, region });
     }
+
     let Some((address, key)) = args.vault_transit.clone().zip(args.vault_key.clone()) else {
         batch.create(SEALING_KEY, random_hex::<32>()?, SECRET);
         return Ok(Sealer::Local);
     };
+
     if let Some(file) = &args.vault_token_file {
         batch.create(VAULT_TOKEN, batch::read(file).map_err(usage)?, SECRET);
     }
@@ -319,6 +330,7 @@ fn add_sealer(args: &SealerArgs, batch: &mut Batch) -> CommandResult<Sealer> {
             .map_err(|error| usage(format!("--vault-ca: {}", one_line(&error))))?;
         batch.create(VAULT_CA, batch::read(file)?, PUBLIC);
     }
+
     Ok(Sealer::VaultTransit {
         address,
         key,

@@ -32,6 +32,7 @@ pub(super) fn add_common_files(plan: &Plan, node: &Node, batch: &mut Batch) -> R
                 PUBLIC,
             );
         }
+
         let content = batch
             .read(file)
             .with_context(|| format!("{name} needs the directory's {file}"))?;
@@ -128,15 +129,18 @@ pub(super) fn derived_texts(plan: &Plan, batch: &Batch) -> Result<BTreeMap<Strin
     for node in &plan.nodes {
         derived.insert(texts::config_file(node), shared::config(plan, node)?);
     }
+
     for admin in plan.active_admins() {
         derived.insert(
             texts::profile_file(plan, admin),
             texts::profile(plan, admin),
         );
     }
+
     if plan.has_policy {
         derived.insert(texts::POLICY_FILE.to_owned(), texts::policy(plan));
     }
+
     derived.insert(
         texts::HAPROXY_FILE.to_owned(),
         texts::haproxy(plan, batch.dir()),
@@ -146,22 +150,23 @@ pub(super) fn derived_texts(plan: &Plan, batch: &Batch) -> Result<BTreeMap<Strin
 }
 
 fn warn_of_edit(batch: &Batch, file: &str, new: &str) {
-    let present = batch.read(file).unwrap_or_default();
-    let lacking: Vec<&str> = new
+    let existing = batch.read(file).unwrap_or_default();
+    let missing_lines: Vec<&str> = new
         .lines()
-        .filter(|line| !present.lines().any(|known| known == *line))
+        .filter(|line| !existing.lines().any(|known| known == *line))
         .collect();
 
-    let needs = if lacking.is_empty() {
+    let needs = if missing_lines.is_empty() {
         "."
     } else {
         "; it needs:"
     };
+
     output::complain(&format!(
         "warning: {} was edited or written by another version, so it is left as it is{needs}",
         batch.path(file).display()
     ));
-    lacking.into_iter().for_each(output::complain);
+    missing_lines.into_iter().for_each(output::complain);
     output::complain(&format!(
         "To have it written anew, delete it and run `consigner init update`. Settings for nodes belong in {}.",
         shared::SETTINGS_FILE

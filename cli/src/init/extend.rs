@@ -98,6 +98,7 @@ pub(super) fn node(args: &NodeArgs) -> CommandResult {
     let mut plan = old.clone();
     plan.nodes.retain(|node| Some(node.id) != args.replaces);
     plan.nodes.push(node.clone());
+
     let allowlist = IpAllowlist::parse(&plan.allow)?;
     let outside = node
         .host
@@ -106,6 +107,7 @@ pub(super) fn node(args: &NodeArgs) -> CommandResult {
         .filter(|address| !allowlist.allows(*address));
     plan.allow
         .extend(outside.map(|address| address.to_string()));
+
     shared::read_settings(&mut plan, dir)?;
     lockout::check_shared_lists(&plan)?;
 
@@ -114,6 +116,7 @@ pub(super) fn node(args: &NodeArgs) -> CommandResult {
     revoke::remember(&Holder::gone(&old, &plan), &mut batch);
     derive::add_common_files(&plan, &node, &mut batch)?;
     derive::add_shared_files(&plan, dir, &mut batch)?;
+
     finish(&old, &plan, dir, &holders, batch)?.join(&node, args.replaces, outside);
     Ok(Exit::Done)
 }
@@ -133,6 +136,7 @@ fn new_node(args: &NodeArgs, plan: &Plan) -> CommandResult<Node> {
             ids.len()
         )));
     }
+
     let last = plan.last_id();
     let id = args.id.unwrap_or(last.saturating_add(1));
     if id <= last {
@@ -140,6 +144,7 @@ fn new_node(args: &NodeArgs, plan: &Plan) -> CommandResult<Node> {
             "--id {id}: an id is used once, so give one above {last}"
         )));
     }
+
     let is_beside = |other: &Node| {
         other.host.shares_machine_with(&args.host)
             && (other.runs_in_folder || Some(other.id) != args.replaces)
@@ -155,6 +160,7 @@ fn new_node(args: &NodeArgs, plan: &Plan) -> CommandResult<Node> {
 /// A batch with the keys of new holders, and their certificates or requests.
 fn enrolled(plan: &Plan, dir: &Path, holders: &[Holder]) -> CommandResult<Batch> {
     plan.check().map_err(usage)?;
+
     let mut batch = Batch::new(dir);
     let issuers = plan
         .days
@@ -173,6 +179,7 @@ fn finish<'a>(
 ) -> CommandResult<Steps<'a>> {
     derive::refresh(Some(old), plan, &mut batch)?;
     batch.write()?;
+
     let steps = Steps { plan, dir };
     if plan.days.is_none() {
         steps.have_signed(holders);

@@ -84,6 +84,7 @@ pub(super) fn check_none_pending(dir: &Path, step: &str) -> CommandResult<()> {
     if pending.trim() == step {
         return Ok(());
     }
+
     Err(usage(format!(
         "{step} could stop all signing, because the files of {} are not handed out yet. Run `sh {}` first. If every host \
          has got them in another way, delete {}",

@@ -103,6 +103,7 @@ impl Holder {
                 .map(|ca| (*ca, format!("{name}/tls/{}-ca.pem", ca.name())))
                 .collect(),
         };
+
         let api = Subject {
             name: api_name(node),
             hosts: plan.api_hosts(node),
@@ -113,6 +114,7 @@ impl Holder {
             hosts: vec![node.host.name.clone()],
             usage: Usage::Peer,
         };
+
         [
             listener("api", api, &[Ca::Clients, Ca::Admins]),
             listener("peer", peer, &[Ca::Nodes]),

@@ -39,12 +39,14 @@ impl Host {
             }
             None => (text.as_str(), None),
         };
+
         let (name, port) = split_port(
             authority
                 .strip_prefix("https://")
                 .unwrap_or(authority)
                 .trim_end_matches('/'),
         )?;
+
         let name = match name.parse().map(|address: IpAddr| address.to_canonical()) {
             Ok(address) if address.is_unspecified() || address.is_multicast() => {
                 return Err(
@@ -143,6 +145,7 @@ fn split_port(authority: &str) -> Result<(&str, Option<u16>), String> {
         }
         Some(_) | None => (authority, None),
     };
+
     let inner = name
         .strip_prefix('[')
         .and_then(|rest| rest.strip_suffix(']'));
@@ -163,11 +166,13 @@ fn dns_name(text: &str) -> Result<String, String> {
                 .chars()
                 .all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'))
     };
+
     // Such as 10.0.0.256.
     let ends_in_number = name
         .rsplit('.')
         .next()
         .is_some_and(|last| last.chars().all(|c| c.is_ascii_digit()));
+
     // Allowlists give these two words a meaning.
     if name.len() <= 253
         && name.split('.').all(is_label)

@@ -61,10 +61,11 @@ pub(super) async fn drop_old(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
     let [current, _, ..] = plan.master_keys.as_slice() else {
         return Ok(());
     };
-    let wanted = LocalSealer::from_key_file(&dir.join(current))?.master();
 
-    let answer = keys::data_keys(&admin_client(plan, plan.first_admin(), dir)?).await;
-    let data_keys = answer.map_err(|error| {
+    let current_master = LocalSealer::from_key_file(&dir.join(current))?.master();
+
+    let result = keys::data_keys(&admin_client(plan, plan.first_admin(), dir)?).await;
+    let data_keys = result.map_err(|error| {
         failed(format!(
             "the cluster cannot say whether it still needs the old master key: {}",
             one_line(&error)
@@ -74,7 +75,7 @@ pub(super) async fn drop_old(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
     if !data_keys
         .sealers
         .iter()
-        .any(|sealer| sealer.master == wanted)
+        .any(|sealer| sealer.master == current_master)
     {
         return Err(usage(format!(
             "the nodes do not use {current} yet: restart them with their new folders first"

@@ -81,8 +81,8 @@ pub(crate) fn admin_profile(dir: &Path) -> CommandResult<PathBuf> {
 
 /// Runs the command.
 pub fn main(args: &InitArgs) -> CommandResult {
-    // Keys must reach no core dump. Where that cannot be had, they are written to files all the
-    // same.
+    // Keys must not end up in a core dump. If hardening fails, carry on: they are written to files
+    // anyway.
     let _hardening = consigner_keys::harden_process();
     match &args.command {
         None => create::main(&args.create),

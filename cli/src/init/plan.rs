@@ -1,4 +1,5 @@
-//! What `consigner init` was told. Every text and certificate follows from it; it holds no secret.
+//! The input of `consigner init`. Every generated file and certificate is derived from it; it holds
+//! no secret.
 
 use super::host::{Host, NODE_PORTS};
 use crate::exit::{CommandError, CommandResult, failed, usage};
@@ -38,7 +39,7 @@ pub(super) struct Plan {
     /// Those that `init admin` has added.
     #[serde(default)]
     pub further_admins: Vec<String>,
-    /// The roles of those that are no [`OPERATOR`].
+    /// The roles of the administrators that are not an [`OPERATOR`].
     #[serde(default)]
     pub limited_roles: BTreeMap<String, String>,
     /// Clients and administrators that were shut out. Their certificates may still be valid, so the
@@ -113,10 +114,10 @@ impl Plan {
     /// Reads the plan, and keeps other runs out of the directory until the returned lock is
     /// dropped.
     pub fn open(dir: &Path) -> CommandResult<(Self, File)> {
-        let lock = File::open(dir).map_err(|why| unreadable(dir, &why))?;
-        lock.try_lock().map_err(|why| {
+        let lock = File::open(dir).map_err(|error| unreadable(dir, &error))?;
+        lock.try_lock().map_err(|error| {
             failed(format!(
-                "{} is in use by another command: {why}",
+                "{} is in use by another command: {error}",
                 dir.display()
             ))
         })?;
@@ -127,10 +128,10 @@ impl Plan {
     pub fn read(dir: &Path) -> CommandResult<Self> {
         let file = dir.join(PLAN_FILE);
         let text = consigner_base::text::read(&file, FILE_BYTES_MAX)
-            .map_err(|why| unreadable(dir, &why))?;
-        serde_json::from_str(&text).map_err(|why| {
+            .map_err(|error| unreadable(dir, &error))?;
+        serde_json::from_str(&text).map_err(|error| {
             usage(format!(
-                "{} is damaged: {why}. Take it from a backup",
+                "{} is damaged: {error}. Take it from a backup",
                 file.display()
             ))
         })
@@ -166,6 +167,7 @@ impl Plan {
                 }
             }
         }
+
         if let Some(node) = self.node_at(&self.balancer) {
             let balancer = self.balancer.authority();
             return Err(format!(
@@ -173,6 +175,7 @@ impl Plan {
                 node.name()
             ));
         }
+
         let mut taken = vec![BALANCER_NAME];
         for name in self.names() {
             if taken.iter().any(|other| other.eq_ignore_ascii_case(name)) {
@@ -192,6 +195,7 @@ impl Plan {
             }
             taken.push(name);
         }
+
         Ok(())
     }
 
@@ -307,9 +311,9 @@ impl Plan {
     }
 }
 
-fn unreadable(dir: &Path, why: &std::io::Error) -> CommandError {
+fn unreadable(dir: &Path, error: &std::io::Error) -> CommandError {
     usage(format!(
-        "{} cannot be read: {why}. Name the directory that `consigner init` wrote",
+        "{} cannot be read: {error}. Name the directory that `consigner init` wrote",
         dir.join(PLAN_FILE).display()
     ))
 }

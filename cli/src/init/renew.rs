@@ -159,7 +159,7 @@ fn reissue(
     revoke::remember(holders, &mut batch);
     revoke::sign_lists(steps.plan, &mut batch)?;
 
-    let done = for_each(holders, |holder| {
+    let renewed = for_each(holders, |holder| {
         if new_keys.iter().any(|name| holder.is_called(name)) {
             return replace_key(holder, &issuers, &mut batch);
         }
@@ -171,9 +171,9 @@ fn reissue(
     });
     batch.write()?;
 
-    if done > 0 {
+    if renewed > 0 {
         output::line(&format!(
-            "Renewed {done} of {} certificates, until {}.",
+            "Renewed {renewed} of {} certificates, until {}.",
             holders.len(),
             issuers.until()
         ));
@@ -185,7 +185,8 @@ fn reissue(
              docs/runbooks/clients-and-administrators.md#a-key-has-leaked",
         );
     }
-    Ok(holders.len() - done)
+
+    Ok(holders.len() - renewed)
 }
 
 pub(super) fn collect(CollectArgs { dir }: &CollectArgs) -> CommandResult {
@@ -196,21 +197,25 @@ pub(super) fn collect(CollectArgs { dir }: &CollectArgs) -> CommandResult {
             dir.display()
         )));
     }
+
     let holders = Holder::all(&plan);
     let mut batch = Batch::new(dir);
+
     for ca in Ca::ALL {
         let file = batch.path(&ca.cert_file());
-        let cure = format!(
+        let advice = format!(
             "put the certificate of the CA that signs the {} there",
             ca.name()
         );
-        pem::certificates(&file).map_err(|error| usage(format!("{}; {cure}", one_line(&error))))?;
+        pem::certificates(&file)
+            .map_err(|error| usage(format!("{}; {advice}", one_line(&error))))?;
         refuse_key(&batch, &ca.cert_file()).map_err(usage)?;
     }
+
     let is_renewal = holders
         .iter()
         .all(|holder| batch.path(&holder.cert_file).exists());
-    let done = for_each(&holders, |holder| {
+    let placed = for_each(&holders, |holder| {
         let key = Key::read(&batch.path(&holder.key_file))?;
         check_signed(holder, &key, &batch)?;
         place(
@@ -221,81 +226,91 @@ pub(super) fn collect(CollectArgs { dir }: &CollectArgs) -> CommandResult {
         )
     });
     batch.write()?;
+
     output::line(&format!(
-        "Put {done} of {} certificates into their folders.",
+        "Put {placed} of {} certificates into their folders.",
         holders.len()
     ));
-    if done == holders.len() {
+    if placed == holders.len() {
         let steps = Steps { plan: &plan, dir };
         if !is_renewal {
             steps.start();
         }
         steps.hand_out(&holders);
     }
-    Ok(Exit::from_failures(holders.len() - done, holders.len()))
+
+    Ok(Exit::from_failures(holders.len() - placed, holders.len()))
 }
 
 /// Names each holder for which `certify` fails, and counts the others.
 fn for_each(holders: &[Holder], mut certify: impl FnMut(&Holder) -> Result<()>) -> usize {
-    let mut done = 0;
+    let mut succeeded = 0;
     for holder in holders {
         match certify(holder) {
-            Ok(()) => done += 1,
-            Err(why) => output::complain(&format!("{} gets no certificate: {why}", holder.title())),
+            Ok(()) => succeeded += 1,
+            Err(error) => {
+                output::complain(&format!("{} gets no certificate: {error}", holder.title()))
+            }
         }
     }
-    done
+    succeeded
 }
 
 /// Refuses a certificate that does not answer the holder's request.
 fn check_signed(holder: &Holder, key: &Key, batch: &Batch) -> Result<()> {
     let path = batch.path(&holder.signed_file());
     let file = path.display();
-    let cure = format!("have {} signed as it is", holder.request_file());
+    let advice = format!("have {} signed as it is", holder.request_file());
+
     if !path.exists() {
-        bail!("{file} is missing: {cure}");
+        bail!("{file} is missing: {advice}");
     }
     refuse_key(batch, &holder.signed_file())?;
+
     let leaf = pem::certificates(&path)?
         .first()
         .and_then(|der| CertificateInfo::parse(der));
     let leaf = leaf.with_context(|| format!("{file} holds no X.509 certificate"))?;
     if !key.fits(&leaf) {
-        bail!("the first certificate in {file} is for another key: {cure}");
+        bail!("the first certificate in {file} is for another key: {advice}");
     }
+
     if leaf.name != holder.subject.name {
         bail!(
-            "{file} has the common name {:?}, not {}: {cure}",
+            "{file} has the common name {:?}, not {}: {advice}",
             leaf.name,
             holder.subject.name
         );
     }
     if let Some(host) = holder.subject.hosts.iter().find(|host| !leaf.is_for(host)) {
         bail!(
-            "{file} is not valid for {host}: {cure}, with its extensions (openssl: -copy_extensions copy)"
+            "{file} is not valid for {host}: {advice}, with its extensions (openssl: -copy_extensions copy)"
         );
     }
+
     if leaf.not_after <= time::now_secs().cast_signed() {
         bail!(
-            "{file} ended at {}: {cure}",
+            "{file} ended at {}: {advice}",
             time::format_secs(leaf.not_after)
         );
     }
+
     let sides: &[Side] = match holder.subject.usage {
         Usage::Server => &[Side::Server],
         Usage::Client => &[Side::Client],
         Usage::Peer => &[Side::Server, Side::Client],
     };
     let ca = batch.path(&holder.issuer.cert_file());
-    if let Err(why) = sides
+    if let Err(error) = sides
         .iter()
         .try_for_each(|side| verify_chain(&path, &ca, *side))
     {
         bail!(
-            "{}: {cure} by that CA, and append its intermediate CAs",
-            one_line(&why)
+            "{}: {advice} by that CA, and append its intermediate CAs",
+            one_line(&error)
         );
     }
+
     Ok(())
 }
 

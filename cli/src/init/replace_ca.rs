@@ -117,6 +117,7 @@ pub(super) fn drop(plan: &Plan, ca: Ca, dir: &Path) -> CommandResult<()> {
         } else {
             Side::Server
         };
+
         if cert_file.exists()
             && let Err(error) = verify_chain(&cert_file, &ca_file, side)
         {
@@ -134,22 +135,23 @@ pub(super) fn drop(plan: &Plan, ca: Ca, dir: &Path) -> CommandResult<()> {
             removed => removed.with_context(|| format!("{} cannot be removed", file.display()))?,
         }
     }
+
     Ok(write_trust(plan, ca, dir)?)
 }
 
 fn open_next(ca: Ca, dir: &Path) -> CommandResult<Authority> {
     let [cert_file, key_file] = ca.next_files().map(|file| dir.join(file));
-    let cure = format!(
+    let advice = format!(
         "Correct {} and {}, or delete both to have a CA made",
         cert_file.display(),
         key_file.display()
     );
 
     let authority = Authority::open(&cert_file, &key_file)
-        .map_err(|error| usage(format!("{error}. {cure}")))?;
+        .map_err(|error| usage(format!("{error}. {advice}")))?;
     if authority.until() <= time::now_secs() {
         return Err(usage(format!(
-            "the new CA ended at {}. {cure}",
+            "the new CA ended at {}. {advice}",
             time::format_secs(authority.until())
         )));
     }

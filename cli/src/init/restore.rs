@@ -45,8 +45,8 @@ pub(super) fn main(RestoreArgs { dir, to }: &RestoreArgs) -> CommandResult {
 
     let mut plan = old.clone();
     plan.cluster_id = random_hex::<16>()?.to_string();
-    for (place, node) in plan.nodes.iter_mut().enumerate() {
-        node.joins = place > 0;
+    for (index, node) in plan.nodes.iter_mut().enumerate() {
+        node.joins = index > 0;
     }
     shared::read_settings(&mut plan, dir)?;
     master_key::recall_former(&mut plan, dir)?;
@@ -54,7 +54,7 @@ pub(super) fn main(RestoreArgs { dir, to }: &RestoreArgs) -> CommandResult {
     let source = Batch::new(dir);
     let mut batch = Batch::new(to);
     for file in kept_files(&plan, &source)? {
-        // Not with its old mode: the medium in a safe may show every file as open to all.
+        // Do not keep the old mode: removable media often show every file as world-readable.
         batch.create(&file, batch::read_bytes(&source.path(&file))?, SECRET);
     }
     for node in &plan.nodes {

@@ -76,6 +76,7 @@ pub(super) fn revoke(plan: &Plan, name: &str, batch: &mut Batch) -> CommandResul
              renew --new-key {name}`, or take it out with --retire or --remove"
         )));
     }
+
     certificates
         .iter()
         .for_each(|certificate| keep(REVOKED, certificate, batch));
@@ -122,6 +123,7 @@ pub(super) fn sign_lists(plan: &Plan, batch: &mut Batch) -> Result<()> {
         }
         batch.replace(&file, lists, PUBLIC);
     }
+
     copy_lists(plan, batch)
 }
 
@@ -130,6 +132,7 @@ fn sign_list(cert_file: &Path, key_file: &Path, revoked: &[CertificateInfo]) -> 
     if authority.until() <= time::now_secs() {
         return Ok(String::new());
     }
+
     authority
         .revocation_list(revoked)
         .with_context(|| format!("{} cannot sign a revocation list", cert_file.display()))

@@ -46,6 +46,7 @@ pub(super) fn read_settings(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
     } else {
         String::new()
     };
+
     let shared = parse(&text)
         .map_err(|error| usage(format!("{}:{}: {}", file.display(), error.line, error.what)))?;
 
@@ -63,16 +64,17 @@ pub(super) fn read_settings(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
         // environment.
         let mut own = Tree::parse(&texts::config(plan, node))?;
         forget_lines(&mut own);
-        let known = problems(&file, own.clone());
+        let baseline = problems(&file, own.clone());
 
         let mut merged = own;
         merged.merge(shared.clone());
         let mut added = problems(&file, merged);
         added.retain(|problem| {
-            !known
+            !baseline
                 .iter()
-                .any(|known| (&known.key, &known.what) == (&problem.key, &problem.what))
+                .any(|baseline| (&baseline.key, &baseline.what) == (&problem.key, &problem.what))
         });
+
         if !added.is_empty() {
             return Err(usage(ConfigError(added)));
         }
@@ -184,7 +186,7 @@ pub(super) fn files(dir: &Path) -> Result<Vec<String>> {
         .filter(|name| !name.starts_with('.'));
     let file = |name: String| {
         let path = folder.join(&name);
-        let cure = || {
+        let not_a_file = || {
             format!(
                 "{} is no file: put the nodes' files directly into {}",
                 path.display(),
@@ -193,7 +195,7 @@ pub(super) fn files(dir: &Path) -> Result<Vec<String>> {
         };
         path.is_file()
             .then(|| format!("{FOLDER}/{name}"))
-            .with_context(cure)
+            .with_context(not_a_file)
     };
     names.map(file).collect()
 }

@@ -43,6 +43,7 @@ impl Steps<'_> {
                 "a validator client's certificate",
             )
         });
+
         let mut rows: Vec<_> = nodes.chain(clients).collect();
         rows.push(row(
             "admin",
@@ -65,12 +66,14 @@ impl Steps<'_> {
             ));
         }
         output::print_table(&["WRITTEN", "FOR"], rows);
+
         output::line("\nKeep the directory secret, and offline once the cluster runs.");
         if plan.has_policy {
             output::line(
                 "Validator clients may sign duties, but no exits or deposits (admin/policy.yaml, --no-policy).",
             );
         }
+
         output::line(&format!(
             "Nodes take connections only from {} (--allow).",
             plan.allow.join(", ")
@@ -85,12 +88,14 @@ impl Steps<'_> {
                 "They listen on IPv4 only. For hosts without it, give --allow an IPv6 network, such as fc00::/7.",
             );
         }
+
         if let Some(until) = until {
             output::line(&format!(
                 "Certificates end at {until}; `{}` renews them.",
                 self.renew_command()
             ));
         }
+
         if plan.is_trial() {
             output::complain(
                 "warning: nodes that share a machine fail together, so this cluster is only a trial",
@@ -135,11 +140,13 @@ impl Steps<'_> {
                 [],
             );
         }
+
         let founders = plan.nodes.iter().filter(|node| !node.joins);
         step(
             "With Consigner installed on each host, start the nodes:",
             founders.flat_map(|node| self.install(node)),
         );
+
         let profile = self.profile();
         step(
             "Form the cluster, and import keys:",
@@ -150,10 +157,12 @@ impl Steps<'_> {
                 ),
             ],
         );
+
         self.start_balancer(
             "Start HAProxy, which loses its former haproxy.cfg",
             "restart",
         );
+
         let url = plan.balancer.url();
         let check = plan.active_clients().next().map(|name| {
             let [ca, cert, key] =
@@ -193,6 +202,7 @@ impl Steps<'_> {
                 [],
             );
         }
+
         if is_affected(Ca::Admins) {
             let folders: Vec<String> = self
                 .plan
@@ -336,6 +346,7 @@ impl Steps<'_> {
                 [command],
             );
         }
+
         step(
             &format!(
                 "The nodes' folders now have {name} in {setting}. `consigner init update` prints how to hand them out.\n\
@@ -362,6 +373,7 @@ impl Steps<'_> {
                 others.flat_map(|other| self.restart(other)),
             );
         }
+
         if let Some(old) = replaces {
             step(
                 &format!(
@@ -370,6 +382,7 @@ impl Steps<'_> {
                 [],
             );
         }
+
         step(
             "With Consigner installed on its host, start the node and let it join:",
             self.join_commands(node, replaces),
@@ -469,6 +482,7 @@ impl Steps<'_> {
         let Some((first, others)) = self.plan.nodes.split_first() else {
             return;
         };
+
         output::line(&format!(
             "Wrote {}, for the new cluster {}.",
             self.dir.display(),
@@ -480,12 +494,14 @@ impl Steps<'_> {
              move /etc/consigner and the contents of /var/lib/consigner away. Erase no disk before the new cluster signs.",
             [],
         );
+
         step(
             "With Consigner installed on each host, restore the first node. Put in your backup and its passphrase file, and\n\
              add every other source that is left (consigner cluster restore --help). The backup's policy comes back with\n\
              everybody that it admitted: if somebody was shut out since, give the right one with --policy.",
             self.restore_commands(first),
         );
+
         step("Wait until it is ready:", [self.wait_for_members()]);
         self.start_balancer("Tell HAProxy", "restart");
         if !others.is_empty() {
@@ -496,6 +512,7 @@ impl Steps<'_> {
                     .flat_map(|node| self.join_commands(node, None)),
             );
         }
+
         step(
             &format!(
                 "Restart the sidecars, take a new backup, and delete {}.",

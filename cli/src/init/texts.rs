@@ -43,6 +43,7 @@ pub(super) fn config(plan: &Plan, node: &Node) -> String {
             .map(|value| format!("\n{key}: {value}"))
             .unwrap_or_default()
     };
+
     let data_dir = if node.runs_in_folder {
         "data  # nodes on one machine; under systemd it must be /var/lib/consigner"
     } else {
@@ -55,6 +56,7 @@ pub(super) fn config(plan: &Plan, node: &Node) -> String {
             String::new()
         }
     };
+
     let (clients, admins) = if plan.has_policy {
         (
             format!(
@@ -122,8 +124,8 @@ keys:
     )
 }
 
-/// A name may stand for any address of the machine. A socket for IPv6 fails where that is off, so
-/// it needs a reason.
+/// A name may resolve to any address of the machine, so bind to all of them. Binding an IPv6 socket
+/// fails where IPv6 is disabled, so use it only if the plan mentions IPv6.
 fn listen_address(plan: &Plan, node: &Node) -> IpAddr {
     let any = if uses_ipv6(plan) {
         Ipv6Addr::UNSPECIFIED.into()
@@ -146,6 +148,7 @@ fn metrics(plan: &Plan, node: &Node, listen: SocketAddr) -> String {
             quoted(listen)
         );
     }
+
     let remark = "# plain HTTP, for Prometheus on this machine";
     if node.host.is_loopback() && listen.ip() != Ipv4Addr::LOCALHOST {
         return format!(
@@ -154,6 +157,7 @@ fn metrics(plan: &Plan, node: &Node, listen: SocketAddr) -> String {
             list(&[listen.ip()])
         );
     }
+
     format!("{{listen: \"127.0.0.1:{}\"}}  {remark}", listen.port())
 }
 
@@ -214,6 +218,7 @@ pub(super) fn profile(plan: &Plan, admin: &str) -> String {
         );
         format!("  - {}\n", quoted(member))
     });
+
     let has_policy = plan.has_policy && admin == plan.admin;
     let policy = if has_policy {
         "policy: policy.yaml  # for `consigner cluster init`\n"
@@ -257,6 +262,7 @@ pub(super) fn haproxy(plan: &Plan, dir: &Path) -> String {
         None if uses_ipv6(plan) => format!("[::]:{} v4v6", balancer.port()),
         None => format!(":{}", balancer.port()),
     };
+
     let is_trial = plan.nodes.iter().all(|node| node.runs_in_folder);
     let certificates = if is_trial {
         let dir = dir
@@ -267,6 +273,7 @@ pub(super) fn haproxy(plan: &Plan, dir: &Path) -> String {
     } else {
         HAPROXY_CERTIFICATES.to_owned()
     };
+
     let adapted = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
         // systemd starts it as root.
         ["global"] if !is_trial => Some("global\n    user haproxy\n    group haproxy".to_owned()),
@@ -285,6 +292,7 @@ pub(super) fn haproxy(plan: &Plan, dir: &Path) -> String {
         ["server", ..] => None,
         _ => Some(line.replace(HAPROXY_CERTIFICATES, &certificates)),
     };
+
     let head = "# Layer-4 HAProxy for a Consigner cluster: routes to any ready node, and passes TLS through untouched.";
     let body = HAPROXY_EXAMPLE
         .lines()
@@ -295,6 +303,7 @@ pub(super) fn haproxy(plan: &Plan, dir: &Path) -> String {
         .iter()
         .any(|node| node.host.address().is_none())
         .then(|| HAPROXY_RESOLVERS.to_owned());
+
     let lines = [head.to_owned()]
         .into_iter()
         .chain(body)

@@ -60,6 +60,7 @@ pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
     if shared::admits_by_policy(&plan) && !shared::admits_by_policy(&old) {
         lockout::check_policy_exists(&plan, dir).await?;
     }
+
     if args
         .revoke
         .iter()
@@ -73,6 +74,7 @@ pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
     if !args.revoke.is_empty() {
         revoke_names(&mut plan, &args.revoke, dir, &mut batch)?;
     }
+
     if args.new_master_key {
         master_key::add(&mut plan, dir)?;
     } else if args.drop_old_master_keys {
@@ -83,6 +85,7 @@ pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
     if has_new_settings(&old, &plan) {
         hand_out::note_restart(&plan, &mut batch);
     }
+
     let edited = derive::refresh(Some(&old), &plan, &mut batch)?;
     batch.write()?;
 
@@ -90,6 +93,7 @@ pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
     if !args.retire.is_empty() {
         steps.withdraw(&args.retire);
     }
+
     if edited > 0 {
         output::complain(
             "not all files are up to date, so hand none out yet: see to those above, and run `consigner init update` again",
@@ -113,15 +117,16 @@ fn print_next_steps(args: &UpdateArgs, old: &Plan, steps: &Steps<'_>) {
         steps.remove(&args.remove);
     }
 
-    let takes_out_only =
+    let only_removes =
         !(args.remove.is_empty() && args.retire.is_empty() && args.revoke.is_empty())
             && (args.retire.is_empty() || shared::admits_by_policy(plan));
 
-    if has_new_settings(old, plan) || !takes_out_only {
+    if has_new_settings(old, plan) || !only_removes {
         steps.restart_nodes();
     } else if !args.revoke.is_empty() {
         steps.hand_out_revocation_lists();
     }
+
     if args.new_master_key {
         steps.move_to_new_master_key();
     }
@@ -146,6 +151,7 @@ fn revoke_names(
     for name in names {
         revoke::revoke(plan, name, batch)?;
     }
+
     plan.has_revocation_lists = true;
     Ok(revoke::sign_lists(plan, batch)?)
 }
@@ -173,6 +179,7 @@ fn retire_names(plan: &mut Plan, names: &[String]) -> CommandResult<()> {
             "--retire would leave api.clients empty: add another first, with `consigner init client`",
         ));
     }
+
     Ok(())
 }
 

@@ -79,6 +79,7 @@ pub(super) fn main(args: &ImageArgs) -> CommandResult {
         .zip(args.signing_key.as_deref())
         .map(read_signer);
     let (signer, expires) = signer.transpose().map_err(usage)?.unzip();
+
     let (
         image,
         Measurements {
@@ -90,6 +91,7 @@ pub(super) fn main(args: &ImageArgs) -> CommandResult {
     ) = contents(args)
         .and_then(|contents| contents.pack(signer.as_ref()))
         .map_err(usage)?;
+
     let out = args.out.display();
     write_file_durably(&RealDisk, &args.out, &image)
         .map_err(|error| failed(format!("cannot write {out}: {error}")))?;
@@ -103,6 +105,7 @@ pub(super) fn main(args: &ImageArgs) -> CommandResult {
         }));
         return Ok(Exit::Done);
     }
+
     output::line(&format!(
         "wrote {out}\nPCR0 {pcr0}\nPCR1 {pcr1}\nPCR2 {pcr2}"
     ));
@@ -118,6 +121,7 @@ pub(super) fn main(args: &ImageArgs) -> CommandResult {
         }
         None => "PCR8 none: the image is not signed".to_owned(),
     });
+
     Ok(Exit::Done)
 }
 
@@ -156,22 +160,24 @@ fn read_signer((certificate, key): (&Path, &Path)) -> Result<(Signer, String)> {
     Ok((signer, until))
 }
 
-/// A slip of the hand must not cost a key file.
+/// A mistyped `--out` must not overwrite a key file.
 fn check_replaceable(out: &Path) -> Result<()> {
     let Ok(metadata) = std::fs::metadata(out) else {
         return Ok(());
     };
-    let mut start = Vec::new();
-    let read = metadata.is_file()
+
+    let mut magic = Vec::new();
+    let is_readable = metadata.is_file()
         && std::fs::File::open(out)
-            .and_then(|file| file.take(4).read_to_end(&mut start))
+            .and_then(|file| file.take(4).read_to_end(&mut magic))
             .is_ok();
-    if !read || !matches!(start.as_slice(), b"" | b".eif") {
+    if !is_readable || !matches!(magic.as_slice(), b"" | b".eif") {
         bail!(
             "{} exists and is no image, so it is kept: name another file in --out",
             out.display()
         );
     }
+
     Ok(())
 }
 
@@ -182,11 +188,13 @@ fn settings(args: &ImageArgs) -> Result<Settings> {
         .map(MasterKey::from_key_file)
         .transpose()?
         .map(|key| key.digest());
+
     let kms_ca = args.kms_ca.as_deref().map(pem::certificates).transpose()?;
     let kms_ca = kms_ca.map_or_else(
         || AMAZON_ROOTS.to_owned(),
         |all| all.iter().map(|der| to_pem(der)).collect(),
     );
+
     let root_ca = args
         .root_ca
         .as_deref()
@@ -198,12 +206,14 @@ fn settings(args: &ImageArgs) -> Result<Settings> {
                 all.len()
             ),
         });
+
     let signers = args
         .signing_certificate
         .as_deref()
         .map(pem::certificates)
         .transpose()?
         .unwrap_or_default();
+
     Ok(Settings {
         signer: signers
             .first()
@@ -224,6 +234,7 @@ fn key_arn(text: &str) -> std::result::Result<String, &'static str> {
                 .bytes()
                 .all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
     };
+
     match text.split([':', '/']).collect::<Vec<_>>()[..] {
         ["arn", partition, "kms", region, account, "key", id]
             if [partition, region, account, id].into_iter().all(is_word)
@@ -246,6 +257,7 @@ fn role_arn(text: &str) -> std::result::Result<String, &'static str> {
             .strip_prefix("role/")
             .is_some_and(|name| !name.is_empty())
     };
+
     match text.splitn(6, ':').collect::<Vec<_>>()[..] {
         ["arn", _, "iam", "", account, resource]
             if account.len() == 12

@@ -57,6 +57,7 @@ mod linux {
     pub(super) fn serve(args: &RunArgs) -> CommandResult {
         // Before the key file is read; the sandbox insists on it.
         let _hardening = consigner_keys::harden_process();
+
         let mut settings = args
             .settings
             .as_deref()
@@ -71,6 +72,7 @@ mod linux {
         })?;
         settings.key_file_digest =
             scrubbed(|| master_key.as_ref().map(MasterKey::digest)).or(settings.key_file_digest);
+
         let watermarks = Watermarks::open(&args.watermarks)?;
         let nsm = args
             .nsm
@@ -82,6 +84,7 @@ mod linux {
             None => socket::standard_input()
                 .ok_or_else(|| usage("standard input is no socket; name one with --listen"))?,
         };
+
         consigner_keyholder::serve(Parts {
             socket,
             settings,

@@ -72,16 +72,19 @@ pub(super) async fn main(args: UnlockArgs) -> CommandResult {
     let trust = args.enclave.trust(&args.access)?;
     let client = args.access.admin()?;
     let key = MasterKey::from_key_file(&args.key_file)
-        .map_err(|why| usage(format!("--key-file: {}", one_line(&why))))?;
+        .map_err(|source| usage(format!("--key-file: {}", one_line(&source))))?;
+
     let unlocker = Unlocker {
         key,
         trust,
         takes_process: args.unattested,
     };
+
     let visits = keyholder::visit_all(&client, async |node, shown| {
         unlocker.unlock(node, shown).await
     })
     .await;
+
     let line = |Visit { node, url, outcome }| Line {
         node,
         url,
@@ -91,6 +94,7 @@ pub(super) async fn main(args: UnlockArgs) -> CommandResult {
     if !args.access.printed_json(&json!({ "data": lines })) {
         lines.iter().for_each(Line::print);
     }
+
     let count = |status| lines.iter().filter(|line| line.status == status).count();
     match count(Status::Unlocked) + count(Status::Error) {
         0 => Err(failed(
@@ -107,35 +111,39 @@ struct Unlocker {
 }
 
 impl Unlocker {
-    /// Attests again while the keyholder is starting, or has restarted since it was shown.
+    /// Repeats the attestation while the keyholder is starting, or if it has restarted since
+    /// `shown`.
     async fn unlock(&self, node: &ClusterClient, mut shown: Shown) -> Line {
-        let begun = Instant::now();
+        let started = Instant::now();
         let id = |shown: &Shown| shown.report.as_ref().map(|report| report.node);
+
         loop {
             match self.attempt(node, &shown).await {
                 Ok(line) => return line,
-                Err(why) if begun.elapsed() > START_TIMEOUT => return error(why),
+                Err(reason) if started.elapsed() > START_TIMEOUT => return error(reason),
                 Err(_) => tokio::time::sleep(RETRY_PAUSE).await,
             }
+
             match keyholder::show(node).await {
-                Ok(again) if id(&again) == id(&shown) => shown = again,
+                Ok(latest) if id(&latest) == id(&shown) => shown = latest,
                 // A load balancer has led to another node.
                 Ok(_) | Err(_) => node.reconnect(),
             }
         }
     }
 
-    /// Fails with what may pass.
+    /// Returns `Err` only for transient failures.
     async fn attempt(&self, node: &ClusterClient, shown: &Shown) -> Result<Line, String> {
         let before = shown
             .report
             .as_ref()
             .and_then(|report| report.status.as_ref());
+
         let accepted = match self.trust.judge(shown) {
             Ok(accepted) => accepted,
             Err(Doubt::NoKeyholder) => Accepted::Node,
-            Err(Doubt::Down(why)) => return Err(why),
-            Err(doubt) => return Ok(error(format!("nothing was sent: {doubt}"))),
+            Err(Doubt::Down(cause)) => return Err(cause),
+            Err(rejection) => return Ok(error(format!("nothing was sent: {rejection}"))),
         };
         let Some(&recipient) = accepted.recipient() else {
             return Ok(Line {
@@ -144,12 +152,15 @@ impl Unlocker {
                 ..Line::default()
             });
         };
+
         if matches!(accepted, Accepted::Process(_))
-            && let Some(why) = self.objection_to_process(before)
+            && let Some(cause) = self.objection_to_process(before)
         {
-            return Ok(error(format!("nothing was sent: {why}")));
+            return Ok(error(format!("nothing was sent: {cause}")));
         }
-        let parcel = Parcel::of_master_key(&self.key, &recipient).map_err(|why| why.to_string())?;
+
+        let parcel =
+            Parcel::of_master_key(&self.key, &recipient).map_err(|cause| cause.to_string())?;
         match keyholder::unlock(
             node,
             &Unlock {
@@ -161,21 +172,22 @@ impl Unlocker {
         {
             Ok(status) => Ok(self.outcome(accepted.encryption(), &status)),
             Err(
-                why @ CallError::Status {
+                cause @ CallError::Status {
                     status: StatusCode::MISDIRECTED_REQUEST,
                     ..
                 },
-            ) => Err(one_line(&why)),
-            Err(why) if why.may_pass() => Err(one_line(&why)),
-            Err(why) => Ok(error(one_line(&why))),
+            ) => Err(one_line(&cause)),
+            Err(cause) if cause.may_pass() => Err(one_line(&cause)),
+            Err(cause) => Ok(error(one_line(&cause))),
         }
     }
 
     fn objection_to_process(&self, status: Option<&KeyholderStatus>) -> Option<String> {
         if !self.takes_process {
-            let why = "the keyholder shows no attestation document; if it is meant to be a process, add --unattested";
-            return Some(why.to_owned());
+            let reason = "the keyholder shows no attestation document; if it is meant to be a process, add --unattested";
+            return Some(reason.to_owned());
         }
+
         // A process makes the first key that it gets its own, and seals new keys under it.
         let KeyholderStatus {
             own_master_key,
@@ -197,6 +209,7 @@ impl Unlocker {
         let is_own = status.own_master_key.as_ref() == Some(&fingerprint);
         let is_needed = status.needed_master_keys.contains(&fingerprint);
         let keys_open = status.closed_keys == 0;
+
         let form = if encryption == Encryption::Attested {
             "attested enclave"
         } else {
@@ -210,10 +223,11 @@ impl Unlocker {
             }
         };
         let keys = match &status.why_closed {
-            Some(why) => format!("{} keys are open; {why}", status.keys),
+            Some(reason) => format!("{} keys are open; {reason}", status.keys),
             None if status.keys == 0 => "the cluster has no keys yet".to_owned(),
             None => format!("all {} keys are open", status.keys),
         };
+
         Line {
             status: if (is_own || is_needed) && keys_open {
                 Status::Unlocked

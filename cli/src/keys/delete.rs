@@ -53,8 +53,10 @@ pub(super) async fn main(args: &DeleteArgs) -> CommandResult {
             file.display()
         )));
     }
+
     let client = args.access.admin()?;
     let deletion = keys::delete(&client, &public_keys).await?;
+
     // Written before any output, so that every key reported as deleted has its history on disk.
     if let Some(file) = &args.slashing_protection_out {
         files::create(file, deletion.slashing_protection.as_bytes(), files::PUBLIC).with_context(
@@ -66,6 +68,7 @@ pub(super) async fn main(args: &DeleteArgs) -> CommandResult {
             },
         )?;
     }
+
     print(args, &public_keys, &deletion);
     if args.slashing_protection_out.is_some() {
         crate::history::report_floors(&client, &KeySelection::These(public_keys)).await;
@@ -75,7 +78,7 @@ pub(super) async fn main(args: &DeleteArgs) -> CommandResult {
 
 fn print(args: &DeleteArgs, public_keys: &[PublicKey], deletion: &Deletion) {
     let keys = public_keys.iter().zip(&deletion.data);
-    let entry = |(key, done): (_, &KeyStatus)| json!({"pubkey": key, "status": done.status, "message": done.message});
+    let entry = |(key, result): (_, &KeyStatus)| json!({"pubkey": key, "status": result.status, "message": result.message});
     let data: Vec<_> = keys.clone().map(entry).collect();
     if args
         .access
@@ -83,11 +86,12 @@ fn print(args: &DeleteArgs, public_keys: &[PublicKey], deletion: &Deletion) {
     {
         return;
     }
-    let rows = keys.map(|(key, done)| {
+
+    let rows = keys.map(|(key, result)| {
         vec![
             key.to_string(),
-            done.status.clone(),
-            done.message.clone().unwrap_or_default(),
+            result.status.clone(),
+            result.message.clone().unwrap_or_default(),
         ]
     });
     output::print_table(&["VALIDATOR", "STATUS", "MESSAGE"], rows);
@@ -101,7 +105,7 @@ fn exit_code(deletion: &Deletion) -> Exit {
     let failed = deletion
         .data
         .iter()
-        .filter(|done| !matches!(done.status.as_str(), "deleted" | "not_active"));
+        .filter(|result| !matches!(result.status.as_str(), "deleted" | "not_active"));
     Exit::from_failures(failed.count(), deletion.data.len())
 }
 
@@ -123,6 +127,7 @@ mod tests {
                 slashing_protection: String::new(),
             })
         };
+
         assert_eq!(judged(&["deleted", "not_active"]), Exit::Done);
         assert_eq!(judged(&["deleted", "not_found"]), Exit::Partly);
         assert_eq!(judged(&["error"]), Exit::Failed);

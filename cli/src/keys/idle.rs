@@ -31,6 +31,7 @@ pub(super) fn idle_for(text: &str) -> Result<IdleFor, String> {
             seconds.filter(|seconds| *seconds > 0).map(IdleFor::Seconds)
         }
     };
+
     idle_for.ok_or_else(|| {
         "not how long (30min, 2h, 7d, 10epochs) or a past date (2026-01-31, 2026-01-31T12:00:00Z)".to_owned()
     })
@@ -57,6 +58,7 @@ fn print(report: &IdleReport) {
         data,
         waiting,
     } = report;
+
     if !data.is_empty() {
         output::print_table(
             &["VALIDATOR", "LAST EPOCH", "DATE", "NOTE"],
@@ -67,6 +69,7 @@ fn print(report: &IdleReport) {
         "{} of {keys} validators are idle (no attestation in the last {idle_epochs} epochs); it is epoch {epoch}",
         data.len()
     ));
+
     if !waiting.is_empty() {
         output::line(&format!(
             "{} more have not attested here since their history was imported or raised, which is too recent to tell; --json \
@@ -94,6 +97,7 @@ fn row(validator: &IdleValidator) -> Vec<String> {
         IdleReason::Imported => "imported or raised; none here since",
         IdleReason::Ahead => "in the future; cannot attest until then",
     };
+
     vec![
         pubkey.to_string(),
         output::cell(*last_epoch),

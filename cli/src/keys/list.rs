@@ -61,10 +61,12 @@ pub(super) async fn main(args: &ListArgs) -> CommandResult {
     if let Some(idle_for) = args.idle {
         return idle::main(&args.access, &client, idle_for).await;
     }
+
     let listing = listing(&client).await;
     if !args.access.printed_json(&listing) {
         print(&listing);
     }
+
     let failed = listing
         .endpoints
         .iter()
@@ -76,19 +78,21 @@ pub(super) async fn main(args: &ListArgs) -> CommandResult {
 async fn listing(client: &ClusterClient) -> Listing {
     let mut endpoints = Vec::new();
     let mut merged = BTreeMap::new();
-    for (url, answer) in client.ask_each(keys::list).await {
-        let error = answer.as_ref().err().map(|error| one_line(error));
+
+    for (url, result) in client.ask_each(keys::list).await {
+        let error = result.as_ref().err().map(|error| one_line(error));
         endpoints.push(Endpoint {
             url: url.clone(),
-            keys: answer.as_ref().ok().map(Vec::len),
+            keys: result.as_ref().ok().map(Vec::len),
             error,
         });
+
         for KeyEntry {
             pubkey,
             data_key,
             sealer,
             open,
-        } in answer.unwrap_or_default()
+        } in result.unwrap_or_default()
         {
             let listed = merged.entry(pubkey).or_insert(ListedKey {
                 pubkey,
@@ -101,6 +105,7 @@ async fn listing(client: &ClusterClient) -> Listing {
             }
         }
     }
+
     Listing {
         data: merged.into_values().collect(),
         endpoints,
@@ -108,18 +113,19 @@ async fn listing(client: &ClusterClient) -> Listing {
 }
 
 fn print(listing: &Listing) {
-    let asked = listing.endpoints.len();
+    let endpoint_count = listing.endpoints.len();
     let errors: Vec<&String> = listing
         .endpoints
         .iter()
         .filter_map(|endpoint| endpoint.error.as_ref())
         .collect();
-    if errors.len() == asked {
+    if errors.len() == endpoint_count {
         output::complain("no node lists its keys");
         return errors.into_iter().for_each(|error| output::complain(error));
     }
+
     let row = |key: &ListedKey| {
-        let open_on = if key.open_on.len() == asked {
+        let open_on = if key.open_on.len() == endpoint_count {
             "all".to_owned()
         } else {
             key.open_on.join(" ")
@@ -131,6 +137,7 @@ fn print(listing: &Listing) {
             open_on,
         ]
     };
+
     output::print_table(
         &["VALIDATOR", "DATA KEY", "SEALER", "OPEN ON"],
         listing.data.iter().map(row),

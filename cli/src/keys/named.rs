@@ -1,6 +1,6 @@
 //! The keys that a command names: one by one, or in a file.
 
-use crate::history::listed;
+use crate::history::read_key_list;
 use clap::Args;
 use consigner_rules::PublicKey;
 use std::collections::HashSet;
@@ -25,8 +25,9 @@ impl NamedKeys {
     pub(super) fn all(&self) -> Result<Vec<PublicKey>, String> {
         let mut found = [self.pubkey.as_slice(), &self.public_keys].concat();
         if let Some(file) = &self.from_file {
-            found.extend(listed(file)?);
+            found.extend(read_key_list(file)?);
         }
+
         let mut seen = HashSet::new();
         found.retain(|public_key| seen.insert(*public_key));
         if found.is_empty() {
@@ -51,8 +52,10 @@ mod tests {
             public_keys: vec![key],
             from_file: Some(file.clone()),
         };
+
         std::fs::write(&file, format!("# leaving\n\n{key}  # first\n")).unwrap();
         assert_eq!(named.all(), Ok(vec![key]), "once");
+
         std::fs::write(&file, format!("{key}\n0x12\n")).unwrap();
         assert!(named.all().unwrap_err().contains("list:2: no public key"));
     }

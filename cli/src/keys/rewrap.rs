@@ -80,11 +80,13 @@ struct RewrapReport {
 pub(super) async fn main(args: &RewrapArgs) -> CommandResult {
     let client = args.access.admin()?;
     let mut report = RewrapReport::default();
-    let ended = rewrap(args, &client, &mut report).await;
+    let result = rewrap(args, &client, &mut report).await;
+
     if !args.access.printed_json(&report) && !report.data_key.is_empty() {
         print(&report);
     }
-    if let Err(error) = ended {
+
+    if let Err(error) = result {
         output::complain(&error.to_string());
         let has_all_keys = !report.data_key.is_empty() && report.remaining == Some(0);
         return Ok(if report.moved > 0 || has_all_keys {
@@ -102,6 +104,7 @@ async fn rewrap(
     report: &mut RewrapReport,
 ) -> Result<()> {
     let timeout = args.patience;
+
     // A member that is down might not open the new data key, and nobody would notice before its
     // next start.
     let views = wait_for_members(client, timeout, |views| {
@@ -114,6 +117,7 @@ async fn rewrap(
         Ok(failing)
     })
     .await?;
+
     let before: Vec<String> = views[0]
         .1
         .data
@@ -127,21 +131,25 @@ async fn rewrap(
         Some(id) => id,
         None => retry_and_explain(timeout, || keys::new_data_key(client, &report.sealer)).await?,
     };
+
     report.remaining = Some(keys_outside(&views[0].1, &id));
     let opened = wait_for_members(client, timeout, |views| {
         agree(&report.sealer, views).map(|()| not_open(&id, views))
     })
     .await;
+
     if opened.is_err() && !before.contains(&id) {
         // Some member could never open the new data key. If removing it fails, the next rewrap
         // removes it.
         let _best_effort = keys::remove_data_keys(client, std::slice::from_ref(&id)).await;
     }
+
     let mut view = opened?.swap_remove(0).1;
     report.data_key = id;
     report.master = sealer_of(&view, &report.sealer)
         .map(|sealer| sealer.master.clone())
         .unwrap_or_default();
+
     for _ in 0..ROUNDS_MAX {
         move_all(client, report, timeout).await?;
         remove_others(client, &view, report, timeout).await?;
@@ -185,6 +193,7 @@ async fn remove_others(
     report
         .removed
         .retain(|removed| !others.contains(&removed.id));
+
     for others in others.chunks(REMOVED_MAX) {
         report.removed.extend(
             retry(timeout, CallError::may_pass, || {
@@ -265,16 +274,20 @@ async fn retry_and_explain<T, F: Future<Output = std::result::Result<T, CallErro
 /// A line for each member that could not open the data key if it started now.
 fn not_open(id: &str, views: &[View]) -> Vec<String> {
     let line = |(node, view): &View| {
-        let why = match view.data.iter().find(|data_key| data_key.id == id) {
+        let reason = match view.data.iter().find(|data_key| data_key.id == id) {
             Some(DataKeyEntry {
-                error: Some(why), ..
-            }) => why,
+                error: Some(reason),
+                ..
+            }) => reason,
             Some(entry) if entry.open => return None,
             Some(_) => "it is being opened",
             None => "it has not arrived",
         };
-        Some(format!("node {node} has not opened data key {id}: {why}"))
+        Some(format!(
+            "node {node} has not opened data key {id}: {reason}"
+        ))
     };
+
     views.iter().filter_map(line).collect()
 }
 
@@ -284,7 +297,8 @@ async fn member_views(client: &ClusterClient) -> (Vec<View>, Vec<String>) {
         Ok(members) => members,
         Err(error) => return (Vec::new(), vec![one_line(&error)]),
     };
-    let asked = members.into_iter().map(async |(node, url)| {
+
+    let requests = members.into_iter().map(async |(node, url)| {
         let view = async {
             keys::data_keys(&client.only(&url?))
                 .await
@@ -292,12 +306,13 @@ async fn member_views(client: &ClusterClient) -> (Vec<View>, Vec<String>) {
         };
         (node, view.await)
     });
+
     let mut views = Vec::new();
     let mut missing = Vec::new();
-    for (node, answer) in futures::future::join_all(asked).await {
-        match answer {
+    for (node, result) in futures::future::join_all(requests).await {
+        match result {
             Ok(view) => views.push((node, view)),
-            Err(why) => missing.push(format!("node {node}: {why}")),
+            Err(reason) => missing.push(format!("node {node}: {reason}")),
         }
     }
     (views, missing)
@@ -310,8 +325,9 @@ async fn wait_for_members(
     timeout: Duration,
     mut find_missing: impl FnMut(&[View]) -> Result<Vec<String>>,
 ) -> Result<Vec<View>> {
-    let begun = Instant::now();
-    let mut explained = begun;
+    let started = Instant::now();
+    let mut last_explained = started;
+
     loop {
         let (views, mut missing) = member_views(client).await;
         if !views.is_empty() {
@@ -320,15 +336,17 @@ async fn wait_for_members(
                 return Ok(views);
             }
         }
-        if begun.elapsed() > timeout {
+
+        if started.elapsed() > timeout {
             let missing = missing.join("; ");
             bail!(
                 "not all members are ready after {} s: {missing}; nothing is lost, repeat the command",
                 timeout.as_secs()
             );
         }
-        if explained.elapsed() > EXPLAIN {
-            explained = Instant::now();
+
+        if last_explained.elapsed() > EXPLAIN {
+            last_explained = Instant::now();
             output::complain(&format!("waiting: {}", missing.join("; ")));
         }
         tokio::time::sleep(POLL).await;
@@ -336,11 +354,12 @@ async fn wait_for_members(
 }
 
 /// The requested kind, or else the one that all nodes use. It must be configured on every node.
-fn wanted_sealer(asked: Option<&str>, views: &[View]) -> Result<String> {
+fn wanted_sealer(requested: Option<&str>, views: &[View]) -> Result<String> {
     let (first_node, first) = &views[0];
-    let wanted = asked.unwrap_or(&first.in_use);
+    let wanted = requested.unwrap_or(&first.in_use);
+
     for (node, view) in views {
-        if asked.is_none() && view.in_use != first.in_use {
+        if requested.is_none() && view.in_use != first.in_use {
             bail!(
                 "keys.sealer.use is {} on node {first_node} and {} on node {node}: make them equal, or say --to",
                 first.in_use,
@@ -355,6 +374,7 @@ fn wanted_sealer(asked: Option<&str>, views: &[View]) -> Result<String> {
             );
         }
     }
+
     Ok(wanted.to_owned())
 }
 
@@ -389,13 +409,14 @@ fn agree(kind: &str, views: &[View]) -> Result<()> {
     {
         return Ok(());
     }
-    let each = views.iter().filter_map(|(node, view)| {
+
+    let lines = views.iter().filter_map(|(node, view)| {
         Some(format!("node {node} has {}", sealer_of(view, kind)?.master))
     });
     bail!(
         "the members disagree on the master key of sealer {kind}: {}; no key was moved: give all the same \
          keys.sealer.{kind}, restart those that change unless a sealer fails there, and repeat the command",
-        each.collect::<Vec<_>>().join(", ")
+        lines.collect::<Vec<_>>().join(", ")
     )
 }
 
@@ -407,6 +428,7 @@ fn reusable(sealer: &str, views: &[View]) -> Option<String> {
             .iter()
             .any(|entry| entry.id == id && entry.current)
     };
+
     let (_, first) = &views[0];
     let candidates = first.data.iter().filter(|entry| entry.sealer == sealer);
     let everywhere =
@@ -425,8 +447,9 @@ async fn move_all(
     let mut progress: Option<Progress> = None;
     let mut reasons = Vec::new();
     let members = retry(timeout, CallError::may_pass, || members::find(client)).await?;
+
     for (node, url) in members {
-        let why = match url {
+        let reason = match url {
             Ok(url) => match move_through(&client.only(&url), report, &mut progress, timeout).await
             {
                 // Any remaining keys were imported meanwhile, and are left to the next round.
@@ -434,10 +457,11 @@ async fn move_all(
                 Ok(skipped) => skipped.join("; "),
                 Err(error) => error.to_string(),
             },
-            Err(why) => why,
+            Err(reason) => reason,
         };
-        reasons.push(format!("node {node}: {why}"));
+        reasons.push(format!("node {node}: {reason}"));
     }
+
     bail!(
         "no member can move the remaining keys: {}",
         reasons.join("; ")
@@ -457,12 +481,14 @@ async fn move_through(
             keys::rewrap(member, &id, STEP)
         })
         .await?;
+
         report.moved += step.moved as u64;
         report.remaining = Some(step.remaining as u64);
         let total = report.moved + step.remaining as u64;
         progress
             .get_or_insert_with(|| Progress::new("moved", "keys", total))
             .reached(report.moved);
+
         if step.remaining == 0 || step.moved == 0 {
             return Ok(Vec::from_iter(step.why));
         }
@@ -479,6 +505,7 @@ fn print(report: &RewrapReport) {
         removed,
         erased_on,
     } = report;
+
     let left = remaining
         .map(|remaining| format!(", {remaining} left"))
         .unwrap_or_default();
@@ -486,6 +513,7 @@ fn print(report: &RewrapReport) {
         "{moved} keys moved under data key {data_key} of sealer {sealer}{left}"
     ));
     output::line(&format!("master key: {master}"));
+
     for RemovedDataKey { id, status, .. } in removed {
         output::line(&format!("data key {id}: {status}"));
     }
@@ -530,6 +558,7 @@ mod tests {
         let alike = [view(1, "aws-kms", &[]), view(2, "aws-kms", &[])];
         assert_eq!(wanted_sealer(None, &alike).unwrap(), "aws-kms");
         assert_eq!(wanted_sealer(Some("local"), &alike).unwrap(), "local");
+
         let different = [view(1, "aws-kms", &[]), view(2, "local", &[])];
         assert!(
             wanted_sealer(None, &different)
@@ -544,6 +573,7 @@ mod tests {
             missing.contains("node 2 has no sealer of kind aws-kms"),
             "{missing}"
         );
+
         let mut silent = alike;
         silent[1].1.sealers[1].error = Some("throttled".into());
         assert_eq!(
@@ -563,6 +593,7 @@ mod tests {
             view(2, "aws-kms", &[("a", "aws-kms", true, 9)]),
         ];
         views[0].1.sealers[1].master = "new".into();
+
         let refusal = agree("aws-kms", &views).unwrap_err().to_string();
         assert!(
             refusal.contains("node 1 has new, node 2 has m"),
@@ -572,6 +603,7 @@ mod tests {
             agree("local", &views).is_ok(),
             "the sealer that is left does not matter"
         );
+
         views[1].1.data[0].current = false;
         assert!(
             agree("aws-kms", &views).is_ok(),
@@ -592,6 +624,7 @@ mod tests {
             Some("b"),
             "most keys lie there already"
         );
+
         let rotated = [("a", "local", true, 1), ("b", "local", false, 5)];
         let views = [view(1, "local", &keys), view(2, "local", &rotated)];
         assert_eq!(reusable("local", &views).as_deref(), Some("a"));

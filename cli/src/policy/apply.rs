@@ -73,6 +73,7 @@ pub(super) async fn main(args: &ApplyArgs) -> CommandResult {
     if !args.access.json {
         print_changes(&planned, &known_warnings);
     }
+
     let PolicyApplied {
         version,
         changes,
@@ -92,6 +93,7 @@ pub(super) async fn main(args: &ApplyArgs) -> CommandResult {
         )
         .await?
     };
+
     let report = json!({"version": version, "dry_run": args.dry_run, "changes": changes, "warnings": warnings});
     if !args.access.printed_json(&report) {
         let note = if args.dry_run {
@@ -113,6 +115,7 @@ async fn edited(
     let CurrentPolicy {
         version, policy, ..
     } = client.get(path::POLICY).await?;
+
     let document = policy.ok_or_else(|| {
         failed("the cluster has no policy to change: apply a document first (docs/concepts/access.md#policy)")
     })?;
@@ -141,15 +144,17 @@ pub fn read(file: &Path) -> Result<(String, Policy), String> {
     } else {
         file.display().to_string()
     };
+
     // UTF-16 takes twice the room.
     let bytes_max = 2 * POLICY_TEXT_BYTES_MAX as u64;
-    let read = if file == Path::new("-") {
+    let result = if file == Path::new("-") {
         read_stream(io::stdin(), bytes_max)
     } else {
         read_file(file, bytes_max)
     };
-    let bytes = read.map_err(|error| format!("{name} cannot be read: {error}"))?;
+    let bytes = result.map_err(|error| format!("{name} cannot be read: {error}"))?;
     let text = text::decode(&bytes).map_err(|error| format!("{name}: {error}"))?;
+
     match Policy::parse(&text) {
         Ok(policy) => Ok((text.to_string(), policy)),
         Err(error) => Err(format!(

@@ -85,10 +85,12 @@ pub(super) async fn main(args: CheckArgs) -> CommandResult {
         key,
         operation: args.operation.name().to_owned(),
     };
+
     let checked = access
         .admin()?
         .post_within(path::POLICY_CHECK, &request, QUICK_TIMEOUT)
         .await?;
+
     if !access.printed_json(&checked) {
         output::line(&sentence(&checked));
     }
@@ -105,6 +107,7 @@ impl CheckArgs {
         let public_key = |text: &String| text.parse::<PublicKey>().ok();
         let (validators, files): (Vec<_>, Vec<_>) =
             self.key.iter().partition(|text| public_key(text).is_some());
+
         if validators.len() + usize::from(self.pubkey.is_some()) > 1 || files.len() > 1 {
             return Err("name at most one validator (--pubkey) and one private key (--key)");
         }
@@ -113,6 +116,7 @@ impl CheckArgs {
         }) {
             return Err("--key: not a public key (0x and 96 hexadecimal digits)");
         }
+
         let access = AccessArgs {
             endpoint: self.endpoint.clone(),
             ca: self.ca.clone(),
@@ -138,11 +142,11 @@ fn sentence(checked: &PolicyChecked) -> String {
             reason,
             ..
         } => {
-            let but = reason
+            let caveat = reason
                 .as_deref()
-                .map(|but| format!(", {but}"))
+                .map(|caveat| format!(", {caveat}"))
                 .unwrap_or_default();
-            format!("allowed: client {client} has it through role {role}{but}")
+            format!("allowed: client {client} has it through role {role}{caveat}")
         }
         PolicyChecked { allowed: true, .. } => "allowed".to_owned(),
         PolicyChecked {
@@ -173,14 +177,17 @@ mod tests {
     fn a_public_key_and_a_private_key_file_share_a_flag() {
         let validator = PublicKey([7; 48]);
         let rest = "--as cn:a --operation ATTESTATION";
+
         let (access, key) = parsed(&format!("--dir d --key {validator} {rest}"))
             .keys()
             .unwrap();
         assert_eq!((access.key, key), (None, Some(validator)));
+
         let line =
             format!("--endpoint https://a:1 --ca c --cert d --key k.pem --key {validator} {rest}");
         let (access, key) = parsed(&line).keys().unwrap();
         assert_eq!((access.key, key), (Some("k.pem".into()), Some(validator)));
+
         assert!(
             parsed(&format!("--dir d --key 0x1234 {rest}"))
                 .keys()
@@ -204,6 +211,7 @@ mod tests {
             ..PolicyChecked::default()
         };
         assert_eq!(sentence(&denied), "denied: no");
+
         let allowed = PolicyChecked {
             allowed: true,
             client: Some("vc".to_owned()),
@@ -233,6 +241,7 @@ mod tests {
         ] {
             assert_eq!(credential(text).as_deref(), Ok(text));
         }
+
         for text in ["vc-1", "", "cn:", "CN:vc-1", "ip:127.0.0.1", ":x"] {
             assert!(
                 credential(text)

@@ -123,11 +123,13 @@ async fn create(args: &CreateArgs) -> CommandResult {
             file.display()
         )));
     }
+
     let client = args.access.admin()?;
     // One node alone: after a lost answer, a second one would create a second token.
     let (node, _) = client
         .first_to_answer(async |node| node.get::<CurrentPolicy>(path::POLICY).await)
         .await?;
+
     let request = CreateToken {
         name: args.name.clone(),
         roles: args.roles.iter().cloned().collect(),
@@ -138,6 +140,7 @@ async fn create(args: &CreateArgs) -> CommandResult {
         token,
         expires_ms,
     } = node.post(path::TOKENS, &request).await?;
+
     if let Some(file) = &args.out {
         files::create(file, format!("{}\n", token.0).as_bytes(), files::SECRET).with_context(
             || {
@@ -148,6 +151,7 @@ async fn create(args: &CreateArgs) -> CommandResult {
             },
         )?;
     }
+
     if args.access.json {
         let token = args.out.is_none().then_some(token);
         output::json(
@@ -205,6 +209,7 @@ async fn revoke(args: &RevokeArgs) -> CommandResult {
     let mut data = Vec::new();
     let mut rows = Vec::new();
     let mut failed = 0;
+
     for id in &args.ids {
         let (id, status, message) = match client
             .post(path::TOKENS_REVOKE, &RevokeToken { id: id.clone() })
@@ -217,6 +222,7 @@ async fn revoke(args: &RevokeArgs) -> CommandResult {
         data.push(json!({"id": id, "status": status, "message": message}));
         rows.push(vec![id, status, message.unwrap_or_default()]);
     }
+
     if !args.access.printed_json(&Data { data }) {
         output::print_table(&["ID", "STATUS", "MESSAGE"], rows);
     }
@@ -239,6 +245,7 @@ mod tests {
         ] {
             assert_eq!(expiry(text).unwrap().as_secs(), seconds, "{text}");
         }
+
         for text in [
             "",
             "0s",

@@ -18,14 +18,15 @@ pub(super) async fn read(
     old: Option<&ClusterIdentity>,
     new: &ClusterIdentity,
 ) -> Result<Records> {
-    let shown = file.display();
+    let path = file.display();
     let loaded = match load(file) {
         Ok(loaded) => loaded,
-        Err(error) => bail!("{shown} cannot be used to find the archive: {error}"),
+        Err(error) => bail!("{path} cannot be used to find the archive: {error}"),
     };
+
     let Some(config) = loaded.config.archive.postgres else {
         bail!(
-            "{shown} names no database (archive.postgres.url); segments of old nodes come with --survivor"
+            "{path} names no database (archive.postgres.url); segments of old nodes come with --survivor"
         )
     };
     records(config.database, old, new).await
@@ -59,6 +60,7 @@ async fn records(
         let hint = "with another source the restore goes on without --archive, and the floor stands for what the archive knew";
         Error::new(format!("{name}: {hint}: {}", Error::from(source)))
     };
+
     let database = ArchiveDb {
         deadline: DEADLINE,
         application: "consigner cluster restore",
@@ -67,8 +69,10 @@ async fn records(
     let mut archive = database.connect().await.map_err(failed)?;
     archive.check_schema().await.map_err(failed)?;
     let clusters = archive.clusters().await.map_err(failed)?;
-    let own = new.genesis_validators_root;
-    check_network(&clusters, own).map_err(failed)?;
+
+    let genesis_root = new.genesis_validators_root;
+    check_network(&clusters, genesis_root).map_err(failed)?;
+
     // The new cluster may already be registered, but must not have written anything.
     if let Some(same) = clusters
         .iter()
@@ -77,22 +81,25 @@ async fn records(
     {
         bail!("{}", same_cluster(new));
     }
+
     let is_old = |archived: &&ArchivedCluster| match old {
         Some(old) => archived.cluster_id == old.cluster_id,
         None => archived.cluster_id != new.cluster_id,
     };
     let Some(archived) = clusters.iter().rfind(is_old) else {
-        let whose = old.map_or_else(
+        let wanted = old.map_or_else(
             || "any cluster".to_owned(),
             |old| format!("cluster {}", old.cluster_id),
         );
-        bail!("the archive {name} holds nothing of {whose}");
+        bail!("the archive {name} holds nothing of {wanted}");
     };
+
     let identity = Some(ClusterIdentity {
         cluster_id: archived.cluster_id,
         network: archived.network.clone(),
-        genesis_validators_root: own,
+        genesis_validators_root: genesis_root,
     });
+
     let newest_ms = archive.newest_ms().await.map_err(failed)?;
     let histories = archive.maxima(None).await.map_err(failed)?;
     let removed = archive.removed_keys(archived).await.map_err(failed)?;
@@ -101,6 +108,7 @@ async fn records(
         .into_iter()
         .map(|(public_key, _, index)| Removal { public_key, index })
         .collect();
+
     Ok(Records {
         name,
         kind: RecordsKind::Archive,

@@ -23,6 +23,7 @@ pub(super) fn leave_out(combined: &mut Combined, deleted: &[PublicKey]) {
             "--deleted {key}: no source holds this key; none will bring it"
         ));
     }
+
     delete_keys(&mut combined.state, deleted);
     combined.removed.extend(held);
     combined.missing.retain(|key| !deleted.contains(key));
@@ -40,6 +41,7 @@ pub(super) fn question(combined: &Combined, now_ms: u64) -> Option<String> {
     if keys.is_empty() {
         return None;
     }
+
     let cluster = combined.identity.as_ref()?.cluster_id;
     let members = combined
         .restored
@@ -56,7 +58,8 @@ pub(super) fn question(combined: &Combined, now_ms: u64) -> Option<String> {
     if base.kind == "survivor" && 2 * disks > members && age_ms < FRESH_MS {
         return None;
     }
-    let named: Vec<String> = keys
+
+    let listed: Vec<String> = keys
         .iter()
         .take(NAMED_MAX)
         .map(ToString::to_string)
@@ -67,12 +70,13 @@ pub(super) fn question(combined: &Combined, now_ms: u64) -> Option<String> {
     } else {
         format!(" and {more} more")
     };
+
     let count = keys.len();
     let name = &base.name;
     let age = human(Duration::from_millis(age_ms));
     Some(format!(
         "{count} keys come back from {name}, which is {age} old, and will sign: {}{more}. One that was deleted since signs \
          elsewhere: name it with --deleted. Restore these?",
-        named.join(" ")
+        listed.join(" ")
     ))
 }

@@ -44,6 +44,7 @@ pub(super) async fn main(args: &RestoreArgs) -> CommandResult {
             "name one --passphrase-file for all backups, or one for each in their order",
         ));
     }
+
     if let Some(dir) = args
         .accept_digest_of
         .iter()
@@ -54,10 +55,12 @@ pub(super) async fn main(args: &RestoreArgs) -> CommandResult {
             dir.display()
         )));
     }
+
     let loaded = load(&args.config)?;
     for remark in &loaded.remarks {
         output::complain(remark);
     }
+
     let sealer = &loaded.config.keys.sealer;
     if sealer.in_use == SealerKind::Local && sealer.local.is_none() {
         return Err(usage(format!(
@@ -67,6 +70,7 @@ pub(super) async fn main(args: &RestoreArgs) -> CommandResult {
             args.config.display()
         )));
     }
+
     crate::keys::harden();
     restore(args, &loaded.config).await?.print(args.json);
     Ok(Exit::Done)
@@ -83,10 +87,12 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
         network: chain.name().to_owned(),
         genesis_validators_root,
     };
+
     let spec = network::spec(&config.network, &chain);
     let mut combined = sources::read(args, &chain, &spec, &identity).await?;
     check_clock(&combined.restored, now_ms())?;
     keys::leave_out(&mut combined, &args.deleted);
+
     let floor_at = |at, allow_future| {
         resume_floor(
             clock.as_deref(),
@@ -112,6 +118,7 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
             FloorError::NoGenesisTime | FloorError::TooEarly { .. } | FloorError::TooLate { .. },
         ) => None,
     };
+
     if floor.is_some() {
         let tls = ReloadableClientTls::load(config.peer.outgoing.clone(), ALPN_PEER)
             .context("the certificate of this node (peer.tls)")?;
@@ -123,9 +130,11 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
         .await
         .context("--resume-at-epoch")?;
     }
+
     if let Some(question) = keys::question(&combined, now_ms()) {
         confirmed(args.yes, &question)?;
     }
+
     let resealed = reseal(config, &combined).await?;
     let keys = resealed.keys.len() as u64;
     let Combined {
@@ -137,24 +146,28 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
         removed,
         missing,
     } = combined;
+
     restored.merge(Restored {
         newest_ms: now_ms(),
         newest_of: "the restore".to_owned(),
         ..Restored::default()
     });
-    let rebirth = Rebirth {
+
+    let input = Rebirth {
         identity,
         data_keys: resealed.data_keys,
         keys: resealed.keys,
     };
-    let mut state = state.reborn(rebirth);
+    let mut state = state.reborn(input);
     let administrators = policy::settle(&mut state, args.policy.as_deref())?;
     if let Some(resumption) = &floor {
         resume(&mut state, resumption.floor)?;
     }
+
     write(&new_node(config), &state, &restored)?;
     // If this fails, the node records the network at its first start.
     let _best_effort = consigner_storage::network::write(&config.node.data_dir, &spec);
+
     Ok(RestoreReport {
         old_cluster: old.map(|old| old.cluster_id),
         new_cluster: config.cluster_id,
@@ -184,6 +197,7 @@ async fn reseal(config: &Config, combined: &Combined) -> CommandResult<Resealed>
     let from = combined.identity.as_ref().map_or(to, |old| old.cluster_id);
     let old = sealers::build(&config.keys.sealer, from, None).await?;
     let new = sealers::build(&config.keys.sealer, to, None).await?;
+
     let data_keys: Vec<_> = combined.state.data_keys().cloned().collect();
     let keys = combined.state.keys().cloned().collect();
     let old = ClusterSealers {
@@ -194,6 +208,7 @@ async fn reseal(config: &Config, combined: &Combined) -> CommandResult<Resealed>
         sealers: &new,
         cluster: to,
     };
+
     Ok(reseal_for(old, new, &data_keys, keys)
         .await
         .context("the keys cannot be sealed for the new cluster")?)
@@ -211,6 +226,7 @@ fn resume(state: &mut State, floor: Floor) -> CommandResult<()> {
         checkpoint: None,
         commands,
     });
+
     if let Some(Outcome::Resumed { .. }) = applied.outcomes.first() {
         return Ok(());
     }

@@ -10,19 +10,21 @@ pub(super) fn chown_restored(dir: &Path) -> Option<String> {
     if !rustix::process::geteuid().is_root() {
         return None;
     }
+
     let dir = dir.canonicalize().unwrap_or_else(|_| dir.to_owned());
     let owner = dir
         .ancestors()
         .take(2)
-        .filter_map(|place| place.metadata().ok())
-        .find(|found| found.uid() != 0);
-    let why = match owner.map(|owner| give(&dir, owner.uid(), owner.gid())) {
+        .filter_map(|ancestor| ancestor.metadata().ok())
+        .find(|metadata| metadata.uid() != 0);
+
+    let reason = match owner.map(|owner| give(&dir, owner.uid(), owner.gid())) {
         Some(Ok(())) => return None,
         Some(Err(error)) => format!(" and cannot be given away ({error})"),
         None => String::new(),
     };
     Some(format!(
-        "the restored files belong to root{why}; if the node runs as another user: chown -R USER: {}",
+        "the restored files belong to root{reason}; if the node runs as another user: chown -R USER: {}",
         dir.display()
     ))
 }

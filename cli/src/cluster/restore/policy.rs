@@ -51,6 +51,7 @@ pub(super) fn settle(state: &mut State, file: Option<&Path>) -> Result<Option<Ad
             checkpoint: None,
             commands: vec![command],
         };
+
         let applied = state.apply(&batch);
         if !matches!(applied.outcomes.first(), Some(Outcome::PolicyRenewed(_))) {
             bail!(
@@ -60,25 +61,28 @@ pub(super) fn settle(state: &mut State, file: Option<&Path>) -> Result<Option<Ad
             );
         }
     }
+
     let Some(policy) = state.policy() else {
         return Ok(None);
     };
+
     let needed = [AdminVerb::Cluster, AdminVerb::PolicyWrite];
     let mut clients = BTreeSet::new();
     for verb in needed {
-        let able = policy
+        let allowed = policy
             .clients
             .iter()
             .filter(|client| policy.grants(&client.roles, Operation::Admin(verb)));
-        let able: Vec<String> = able.map(|client| client.name.clone()).collect();
-        if able.is_empty() {
+        let allowed: Vec<String> = allowed.map(|client| client.name.clone()).collect();
+        if allowed.is_empty() {
             bail!(
                 "the policy does not give admin.cluster and admin.policy-write to any client, and the old cluster's tokens are \
                  left behind: nobody could resume the new cluster. Name a policy that lets somebody in with --policy FILE"
             );
         }
-        clients.extend(able);
+        clients.extend(allowed);
     }
+
     let clients = clients.into_iter().collect();
     Ok(Some(Administrators {
         clients,

@@ -48,6 +48,7 @@ impl RestoreReport {
         if json {
             return output::json(self);
         }
+
         let Self {
             new_cluster,
             node,
@@ -58,6 +59,7 @@ impl RestoreReport {
             ..
         } = self;
         let old = self.old();
+
         self.print_sources();
         output::line(&format!("all sources together: {}", describe(maxima)));
         output::line(&if self.sources.iter().any(|source| source.base) {
@@ -69,9 +71,11 @@ impl RestoreReport {
              histories"
                 .to_owned()
         });
+
         if let Some(administrators) = &self.administrators {
             output::line(&administrators.describe());
         }
+
         if !self.deleted_keys.is_empty() {
             let keys: Vec<String> = self.deleted_keys.iter().map(ToString::to_string).collect();
             output::line(&format!(
@@ -79,6 +83,7 @@ impl RestoreReport {
                 keys.join(" ")
             ));
         }
+
         if !self.missing_keys.is_empty() {
             let keys: Vec<String> = self.missing_keys.iter().map(ToString::to_string).collect();
             let keys = keys.join(" ");
@@ -86,9 +91,11 @@ impl RestoreReport {
                 "held at the end, and without a signer until `consigner keys import`: {keys}"
             ));
         }
+
         for validator in &self.ahead {
             output::line(&format!("warning: {validator}"));
         }
+
         output::line(&format!(
             "{}: cluster {new_cluster}, restored from {old}, node {node} alone",
             data_dir.display()
@@ -117,6 +124,7 @@ impl RestoreReport {
                 source.raised.to_string(),
             ]
         };
+
         let head = [
             "SOURCE",
             "KIND",
@@ -140,6 +148,7 @@ impl RestoreReport {
         )];
         steps.extend(self.owner_warning.clone());
         steps.push(format!("consigner run --config {config}"));
+
         let resume = "it signs nothing before: consigner cluster resume --at-epoch";
         steps.push(
             match (
@@ -153,6 +162,7 @@ impl RestoreReport {
                 }
             },
         );
+
         steps.push(
             "grow it: consigner cluster join-token and consigner cluster add, once per node"
                 .to_owned(),

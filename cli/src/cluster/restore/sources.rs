@@ -26,22 +26,25 @@ pub(super) async fn read(
     let mut sources = backups(args)?;
     for dir in &args.survivors {
         let is_accepted = args.accept_digest_of.contains(dir);
-        let read = if is_accepted {
+        let result = if is_accepted {
             Source::from_diverged_survivor(dir)
         } else {
             Source::from_survivor(dir)
         };
-        sources.push(read.with_context(|| dir.display().to_string())?);
+        sources.push(result.with_context(|| dir.display().to_string())?);
     }
+
     for source in &sources {
         check(&source.name, &source.identity, spec, new)?;
     }
+
     for dir in &args.survivors {
-        if let Ok(Some(noted)) = consigner_storage::network::read(dir) {
-            spec.check(&noted, now_ms())
+        if let Ok(Some(recorded)) = consigner_storage::network::read(dir) {
+            spec.check(&recorded, now_ms())
                 .with_context(|| other_chain(dir.display()))?;
         }
     }
+
     let mut records: Vec<Records> = args
         .interchanges
         .iter()
@@ -50,6 +53,7 @@ pub(super) async fn read(
     if !args.allow_future {
         check_future(&records, &sources, chain)?;
     }
+
     if let Some(file) = &args.archive {
         let archived =
             archive::read(file, sources.first().map(|source| &source.identity), new).await?;
@@ -58,6 +62,7 @@ pub(super) async fn read(
         }
         records.push(archived);
     }
+
     combine(sources, records)
 }
 
@@ -71,6 +76,7 @@ fn backups(args: &RestoreArgs) -> Result<Vec<Source>> {
         let Some(passphrase_file) = passphrase_file else {
             break;
         };
+
         let content = backup::open(file, &backup::read_passphrase(passphrase_file)?)?;
         let name = file.display().to_string();
         let read = Source::from_backup(&name, &content);
@@ -106,18 +112,19 @@ fn check_future(files: &[Records], sources: &[Source], chain: &Network) -> Resul
         let newest = known.entry(history.public_key).or_default();
         *newest = newest_epoch(chain, &history).max(*newest);
     }
+
     for Records {
         name, histories, ..
     } in files
     {
-        let news = histories
+        let newer = histories
             .iter()
             .filter(|one| newest_epoch(chain, one) > known.get(&one.public_key).copied().flatten());
         check_ahead(
             chain,
             chain.genesis_time().unwrap_or_default(),
             now_ms(),
-            news,
+            newer,
         )
         .with_context(|| {
             format!(
@@ -133,6 +140,7 @@ fn interchange(file: &Path, new: &ClusterIdentity) -> Result<Records> {
     let read = read_histories(&[file.to_owned()]).map_err(|error| Error::new(error.to_string()))?;
     read.check_genesis(&new.genesis_validators_root)
         .context(&name)?;
+
     let histories = read.reduce();
     let kind = RecordsKind::Interchange;
     Ok(Records {

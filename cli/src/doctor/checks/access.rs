@@ -37,6 +37,7 @@ pub fn policy(version: u64) -> Verdict {
             "version {version} is applied; what it does not grant is denied"
         ));
     }
+
     Verdict::warn(
         "no policy is applied: every client of api.clients may sign everything for every key, or none if it is @policy",
         "write who may do what and run `consigner policy apply policy.yaml`",
@@ -49,7 +50,7 @@ pub fn tokens(tokens: &[TokenEntry], now: SystemTime) -> Verdict {
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default()
         .as_millis();
-    let look = |token: &TokenEntry| match token.expires_ms {
+    let check_token = |token: &TokenEntry| match token.expires_ms {
         None => Verdict::warn(
             format!("token {} ({}) never ends", token.id, token.name),
             "`consigner policy token create --role .. --expires ..`, then revoke the old one",
@@ -60,11 +61,12 @@ pub fn tokens(tokens: &[TokenEntry], now: SystemTime) -> Verdict {
         ),
         Some(_) => Verdict::pass(""),
     };
-    let good = match tokens.len() {
+
+    let pass_reason = match tokens.len() {
         0 => "there is no token".to_owned(),
         count => format!("{count} token(s), each with an end"),
     };
-    Verdict::worst(tokens.iter().map(look), good)
+    Verdict::worst(tokens.iter().map(check_token), pass_reason)
 }
 
 /// Reports each missing protection of the key manager API.
@@ -72,10 +74,12 @@ pub fn key_manager(config: &Config) -> Verdict {
     let Some(keymanager) = &config.keymanager else {
         return Verdict::pass("off");
     };
+
     let listener = keymanager.listener.as_ref().unwrap_or(&config.api.listener);
     let is_open = !listener.listen.ip().is_loopback() && allows_anybody(&listener.ip_allowlist);
     let no_token = keymanager.token_file.is_none() && config.oauth.is_none();
     let no_proof = no_token && listener.tls.client_auth == ClientAuth::Optional;
+
     let warn = |applies: bool, reason, fix| applies.then(|| Verdict::warn(reason, fix));
     let fail = |applies: bool, reason, fix| applies.then(|| Verdict::fail(reason, fix));
     let verdicts = [
@@ -110,6 +114,7 @@ pub fn key_manager(config: &Config) -> Verdict {
             "audit.enabled: true",
         ),
     ];
+
     Verdict::worst(
         verdicts.into_iter().flatten(),
         "on, on a narrow listener of its own, with certificate and token",
@@ -126,6 +131,7 @@ pub fn limits(config: &Config, policy: Option<u64>) -> Verdict {
             "limits.identity.per-second, or `rate` of the client in the policy",
         ),
     };
+
     let can_guess = config
         .listeners()
         .iter()
@@ -138,6 +144,7 @@ pub fn limits(config: &Config, policy: Option<u64>) -> Verdict {
             "limits.failed-credentials.free: 10",
         ),
     };
+
     Verdict::all([rates, pauses])
 }
 
@@ -155,6 +162,7 @@ pub async fn audit_log(config: &Config, anchors: Option<Vec<AuditAnchor>>) -> Ve
     let Some(audit) = config.audit.clone() else {
         return Verdict::skip("no audit log is kept");
     };
+
     let has_anchors = anchors.is_some();
     let expect = Expect {
         anchors,
@@ -164,6 +172,7 @@ pub async fn audit_log(config: &Config, anchors: Option<Vec<AuditAnchor>>) -> Ve
         files_max: Some(audit.files_max),
         ..Expect::default()
     };
+
     match tokio::task::spawn_blocking(move || verify(&audit.dir, &expect, &mut |_, _| ())).await {
         Ok(verified) => record(&verified, has_anchors),
         Err(error) => Verdict::skip(format!("reading was interrupted: {error}")),

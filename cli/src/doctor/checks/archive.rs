@@ -21,12 +21,14 @@ pub fn connection(postgres: Option<&PostgresConfig>) -> Verdict {
             "TLS on the server, archive.postgres.ca; remove the switch",
         );
     };
+
     let certificate = identity.is_none().then(|| {
         Verdict::warn(
             "no client certificate for the database: a stolen password is enough to write",
             "archive.postgres.cert and key, and clientcert=verify-full in pg_hba.conf",
         )
     });
+
     let is_unbound = database.password != PasswordSource::None
         && database.channel_binding == ChannelBinding::Prefer;
     let binding = is_unbound.then(|| {
@@ -35,6 +37,7 @@ pub fn connection(postgres: Option<&PostgresConfig>) -> Verdict {
             "require, unless PgBouncer is in between, which lacks channel binding",
         )
     });
+
     Verdict::worst(
         certificate.into_iter().chain(binding),
         "verified certificate and name; this node shows its own",
@@ -49,6 +52,7 @@ pub fn kept(archive: &ArchiveConfig) -> Verdict {
     if archive.retention.is_none() && archive.retention_bytes.is_none() {
         return Verdict::pass("in this node's own segments, forever");
     }
+
     Verdict::warn(
         "records are deleted after archive.retention or archive.retention-bytes, and exist nowhere else",
         "set up archive.postgres, copy the segments away, or remove the retention",
@@ -60,28 +64,32 @@ pub fn keeps_up(views: &[(String, Option<ArchiveView>)]) -> Verdict {
     if views.iter().all(|(_, view)| view.is_none()) {
         return Verdict::skip("no node says how its archive stands");
     }
-    let look = |(node, view): &(String, Option<ArchiveView>)| match view {
+
+    let check_node = |(node, view): &(String, Option<ArchiveView>)| match view {
         Some(view) => Verdict::worst([export_of(node, view), outbox_of(node, view)], ""),
         None => Verdict::skip(format!("{node} does not say how its archive stands")),
     };
-    let looks: Vec<Verdict> = views.iter().map(look).collect();
+    let verdicts: Vec<Verdict> = views.iter().map(check_node).collect();
+
     let known = views.iter().filter_map(|(_, view)| view.as_ref());
     let lag = known
         .clone()
         .filter_map(|view| view.exporter.as_ref())
         .map(|exporter| exporter.lag_entries)
         .max();
-    let good = match lag {
+    let pass_reason = match lag {
         Some(lag) => format!("the database is {lag} entries behind at most"),
         None => "each node keeps its own".to_owned(),
     };
-    Verdict::worst(looks, good)
+
+    Verdict::worst(verdicts, pass_reason)
 }
 
 fn export_of(node: &str, view: &ArchiveView) -> Verdict {
     let Some(exporter) = &view.exporter else {
         return Verdict::pass("");
     };
+
     let fix =
         "`consigner archive status`; docs/concepts/archive.md has what to do about each class";
     match (&exporter.trouble, exporter.state) {
@@ -114,6 +122,7 @@ fn outbox_of(node: &str, view: &ArchiveView) -> Verdict {
             "leave the other nodes running",
         );
     }
+
     match view.outbox.level {
         OutboxLevel::Full if view.exporter.is_some() => Verdict::fail(
             format!(

@@ -17,8 +17,8 @@ const RENEW_DAYS: i64 = 30;
 /// Less than a week leaves no time for an orderly renewal.
 const ENDS_DAYS: i64 = 7;
 
-/// Revocation lists are valid for a day or a week, so only one with fewer seconds left than this is
-/// overdue.
+/// Revocation lists are valid for only a day or a week, so one counts as overdue only when it has
+/// fewer seconds left than this.
 const LIST_LATE_S: i64 = 3600;
 
 //= CA/Browser Forum Baseline Requirements, 6.3.2: 398 days for certificates since September 2020.
@@ -35,8 +35,9 @@ pub fn ends(listener: &str, expiry: &Expiry, now: i64) -> Verdict {
         subject,
         unix,
     } = expiry;
-    let left = (unix - now).div_euclid(DAY);
+    let days_left = (unix - now).div_euclid(DAY);
     let fix = "renew it; changed files are noticed while the node runs";
+
     let what = match what {
         ExpiryKind::Certificate => "certificate",
         ExpiryKind::Ca => "CA",
@@ -52,17 +53,21 @@ pub fn ends(listener: &str, expiry: &Expiry, now: i64) -> Verdict {
             };
         }
     };
+
     let name = format!("{listener}: {what} {subject}");
     let date = consigner_base::time::format_secs(*unix);
-    match left {
-        ..0 => Verdict::fail(format!("{name} ended {} day(s) ago, {date}", -left), fix),
-        left if left < ENDS_DAYS => {
-            Verdict::fail(format!("{name} ends in {left} day(s), {date}"), fix)
+    match days_left {
+        ..0 => Verdict::fail(
+            format!("{name} ended {} day(s) ago, {date}", -days_left),
+            fix,
+        ),
+        days_left if days_left < ENDS_DAYS => {
+            Verdict::fail(format!("{name} ends in {days_left} day(s), {date}"), fix)
         }
-        left if left < RENEW_DAYS => {
-            Verdict::warn(format!("{name} ends in {left} day(s), {date}"), fix)
+        days_left if days_left < RENEW_DAYS => {
+            Verdict::warn(format!("{name} ends in {days_left} day(s), {date}"), fix)
         }
-        left => Verdict::pass(format!("{name} ends in {left} day(s), {date}")),
+        days_left => Verdict::pass(format!("{name} ends in {days_left} day(s), {date}")),
     }
 }
 
@@ -91,6 +96,7 @@ fn length(listener: &str, certificate: &CertificateInfo, is_ca: bool) -> Verdict
         "{listener}: {what} {} is valid for {days} days",
         certificate.name
     );
+
     if days <= max {
         return Verdict::pass(reason);
     }
@@ -139,12 +145,14 @@ pub fn files_and_lifetimes(config: &Config) -> (Verdict, Verdict) {
             ));
             continue;
         }
+
         lifetimes.extend(leaf(listener).map(|leaf| length(section, &leaf, false)));
         lifetimes.extend(
             read(listener.tls.trust.ca())
                 .iter()
                 .map(|ca| length(section, ca, true)),
         );
+
         match ReloadableTls::load(listener.tls.clone(), &[]) {
             Ok(loaded) => {
                 lifetimes.extend(
@@ -153,6 +161,7 @@ pub fn files_and_lifetimes(config: &Config) -> (Verdict, Verdict) {
                         .iter()
                         .map(|expiry| ends(section, expiry, time::now_secs().cast_signed())),
                 );
+
                 let certificate = loaded.certificate();
                 let fix = "replace the certificate";
                 let unusable = usage_flaws(&certificate, listener.section == ListenerName::Peer);
@@ -179,6 +188,7 @@ pub fn files_and_lifetimes(config: &Config) -> (Verdict, Verdict) {
             }
         }
     }
+
     (
         Verdict::all(files),
         Verdict::worst(lifetimes, "none ends soon, none is valid for too long"),
@@ -196,6 +206,7 @@ pub fn names(config: &Config) -> Verdict {
     {
         verdicts.push(host("api.advertise-url", host_of(url), &certificate));
     }
+
     if let Some(certificate) = leaf(&config.peer.listener) {
         verdicts.push(host(
             "peer.advertise",
@@ -214,6 +225,7 @@ pub fn names(config: &Config) -> Verdict {
             )
         });
     }
+
     if verdicts.is_empty() {
         Verdict::skip("no certificate in PEM to look at")
     } else {
@@ -225,6 +237,7 @@ fn host(key: &str, host: &str, certificate: &CertificateInfo) -> Verdict {
     if certificate.is_for(host) {
         return Verdict::pass(format!("{key}: the certificate names {host}"));
     }
+
     let names = if certificate.hosts.is_empty() {
         "nobody".to_owned()
     } else {
@@ -244,6 +257,7 @@ pub fn separate_cas(config: &Config) -> Verdict {
     if clients.is_empty() || peers.is_empty() {
         return Verdict::skip("no CA in PEM to compare");
     }
+
     let shared_ca = clients.iter().find(|ca| peers.contains(ca)).map(|ca| {
         Verdict::warn(
             format!(
@@ -253,12 +267,14 @@ pub fn separate_cas(config: &Config) -> Verdict {
             "a CA for peer.tls.ca that signs nobody but nodes",
         )
     });
+
     let shared_leaf = leaf(&config.api.listener)
         .filter(|api| Some(api) == leaf(&config.peer.listener).as_ref())
         .map(|_| {
             let reason = "api and peer show the same certificate: one stolen key serves for both";
             Verdict::warn(reason, "a separate certificate and key for each listener")
         });
+
     Verdict::worst(
         shared_ca.into_iter().chain(shared_leaf),
         "clients and peers have separate CAs",
@@ -275,6 +291,7 @@ pub fn admin_ca(config: &Config) -> Verdict {
             fix,
         );
     }
+
     let clients = read(tls.trust.ca());
     if read(tls.admin_ca.as_ref())
         .iter()
@@ -285,6 +302,7 @@ pub fn admin_ca(config: &Config) -> Verdict {
             fix,
         );
     }
+
     Verdict::pass("a certificate of the clients' CA cannot administer")
 }
 
@@ -308,6 +326,7 @@ fn missing_lists(Listener { section, tls, .. }: &Listener) -> Vec<Verdict> {
     if tls.crls.is_empty() {
         return Vec::new();
     }
+
     // `files_and_lifetimes` reports files that do not load.
     let Ok(loaded) = ReloadableTls::load(tls.clone(), &[]) else {
         return Vec::new();
@@ -322,8 +341,8 @@ fn missing_lists(Listener { section, tls, .. }: &Listener) -> Vec<Verdict> {
     judge_lists(section.as_str(), &loaded.expiries(), is_issued_like_callers)
 }
 
-/// Intermediate CAs are in no bundle. Those of the listener's own chain are the best guess at those
-/// of its callers.
+/// Intermediate CAs are not in any bundle, so those of the listener's own chain are the best guess
+/// at its callers' intermediates.
 fn judge_lists(section: &str, loaded: &[Expiry], is_issued_like_callers: bool) -> Vec<Verdict> {
     let subjects = |kind| {
         loaded
@@ -410,6 +429,7 @@ mod tests {
             };
             assert_eq!(ends("api", &expiry, NOW).status, status, "{what:?} {days}");
         }
+
         for (seconds, status) in [(DAY / 2, Pass), (60, Warn)] {
             let daily = Expiry {
                 what: ExpiryKind::Crl,

@@ -37,6 +37,7 @@ pub fn one(endpoints: &[Endpoint]) -> Verdict {
 pub fn size(voters: usize, answering: usize) -> Verdict {
     let quorum = voters / 2 + 1;
     let spare = answering.saturating_sub(quorum);
+
     match voters {
         0 => Verdict::fail("there is no cluster yet", "`consigner cluster init`"),
         1 => Verdict::warn(
@@ -67,28 +68,29 @@ pub fn size(voters: usize, answering: usize) -> Verdict {
 
 /// Whether each node serves.
 pub fn ready(nodes: &[MemberStatus]) -> Verdict {
-    let look = |node: &MemberStatus| match &node.status {
+    let check_node = |node: &MemberStatus| match &node.status {
         Some(status) if status.ready && status.description.not_ready.is_none() => Verdict::pass(""),
         Some(status) => {
-            let why = status
+            let reason = status
                 .not_ready
                 .as_deref()
                 .or(status.description.not_ready.as_deref());
-            let why = why.unwrap_or("no reason given");
+            let reason = reason.unwrap_or("no reason given");
             Verdict::fail(
-                format!("node {} is not ready: {why}", node.id),
+                format!("node {} is not ready: {reason}", node.id),
                 "see its log",
             )
         }
         None => {
-            let why = node.error.as_deref().unwrap_or("no answer");
+            let reason = node.error.as_deref().unwrap_or("no answer");
             Verdict::fail(
-                format!("node {} does not answer the others: {why}", node.id),
+                format!("node {} does not answer the others: {reason}", node.id),
                 "see its log",
             )
         }
     };
-    Verdict::worst(nodes.iter().map(look), "all are ready")
+
+    Verdict::worst(nodes.iter().map(check_node), "all are ready")
 }
 
 /// Whether all nodes report the same value: old and new rules in one cluster could decide
@@ -120,14 +122,15 @@ pub fn state(nodes: &[MemberStatus]) -> Verdict {
                 .insert(status.id, &status.digest);
         }
     }
+
     let compared: Vec<_> = digests
         .iter()
         .filter(|(_, nodes)| nodes.len() > 1)
         .collect();
-    let differ = compared
+    let mismatch = compared
         .iter()
         .find(|(_, nodes)| nodes.values().collect::<BTreeSet<_>>().len() > 1);
-    if let Some((index, nodes)) = differ {
+    if let Some((index, nodes)) = mismatch {
         let each: Vec<String> = nodes
             .iter()
             .map(|(node, digest)| format!("node {node} {digest:.10}"))
@@ -138,6 +141,7 @@ pub fn state(nodes: &[MemberStatus]) -> Verdict {
             "stop the node that differs from the majority, and report it",
         );
     }
+
     match compared.last() {
         Some((index, nodes)) => {
             Verdict::pass(format!("{} nodes agree at log index {index}", nodes.len()))
@@ -194,6 +198,7 @@ pub fn configured_clock_protection(config: &Config) -> Verdict {
     let Ok((network, _)) = network::load(&config.network) else {
         return Verdict::skip("the network cannot be loaded");
     };
+
     let settings = network::time_settings(config, &network);
     clock_protection([TimeStatus {
         is_enabled: settings.is_enabled,
@@ -216,10 +221,10 @@ pub struct ClockOffset {
 impl ClockOffset {
     /// Computes the bounds from a `Date` header, which has whole seconds, and the times before the
     /// request and after the response (all in seconds since 1970).
-    pub fn seen(date: f64, asked: f64, answered: f64) -> Self {
+    pub fn seen(date: f64, sent_at: f64, received_at: f64) -> Self {
         Self {
-            low: date - answered,
-            high: date + 1.0 - asked,
+            low: date - received_at,
+            high: date + 1.0 - sent_at,
         }
     }
 }
@@ -229,29 +234,32 @@ pub fn clocks(offsets: &BTreeMap<String, ClockOffset>) -> Verdict {
     if offsets.is_empty() {
         return Verdict::skip("no node reported its time");
     }
-    let here = [(
+
+    let local = [(
         "this machine".to_owned(),
         ClockOffset {
             low: 0.0,
             high: 0.0,
         },
     )];
-    let all: Vec<(String, ClockOffset)> = here
+    let all: Vec<(String, ClockOffset)> = local
         .into_iter()
         .chain(offsets.iter().map(|(node, offset)| (node.clone(), *offset)))
         .collect();
+
     let mut worst = (0.0, String::new());
-    for (one, a) in &all {
-        for (other, b) in &all {
+    for (name, a) in &all {
+        for (other_name, b) in &all {
             let apart = a.low - b.high;
             if apart > worst.0 {
                 worst = (
                     apart,
-                    format!("{one} is at least {apart:.1} s ahead of {other}"),
+                    format!("{name} is at least {apart:.1} s ahead of {other_name}"),
                 );
             }
         }
     }
+
     let fix = "synchronise the clocks (chrony, systemd-timesyncd)";
     match worst {
         (apart, reason) if apart >= CLOCK_FAIL_S => Verdict::fail(reason, fix),
@@ -412,7 +420,7 @@ mod tests {
             status: None,
             error: Some("refused".into()),
         };
-        for (nodes, status, said) in [
+        for (nodes, status, expected) in [
             (vec![node(1, None, "", None)], Pass, "all"),
             (
                 vec![
@@ -430,7 +438,7 @@ mod tests {
         ] {
             let verdict = ready(&nodes);
             assert_eq!(verdict.status, status);
-            assert!(verdict.reason.contains(said), "{}", verdict.reason);
+            assert!(verdict.reason.contains(expected), "{}", verdict.reason);
         }
     }
 
@@ -482,7 +490,7 @@ mod tests {
     #[test]
     fn only_what_the_seconds_of_a_header_prove_counts() {
         // A correct clock can appear up to a second behind, and a slow answer widens the bounds.
-        for (date, asked, answered, status) in [
+        for (date, sent_at, received_at, status) in [
             (1000.0, 1000.2, 1000.3, Pass),
             (1000.0, 1000.9, 1001.2, Pass),
             (1002.0, 1000.2, 1000.3, Warn),
@@ -490,10 +498,17 @@ mod tests {
             (1005.0, 1000.2, 1000.3, Fail),
             (990.0, 1000.2, 1000.3, Fail),
         ] {
-            let offsets =
-                BTreeMap::from([("node1".to_owned(), ClockOffset::seen(date, asked, answered))]);
-            assert_eq!(clocks(&offsets).status, status, "{date} {asked} {answered}");
+            let offsets = BTreeMap::from([(
+                "node1".to_owned(),
+                ClockOffset::seen(date, sent_at, received_at),
+            )]);
+            assert_eq!(
+                clocks(&offsets).status,
+                status,
+                "{date} {sent_at} {received_at}"
+            );
         }
+
         let apart = BTreeMap::from([
             (
                 "node1".to_owned(),

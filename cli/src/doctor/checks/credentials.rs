@@ -15,7 +15,8 @@ use std::path::Path;
 /// Long-lived credentials in files, in URLs and in key configuration documents.
 pub fn logins(node: &NodeSetup) -> Verdict {
     let KeysConfig { sealer, source, .. } = &node.config.keys;
-    let written = |key: &str| node.settings.text(key).unwrap_or_default();
+    let setting = |key: &str| node.settings.text(key).unwrap_or_default();
+
     let vault = |section: &str, auth: &VaultAuth| {
         if let VaultAuth::Token { file: Some(_) } = auth {
             let fix = format!(
@@ -25,9 +26,10 @@ pub fn logins(node: &NodeSetup) -> Verdict {
         }
         Verdict::pass(format!(
             "{section} logs in by {}",
-            written(&format!("{section}.auth"))
+            setting(&format!("{section}.auth"))
         ))
     };
+
     let azure = |secret: Option<&ClientSecret>| {
         if let Some(ClientSecret::File(_)) = secret {
             let fix = "a managed or workload identity as auth-mode needs no secret on the disk";
@@ -35,9 +37,10 @@ pub fn logins(node: &NodeSetup) -> Verdict {
         }
         Verdict::pass(format!(
             "keys.source.azure-vault logs in by {}",
-            written("keys.source.azure-vault.auth-mode")
+            setting("keys.source.azure-vault.auth-mode")
         ))
     };
+
     let services = [
         sealer
             .vault_transit
@@ -65,6 +68,7 @@ pub fn logins(node: &NodeSetup) -> Verdict {
             .map(|_| Verdict::pass("keys.source.gcp-secrets uses the default credentials")),
         source.key_config.as_deref().map(literals),
     ];
+
     let mut verdicts: Vec<Verdict> = services.into_iter().flatten().collect();
     for key in KEYS.iter() {
         verdicts.extend(
@@ -74,6 +78,7 @@ pub fn logins(node: &NodeSetup) -> Verdict {
                 .filter_map(|text| password_in_url(key.path, text)),
         );
     }
+
     if verdicts.is_empty() {
         Verdict::pass("no vault, no cloud, no literal")
     } else {
@@ -98,6 +103,7 @@ fn aws(section: &str, profile: Option<&str>) -> Verdict {
 fn password_in_url(key: &str, text: &str) -> Option<Verdict> {
     let authority = text.split_once("://")?.1.split(['/', '?', '#']).next()?;
     let user = authority.rsplit_once('@')?.0;
+
     // A database URL names its user.
     let is_secret = key != "archive.postgres.url" || user.contains(':');
     let fix =
@@ -117,6 +123,7 @@ fn literals(directory: &Path) -> Verdict {
         Err(SourceError::NoKeystores { .. }) => Vec::new(),
         Err(error) => return Verdict::skip(one_line(&error)),
     };
+
     let mut counts = BTreeMap::<_, usize>::new();
     for candidate in &candidates {
         let what_and_fix = match &candidate.material {
@@ -146,6 +153,7 @@ fn literals(directory: &Path) -> Verdict {
         };
         *counts.entry(what_and_fix).or_default() += 1;
     }
+
     let fail = |((what, fix), count)| {
         Verdict::fail(
             format!("{count} key configuration document(s) with {what}"),

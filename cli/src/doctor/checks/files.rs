@@ -36,30 +36,30 @@ fn node_user(node: &NodeSetup) -> FileUser {
     }
 }
 
-/// Judges a file that is there and that the node's user can read. `judge` also gets "WHAT: PATH has
-/// mode MODE".
+/// Checks a file if it exists and the node's user can read it. `judge` also receives the text
+/// "WHAT: PATH has mode MODE".
 fn inspect(
     node: &NodeSetup,
     what: &str,
     path: &Path,
     judge: impl FnOnce(&Metadata, String) -> Verdict,
 ) -> Verdict {
-    let named = format!("{what}: {}", path.display());
+    let label = format!("{what}: {}", path.display());
     match (path.metadata(), node.user.obstacle(path, user::READ)) {
         (Err(error), _) if error.kind() == ErrorKind::PermissionDenied => Verdict::skip(format!(
-            "{named} cannot be looked at: {error} (run doctor as the node's user)"
+            "{label} cannot be looked at: {error} (run doctor as the node's user)"
         )),
         (Err(error), _) => Verdict::fail(
-            format!("{named} cannot be looked at: {error}"),
+            format!("{label} cannot be looked at: {error}"),
             "name a file that is there",
         ),
-        (Ok(_), Some(why)) => Verdict::fail(
-            format!("{named} cannot be read {why}"),
+        (Ok(_), Some(obstacle)) => Verdict::fail(
+            format!("{label} cannot be read {obstacle}"),
             "let the node's user read it",
         ),
         (Ok(metadata), None) => judge(
             &metadata,
-            format!("{named} has mode {:03o}", metadata.mode() & 0o777),
+            format!("{label} has mode {:03o}", metadata.mode() & 0o777),
         ),
     }
 }
@@ -108,13 +108,13 @@ pub fn sources(node: &NodeSetup, sources: &SourceFiles) -> Verdict {
         .files
         .iter()
         .map(|path| secret(node, "key source", path, &reader));
-    let good = match sources.files.len() {
+    let pass_reason = match sources.files.len() {
         0 => "no key source in files".to_owned(),
         count => format!("{count} file(s), all private"),
     };
     Verdict::worst(
         verdicts.chain(sources.unread.iter().map(Verdict::skip)),
-        good,
+        pass_reason,
     )
 }
 
@@ -126,6 +126,7 @@ pub fn data_dir(node: &NodeSetup) -> Verdict {
     if !dir.exists() {
         return Verdict::skip(format!("{} is not there yet", dir.display()));
     }
+
     let fix = format!("chmod 700 {}", dir.display());
     inspect(node, "node.data-dir", dir, |metadata, mode| {
         match metadata.mode() & FOREIGN_MODE_BITS {
@@ -154,6 +155,7 @@ pub fn owners(node: &NodeSetup, sources: &SourceFiles) -> Verdict {
             .chain(node.data_dir())
             .chain([&*node.settings.file]),
     );
+
     let foreign = paths.into_iter().filter_map(|path| {
         let owner = Some(path.metadata().ok()?.uid()).filter(|owner| ![0, uid].contains(owner))?;
         let path = path.display();
@@ -189,12 +191,14 @@ impl SourceFiles {
                 )
             });
         }
+
         if let Some(keystores) = &source.keystores {
             found.add(&keystores.keystores, 0, &|_| true);
             if let Passwords::Directory(directory) = &keystores.passwords {
                 found.add(directory, 0, &|_| true);
             }
         }
+
         found
     }
 
@@ -203,6 +207,7 @@ impl SourceFiles {
             self.files.push(path.to_owned());
             return;
         }
+
         let entries = match std::fs::read_dir(path) {
             Ok(entries) => entries,
             Err(error) => {
@@ -211,6 +216,7 @@ impl SourceFiles {
                     .push(format!("{} cannot be listed: {error}", path.display()));
             }
         };
+
         for entry in entries.flatten().map(|entry| entry.path()) {
             let hidden = entry
                 .file_name()

@@ -29,9 +29,9 @@ pub fn enclave(config: &Config) -> Verdict {
     }
 }
 
-/// The keyholder of a configuration. `named` is what the operator expects.
-pub fn configured(config: &Config, named: &Measurements) -> Verdict {
-    let is_expected = *named != Measurements::default();
+/// The keyholder of a configuration. `expected` is what the operator expects.
+pub fn configured(config: &Config, expected: &Measurements) -> Verdict {
+    let is_expected = *expected != Measurements::default();
     let (keyholder, accepted) = match (&config.keys.keyholder, accepted(config)) {
         (Some(keyholder), Some(accepted)) => (keyholder, accepted),
         _ if is_expected => {
@@ -52,11 +52,17 @@ pub fn configured(config: &Config, named: &Measurements) -> Verdict {
             ));
         }
     };
+
     let mut verdicts = Vec::new();
-    let takes_other_image =
-        accepted.pcr0.is_empty() || accepted.pcr0.iter().any(|pcr0| !named.pcr0.contains(pcr0));
-    if (!named.pcr0.is_empty() && takes_other_image)
-        || named.pcr8.is_some_and(|pcr8| accepted.pcr8 != Some(pcr8))
+    let accepts_other_image = accepted.pcr0.is_empty()
+        || accepted
+            .pcr0
+            .iter()
+            .any(|pcr0| !expected.pcr0.contains(pcr0));
+    if (!expected.pcr0.is_empty() && accepts_other_image)
+        || expected
+            .pcr8
+            .is_some_and(|pcr8| accepted.pcr8 != Some(pcr8))
     {
         let fix =
             "make keys.keyholder.pcr0 and keys.keyholder.pcr8 say the same as --pcr0 and --pcr8";
@@ -65,16 +71,19 @@ pub fn configured(config: &Config, named: &Measurements) -> Verdict {
             fix,
         ));
     }
+
     if config.keys.sealer.local.is_some() {
         verdicts.push(Verdict::warn(HOST_HAS_KEY, TAKE_KEY_AWAY));
     }
+
     if config.keys.sealer.in_use == SealerKind::VaultTransit {
-        let why = "Vault gives the data keys to the node, so root there can open the keys without the enclave";
+        let reason = "Vault gives the data keys to the node, so root there can open the keys without the enclave";
         verdicts.push(Verdict::warn(
-            why,
+            reason,
             "use aws-kms, or a key file that only `consigner keyholder unlock` reads",
         ));
     }
+
     Verdict::worst(
         verdicts,
         format!(
@@ -84,14 +93,15 @@ pub fn configured(config: &Config, named: &Measurements) -> Verdict {
     )
 }
 
-/// The keyholder of a running node, by a document that was made for this run.
-pub fn running(trust: &Trust, shown: &Shown) -> Verdict {
-    let status = shown
+/// Checks the keyholder of a running node against an attestation document made for this run.
+pub fn running(trust: &Trust, evidence: &Shown) -> Verdict {
+    let status = evidence
         .report
         .as_ref()
         .and_then(|report| report.status.as_ref());
+
     let mut weaknesses = Vec::new();
-    let (form, is_enclave) = match trust.judge(shown) {
+    let (form, is_enclave) = match trust.judge(evidence) {
         Ok(Accepted::Node) => return Verdict::skip(IN_THE_NODE),
         Ok(Accepted::Process(_)) => ("a process, not attested".to_owned(), false),
         Ok(Accepted::Enclave(_, document)) => (
@@ -106,9 +116,9 @@ pub fn running(trust: &Trust, shown: &Shown) -> Verdict {
                 true,
             )
         }
-        Err(Doubt::Down(why)) => {
+        Err(Doubt::Down(reason)) => {
             return Verdict::fail(
-                why,
+                reason,
                 "start the keyholder, or mend what the node refuses of it",
             );
         }
@@ -119,11 +129,13 @@ pub fn running(trust: &Trust, shown: &Shown) -> Verdict {
             );
         }
     };
+
     weaknesses.extend(
         status
             .into_iter()
             .flat_map(|status| weaknesses_of(status, is_enclave)),
     );
+
     let keys = status
         .map(|status| format!(", holds {} keys", status.keys))
         .unwrap_or_default();
@@ -138,6 +150,7 @@ pub fn running(trust: &Trust, shown: &Shown) -> Verdict {
     } else {
         ""
     };
+
     let verdict = Verdict::worst(weaknesses, format!("{sandbox}, locked memory{caveat}"));
     Verdict {
         reason: format!("{form}{keys}: {}", verdict.reason),
@@ -151,7 +164,7 @@ fn weaknesses_of(status: &KeyholderStatus, is_enclave: bool) -> Vec<Verdict> {
         status
             .why_closed
             .as_ref()
-            .map(|why| Verdict::fail(why, unlock)),
+            .map(|reason| Verdict::fail(reason, unlock)),
         (is_enclave && status.node_has_master_key)
             .then(|| Verdict::warn(HOST_HAS_KEY, TAKE_KEY_AWAY)),
         (!status.memory_locked).then(|| {
@@ -193,8 +206,10 @@ mod tests {
             node_has_master_key: true,
             ..sound.clone()
         };
+
         assert_eq!(weaknesses_of(&sound, true), []);
         assert_eq!(weaknesses_of(&with_file, false), []);
+
         let old_kernel = KeyholderStatus {
             landlock: false,
             ..sound.clone()
@@ -203,6 +218,7 @@ mod tests {
         assert!(
             matches!(&weaknesses_of(&old_kernel, false)[..], [one] if one.status == Warn && one.reason.contains("Landlock"))
         );
+
         for (status, expected, words) in [
             (with_file, Warn, "key file"),
             (

@@ -23,6 +23,7 @@ pub fn sealer(config: &Config) -> Verdict {
     if sealer.local.is_none() && config.keys.keyholder.is_some() {
         return Verdict::pass("the node has no key file: only its keyholder gets the master key");
     }
+
     let is_passphrase = sealer
         .local
         .as_ref()
@@ -42,6 +43,7 @@ pub fn at_rest(node: &NodeSetup) -> Verdict {
     let Some(data_dir) = node.data_dir() else {
         return Verdict::skip("node.data-dir is not set");
     };
+
     let secrets = node.secrets();
     if let Some(file) = secrets
         .iter()
@@ -55,6 +57,7 @@ pub fn at_rest(node: &NodeSetup) -> Verdict {
             "move the key file to other media and keep it out of the backup of the data directory",
         );
     }
+
     let kind = node.config.keys.sealer.in_use.word();
     Verdict::pass(format!(
         "keys lie in the data directory under AES-256-GCM only, wrapped by {kind}"
@@ -68,6 +71,7 @@ pub fn development(config: &Config) -> Verdict {
         .addresses()
         .iter()
         .all(|(_, address)| address.ip().is_loopback());
+
     match (
         config.keys.import.interop_count,
         &config.keys.import.raw_keys_file,
@@ -108,12 +112,14 @@ pub fn rotation(node: &NodeSetup) -> Verdict {
             .settings
             .texts("keys.sealer.local.previous-passphrase-files")
             .len();
+
     if previous > 0 {
         return Verdict::warn(
             format!("{previous} earlier key files or passphrases still open keys"),
             "finish with `consigner keys rewrap`, then remove keys.sealer.local.previous-*",
         );
     }
+
     if sealer.in_use != SealerKind::Local {
         return Verdict::skip(format!(
             "{} rotates its master key by its own rules",
@@ -123,6 +129,7 @@ pub fn rotation(node: &NodeSetup) -> Verdict {
     if local.is_none() && node.config.keys.keyholder.is_some() {
         return Verdict::skip("the key file is not the node's, so its age is unknown");
     }
+
     let age = local.and_then(|local| {
         let (LocalSecret::KeyFile(file) | LocalSecret::PassphraseFile(file)) = &local.secret;
         file.metadata().ok()?.modified().ok()?.elapsed().ok()
@@ -143,17 +150,17 @@ pub fn rotation(node: &NodeSetup) -> Verdict {
 /// does not record the age of a data key.
 pub fn data_keys(in_use: &str, keys: &[DataKeyEntry]) -> Verdict {
     let fix = "`consigner keys rewrap`";
-    let look = |key: &DataKeyEntry| {
+    let check_key = |key: &DataKeyEntry| {
         let id: String = key.id.chars().take(8).collect();
         if !key.open {
-            let why = key.error.as_deref().unwrap_or("no reason given");
+            let error = key.error.as_deref().unwrap_or("no reason given");
             return Verdict::fail(
-                format!("data key {id} is not open: {why}"),
+                format!("data key {id} is not open: {error}"),
                 "mend the sealer that it names",
             );
         }
-        if let Some(why) = &key.error {
-            let reason = format!("data key {id} would not open after a restart: {why}");
+        if let Some(error) = &key.error {
+            let reason = format!("data key {id} would not open after a restart: {error}");
             return Verdict::fail(reason, "mend the sealer that it names");
         }
         if key.sealer != in_use {
@@ -171,11 +178,12 @@ pub fn data_keys(in_use: &str, keys: &[DataKeyEntry]) -> Verdict {
         }
         Verdict::pass("")
     };
+
     let count = keys.len();
-    let good = format!(
+    let pass_reason = format!(
         "{count} data key(s), all under the current master key of {in_use}; their age is not recorded"
     );
-    Verdict::worst(keys.iter().map(look), good)
+    Verdict::worst(keys.iter().map(check_key), pass_reason)
 }
 
 /// Whether each node has all keys open, and its sealers worked when it last tried them.
@@ -192,7 +200,7 @@ pub fn opening(nodes: &[&NodeStatus]) -> Verdict {
             let reason = sealer
                 .error
                 .as_ref()
-                .map(|why| format!("node {id}, sealer {}: {why}", sealer.kind));
+                .map(|error| format!("node {id}, sealer {}: {error}", sealer.kind));
             verdicts.extend(
                 reason
                     .map(|reason| Verdict::fail(reason, "mend the sealer before a node restarts")),
@@ -211,6 +219,7 @@ pub fn opening(nodes: &[&NodeStatus]) -> Verdict {
             )));
         }
     }
+
     Verdict::worst(
         verdicts,
         "all keys are open, and the sealers worked when each node last tried them",
@@ -219,20 +228,21 @@ pub fn opening(nodes: &[&NodeStatus]) -> Verdict {
 
 /// Whether all nodes wrap under the same master key.
 pub fn master_key(nodes: &[&NodeStatus]) -> Verdict {
-    let told: Vec<_> = nodes
+    let sealings: Vec<_> = nodes
         .iter()
         .filter_map(|node| Some((node.id, node.description.sealing.as_ref()?)))
         .collect();
-    if let Some(what) = Sealing::disagreement(told.iter().copied()) {
+    if let Some(what) = Sealing::disagreement(sealings.iter().copied()) {
         return Verdict::fail(
             what,
             "give all the same keys.sealer and restart those that change; then `consigner keys rewrap`",
         );
     }
-    let named = told.iter().filter_map(|(_, sealing)| {
+
+    let master_keys = sealings.iter().filter_map(|(_, sealing)| {
         Some(format!("{} {}", sealing.in_use, sealing.master.as_ref()?))
     });
-    match named.collect::<Vec<_>>().as_slice() {
+    match master_keys.collect::<Vec<_>>().as_slice() {
         all @ [master, ..] if all.len() == nodes.len() => Verdict::pass(format!("{master} on all")),
         _ => Verdict::skip("not every node names its master key"),
     }

@@ -48,16 +48,18 @@ pub fn bind(node: &NodeSetup) -> Verdict {
             (false, false) => Verdict::pass(format!("{section} on {listen}, from {list}")),
         }
     };
+
     let listeners = node
         .config
         .listeners()
         .into_iter()
-        .map(|one| judge(one.section, one.listen, &one.ip_allowlist));
+        .map(|listener| judge(listener.section, listener.listen, &listener.ip_allowlist));
     let metrics = node
         .config
         .metrics
         .iter()
         .map(|metrics| judge(ListenerName::Metrics, metrics.listen, &metrics.ip_allowlist));
+
     Verdict::all(listeners.chain(metrics))
 }
 
@@ -67,12 +69,13 @@ pub fn hosts(node: &NodeSetup) -> Verdict {
         .config
         .client_listeners()
         .into_iter()
-        .map(|one| (one.section, &one.host_allowlist));
+        .map(|listener| (listener.section, &listener.host_allowlist));
     let metrics = node
         .config
         .metrics
         .iter()
         .map(|metrics| (ListenerName::Metrics, &metrics.host_allowlist));
+
     Verdict::all(listeners.chain(metrics).map(|(section, allowlist)| {
         let key = format!("{section}.host-allowlist");
         // Only a wildcard matches a host name with a space.
@@ -98,6 +101,7 @@ pub fn mutual_tls(config: &Config) -> Verdict {
             format!("{section}.tls.client-certificate: required"),
         ),
     });
+
     let metrics = config.metrics.iter().map(|metrics| {
         if metrics.listen.ip().is_loopback() {
             return Verdict::pass("metrics is plain HTTP on this machine; it shows no secret");
@@ -110,6 +114,7 @@ pub fn mutual_tls(config: &Config) -> Verdict {
             "metrics.listen on loopback behind a proxy with TLS, or on an internal network only",
         )
     });
+
     Verdict::all(listeners.chain(metrics))
 }
 

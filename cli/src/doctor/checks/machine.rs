@@ -30,6 +30,7 @@ pub fn volume(directory: &str, volume: Option<&Volume>) -> Verdict {
     if dm_uuids.iter().any(|uuid| uuid.starts_with("CRYPT-")) {
         return Verdict::pass(format!("{directory} lies on dm-crypt ({source})"));
     }
+
     let reason = format!(
         "no dm-crypt below {directory} ({file_system} on {source}); encryption by a provider is not seen from here"
     );
@@ -41,19 +42,21 @@ pub fn swap(swaps: Option<&str>, encrypted: impl Fn(&str) -> bool) -> Verdict {
     let Some(swaps) = swaps else {
         return Verdict::skip("/proc/swaps cannot be read");
     };
+
     let areas = swaps
         .lines()
         .skip(1)
         .filter_map(|line| line.split_whitespace().next());
-    let open: Vec<&str> = areas
+    let unencrypted: Vec<&str> = areas
         .filter(|area| !area.starts_with("/dev/zram") && !encrypted(area))
         .collect();
-    if open.is_empty() {
+
+    if unencrypted.is_empty() {
         return Verdict::pass("no swap on an unencrypted disk");
     }
     let reason = format!(
         "swap on {}: what is not locked in memory may be written there",
-        open.join(", ")
+        unencrypted.join(", ")
     );
     Verdict::warn(reason, "swapoff, zram, or swap on dm-crypt")
 }

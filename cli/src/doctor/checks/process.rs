@@ -23,7 +23,7 @@ pub struct Process {
     pub undumpable: Option<bool>,
 }
 
-/// Reads the two texts.
+/// Parses the contents of `/proc/PID/limits` and `/proc/PID/status`.
 pub fn parse(limits: &str, status: &str) -> Process {
     let limit = |name: &str| {
         let line = limits.lines().find_map(|line| line.strip_prefix(name))?;
@@ -32,6 +32,7 @@ pub fn parse(limits: &str, status: &str) -> Process {
             number => number.parse().ok(),
         }
     };
+
     let field = |name: &str| {
         let mut lines = status
             .lines()
@@ -41,6 +42,7 @@ pub fn parse(limits: &str, status: &str) -> Process {
             .map(|rest| rest.split_whitespace().collect::<Vec<_>>())
     };
     let kib = |name: &str| field(name)?.first()?.parse().ok();
+
     Process {
         core_max: limit("Max core file size"),
         memlock_max: limit("Max locked memory"),
@@ -78,6 +80,7 @@ pub fn memory_lock(process: Process, holds_keys: bool) -> Verdict {
     let Some(limit) = process.memlock_max else {
         return Verdict::skip("/proc/PID/limits cannot be read");
     };
+
     let limit_kib = limit >> 10;
     match process.locked_kib.map(|kib| kib << 10) {
         Some(0) if holds_keys => {

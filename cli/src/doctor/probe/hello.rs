@@ -34,8 +34,10 @@ pub fn weak_hello(version: u16, host: &str) -> Vec<u8> {
     // No compression.
     body.extend([1, 0]);
     body.extend(with_length16(&extensions(host)));
+
     let mut message = vec![1, 0];
     message.extend(with_length16(&body));
+
     let mut record = vec![0x16, 3, 1];
     record.extend(with_length16(&message));
     record
@@ -47,11 +49,13 @@ fn extensions(host: &str) -> Vec<u8> {
         all.extend(number.to_be_bytes());
         all.extend(with_length16(&content));
     };
+
     if host.parse::<IpAddr>().is_err() && !host.is_empty() {
         let mut name = vec![0];
         name.extend(with_length16(host.as_bytes()));
         add(SERVER_NAME, with_length16(&name));
     }
+
     add(SUPPORTED_GROUPS, with_length16(&numbers(GROUPS)));
     add(POINT_FORMATS, vec![1, 0]);
     add(SIGNATURE_ALGORITHMS, with_length16(&numbers(SIGNATURES)));

@@ -7,16 +7,16 @@ const NOT_OURS: &str = "something other than this program answers there, or stan
 const USE_TLS: &str = "TLS on every listener but metrics";
 
 /// Whether a caller without a certificate gets in.
-pub fn mutual_tls(listener: &str, seen: &ProbeResult) -> Verdict {
-    match seen.certificate {
-        _ if seen.accepts_anonymous => Verdict::fail(
+pub fn mutual_tls(listener: &str, probe: &ProbeResult) -> Verdict {
+    match probe.certificate {
+        _ if probe.accepts_anonymous => Verdict::fail(
             format!("{listener}: a handshake without a certificate succeeds"),
             "this is not the listener it should be: ask every caller for a certificate",
         ),
         Some(_) => Verdict::pass(format!(
             "{listener}: a handshake without a certificate is refused"
         )),
-        None if seen.tls13 => Verdict::skip(format!(
+        None if probe.tls13 => Verdict::skip(format!(
             "{listener} speaks TLS 1.3 only, whose handshake does not show this"
         )),
         None => Verdict::fail(format!("{listener} speaks no TLS"), USE_TLS),
@@ -24,10 +24,10 @@ pub fn mutual_tls(listener: &str, seen: &ProbeResult) -> Verdict {
 }
 
 /// Which versions and suites are accepted.
-pub fn versions(listener: &str, seen: &ProbeResult) -> Verdict {
-    match (seen.certificate.is_some(), seen.tls13) {
-        _ if !seen.weak.is_empty() => Verdict::fail(
-            format!("{listener} accepts {}", seen.weak.join(", ")),
+pub fn versions(listener: &str, probe: &ProbeResult) -> Verdict {
+    match (probe.certificate.is_some(), probe.tls13) {
+        _ if !probe.weak.is_empty() => Verdict::fail(
+            format!("{listener} accepts {}", probe.weak.join(", ")),
             NOT_OURS,
         ),
         (true, true) => Verdict::pass(format!(
@@ -43,8 +43,8 @@ pub fn versions(listener: &str, seen: &ProbeResult) -> Verdict {
 }
 
 /// Whether plain HTTP is answered.
-pub fn plain_http(listener: &str, seen: &ProbeResult) -> Verdict {
-    match &seen.plain_http {
+pub fn plain_http(listener: &str, probe: &ProbeResult) -> Verdict {
+    match &probe.plain_http {
         None => Verdict::pass(format!("{listener} does not answer plain HTTP")),
         // Some proxies answer this way before they close.
         Some(line) if line.contains(" 400") => {

@@ -41,8 +41,10 @@ pub struct ProbeResult {
 /// Probes one listener; fails if nothing listens there.
 pub async fn look(address: &str, host: &str) -> io::Result<ProbeResult> {
     dial::tcp_within(address, DEADLINE).await?;
+
     let tls12 = anonymous(address, host, TlsVersion::Tls12, DEADLINE).await;
     let tls13 = anonymous(address, host, TlsVersion::Tls13, DEADLINE).await;
+
     let mut weak = Vec::new();
     for (what, version) in WEAK_OFFERS {
         // The header of a handshake record, then the type of a ServerHello.
@@ -53,14 +55,16 @@ pub async fn look(address: &str, host: &str) -> io::Result<ProbeResult> {
             weak.push(what);
         }
     }
+
     let request = format!("GET /upcheck HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n");
-    let answer = exchange(address, request.as_bytes(), 1024)
+    let response = exchange(address, request.as_bytes(), 1024)
         .await
         .unwrap_or_default();
-    let first_line = String::from_utf8_lossy(&answer)
+    let first_line = String::from_utf8_lossy(&response)
         .lines()
         .next()
         .map(str::to_owned);
+
     Ok(ProbeResult {
         tls13: tls13.certificate.is_some(),
         certificate: tls12.certificate,
@@ -75,12 +79,13 @@ async fn exchange(address: &str, request: &[u8], bytes_max: u64) -> Option<Vec<u
     let exchange = async {
         let mut stream = dial::tcp(address).await?;
         stream.write_all(request).await?;
-        let mut answer = Vec::new();
+        let mut response = Vec::new();
         stream
             .take(bytes_max)
-            .read_to_end(&mut answer)
+            .read_to_end(&mut response)
             .await
-            .map(|_| answer)
+            .map(|_| response)
     };
+
     timeout(DEADLINE, exchange).await.ok()?.ok()
 }

@@ -140,11 +140,13 @@ impl GenerateArgs {
         let end = self.start_index.checked_add(self.count);
         let indexes = self.start_index
             ..end.context("--start-index and --count: there are 2^31 validators at most")?;
+
         let network = network::read(&self.network).context("--network")?;
         let mut terms = DepositTerms::new(self.credentials()?, &network);
         if let Some(amount) = self.amount_gwei {
             terms.amount_gwei = amount;
         }
+
         let passphrase = match &self.mnemonic_passphrase_file {
             Some(path) => Passphrase::new(path, &read_secret(path)?, self.mnemonic_passphrase_as)?,
             None => Passphrase::default(),
@@ -153,6 +155,7 @@ impl GenerateArgs {
             KdfName::Scrypt => Kdf::SCRYPT,
             KdfName::Pbkdf2 => Kdf::PBKDF2,
         };
+
         Ok(Plan {
             indexes,
             passphrase,
@@ -165,7 +168,7 @@ impl GenerateArgs {
 
     /// The number of parallel encryptions: limited by the processors and, for scrypt, by memory.
     fn threads(&self) -> NonZeroUsize {
-        let asked = self
+        let requested = self
             .threads
             .or_else(|| std::thread::available_parallelism().ok())
             .unwrap_or(NonZeroUsize::MIN);
@@ -173,15 +176,16 @@ impl GenerateArgs {
             KdfName::Scrypt => usize::try_from(self.memory_max / SCRYPT_MIB).unwrap_or(usize::MAX),
             KdfName::Pbkdf2 => usize::MAX,
         };
-        asked.min(NonZeroUsize::new(bound).unwrap_or(NonZeroUsize::MIN))
+        requested.min(NonZeroUsize::new(bound).unwrap_or(NonZeroUsize::MIN))
     }
 
     fn credentials(&self) -> Result<WithdrawalCredentials> {
         let Some(text) = &self.withdrawal_address else {
-            let what = "warning: without --withdrawal-address the deposits carry BLS withdrawal credentials of the mnemonic";
-            output::complain(what);
+            let warning = "warning: without --withdrawal-address the deposits carry BLS withdrawal credentials of the mnemonic";
+            output::complain(warning);
             return Ok(WithdrawalCredentials::Bls);
         };
+
         let address = text
             .parse::<Address>()
             .with_context(|| format!("--withdrawal-address {text}"))?;
@@ -190,6 +194,7 @@ impl GenerateArgs {
                 "warning: {text} has no checksum in its letters; look at it twice"
             ));
         }
+
         Ok(if self.compounding {
             WithdrawalCredentials::Compounding(address)
         } else {
@@ -201,6 +206,7 @@ impl GenerateArgs {
         let content = read_secret(&self.password_file)?;
         let file = self.password_file.display();
         let text = content.typed().with_context(|| file.to_string())?;
+
         if text.chars().count() < PASSWORD_CHARS_MIN {
             bail!(
                 "{file}: a password of new keystores has at least {PASSWORD_CHARS_MIN} characters"
@@ -211,6 +217,7 @@ impl GenerateArgs {
                 "warning: {file}: the spaces at the start or end belong to the password"
             ));
         }
+
         Ok(Password::new(text))
     }
 }
@@ -220,12 +227,14 @@ pub(super) fn read_secret(path: &Path) -> Result<SecretFile> {
     let failed = || format!("{} cannot be read", path.display());
     let file = File::open(path).with_context(failed)?;
     let mode = file.metadata().with_context(failed)?.permissions().mode() & 0o777;
+
     if mode & FOREIGN_MODE_BITS != 0 {
         output::complain(&format!(
             "warning: {} has mode {mode:03o}; others can read it: chmod 600 it",
             path.display()
         ));
     }
+
     consigner_base::file::read_open(&file, SECRET_BYTES_MAX)
         .map(SecretFile::new)
         .with_context(failed)
@@ -259,6 +268,7 @@ mod tests {
                 .threads()
                 .get()
         };
+
         assert_eq!(threads(&[]), 4, "1 GiB is four keystores");
         assert_eq!(threads(&["--memory-max=256"]), 1);
         assert_eq!(threads(&["--memory-max=8192"]), 8);

@@ -57,6 +57,7 @@ struct GenerateReport {
 pub(super) async fn main(args: GenerateArgs) -> CommandResult {
     harden();
     let plan = args.plan().map_err(usage)?;
+
     // Checked first, so that a typo in the access flags does not leave keys generated but not
     // imported.
     let importer = if args.import {
@@ -64,30 +65,33 @@ pub(super) async fn main(args: GenerateArgs) -> CommandResult {
     } else {
         None
     };
-    let (keys, mut report, shown) = make(&args, &plan).await?;
+
+    let (keys, mut report, mnemonic) = make(&args, &plan).await?;
     let mut exit = Exit::Done;
     if let Some(importer) = importer {
         exit = import(&importer, &keys, &mut report.data, &args.out).await;
         report.encryption = importer.encryption();
     }
+
     if args.access.json {
-        print_json(&report, shown.as_ref());
+        print_json(&report, mnemonic.as_ref());
     } else {
         report.print();
     }
     Ok(exit)
 }
 
-/// A cluster that is only unavailable does not keep keys from being made.
+/// Keys are still generated if the cluster is merely unavailable.
 async fn importer(args: &GenerateArgs) -> CommandResult<Importer> {
     let mut importer = Importer::new(
         &args.access.admin()?,
         args.enclave.trust(&args.access)?,
         args.justified_epoch,
     );
+
     match importer.survey().await {
-        Err(why @ SendError::Refused { .. }) => {
-            Err(failed(format!("nothing was generated or sent: {why}")))
+        Err(error @ SendError::Refused { .. }) => {
+            Err(failed(format!("nothing was generated or sent: {error}")))
         }
         Ok(()) | Err(SendError::Call(_) | SendError::Down(_)) => Ok(importer),
     }
@@ -103,33 +107,35 @@ async fn import(
     let mut exit = Exit::Done;
     for (keys, lines) in keys.chunks(BATCH).zip(lines.chunks_mut(BATCH)) {
         let secrets: Vec<_> = keys.iter().map(|keys| keys.signing_key()).collect();
-        let why = match importer.send(&secrets, None, &[]).await {
+        let failure = match importer.send(&secrets, None, &[]).await {
             Ok(statuses) => {
-                for (line, done) in lines.iter_mut().zip(&statuses) {
-                    line.status = Some(done.status.clone());
+                for (line, result) in lines.iter_mut().zip(&statuses) {
+                    line.status = Some(result.status.clone());
                 }
                 statuses
                     .into_iter()
-                    .find(|done| done.status == "error")
-                    .map(|done| done.message.unwrap_or_default())
+                    .find(|result| result.status == "error")
+                    .map(|result| result.message.unwrap_or_default())
             }
             Err(error) => Some(one_line(&error)),
         };
-        if let Some(why) = why {
+
+        if let Some(failure) = failure {
             let out = out.display();
             output::complain(&format!(
-                "not all keys are imported: {why}; repeat: consigner keys import --from {out}"
+                "not all keys are imported: {failure}; repeat: consigner keys import --from {out}"
             ));
             exit = Exit::Partly;
         }
     }
+
     exit
 }
 
 /// The mnemonic is kept out of the report's type, so that it cannot be printed by mistake.
-fn print_json(report: &GenerateReport, shown: Option<&Zeroizing<String>>) {
+fn print_json(report: &GenerateReport, mnemonic: Option<&Zeroizing<String>>) {
     let mut value = serde_json::to_value(report).unwrap_or_default();
-    if let (Some(object), Some(words)) = (value.as_object_mut(), shown) {
+    if let (Some(object), Some(words)) = (value.as_object_mut(), mnemonic) {
         object.insert("mnemonic".to_owned(), words.as_str().into());
     }
     output::json(&value);
@@ -145,6 +151,7 @@ type Made = (
 /// Generates the keys and writes all files.
 async fn make(args: &GenerateArgs, plan: &Plan) -> Result<Made> {
     let mnemonic = words::obtain(args)?;
+
     // A new mnemonic has no earlier keys that could show how its passphrase was read.
     let earlier = args.mnemonic_file.is_some().then(|| Earlier {
         out: &args.out,
@@ -154,6 +161,7 @@ async fn make(args: &GenerateArgs, plan: &Plan) -> Result<Made> {
         .passphrase
         .seed(&mnemonic.words, plan.indexes.start, earlier)
         .await?;
+
     let mut keys = Vec::new();
     let mut deposits = Vec::new();
     for index in plan.indexes.clone() {
@@ -161,15 +169,18 @@ async fn make(args: &GenerateArgs, plan: &Plan) -> Result<Made> {
         deposits.push(validator.deposit(&plan.terms)?);
         keys.push(Arc::new(validator));
     }
+
     make_directory(&args.out).with_context(|| args.out.display().to_string())?;
     let mut time = now_secs();
     // The time is in every file's name, and a script can run twice in a second.
     while args.out.join(deposit_data_file_name(time)).exists() {
         time += 1;
     }
+
     let data = write_keystores(&keys, plan, &args.out, time).await?;
     let deposit_data = args.out.join(deposit_data_file_name(time));
     write_private(&deposit_data, deposit_data_json(&deposits).as_bytes())?;
+
     Ok((
         keys,
         GenerateReport {
@@ -210,12 +221,14 @@ async fn write_keystores(
             out.join(keystore_file_name(keys, time)),
         )
     });
+
     let mut written = futures::stream::iter(work).buffered(plan.threads.get());
     let mut lines = Vec::with_capacity(keys.len());
     while let Some(line) = written.next().await {
         lines.push(line?);
         progress.reached(lines.len() as u64);
     }
+
     Ok(lines)
 }
 
@@ -236,6 +249,7 @@ async fn write_keystore(
             status: None,
         })
     };
+
     tokio::task::spawn_blocking(write).await?
 }
 
@@ -250,6 +264,7 @@ impl GenerateReport {
                 keystore,
             ]
         };
+
         output::print_table(
             &["INDEX", "VALIDATOR", "IMPORT", "KEYSTORE"],
             self.data.iter().map(row),
@@ -259,6 +274,7 @@ impl GenerateReport {
             self.deposit_data.display(),
             self.data.len()
         ));
+
         self.encryption.into_iter().for_each(Encryption::print);
         if let Some(file) = &self.mnemonic_file {
             output::line(&format!(

@@ -56,19 +56,21 @@ impl Passphrase {
         let saved = std::str::from_utf8(content.bytes())
             .ok()
             .map(|text| text.trim_end_matches(['\r', '\n']));
+
         let text = match (chosen, content.typed(), saved) {
             (Some(ReadAs::Saved), _, Some(text))
             | (Some(ReadAs::Typed | ReadAs::Marked) | None, Ok(text), _) => text,
             (Some(ReadAs::Saved), _, None) => {
                 bail!("{file} is not UTF-8, so it can only be read as typed");
             }
-            (_, Err(why), None) => bail!("{file}: {why}"),
-            (_, Err(why), Some(_)) => {
+            (_, Err(error), None) => bail!("{file}: {error}"),
+            (_, Err(error), Some(_)) => {
                 bail!(
-                    "{file}: {why}; keys that were made of the whole file come again with --mnemonic-passphrase-as saved"
+                    "{file}: {error}; keys that were made of the whole file come again with --mnemonic-passphrase-as saved"
                 );
             }
         };
+
         if text.is_empty() {
             output::complain(&format!(
                 "warning: {file} is empty: the keys are those of the mnemonic alone"
@@ -78,6 +80,7 @@ impl Passphrase {
                 "warning: {file}: the spaces at the start or end belong to the passphrase"
             ));
         }
+
         let saved = saved.filter(|saved| chosen.is_none() && *saved != text);
         let owned = |text: &str| Zeroizing::new(text.to_owned());
         let marked = || Zeroizing::new(["\u{feff}", text].concat());
@@ -105,30 +108,36 @@ impl Passphrase {
             self.check_lost_mark(words, &typed, start, earlier).await?;
             return Ok(typed);
         };
-        let both = format!(
+
+        let explanation = format!(
             "{} holds more than was typed (a byte-order mark, UTF-16 or blank lines), so it has two readings: key {start} \
              is {} as typed, and {} as saved, which is how earlier versions read it",
             self.path.display(),
             short_name(&typed, start)?,
             short_name(&saved, start)?,
         );
+
         let known = match earlier {
             Some(earlier) => earlier
                 .keys()
                 .await
-                .map_err(|why| Error::new(format!("{both}; {why}; {CHOOSE}")))?,
+                .map_err(|error| Error::new(format!("{explanation}; {error}; {CHOOSE}")))?,
             None => BTreeSet::new(),
         };
-        let (seed, used) = match (
+
+        let (seed, reading) = match (
             has_made(&typed, start, &known),
             has_made(&saved, start, &known),
         ) {
-            (true, true) => bail!("{both}; keys of both exist: {CHOOSE}"),
+            (true, true) => bail!("{explanation}; keys of both exist: {CHOOSE}"),
             (false, true) => (saved, "saved, like the keys that exist"),
             (true, false) => (typed, "typed, like the keys that exist"),
             (false, false) => (typed, "typed"),
         };
-        output::complain(&format!("warning: {both}; it is read as {used}; {CHOOSE}"));
+
+        output::complain(&format!(
+            "warning: {explanation}; it is read as {reading}; {CHOOSE}"
+        ));
         Ok(seed)
     }
 
@@ -143,6 +152,7 @@ impl Passphrase {
         let Some((marked, earlier)) = self.marked.as_ref().zip(earlier) else {
             return Ok(());
         };
+
         // A plain file must work even while the cluster is unreachable.
         let known = earlier
             .keys()
@@ -151,6 +161,7 @@ impl Passphrase {
         if !has_made(&words.seed(marked), start, &known) || has_made(typed, start, &known) {
             return Ok(());
         }
+
         bail!(
             "the keys that exist were made with a byte-order mark before the passphrase, which {} does not have: go on \
              with --mnemonic-passphrase-as marked, or make other keys with typed",
@@ -181,11 +192,12 @@ impl Earlier<'_> {
             let client = access
                 .admin()
                 .map_err(|error| Error::new(error.to_string()))?;
-            let held = keys::list(&client)
+            let entries = keys::list(&client)
                 .await
                 .context("the cluster does not say what it holds")?;
-            known.extend(held.into_iter().map(|entry| entry.pubkey));
+            known.extend(entries.into_iter().map(|entry| entry.pubkey));
         }
+
         Ok(known)
     }
 }

@@ -34,6 +34,7 @@ pub(super) fn obtain(args: &GenerateArgs) -> Result<Obtained> {
             shown: None,
         });
     }
+
     let words = Mnemonic::generate()?;
     let mut obtained = Obtained {
         words,
@@ -41,6 +42,7 @@ pub(super) fn obtain(args: &GenerateArgs) -> Result<Obtained> {
         shown: None,
     };
     let text = obtained.words.words();
+
     // Saved before the first keystore: keys cannot be recovered without their mnemonic.
     if let Some(file) = &args.mnemonic_out {
         let line = Zeroizing::new(format!("{}\n", text.as_str()));
@@ -56,6 +58,7 @@ pub(super) fn obtain(args: &GenerateArgs) -> Result<Obtained> {
             ))
         })?;
     }
+
     Ok(obtained)
 }
 
@@ -67,6 +70,7 @@ fn print(words: &str, is_json: bool) -> std::io::Result<()> {
     } else {
         Box::new(std::io::stdout())
     };
+
     stream.write_all(text.as_bytes())?;
     stream.flush()
 }

@@ -34,20 +34,20 @@ pub(super) async fn send_all(
 ) -> Vec<KeyOutcome> {
     let mut outcomes = Vec::new();
     while let Some(batch) = batches.recv().await {
-        let sent = match stopped.get() {
-            Some(why) => Err(why),
+        let result = match stopped.get() {
+            Some(reason) => Err(reason),
             None => send(importer, history, accept, &batch)
                 .await
                 .map_err(|error| stopped.get_or_init(|| one_line(&error))),
         };
-        match sent {
+        match result {
             Ok(statuses) => outcomes.extend(
                 batch
                     .into_iter()
                     .zip(statuses)
-                    .map(|(ready, status)| outcome(ready, status)),
+                    .map(|(key, status)| outcome(key, status)),
             ),
-            Err(why) => outcomes.extend(batch.into_iter().map(|ready| not_known(ready, why))),
+            Err(reason) => outcomes.extend(batch.into_iter().map(|key| not_known(key, reason))),
         }
     }
     outcomes
@@ -59,32 +59,34 @@ async fn send(
     accept: &[PublicKey],
     batch: &[OpenedKey],
 ) -> Result<Vec<KeyStatus>, SendError> {
-    let secrets: Vec<&SecretKey> = batch.iter().map(|ready| &ready.secret).collect();
-    let text = history.map(|history| history.of(batch.iter().map(|ready| &ready.public_key)));
-    let is_in_batch = |key: &&PublicKey| batch.iter().any(|ready| ready.public_key == **key);
+    let secrets: Vec<&SecretKey> = batch.iter().map(|opened| &opened.secret).collect();
+    let text = history.map(|history| history.of(batch.iter().map(|opened| &opened.public_key)));
+    let is_in_batch = |key: &&PublicKey| batch.iter().any(|opened| opened.public_key == **key);
     let accept: Vec<PublicKey> = accept.iter().filter(is_in_batch).copied().collect();
+
     importer.send(&secrets, text.as_deref(), &accept).await
 }
 
-fn outcome(ready: OpenedKey, done: KeyStatus) -> KeyOutcome {
-    let status = match done.status.as_str() {
+fn outcome(key: OpenedKey, result: KeyStatus) -> KeyOutcome {
+    let status = match result.status.as_str() {
         "imported" => "imported",
         "duplicate" => "duplicate",
         _ => "error",
     };
-    let message = done.message.filter(|message| !message.is_empty());
+    let message = result.message.filter(|message| !message.is_empty());
+
     KeyOutcome {
-        origin: ready.origin,
-        pubkey: Some(ready.public_key),
+        origin: key.origin,
+        pubkey: Some(key.public_key),
         status,
         message,
     }
 }
 
-fn not_known(ready: OpenedKey, why: &str) -> KeyOutcome {
+fn not_known(key: OpenedKey, reason: &str) -> KeyOutcome {
     KeyOutcome::failed(
-        ready.origin,
-        Some(ready.public_key),
-        format!("not known to be imported, repeat the command: {why}"),
+        key.origin,
+        Some(key.public_key),
+        format!("not known to be imported, repeat the command: {reason}"),
     )
 }

@@ -212,6 +212,7 @@ impl SourceArgs {
             allow_loose_permissions: false,
             awaits_history: false,
         };
+
         if config.is_empty() {
             let flags = "--from, --web3signer-config, --aws-secrets, --azure-vault, --gcp-secrets or --vault-kv";
             return Err(format!("say where the keys are: {flags}"));
@@ -226,6 +227,7 @@ impl SourceArgs {
         if self.aws.aws_secrets {
             places.push("AWS Secrets Manager (names and tags as given)".to_owned());
         }
+
         places.extend(
             self.azure
                 .azure_vault
@@ -271,6 +273,7 @@ impl AwsArgs {
             return Ok(None);
         }
         compiled(cfg!(feature = "aws"), "--aws-secrets", "aws")?;
+
         let aws = AwsConfig {
             region: self.region.clone(),
             endpoint: self.aws_endpoint.clone(),
@@ -291,6 +294,7 @@ impl AzureArgs {
             return Ok(None);
         };
         compiled(cfg!(feature = "azure"), "--azure-vault", "azure")?;
+
         let vault = AzureVault {
             authority: None,
             ca: None,
@@ -318,6 +322,7 @@ impl GcpArgs {
             return Ok(None);
         };
         compiled(cfg!(feature = "gcp"), "--gcp-secrets", "gcp")?;
+
         let project = GcpProject {
             id,
             endpoint: self.gcp_endpoint.clone(),
@@ -335,6 +340,7 @@ impl VaultArgs {
             return Ok(None);
         };
         compiled(cfg!(feature = "vault"), "--vault-kv", "vault")?;
+
         let vault = VaultConfig {
             address,
             namespace: self.vault_namespace.clone(),
@@ -352,13 +358,13 @@ impl VaultArgs {
     }
 }
 
-fn compiled(is: bool, flag: &str, feature: &str) -> Result<(), String> {
-    let what = || {
+fn compiled(is_enabled: bool, flag: &str, feature: &str) -> Result<(), String> {
+    let message = || {
         format!(
             "{flag}: this program was built without `{feature}`; build it with --features {feature}"
         )
     };
-    if is { Ok(()) } else { Err(what()) }
+    if is_enabled { Ok(()) } else { Err(message()) }
 }
 
 fn service_url(text: &str) -> Result<String, String> {

@@ -39,15 +39,16 @@ impl History {
             .filter_map(|(key, records)| Some((*key, recent(records)?)))
             .collect();
         let unrecorded = interchange.validators().len() - by_key.len();
-        let doubted = interchange
+        let conflicting = interchange
             .report()
             .into_iter()
             .filter(|report| report.two_signers);
+
         Ok(Self {
             genesis_validators_root: *interchange.genesis_validators_root(),
             by_key,
             unrecorded,
-            two_signers: doubted.map(|report| report.public_key).collect(),
+            two_signers: conflicting.map(|report| report.public_key).collect(),
         })
     }
 
@@ -77,6 +78,7 @@ impl History {
         {
             part.records_mut(*key).clone_from(records);
         }
+
         part.to_json()
     }
 
@@ -167,6 +169,7 @@ mod tests {
         };
         let head = r#"{"metadata":{"interchange_format_version":"5","genesis_validators_root":"#;
         let root = Root([7; 32]);
+
         std::fs::write(
             &file,
             format!(
@@ -176,6 +179,7 @@ mod tests {
             ),
         )
         .unwrap();
+
         let history = History::read(&files).unwrap();
         let part = Interchange::parse(history.of(&[key(2), key(3)])).unwrap();
         assert_eq!(*part.genesis_validators_root(), root);
@@ -189,6 +193,7 @@ mod tests {
             (key(2), 20)
         );
         assert_eq!((history.knows(&key(3)), history.doubt()), (false, None));
+
         let nothing = format!(
             r#"{{"pubkey":"{}","signed_blocks":[],"signed_attestations":[]}}"#,
             key(3)
@@ -205,12 +210,14 @@ mod tests {
                 .unwrap()
                 .contains("holds no record of 1 validators")
         );
+
         assert!(
             History::read(&[dir.path().join("gone")])
                 .unwrap_err()
                 .to_string()
                 .contains("gone cannot be read")
         );
+
         std::fs::write(&file, "{").unwrap();
         assert!(
             History::read(&files)

@@ -1,5 +1,5 @@
-//! Finds a node that may be given secrets, anew for each call: a failover, a load balancer or a
-//! keyholder's restart may have changed who answers.
+//! Finds a node that may be sent secrets, anew for each call: after a failover, behind a load
+//! balancer or after a keyholder's restart, a different process may answer.
 
 use crate::enclave::{Accepted, Doubt, Encryption, Trust};
 use crate::output;
@@ -19,10 +19,10 @@ use std::time::Duration;
 /// An endpoint that takes longer to show its keyholder is asked only when its turn comes.
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long the first look waits for a keyholder that is starting.
+/// How long the first attestation waits for a keyholder that is starting.
 const FIRST_LOOK_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Why no node took a call.
+/// Why no node accepted a call.
 #[derive(Debug)]
 pub(in crate::keys) enum SendError {
     /// The call failed.
@@ -53,7 +53,7 @@ impl std::fmt::Display for SendError {
             Self::Refused { reasons, .. } => {
                 formatter.write_str(&Vec::from_iter(reasons.clone()).join("; "))
             }
-            Self::Down(why) => formatter.write_str(why),
+            Self::Down(reason) => formatter.write_str(reason),
         }
     }
 }
@@ -87,37 +87,42 @@ impl Importer {
         }
     }
 
-    /// Looks at all endpoints and sends nothing. Fails if none may be given secrets, or one is an
-    /// enclave that nobody has named. Those with a keyholder are tried first from now on.
+    /// Checks all endpoints without sending anything. Fails if none may be sent secrets, or if one
+    /// is an enclave whose measurements were not named. From then on, those with a keyholder are
+    /// tried first.
     pub(in crate::keys) async fn survey(&mut self) -> Result<(), SendError> {
-        let look = async |node| {
+        let fetch = async |node| {
             tokio::time::timeout(SURVEY_TIMEOUT, keyholder::show(node))
                 .await
                 .ok()?
                 .ok()
         };
-        let shown = join_all(self.nodes.iter().map(look)).await;
+        let shown = join_all(self.nodes.iter().map(fetch)).await;
+
         let mut reasons = BTreeSet::new();
         let mut ranked = Vec::new();
         for (node, shown) in self.nodes.iter().zip(shown) {
             let encryption = shown.and_then(|shown| match self.trust.judge(&shown) {
                 Ok(accepted) => Some(accepted.encryption()),
                 Err(Doubt::Down(_)) => None,
-                Err(doubt) => {
-                    reasons.insert(explain(node, &shown, &doubt));
+                Err(rejection) => {
+                    reasons.insert(explain(node, &shown, &rejection));
                     None
                 }
             });
             ranked.push((encryption, node.clone()));
         }
+
         if !self.trust.wants_enclave && !reasons.is_empty() {
             return Err(SendError::Refused {
                 reasons,
                 may_pass: false,
             });
         }
+
         ranked.sort_by_key(|(encryption, _)| std::cmp::Reverse(*encryption));
         self.nodes = ranked.into_iter().map(|(_, node)| node).collect();
+
         let is_starting = |error: &SendError| {
             error.may_pass() && !matches!(error, SendError::Call(CallError::Unreachable(_)))
         };
@@ -125,9 +130,10 @@ impl Importer {
             self.once(async |_, _| Ok(()))
         })
         .await?;
+
         reasons
             .iter()
-            .for_each(|why| output::complain(&format!("warning: nothing is sent to {why}")));
+            .for_each(|reason| output::complain(&format!("warning: nothing is sent to {reason}")));
         Ok(())
     }
 
@@ -159,9 +165,11 @@ impl Importer {
     ) -> Result<Vec<KeyStatus>, SendError> {
         self.once(async |node, accepted| {
             if !secrets.is_empty() {
-                let now = accepted.encryption();
+                let current = accepted.encryption();
                 self.weakest.set(Some(
-                    self.weakest.get().map_or(now, |before| before.min(now)),
+                    self.weakest
+                        .get()
+                        .map_or(current, |before| before.min(current)),
                 ));
             }
             keys::import(
@@ -183,6 +191,7 @@ impl Importer {
         let report = self
             .once(async |node, _| admin::import(node, history.to_owned().into(), false).await)
             .await?;
+
         if let Some(line) = report.data.iter().find(|line| line.status == "error") {
             bail!(
                 "the history of {} was not merged: {}",
@@ -190,6 +199,7 @@ impl Importer {
                 line.message
             );
         }
+
         Ok(report
             .data
             .iter()
@@ -198,7 +208,7 @@ impl Importer {
             .collect())
     }
 
-    /// The keys that [`Self::send`] would be refused, with the reasons.
+    /// The keys that the cluster would reject in [`Self::send`], with the reasons.
     pub(in crate::keys) async fn objections(
         &self,
         batch: &[PublicKey],
@@ -221,19 +231,20 @@ impl Importer {
         let mut reasons = BTreeSet::new();
         let mut down = None;
         let mut nodes: Vec<&ClusterClient> = self.nodes.iter().collect();
+
         for _ in 0..BALANCER_TRIES {
             for node in std::mem::take(&mut nodes) {
-                let called = match keyholder::show(node)
+                let call_result = match keyholder::show(node)
                     .await
                     .map(|shown| (self.trust.judge(&shown), shown))
                 {
                     Ok((Ok(accepted), _)) => Some(call(node, &accepted).await),
-                    Ok((Err(doubt @ Doubt::Down(_)), shown)) => {
-                        down = Some(explain(node, &shown, &doubt));
+                    Ok((Err(rejection @ Doubt::Down(_)), shown)) => {
+                        down = Some(explain(node, &shown, &rejection));
                         None
                     }
-                    Ok((Err(doubt), shown)) => {
-                        reasons.insert(explain(node, &shown, &doubt));
+                    Ok((Err(rejection), shown)) => {
+                        reasons.insert(explain(node, &shown, &rejection));
                         if !self.trust.wants_enclave {
                             return Err(SendError::Refused {
                                 reasons,
@@ -245,7 +256,8 @@ impl Importer {
                     }
                     Err(error) => Some(Err(error)),
                 };
-                match called {
+
+                match call_result {
                     Some(Err(error)) if node.gives_way(&error) => {
                         if matches!(
                             error,
@@ -258,12 +270,13 @@ impl Importer {
                         }
                         failure = failure.or(error);
                     }
-                    Some(ended) => return ended.map_err(SendError::Call),
+                    Some(result) => return result.map_err(SendError::Call),
                     None => {}
                 }
                 node.reconnect();
             }
         }
+
         Err(give_up(failure, down, reasons))
     }
 }
@@ -273,16 +286,17 @@ fn give_up(failure: CallError, down: Option<String>, mut reasons: BTreeSet<Strin
     if reasons.is_empty() {
         return down.map_or(SendError::Call(failure), SendError::Down);
     }
+
     let may_pass = down.is_some() || failure.may_pass();
     reasons.extend(down);
     reasons.extend((!matches!(failure, CallError::NoEndpoint)).then(|| one_line(&failure)));
     SendError::Refused { reasons, may_pass }
 }
 
-fn explain(node: &ClusterClient, shown: &Shown, doubt: &Doubt) -> String {
+fn explain(node: &ClusterClient, shown: &Shown, rejection: &Doubt) -> String {
     let url = node.endpoints().concat();
     match &shown.report {
-        Some(report) => format!("node {} at {url}: {doubt}", report.node),
-        None => format!("{url}, which runs an earlier release: {doubt}"),
+        Some(report) => format!("node {} at {url}: {rejection}", report.node),
+        None => format!("{url}, which runs an earlier release: {rejection}"),
     }
 }

@@ -52,15 +52,17 @@ pub(super) async fn main(mut args: ImportArgs) -> CommandResult {
     harden();
     args.source.take_aws_profile(&mut args.access);
     let config = args.source.config().map_err(usage)?;
+
     let history = args
         .slashing_protection
         .as_deref()
         .map(History::read)
         .transpose()
         .map_err(usage)?;
-    if let Some(doubt) = history.as_ref().and_then(History::doubt) {
-        output::complain(&doubt);
+    if let Some(import_warning) = history.as_ref().and_then(History::doubt) {
+        output::complain(&import_warning);
     }
+
     let report = import(&args, &config, history.as_ref(), &args.access.admin()?).await?;
     for warning in &report.warnings {
         output::complain(&format!("warning: {warning}"));
@@ -68,6 +70,7 @@ pub(super) async fn main(mut args: ImportArgs) -> CommandResult {
     if !args.access.printed_json(&report) {
         report.print_totals();
     }
+
     if report.is_empty() {
         return Err(failed(format!(
             "no key found in {}",
@@ -95,8 +98,10 @@ async fn import(
         .map(|KeyEntry { pubkey, .. }| pubkey)
         .collect();
     importer.survey().await.context("nothing was sent")?;
+
     let gathered = source::gather(config, LoosePermissions::Warn).await;
     let candidates = &gathered.candidates;
+
     // Fail before minutes of decryption. Other errors are ignored: older nodes do not know this
     // check.
     if let Some(new) = candidates
@@ -112,6 +117,7 @@ async fn import(
     {
         return Err(refusal.into());
     }
+
     let mut report = ImportReport::default();
     report.warnings = unread_files(args, &gathered.leftovers);
     for (source, error) in gathered.failures() {
@@ -121,7 +127,8 @@ async fn import(
             args.access.json,
         );
     }
-    let mut doubted = history
+
+    let mut conflicting = history
         .map(|history| history.doubted(&args.accept))
         .unwrap_or_default();
     let mut merged = BTreeSet::new();
@@ -135,12 +142,13 @@ async fn import(
                 .filter(|key| known.contains(key)),
         );
         let two_signers = history.merge_for(&merged, &importer).await?;
-        doubted.extend(
+        conflicting.extend(
             two_signers
                 .into_iter()
                 .filter(|key| !args.accept.contains(key)),
         );
     }
+
     let loading = Loading::new(
         gathered.candidates,
         args.source.pool(),
@@ -150,9 +158,10 @@ async fn import(
     let (sender, batches) = mpsc::channel(1);
     let stopped = OnceLock::new();
     let (mut outcomes, sent) = futures::join!(
-        decrypt_all(loading, &doubted, sender, &stopped),
+        decrypt_all(loading, &conflicting, sender, &stopped),
         batch::send_all(&importer, history, &args.accept, batches, &stopped)
     );
+
     let unsent = outcomes
         .iter()
         .filter_map(|outcome| outcome.pubkey)
@@ -162,6 +171,7 @@ async fn import(
     if let Some(history) = history {
         merge_unsent(&importer, history, &unsent, &mut outcomes).await;
     }
+
     for key in args.accept.iter().filter(|key| {
         outcomes
             .iter()
@@ -171,6 +181,7 @@ async fn import(
             "warning: --accept names {key}, which no source has"
         ));
     }
+
     outcomes
         .into_iter()
         .for_each(|outcome| report.add(outcome, args.access.json));
@@ -187,6 +198,7 @@ fn unread_files(args: &ImportArgs, leftovers: &[Leftover]) -> Vec<String> {
         .flatten()
         .flat_map(|path| path.canonicalize())
         .collect();
+
     let is_given = |path: &Path| {
         path.canonicalize()
             .is_ok_and(|path| histories.iter().any(|given| path.starts_with(given)))
@@ -217,17 +229,18 @@ async fn merge_unsent(
         else {
             continue;
         };
-        let is_told = outcome
+
+        let is_reported = outcome
             .message
             .as_ref()
             .is_some_and(|message| message.contains(TWO_SIGNERS));
         match &merged {
-            Ok(two_signers) if two_signers.contains(&key) && !is_told => {
+            Ok(two_signers) if two_signers.contains(&key) && !is_reported => {
                 outcome.append(TWO_SIGNERS)
             }
             Ok(_) => {}
-            Err(why) => outcome.append(&format!(
-                "what it has signed was not merged, give the file again: {why}"
+            Err(error) => outcome.append(&format!(
+                "what it has signed was not merged, give the file again: {error}"
             )),
         }
     }
@@ -237,7 +250,7 @@ async fn merge_unsent(
 /// are not to be sent.
 async fn decrypt_all(
     mut loading: Loading,
-    doubted: &BTreeSet<PublicKey>,
+    conflicting: &BTreeSet<PublicKey>,
     batches: mpsc::Sender<Vec<OpenedKey>>,
     stopped: &OnceLock<String>,
 ) -> Vec<KeyOutcome> {
@@ -245,29 +258,32 @@ async fn decrypt_all(
     let mut unsent = Vec::new();
     let mut batch = Vec::new();
     let mut last_sent = Instant::now();
+
     while stopped.get().is_none()
         && let Some(opened) = open_next(&mut loading, &mut progress).await
     {
         match opened {
-            Ok(key) if doubted.contains(&key.public_key) => {
-                let why = format!("{TWO_SIGNERS}, then name the key with --accept");
-                unsent.push(KeyOutcome::failed(key.origin, Some(key.public_key), why));
+            Ok(key) if conflicting.contains(&key.public_key) => {
+                let reason = format!("{TWO_SIGNERS}, then name the key with --accept");
+                unsent.push(KeyOutcome::failed(key.origin, Some(key.public_key), reason));
             }
             Ok(key) => batch.push(key),
             Err(mut outcome) => {
                 if outcome.status == "duplicate"
-                    && outcome.pubkey.is_some_and(|key| doubted.contains(&key))
+                    && outcome.pubkey.is_some_and(|key| conflicting.contains(&key))
                 {
                     outcome.append(TWO_SIGNERS);
                 }
                 unsent.push(outcome);
             }
         }
+
         if batch.len() >= BATCH || (!batch.is_empty() && last_sent.elapsed() > BATCH_AGE_MAX) {
             let _receiver_outlives_us = batches.send(std::mem::take(&mut batch)).await;
             last_sent = Instant::now();
         }
     }
+
     if !batch.is_empty() {
         let _receiver_outlives_us = batches.send(batch).await;
     }
@@ -285,12 +301,14 @@ pub(super) async fn open_next(
         warnings,
         outcome,
     } = loading.next().await?;
+
     let reached = loading.progress();
     progress.show(|| describe(&reached));
     for warning in warnings {
         progress.finish();
         output::complain(&format!("warning: {warning}"));
     }
+
     Some(match outcome {
         Outcome::Secret(secret) => {
             let public_key = public_key.unwrap_or_else(|| secret.public_key());

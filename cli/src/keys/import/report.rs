@@ -42,22 +42,26 @@ impl KeyOutcome {
     pub(in crate::keys) const fn failed(
         origin: String,
         pubkey: Option<PublicKey>,
-        why: String,
+        reason: String,
     ) -> Self {
         Self {
             origin,
             pubkey,
             status: "error",
-            message: Some(why),
+            message: Some(reason),
         }
     }
 
-    pub(super) const fn duplicate(origin: String, pubkey: Option<PublicKey>, why: String) -> Self {
+    pub(super) const fn duplicate(
+        origin: String,
+        pubkey: Option<PublicKey>,
+        reason: String,
+    ) -> Self {
         Self {
             origin,
             pubkey,
             status: "duplicate",
-            message: Some(why),
+            message: Some(reason),
         }
     }
 
@@ -71,12 +75,15 @@ impl KeyOutcome {
 
     fn print(&self) {
         let key = output::cell(self.pubkey);
-        let why = self
+        let reason = self
             .message
             .as_deref()
-            .map(|why| format!(": {why}"))
+            .map(|reason| format!(": {reason}"))
             .unwrap_or_default();
-        output::line(&format!("{:<9}  {key}  {}{why}", self.status, self.origin));
+        output::line(&format!(
+            "{:<9}  {key}  {}{reason}",
+            self.status, self.origin
+        ));
     }
 }
 
@@ -87,6 +94,7 @@ impl ImportReport {
             "duplicate" => self.duplicate += 1,
             _ => self.error += 1,
         }
+
         if !quiet {
             line.print();
         }
@@ -104,9 +112,9 @@ impl ImportReport {
             "{} imported, {} duplicate, {} error",
             self.imported, self.duplicate, self.error
         ));
-        if let Some(why) = &self.stopped {
+        if let Some(reason) = &self.stopped {
             output::complain(&format!(
-                "broken off: {why}; repeat the command to continue"
+                "broken off: {reason}; repeat the command to continue"
             ));
         }
     }

@@ -42,29 +42,31 @@ pub(in crate::keys) struct HandBackArgs {
 }
 
 pub(in crate::keys) async fn main(args: HandBackArgs) -> CommandResult {
-    let named = args.keys.all().map_err(usage)?;
+    let selected = args.keys.all().map_err(usage)?;
     let SidesArgs { dry_run, yes, .. } = &args.sides;
     let sides = args.sides.read(Way::Back).await?;
     let mut report = args.sides.report();
 
     let mut leaving = Vec::new();
     let mut arrived = Vec::new();
-    for key in named {
+    for key in selected {
         match sides.signers.to_web3signer(&key) {
             Verdict::Moves => leaving.push(key),
             Verdict::Unchanged => arrived.push(key),
-            Verdict::Left(why) => report.add(MoveOutcome::new(key, LEFT, Some(why))),
+            Verdict::Left(reason) => report.add(MoveOutcome::new(key, LEFT, Some(reason))),
         }
     }
 
-    let checked = preflight::check(&sides, Way::Back, &leaving, &arrived, &mut report).await;
-    let refused = checked.context("nothing was changed")?.refused;
+    let preflight_result =
+        preflight::check(&sides, Way::Back, &leaving, &arrived, &mut report).await;
+    let refused = preflight_result.context("nothing was changed")?.refused;
     leaving.retain(|key| !refused.contains_key(key));
     refused
         .into_iter()
-        .for_each(|(key, why)| report.add(MoveOutcome::new(key, LEFT, Some(why))));
+        .for_each(|(key, reason)| report.add(MoveOutcome::new(key, LEFT, Some(reason))));
+
     if !leaving.is_empty() {
-        // Deleting no key shows whether this operator may delete.
+        // Deleting an empty list checks whether this operator may delete keys.
         keys::delete(&sides.client, &[])
             .await
             .context("nothing was changed")?;
@@ -79,6 +81,7 @@ pub(in crate::keys) async fn main(args: HandBackArgs) -> CommandResult {
             .for_each(|key| report.add(MoveOutcome::new(key, MOVES, None)));
         return Ok(report.end());
     }
+
     if !leaving.is_empty() {
         let question = format!(
             "{} leave the cluster, are without a signer for about a second, and sign in Web3Signer then.",
@@ -101,12 +104,13 @@ pub(in crate::keys) async fn main(args: HandBackArgs) -> CommandResult {
 
     let move_or_report = async |batch: &[PublicKey]| match move_batch(&sides, batch).await {
         Ok(lines) => lines,
-        Err((status, why)) => batch
+        Err((status, reason)) => batch
             .iter()
-            .map(|key| MoveOutcome::new(*key, status, Some(why.clone())))
+            .map(|key| MoveOutcome::new(*key, status, Some(reason.clone())))
             .collect(),
     };
     move_all(&mut report, &leaving, |key| *key, move_or_report).await;
+
     if report.count(MOVED) > 0 {
         output::complain(
             "Web3Signer signs with these keys once every instance has their keystores: POST /reload",
@@ -141,12 +145,14 @@ async fn move_batch(
         .filter(|key| signers.is_held(key))
         .copied()
         .collect();
-    let refused = |why| {
+
+    let refused = |reason| {
         (
             LEFT,
-            format!("it stays as it is, because it could not be handed over: {why}"),
+            format!("it stays as it is, because it could not be handed over: {reason}"),
         )
     };
+
     // Keys that left the cluster earlier are already recorded in the database.
     if !held.is_empty() {
         let signed = signed_here(client, &held, None)
@@ -156,47 +162,52 @@ async fn move_batch(
             .await
             .map_err(|error| refused(one_line(&error)))?;
     }
+
     output::complain(&format!(
         "{} validators: the cluster stops signing",
         keys.len()
     ));
-    let unclear = |why| {
+
+    let unclear = |reason| {
         (
             ERROR,
-            format!("it may be without a signer, repeat the command: {why}"),
+            format!("it may be without a signer, repeat the command: {reason}"),
         )
     };
     let deleted = retry(RETRY_TIMEOUT, CallError::may_pass, || {
         keys::delete(client, keys)
     })
     .await;
+
     let Deletion {
         data,
         slashing_protection,
     } = deleted.map_err(|error| unclear(one_line(&error)))?;
     let signed =
         Interchange::parse(slashing_protection).map_err(|error| unclear(one_line(&error)))?;
-    let (failed, gone): (Vec<_>, Vec<_>) = keys
+    let (failed, removed): (Vec<_>, Vec<_>) = keys
         .iter()
         .zip(data)
-        .partition(|(_, done)| done.status == "error");
-    let gone: Vec<PublicKey> = gone.into_iter().map(|(key, _)| *key).collect();
+        .partition(|(_, result)| result.status == "error");
+    let removed: Vec<PublicKey> = removed.into_iter().map(|(key, _)| *key).collect();
+
     output::complain(&format!(
         "{} validators: switching them on in Web3Signer's database",
-        gone.len()
+        removed.len()
     ));
-    let switch_on = || moves::switch_on(database, &gone, &signed);
+    let switch_on = || moves::switch_on(database, &removed, &signed);
     let gaps = retry(RETRY_TIMEOUT, Web3SignerError::may_pass, switch_on).await;
     let gaps = gaps.map_err(|error| unclear(one_line(&error)))?;
     let gap = |key: &PublicKey| gaps.get(key).filter(|_| !signers.is_doubled(key)).copied();
-    let mut lines: Vec<MoveOutcome> = gone
+
+    let mut lines: Vec<MoveOutcome> = removed
         .iter()
         .map(|key| MoveOutcome::moved(*key, gap(key), None))
         .collect();
     lines.extend(
         failed
             .into_iter()
-            .map(|(key, done)| MoveOutcome::new(*key, ERROR, done.message)),
+            .map(|(key, result)| MoveOutcome::new(*key, ERROR, result.message)),
     );
     Ok(lines)
 }

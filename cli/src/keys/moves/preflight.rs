@@ -57,15 +57,16 @@ pub(super) async fn check(
         "web3signer eth2 watermark-repair --remove-high-watermark=true",
         sides.found.high_watermark,
     );
+
     let mut root = Root([0; 32]);
     let mut contradicted = Vec::new();
     for batch in keys.chunks(BATCH) {
         let mut records =
             signed_here(&sides.client, batch, sides.found.genesis_validators_root).await?;
         root = *records.genesis_validators_root();
-        let theirs = sides.signed_there(batch, root);
-        database.add(&theirs);
-        records.merge(theirs)?;
+        let web3signer_history = sides.signed_there(batch, root);
+        database.add(&web3signer_history);
+        records.merge(web3signer_history)?;
         contradicted.extend(
             records
                 .report()
@@ -74,7 +75,7 @@ pub(super) async fn check(
                 .map(|line| line.public_key),
         );
 
-        // Unlike the export, these tell records from floors.
+        // Unlike the export, watermarks distinguish records from floors.
         let marks =
             records::watermarks(&sides.client, &KeySelection::These(batch.to_vec())).await?;
         Maxima::of_lines(&marks.data)?
@@ -104,7 +105,7 @@ pub(super) async fn check(
         if sides.signers.is_held(key) != sides.signers.is_there(key)
             && origin.objection(key, now).is_none()
         {
-            refused.extend(destination.objection(key, now).map(|why| (*key, why)));
+            refused.extend(destination.objection(key, now).map(|reason| (*key, reason)));
         }
     }
 
@@ -133,6 +134,7 @@ pub(super) async fn check(
             origin.name
         ));
     }
+
     Ok(Preflight {
         root,
         refused,
@@ -147,10 +149,11 @@ fn warn_of_other_signers(
     report: &mut MoveReport,
 ) {
     if sides.found.other_sessions == 0 {
-        let why = "nobody else is connected to this database: a Web3Signer that runs uses another one, where this \
+        let warning = "nobody else is connected to this database: a Web3Signer that runs uses another one, where this \
                    command neither stops it nor tells it what was signed";
-        report.warn(why.to_owned());
+        report.warn(warning.to_owned());
     }
+
     if !contradicted.is_empty() {
         report.warn(format!(
             "two signers ran with {}: the cluster and Web3Signer have signed messages that are slashable together",
@@ -162,8 +165,8 @@ fn warn_of_other_signers(
         .signers
         .held_and_known()
         .filter(|key| sides.signers.is_doubled(key));
-    let (named, others): (Vec<_>, Vec<_>) = doubled.partition(|key| moving.contains(key));
-    for (keys, advice) in [(named, "Going on ends that"), (others, "Move these too")] {
+    let (included, others): (Vec<_>, Vec<_>) = doubled.partition(|key| moving.contains(key));
+    for (keys, advice) in [(included, "Going on ends that"), (others, "Move these too")] {
         if !keys.is_empty() {
             report.warn(format!(
                 "{} CAN SIGN IN BOTH PLACES NOW, which costs money for ever: the cluster holds them, and Web3Signer has \
@@ -186,8 +189,8 @@ fn current_marks(root: &Root) -> Marks {
     })
 }
 
-fn highest(one: Marks, other: Marks) -> Marks {
-    std::array::from_fn(|index| one[index].max(other[index]))
+fn highest(first: Marks, second: Marks) -> Marks {
+    std::array::from_fn(|index| first[index].max(second[index]))
 }
 
 impl Side {
@@ -207,12 +210,13 @@ impl Side {
             .for_each(|history| self.signed.add_history(history));
     }
 
-    /// Fails if the high watermark refuses the next block or attestation of a validator that has
-    /// come this far.
+    /// Fails if the high watermark would refuse the next block or attestation of a validator with
+    /// these marks.
     fn check_limit(&self, [slot, _, target]: Marks) -> Result<()> {
         let Some(limit) = self.limit else {
             return Ok(());
         };
+
         let is_reached =
             |last: Option<u64>, limit| last.is_some_and(|last| last.saturating_add(1) >= limit);
         if is_reached(slot, limit.slot) || is_reached(target, limit.epoch) {

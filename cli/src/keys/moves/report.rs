@@ -64,7 +64,7 @@ impl MoveOutcome {
         match verdict {
             Verdict::Moves => None,
             Verdict::Unchanged => Some(Self::new(pubkey, UNCHANGED, None)),
-            Verdict::Left(why) => Some(Self::new(pubkey, LEFT, Some(why))),
+            Verdict::Left(reason) => Some(Self::new(pubkey, LEFT, Some(reason))),
         }
     }
 
@@ -86,12 +86,12 @@ impl MoveOutcome {
             .seconds_without_signer
             .map(|seconds| format!("  {seconds} s without a signer"))
             .unwrap_or_default();
-        let why = self
+        let reason = self
             .message
             .as_deref()
-            .map(|why| format!("  {why}"))
+            .map(|reason| format!("  {reason}"))
             .unwrap_or_default();
-        output::line(&format!("{:<9}  {key}{gap}{why}", self.status));
+        output::line(&format!("{:<9}  {key}{gap}{reason}", self.status));
     }
 }
 
@@ -123,6 +123,7 @@ impl MoveReport {
             let longest = longest
                 .map(|seconds| format!("; the longest {seconds} s without a signer"))
                 .unwrap_or_default();
+
             let counts =
                 [MOVES, MOVED, UNCHANGED, LEFT, ERROR].map(|status| (self.count(status), status));
             let counts = counts
@@ -134,6 +135,7 @@ impl MoveReport {
                 counts.collect::<Vec<_>>().join(", ")
             ));
         }
+
         self.exit()
     }
 
@@ -169,14 +171,15 @@ pub(super) async fn move_all<T>(
     let mut is_aborted = false;
     for batch in batches(all) {
         let lines = if is_aborted {
-            let why = "it stays as it is, because others did not arrive; repeat the command when that is settled";
+            let reason = "it stays as it is, because others did not arrive; repeat the command when that is settled";
             batch
                 .iter()
-                .map(|item| MoveOutcome::new(name(item), LEFT, Some(why.to_owned())))
+                .map(|item| MoveOutcome::new(name(item), LEFT, Some(reason.to_owned())))
                 .collect()
         } else {
             move_batch(batch).await
         };
+
         is_aborted |= lines.iter().any(|line| line.status != MOVED);
         lines.into_iter().for_each(|line| report.add(line));
     }
@@ -194,6 +197,7 @@ mod tests {
                 .map(<[usize]>::len)
                 .collect::<Vec<_>>()
         };
+
         assert_eq!(sizes(0), [0; 0]);
         assert_eq!(sizes(1), [1]);
         assert_eq!(sizes(BATCH + 2), [1, BATCH, 1]);

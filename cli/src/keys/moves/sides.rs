@@ -43,14 +43,14 @@ pub(super) struct Sides {
 impl Sides {
     /// Web3Signer's history of these keys, as it was before anything moved.
     pub(super) fn signed_there(&self, keys: &[PublicKey], root: Root) -> Interchange {
-        let theirs = self
+        let selected = self
             .found
             .validators
             .iter()
             .filter(|validator| keys.contains(&validator.public_key));
         Interchange::minimal(
             root,
-            theirs.filter_map(|validator| validator.history.clone()),
+            selected.filter_map(|validator| validator.history.clone()),
         )
     }
 }
@@ -59,14 +59,16 @@ impl SidesArgs {
     pub(super) async fn read(&self, way: Way) -> CommandResult<Sides> {
         let database = self.db.database()?;
         let client = self.access.admin()?;
+
         let found = web3signer::read(&database).await?;
         let moves = moves::known(&database, way).await?;
-        let held = keys::list(&client).await?;
+        let cluster_keys = keys::list(&client).await?;
         let cluster = client.instance().unwrap_or_default().to_owned();
+
         let signers = Signers::new(
             &found,
             moves,
-            held.iter().map(|entry| entry.pubkey).collect(),
+            cluster_keys.iter().map(|entry| entry.pubkey).collect(),
             cluster.clone(),
         );
         Ok(Sides {
@@ -97,12 +99,13 @@ pub(super) async fn signed_here(
     let file = records::minimal(client, &KeySelection::These(keys.to_vec())).await?;
     let text = serde_json::to_vec(&file)?;
     let signed = Interchange::parse(text)?;
-    let ours = signed.genesis_validators_root();
-    if let Some(theirs) = chain.filter(|theirs| theirs != ours) {
+
+    let cluster_root = signed.genesis_validators_root();
+    if let Some(database_root) = chain.filter(|database_root| database_root != cluster_root) {
         bail!(
             "the cluster signs for the chain {}, Web3Signer's database is of the chain {}: check --web3signer-db",
-            Network::describe_root(ours),
-            Network::describe_root(&theirs)
+            Network::describe_root(cluster_root),
+            Network::describe_root(&database_root)
         );
     }
     Ok(signed)

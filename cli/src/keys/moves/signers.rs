@@ -57,12 +57,13 @@ impl Signers {
 
     /// Decides about a key that is to sign in the cluster.
     pub(super) fn to_cluster(&self, key: &PublicKey) -> Verdict {
-        if let Some(why) = self
+        if let Some(reason) = self
             .moves_elsewhere(key)
             .or_else(|| self.unreadable_row(key))
         {
-            return Verdict::Left(why);
+            return Verdict::Left(reason);
         }
+
         let is_held = self.here.contains(key);
         match self.there.get(key) {
             Some(true) => Verdict::Moves,
@@ -84,12 +85,13 @@ impl Signers {
 
     /// Decides about a key that is to sign in Web3Signer.
     pub(super) fn to_web3signer(&self, key: &PublicKey) -> Verdict {
-        if let Some(why) = self
+        if let Some(reason) = self
             .moves_elsewhere(key)
             .or_else(|| self.unreadable_row(key))
         {
-            return Verdict::Left(why);
+            return Verdict::Left(reason);
         }
+
         let arrives_for = self.moves.get(key).map_or(0, |known| {
             known.import_arrives_for.as_millis().div_ceil(1000)
         });
@@ -98,6 +100,7 @@ impl Signers {
                 "a `take-over` that was broken off may still bring it to the cluster: repeat this in {arrives_for} s"
             ));
         }
+
         if self.is_held(key) || self.is_moving(key) {
             return Verdict::Moves;
         }
@@ -136,12 +139,12 @@ impl Signers {
     }
 
     fn unreadable_row(&self, key: &PublicKey) -> Option<String> {
-        let why = self
+        let reason = self
             .unreadable
             .iter()
-            .find(|why| why.contains(&key.to_string()))?;
+            .find(|reason| reason.contains(&key.to_string()))?;
         Some(format!(
-            "its row in Web3Signer's database is not understood, correct it there: {why}"
+            "its row in Web3Signer's database is not understood, correct it there: {reason}"
         ))
     }
 
@@ -154,9 +157,10 @@ impl Signers {
         if self.is_held(key) {
             return None;
         }
-        let is_elsewhere = |known: &&Move| {
-            known.cluster != self.cluster
-                && (is_under_way(known) || !known.import_arrives_for.is_zero())
+
+        let is_elsewhere = |pending: &&Move| {
+            pending.cluster != self.cluster
+                && (is_under_way(pending) || !pending.import_arrives_for.is_zero())
         };
         let other = self.moves.get(key).filter(is_elsewhere)?;
         Some(format!(
@@ -168,8 +172,8 @@ impl Signers {
     }
 }
 
-fn is_under_way(known: &Move) -> bool {
-    known.off_for.is_some_and(|off_for| off_for < MOVE_MAX)
+fn is_under_way(pending: &Move) -> bool {
+    pending.off_for.is_some_and(|off_for| off_for < MOVE_MAX)
 }
 
 #[cfg(test)]
@@ -238,6 +242,7 @@ mod tests {
                 "{there:?} {moved:?} {held}"
             );
         }
+
         let long_ago = Some((Some(61), 0));
         for (there, moved) in [
             (Some(false), None),
@@ -250,6 +255,7 @@ mod tests {
                 "{there:?} {moved:?}"
             );
         }
+
         let mut unclear = signers(None, None, true);
         unclear
             .unreadable
@@ -273,6 +279,7 @@ mod tests {
                 "{moved:?}"
             );
         }
+
         let over = Signers {
             cluster: "other".to_owned(),
             ..signers(Some(true), Some((Some(61), 0)), false)
@@ -295,6 +302,7 @@ mod tests {
                 "{there:?} {moved:?} {held}"
             );
         }
+
         for (there, moved, held) in [
             (Some(false), Some((Some(1), 9)), false),
             (Some(false), Some((None, 9)), true),

@@ -8,7 +8,7 @@ use super::transfer::{REFUSED, Transfer};
 use crate::confirm::confirmed;
 use crate::enclave::EnclaveArgs;
 use crate::exit::{CommandResult, usage};
-use crate::history::{doubts, validators};
+use crate::history::{database_warnings, validators};
 use crate::keys::harden;
 use crate::keys::import::{BATCH, Importer, OpenedKey, SourceArgs, open_next};
 use crate::output;
@@ -67,6 +67,7 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
     args.source.take_aws_profile(&mut args.sides.access);
     let config = args.source.config().map_err(usage)?;
     let SidesArgs { dry_run, yes, .. } = &args.sides;
+
     let sides = args.sides.read(Way::Over).await?;
     let Sides {
         database,
@@ -75,16 +76,18 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
         cluster,
         signers,
     } = &sides;
+
     let mut importer = Importer::new(
         client,
         args.enclave.trust(&args.sides.access)?,
         args.justified_epoch,
     );
     importer.survey().await.context("nothing was changed")?;
+
     let mut report = args.sides.report();
-    doubts(found, AGE_MAX)
+    database_warnings(found, AGE_MAX)
         .into_iter()
-        .for_each(|doubt| report.warn(doubt));
+        .for_each(|warning| report.warn(warning));
 
     // Decrypt before anything is disabled: a key that fails to decrypt could not be imported
     // afterwards.
@@ -93,10 +96,12 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
         .leftovers
         .iter()
         .for_each(|leftover| report.warn(leftover.to_string()));
+
     let (mut ready, lines) = open(gathered, args.source.pool(), signers).await;
     let (mut unchanged, left): (Vec<_>, Vec<_>) =
         lines.into_iter().partition(|line| line.status == UNCHANGED);
     left.into_iter().for_each(|line| report.add(line));
+
     // Keys of an interrupted move come first: they may be without a signer.
     ready.sort_by_key(|ready| signers.is_there(&ready.public_key));
 
@@ -107,12 +112,13 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
         refused,
         behind,
     } = checked.context("nothing was changed")?;
+
     keys.retain(|key| !refused.contains_key(key));
     ready.retain(|ready| !refused.contains_key(&ready.public_key));
     unchanged.retain(|line| line.pubkey.is_none_or(|key| !refused.contains_key(&key)));
     refused
         .into_iter()
-        .for_each(|(key, why)| report.add(refusal(signers, key, &why)));
+        .for_each(|(key, reason)| report.add(refusal(signers, key, &reason)));
     report.warn_of_rest(found, &keys);
 
     if !*dry_run && !keys.is_empty() {
@@ -195,24 +201,25 @@ async fn check(
             checked.refused.insert(key, message.unwrap_or_default());
         }
     }
+
     checked
         .behind
         .retain(|key| !checked.refused.contains_key(key));
     Ok(checked)
 }
 
-fn refusal(signers: &Signers, key: PublicKey, why: &str) -> MoveOutcome {
+fn refusal(signers: &Signers, key: PublicKey, reason: &str) -> MoveOutcome {
     if signers.is_held(&key) || signers.is_there(&key) {
         MoveOutcome::new(
             key,
             LEFT,
             Some(format!(
-                "it stays as it is, because the cluster refuses it: {why}"
+                "it stays as it is, because the cluster refuses it: {reason}"
             )),
         )
     } else {
         // Left over from an interrupted move.
-        MoveOutcome::new(key, ERROR, Some(format!("{REFUSED}: {why}")))
+        MoveOutcome::new(key, ERROR, Some(format!("{REFUSED}: {reason}")))
     }
 }
 
@@ -220,15 +227,16 @@ impl MoveReport {
     /// Warns of validators that stay behind, before somebody points their validator client at the
     /// cluster.
     fn warn_of_rest(&mut self, found: &SignerRecords, moving: &[PublicKey]) {
-        let named = |key: &PublicKey| {
+        let is_covered = |key: &PublicKey| {
             moving.contains(key) || self.data.iter().any(|line| line.pubkey == Some(*key))
         };
+
         let enabled = found
             .validators
             .iter()
             .filter(|validator| validator.enabled)
-            .map(|one| one.public_key);
-        let rest: Vec<PublicKey> = enabled.filter(|key| !named(key)).collect();
+            .map(|validator_row| validator_row.public_key);
+        let rest: Vec<PublicKey> = enabled.filter(|key| !is_covered(key)).collect();
         if !rest.is_empty() {
             self.warn(format!(
                 "{} stay in Web3Signer, because no keystore of theirs was found",
@@ -244,8 +252,8 @@ async fn open(
     pool: DecryptPool,
     signers: &Arc<Signers>,
 ) -> (Vec<OpenedKey>, Vec<MoveOutcome>) {
-    let failed = |pubkey, origin: &str, why: &str| {
-        let message = Some(format!("{origin}: {why}"));
+    let failed = |pubkey, origin: &str, reason: &str| {
+        let message = Some(format!("{origin}: {reason}"));
         MoveOutcome {
             pubkey,
             status: LEFT,
@@ -253,15 +261,18 @@ async fn open(
             seconds_without_signer: None,
         }
     };
+
     let mut lines: Vec<MoveOutcome> = gathered
         .failures()
         .map(|(source, error)| failed(None, source, &one_line(error)))
         .collect();
     let mut ready: Vec<OpenedKey> = Vec::new();
+
     let known = Arc::clone(signers);
     let stays = move |key: &PublicKey| known.to_cluster(key) != Verdict::Moves;
     let mut loading = Loading::new(gathered.candidates, pool, Some(fetcher()), stays);
     let mut progress = Progress::new("opened", "keys", 0);
+
     while let Some(opened) = open_next(&mut loading, &mut progress).await {
         match opened {
             // The public key of a wallet or vault entry is known only after decryption.
@@ -287,5 +298,6 @@ async fn open(
             }
         }
     }
+
     (ready, lines)
 }

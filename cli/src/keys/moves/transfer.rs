@@ -44,13 +44,15 @@ impl Transfer<'_> {
     /// Moves one batch, and returns an outcome for each key.
     pub(super) async fn batch(&self, batch: &[OpenedKey]) -> Vec<MoveOutcome> {
         let keys: Vec<PublicKey> = batch.iter().map(|ready| ready.public_key).collect();
-        if let Err(why) = self.cluster_is_ready().await {
-            let why = format!("it stays as it is, because the cluster would not take it: {why}");
+        if let Err(reason) = self.cluster_is_ready().await {
+            let reason =
+                format!("it stays as it is, because the cluster would not take it: {reason}");
             return keys
                 .iter()
-                .map(|key| MoveOutcome::new(*key, LEFT, Some(why.clone())))
+                .map(|key| MoveOutcome::new(*key, LEFT, Some(reason.clone())))
                 .collect();
         }
+
         let count = keys.len();
         output::complain(&format!(
             "{count} validators: switching them off in Web3Signer's database"
@@ -59,16 +61,17 @@ impl Transfer<'_> {
         let off = match retry(RETRY_TIMEOUT, Web3SignerError::may_pass, switch_off).await {
             Ok(off) => off,
             Err(error) => {
-                let why = one_line(&error);
-                let why = format!(
-                    "it is not known to be switched off in Web3Signer's database, repeat the command: {why}"
+                let reason = one_line(&error);
+                let reason = format!(
+                    "it is not known to be switched off in Web3Signer's database, repeat the command: {reason}"
                 );
                 return keys
                     .iter()
-                    .map(|key| MoveOutcome::new(*key, ERROR, Some(why.clone())))
+                    .map(|key| MoveOutcome::new(*key, ERROR, Some(reason.clone())))
                     .collect();
             }
         };
+
         output::complain(&format!(
             "{count} validators: switched off there, and brought to the cluster"
         ));
@@ -77,16 +80,18 @@ impl Transfer<'_> {
             histories,
             import_arrives,
         } = off;
+
         let history = Interchange::minimal(self.root, histories).to_json();
         let (moving, others): (Vec<&OpenedKey>, Vec<&OpenedKey>) = batch
             .iter()
             .partition(|ready| validators.contains(&ready.public_key));
         let mut lines = self.bring(moving, &history, import_arrives).await;
-        let why = "somebody else has switched it off in Web3Signer's database meanwhile: it may sign elsewhere";
+
+        let reason = "somebody else has switched it off in Web3Signer's database meanwhile: it may sign elsewhere";
         lines.extend(
             others
                 .iter()
-                .map(|ready| MoveOutcome::new(ready.public_key, LEFT, Some(why.to_owned()))),
+                .map(|ready| MoveOutcome::new(ready.public_key, LEFT, Some(reason.to_owned()))),
         );
         lines
     }
@@ -98,7 +103,7 @@ impl Transfer<'_> {
         match tokio::time::timeout(RETRY_TIMEOUT, self.importer.send(&[], Some(&history), &[]))
             .await
         {
-            Ok(answer) => answer.map(drop).map_err(|error| one_line(&error)),
+            Ok(result) => result.map(drop).map_err(|error| one_line(&error)),
             Err(_) => Err(format!(
                 "an endpoint gave no answer within {} s; leave it out",
                 RETRY_TIMEOUT.as_secs()
@@ -113,33 +118,40 @@ impl Transfer<'_> {
         history: &str,
         mut import_arrives: bool,
     ) -> Vec<MoveOutcome> {
-        let begun = Instant::now();
-        let mut done = Vec::new();
+        let started = Instant::now();
+        let mut outcomes = Vec::new();
         loop {
             let answers = self
                 .attempt(&moving, history, import_arrives)
                 .await
-                .unwrap_or_else(|why| {
+                .unwrap_or_else(|reason| {
                     import_arrives = true;
                     let line = |ready: &&OpenedKey| {
-                        MoveOutcome::new(ready.public_key, ERROR, Some(format!("{UNKNOWN}: {why}")))
+                        MoveOutcome::new(
+                            ready.public_key,
+                            ERROR,
+                            Some(format!("{UNKNOWN}: {reason}")),
+                        )
                     };
                     moving
                         .iter()
                         .map(|ready| Answer::Again(line(ready)))
                         .collect()
                 });
+
             let mut failed = Vec::new();
             for answer in answers {
                 match answer {
-                    Answer::Final(line) => done.push(line),
+                    Answer::Final(line) => outcomes.push(line),
                     Answer::Again(line) => failed.push(line),
                 }
             }
-            if failed.is_empty() || begun.elapsed() > RETRY_TIMEOUT {
-                done.extend(failed);
-                return done;
+
+            if failed.is_empty() || started.elapsed() > RETRY_TIMEOUT {
+                outcomes.extend(failed);
+                return outcomes;
             }
+
             moving.retain(|ready| {
                 failed
                     .iter()
@@ -158,15 +170,17 @@ impl Transfer<'_> {
         import_arrives: bool,
     ) -> Result<Vec<Answer>, String> {
         let keys: Vec<PublicKey> = moving.iter().map(|ready| ready.public_key).collect();
-        let standing = moves::ask(self.database, self.cluster, &keys)
+        let still_off = moves::ask(self.database, self.cluster, &keys)
             .await
             .map_err(|error| one_line(&error))?;
-        let asked: Vec<&OpenedKey> = moving
+
+        let to_import: Vec<&OpenedKey> = moving
             .iter()
             .copied()
-            .filter(|ready| standing.contains(&ready.public_key))
+            .filter(|ready| still_off.contains(&ready.public_key))
             .collect();
-        let secrets: Vec<&SecretKey> = asked.iter().map(|ready| &ready.secret).collect();
+
+        let secrets: Vec<&SecretKey> = to_import.iter().map(|ready| &ready.secret).collect();
         let call = tokio::time::timeout(
             CALL_MAX,
             self.importer
@@ -176,27 +190,30 @@ impl Transfer<'_> {
         let answers = call
             .map_err(|_| "the cluster gave no answer".to_owned())?
             .map_err(|error| one_line(&error))?;
+
         let is_held = |status: &str| matches!(status, "imported" | "duplicate");
-        let held = asked
+        let held = to_import
             .iter()
             .zip(&answers)
             .filter(|(_, answer)| is_held(&answer.status));
         let held: Vec<PublicKey> = held.map(|(ready, _)| ready.public_key).collect();
         output::complain(&format!("{} validators: the cluster has them", held.len()));
+
         let finished = moves::finish(self.database, &held, import_arrives)
             .await
             .map_err(|error| one_line(&error))?;
-        let of_asked = asked.iter().zip(answers).map(|(ready, answer)| {
+
+        let results = to_import.iter().zip(answers).map(|(ready, answer)| {
             let key = ready.public_key;
             if finished.doubled.contains(&key) {
                 return Answer::Final(MoveOutcome::new(key, ERROR, Some(DOUBLED.to_owned())));
             }
             if !is_held(&answer.status) {
-                let why = answer.message.unwrap_or(answer.status);
+                let reason = answer.message.unwrap_or(answer.status);
                 return Answer::Again(MoveOutcome::new(
                     key,
                     ERROR,
-                    Some(format!("{REFUSED}: {why}")),
+                    Some(format!("{REFUSED}: {reason}")),
                 ));
             }
             // A duplicate was imported by a call whose answer was lost, so its time without a
@@ -207,19 +224,22 @@ impl Transfer<'_> {
                 .filter(|_| answer.status == "imported");
             Answer::Final(MoveOutcome::moved(key, gap.copied(), answer.message))
         });
-        let called_off = keys
+
+        let cancelled = keys
             .iter()
-            .filter(|key| !standing.contains(key))
+            .filter(|key| !still_off.contains(key))
             .map(|key| {
                 let line = if import_arrives {
                     MoveOutcome::new(*key, ERROR, Some(DOUBLED.to_owned()))
                 } else {
-                    let why = "it was switched on again in Web3Signer meanwhile, and is left there";
-                    MoveOutcome::new(*key, LEFT, Some(why.to_owned()))
+                    let reason =
+                        "it was switched on again in Web3Signer meanwhile, and is left there";
+                    MoveOutcome::new(*key, LEFT, Some(reason.to_owned()))
                 };
                 Answer::Final(line)
             });
-        Ok(of_asked.chain(called_off).collect())
+
+        Ok(results.chain(cancelled).collect())
     }
 }
 
